@@ -3,8 +3,12 @@
 
 #[path = "host_one_service/cluster.rs"]
 mod cluster;
+#[path = "host_one_service/idle.rs"]
+mod idle;
 #[path = "host_one_service/ipfs.rs"]
 mod ipfs;
+#[path = "host_one_service/links.rs"]
+mod links;
 #[path = "host_one_service/olric.rs"]
 mod olric;
 #[path = "../../services/program.rs"]

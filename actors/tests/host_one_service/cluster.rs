@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use nix::mount::{MsFlags, mount};
@@ -14,6 +15,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orama_policy::{Common, JoinAs, OtherNode, Policy, Sets, Variables};
 use orama_volume::vault::AGENT_DIRECTORY;
+
+use super::links::Links;
 
 pub const TEMPORARY: &str = env!("CARGO_TARGET_TMPDIR");
 /// How long a service may need for anything, on a busy machine.
@@ -28,6 +31,8 @@ pub struct Cluster {
     network: u8,
     /// By the last number of their address.
     running: RefCell<BTreeMap<u8, Child>>,
+    /// None: all share loopback.
+    links: Option<Rc<Links>>,
     members: RefCell<Vec<u8>>,
 }
 
@@ -41,11 +46,23 @@ impl Cluster {
         mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing).unwrap();
         mount(Some(&folder.path().join("hosts")), "/etc/hosts", nothing, MsFlags::MS_BIND, nothing).unwrap();
         let (running, members) = (RefCell::default(), RefCell::default());
-        Self { service, program, folder, network, running, members }
+        Self { service, program, folder, network, running, members, links: None }
+    }
+
+    /// Each node with a link of its own. Nobody has an address before.
+    pub fn apart(self, links: Rc<Links>) -> Self {
+        Self { links: Some(links), ..self }
     }
 
     pub fn ip(&self, node: u8) -> Ipv4Addr {
-        Ipv4Addr::new(127, 80, self.network, node)
+        match &self.links {
+            Some(links) => links.ip(node),
+            None => Ipv4Addr::new(127, 80, self.network, node),
+        }
+    }
+
+    pub fn process(&self, node: u8) -> u32 {
+        self.running.borrow()[&node].id()
     }
 
     pub fn id(&self, node: u8) -> String {
@@ -90,7 +107,10 @@ impl Cluster {
         let common = Common::new("the cluster's secret", others.into_iter().map(other).collect());
         let command = |arguments: Vec<String>| {
             let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
-            let mut command = Command::new(&self.program);
+            let mut command = match &self.links {
+                Some(_) => Links::command(node, &self.program),
+                None => Command::new(&self.program),
+            };
             command
                 .args(arguments)
                 .env_clear()
@@ -121,12 +141,6 @@ impl Cluster {
         let mut process = self.running.borrow_mut().remove(&node).expect("it runs");
         process.kill().unwrap();
         process.wait().unwrap();
-    }
-
-    /// Its links are cut, in both directions and without a word; and are there again.
-    pub fn silence(&self, node: u8, is_silent: bool) {
-        let process = Pid::from_raw(self.running.borrow()[&node].id() as i32);
-        kill(process, if is_silent { Signal::SIGSTOP } else { Signal::SIGCONT }).unwrap();
     }
 
     pub fn stop(&self, node: u8) {

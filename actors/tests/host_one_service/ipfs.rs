@@ -27,20 +27,27 @@ async fn post(address: Ipv4Addr, call: &str, body: Option<&str>) -> Option<Strin
     answer.status().is_success().then_some(text)
 }
 
-#[actix_rt::test]
-async fn a_pin_at_one_node_is_kept_by_all_and_by_who_comes_later() {
+/// Of files, and of pins.
+pub fn clusters() -> [Cluster; 2] {
     let package = "github.com/ipfs/kubo/cmd/ipfs";
     let files = cluster("ipfs", "ipfs", package, "osusergo,netgo,nofuse");
     let package = "github.com/ipfs-cluster/ipfs-cluster/cmd/ipfs-cluster-service";
-    let pins = cluster("ipfs-cluster", "ipfs-cluster", package, "osusergo,netgo");
-    let join = async |node: u8, members: &[u8]| {
-        for cluster in [&files, &pins] {
-            cluster.set_members(members);
-        }
-        files.start(node, None, &[]);
-        files.wait("ipfs", async || post(files.ip(node), "5001/api/v0/id", None).await).await;
-        pins.start(node, None, &[]);
-    };
+    [files, cluster("ipfs-cluster", "ipfs-cluster", package, "osusergo,netgo")]
+}
+
+pub async fn join([files, pins]: [&Cluster; 2], node: u8, members: &[u8]) {
+    for cluster in [files, pins] {
+        cluster.set_members(members);
+    }
+    files.start(node, None, &[]);
+    files.wait("ipfs", async || post(files.ip(node), "5001/api/v0/id", None).await).await;
+    pins.start(node, None, &[]);
+}
+
+#[actix_rt::test]
+async fn a_pin_at_one_node_is_kept_by_all_and_by_who_comes_later() {
+    let [files, pins] = clusters();
+    let join = async |node: u8, members: &[u8]| join([&files, &pins], node, members).await;
     join(1, &[1]).await;
     join(2, &[1, 2]).await;
     let part = "--part\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nkept by all\r\n--part--\r\n";

@@ -31,20 +31,31 @@ fn start(cluster: &Cluster, node: u8) {
     cluster.start(node, None, &[("OLRIC_SERVER_CONFIG", &config)]);
 }
 
-#[actix_rt::test]
-async fn one_cache_keeps_each_value_twice_and_heals_by_itself() {
+pub fn cluster(network: u8) -> Cluster {
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../services/olric");
     let server =
         program::built(&module, ".", (false, "osusergo,netgo"), Path::new(TEMPORARY).join("olric-server"));
-    let cluster = Cluster::new("olric", server, 2);
-    let members = async |node: u8, wanted: usize| {
-        let what = format!("an Olric of {wanted} at {node}");
-        cluster
-            .wait(&what, async || {
-                ask(&cluster, node, "CLUSTER.MEMBERS").filter(|it| *it == format!("*{wanted}"))
-            })
-            .await;
-    };
+    Cluster::new("olric", server, network)
+}
+
+async fn members(cluster: &Cluster, node: u8, wanted: usize) {
+    let what = format!("an Olric of {wanted} at {node}");
+    let count = format!("*{wanted}");
+    cluster.wait(&what, async || ask(cluster, node, "CLUSTER.MEMBERS").filter(|it| *it == count)).await;
+}
+
+pub async fn begin(cluster: &Cluster, nodes: u8) {
+    cluster.set_members(&(1..=nodes).collect::<Vec<_>>());
+    (1..=nodes).for_each(|node| start(cluster, node));
+    for node in 1..=nodes {
+        members(cluster, node, nodes.into()).await;
+    }
+}
+
+#[actix_rt::test]
+async fn one_cache_keeps_each_value_twice_and_heals_by_itself() {
+    let cluster = cluster(2);
+    let members = async |node: u8, wanted: usize| members(&cluster, node, wanted).await;
     // Two that do not know of each other, until they are told.
     cluster.set_members(&[1]);
     start(&cluster, 1);

@@ -12,6 +12,7 @@ use orama_actors::service::seat::{self, Seat};
 use orama_policy::JoinAs;
 
 use super::cluster::{Cluster, TEMPORARY};
+use super::links::{Cut, Links};
 use super::program;
 
 const JOINS: Option<JoinAs> = Some(JoinAs::Voter);
@@ -26,7 +27,7 @@ static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
     program::built(&module, package, (true, tags), Path::new(TEMPORARY).join("rqlited"))
 });
 
-fn cluster(network: u8) -> Cluster {
+pub fn cluster(network: u8) -> Cluster {
     Cluster::new("rqlite", PROGRAM.clone(), network)
 }
 
@@ -38,8 +39,24 @@ async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
 }
 
 /// What the profile asks.
-async fn is_ready(cluster: &Cluster, node: u8) -> Option<()> {
+pub async fn is_ready(cluster: &Cluster, node: u8) -> Option<()> {
     get(cluster.ip(node), "/readyz?sync&timeout=1s").await.map(drop)
+}
+
+/// All at the same moment, as when a release brings the service to nodes that have none.
+pub async fn begin(cluster: &Cluster, nodes: u8) {
+    cluster.set_members(&(1..=nodes).collect::<Vec<_>>());
+    for node in 1..=nodes {
+        let joins = match node {
+            1 => GOES_ON,
+            2..=FIVE => JOINS,
+            _ => Some(JoinAs::Replica),
+        };
+        cluster.start(node, joins, &[]);
+    }
+    for node in 1..=nodes {
+        cluster.wait("a database that is ready", async || is_ready(cluster, node).await).await;
+    }
 }
 
 async fn write(cluster: &Cluster, node: u8, statement: &str) {
@@ -314,29 +331,22 @@ const FIVE: u8 = 5;
 async fn no_write_that_was_acknowledged_is_lost_with_a_leader() {
     let kills = std::env::var("ORAMA_LEADERS").map_or(3, |text| text.parse().expect("a number of leaders"));
     let cluster = cluster(4);
-    let nodes: Vec<u8> = (1..=FIVE).collect();
-    cluster.set_members(&nodes);
-    // All at the same moment, as when a release brings the service to nodes that have none.
-    for node in &nodes {
-        cluster.start(*node, if *node == 1 { GOES_ON } else { JOINS }, &[]);
-    }
-    for node in &nodes {
-        cluster.wait("a database that is ready", async || is_ready(&cluster, *node).await).await;
-    }
+    let links = Rc::new(Links::new(4, FIVE));
+    let cluster = cluster.apart(Rc::clone(&links));
+    begin(&cluster, FIVE).await;
     write(&cluster, 1, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
     let (mut acknowledged, mut waits) = (0, Vec::new());
     for kill in 0..kills {
-        // Every other one is cut off, and comes back as if it still led.
-        let is_cut_off = kill % 2 == 1;
+        // Two of three are cut off instead, and go on as if they still led.
+        let cut = [None, Some(Cut::Outwards), Some(Cut::Both)][kill as usize % 3];
         let dies = cluster.wait("a leader", async || leader(&cluster, 1).await).await;
         let stays = 1 + dies % FIVE;
         let mut since = Instant::now();
         for number in 0..10 {
             if number == 5 {
-                if is_cut_off {
-                    cluster.silence(dies, true);
-                } else {
-                    cluster.cut(dies);
+                match cut {
+                    Some(cut) => links.cut(dies, cut),
+                    None => cluster.cut(dies),
                 }
                 since = Instant::now();
             }
@@ -346,15 +356,14 @@ async fn no_write_that_was_acknowledged_is_lost_with_a_leader() {
                 waits.push(since.elapsed());
             }
         }
-        if is_cut_off {
-            cluster.silence(dies, false);
-        } else {
-            cluster.start(dies, GOES_ON, &[]);
+        match cut {
+            Some(cut) => links.mend(dies, cut),
+            None => cluster.start(dies, GOES_ON, &[]),
         }
         cluster.wait("a database that is ready", async || is_ready(&cluster, dies).await).await;
     }
-    for node in &nodes {
-        rows(&cluster, *node, acknowledged).await;
+    for node in 1..=FIVE {
+        rows(&cluster, node, acknowledged).await;
     }
     waits.sort();
     let seconds = |place: usize| waits[place].as_secs_f64();

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Barrier, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
+use harness::{FakeNode, Gateway, Setting};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use orama_gateway::registry::{Leave, Node, Outcome, Registry, Role};
@@ -18,9 +19,11 @@ use orama_gateway::store::rqlite::Rqlite;
 use orama_gateway::store::sqlite::Sqlite;
 use orama_gateway::store::{Row, Sql, SqlError, Statement, Value, migrate};
 use orama_protocol::Redacted;
+use orama_protocol::enroll::NodeMessage;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::update::Release;
 
+mod harness;
 #[path = "../../../services/program.rs"]
 mod program;
 
@@ -346,6 +349,35 @@ fn no_acknowledged_write_is_lost_with_the_leader(folder: &Path, cluster: &mut Ve
         );
     }
     cluster.push(Rqlited::start(folder, leader, None));
+}
+
+/// The whole of an enrollment, in turn with the registry in a SQLite and in an RQLite of three. `cargo xtask bench cluster` wants more of
+/// them, and reads the last line.
+#[actix_web::test]
+async fn a_node_is_enrolled_whatever_keeps_the_registry() {
+    let wanted = std::env::var("ORAMA_ENROLLMENTS").map_or(2, |text| text.parse().expect("a number of nodes"));
+    let folder = tempfile::tempdir().unwrap();
+    let first = Rqlited::start(folder.path(), 31, None);
+    let _cluster = [first, Rqlited::start(folder.path(), 32, Some(31)), Rqlited::start(folder.path(), 33, Some(31))];
+    let shared = [31, 32, 33].map(|number| format!("http://{}:4001", ip(number))).to_vec();
+    let on_rqlite = Setting { rqlite: shared, ..Setting::default() };
+    let gateways = [Gateway::start().await, Gateway::start_with(on_rqlite).await];
+    let mut seconds = [vec![], vec![]];
+    for key in 1..=wanted {
+        for (gateway, seconds) in gateways.iter().zip(&mut seconds) {
+            let begun = Instant::now();
+            let mut node = FakeNode::waiting(gateway, "ABCD2345", key).await;
+            gateway.enroll_node(&mut node, "ABCD2345", "203.0.113.7").await;
+            node.say(NodeMessage::Provisioned).await;
+            assert_eq!(node.closed().await, "enrolled");
+            seconds.push(begun.elapsed().as_secs_f64());
+        }
+    }
+    let [sqlite, rqlite] = seconds.map(|mut all| {
+        all.sort_by(f64::total_cmp);
+        all[all.len() / 2]
+    });
+    println!("enrollments {wanted} sqlite {sqlite:.4} rqlite {rqlite:.4}");
 }
 
 /// The disk of the one that leads is full: it leads no more, and the others go on.

@@ -1,5 +1,6 @@
-//! `cargo xtask bench cluster`: how long a client cannot write when the leader of the nodes' database dies, and that nothing is lost by it. The
-//! measurement is a test of the actors' (actors/tests/host_one_service/rqlite.rs), with more leaders.
+//! `cargo xtask bench cluster`: what it costs that the nodes are one. How long a client cannot write when the leader of their database dies, and
+//! that nothing is lost by it; how much longer an enrollment takes than with a database in one place; and what a node's services need while
+//! nobody uses them, alone and as one of six. The measurements are tests beside what they measure.
 
 use std::process::{ExitStatus, Stdio};
 
@@ -8,7 +9,9 @@ use crate::workspace::{Workspace, cargo};
 
 /// From the leader's death to the next write that is acknowledged, seconds.
 const MEDIAN_LIMIT: f64 = 5.0;
-const TEST: &str = "rqlite::no_write_that_was_acknowledged_is_lost_with_a_leader";
+/// An enrollment on RQLite against one on SQLite.
+const ENROLLMENT_LIMIT: f64 = 1.5;
+const ENROLLMENTS: &str = "50";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
@@ -16,43 +19,96 @@ pub enum ClusterError {
     Setup(#[from] SetupError),
     #[error("cannot start cargo")]
     Start(#[source] std::io::Error),
-    #[error("the measurement failed ({0}); is this root?")]
-    Failed(ExitStatus),
-    #[error("the measurement said {0:?}")]
-    Answer(String),
-    #[error("a client waits {0:.1} s for the next leader, more than {MEDIAN_LIMIT} s")]
-    Slow(f64),
+    #[error("the measurement {test} failed ({status}); is this root?")]
+    Failed { test: &'static str, status: ExitStatus },
+    #[error("the measurement said nothing of {0:?}")]
+    Answer(&'static str),
+    #[error("{what} is {found:.2}, more than {limit}")]
+    Slow { what: &'static str, found: f64, limit: f64 },
 }
+
+/// A test that prints what it measured: words, each with its number behind it.
+struct Measurement {
+    package: &'static str,
+    program: &'static str,
+    test: &'static str,
+}
+
+const LEADERS: Measurement = Measurement {
+    package: "orama-actors",
+    program: "host_one_service",
+    test: "rqlite::no_write_that_was_acknowledged_is_lost_with_a_leader",
+};
+const ENROLLING: Measurement = Measurement {
+    package: "orama-gateway",
+    program: "host_registry",
+    test: "a_node_is_enrolled_whatever_keeps_the_registry",
+};
+/// Each with its test.
+const IDLE: [(&str, &str); 3] = [
+    ("rqlite; the gateways' registry is another", "idle::rqlite_at_rest"),
+    ("olric", "idle::olric_at_rest"),
+    ("ipfs and ipfs-cluster", "idle::ipfs_at_rest"),
+];
 
 pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
     setup::ensure(For::Bench)?;
-    let mut command = cargo();
-    command.current_dir(&workspace.root).env("ORAMA_LEADERS", leaders.to_string());
-    command.args(["test", "--quiet", "--package", "orama-actors", "--test", "host_one_service", "--"]);
-    command.args(["--exact", "--nocapture", TEST]);
-    let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
-    if !output.status.success() {
-        return Err(ClusterError::Failed(output.status));
-    }
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let (acknowledged, median, worst) = parse(&text).ok_or(ClusterError::Answer(text))?;
+    let of = LEADERS.run(workspace, &[("ORAMA_LEADERS", &leaders.to_string())])?;
+    let median = of.number("median")?;
     println!(
         "{leaders} leaders of five rqlited killed or cut off under writes, seconds until the next write is acknowledged"
     );
     println!("{:<48} {median:>8.2}  (limit {MEDIAN_LIMIT})", "median");
-    println!("{:<48} {worst:>8.2}", "worst");
-    println!("{:<48} {acknowledged:>8}  none lost", "acknowledged writes");
-    if median > MEDIAN_LIMIT { Err(ClusterError::Slow(median)) } else { Ok(()) }
+    println!("{:<48} {:>8.2}", "worst", of.number("worst")?);
+    println!("{:<48} {:>8}  none lost", "acknowledged writes", of.number("acknowledged")?);
+
+    let of = ENROLLING.run(workspace, &[("ORAMA_ENROLLMENTS", ENROLLMENTS)])?;
+    let ratio = of.number("rqlite")? / of.number("sqlite")?;
+    println!("\n{ENROLLMENTS} enrollments through a gateway, median against those with a SQLite of its own");
+    println!("{:<48} {ratio:>8.2}  (limit {ENROLLMENT_LIMIT})", "an RQLite of three");
+
+    println!("\nservices of a node that nobody uses: thousandths of a processor, and bytes sent a second");
+    println!("{:<48} {:>8} {:>8} {:>8} {:>8}", "", "alone", "of six", "alone", "of six");
+    for (name, test) in IDLE {
+        let of = Measurement { test, ..LEADERS }.run(workspace, &[])?;
+        let [alone, six] = [("cpu_alone", "bytes_alone"), ("cpu_of_six", "bytes_of_six")]
+            .map(|(cpu, bytes)| Ok::<_, ClusterError>((of.number(cpu)?, of.number(bytes)?)));
+        let ((cpu_alone, bytes_alone), (cpu_of_six, bytes_of_six)) = (alone?, six?);
+        println!("{name:<48} {cpu_alone:>8.1} {cpu_of_six:>8.1} {bytes_alone:>8.0} {bytes_of_six:>8.0}");
+    }
+    for (what, found, limit) in [
+        ("a client's median wait for the next leader", median, MEDIAN_LIMIT),
+        ("an enrollment on RQLite against one on SQLite", ratio, ENROLLMENT_LIMIT),
+    ] {
+        if found > limit {
+            return Err(ClusterError::Slow { what, found, limit });
+        }
+    }
+    Ok(())
 }
 
-/// `leaders 3 acknowledged 30 median 1.20 worst 2.30`, among what the test runner says.
-fn parse(text: &str) -> Option<(u32, f64, f64)> {
-    text.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [.., "acknowledged", acknowledged, "median", median, "worst", worst] => {
-            Some((acknowledged.parse().ok()?, median.parse().ok()?, worst.parse().ok()?))
+impl Measurement {
+    fn run(&self, workspace: &Workspace, settings: &[(&str, &str)]) -> Result<Measured, ClusterError> {
+        let mut command = cargo();
+        command.current_dir(&workspace.root).envs(settings.iter().copied());
+        command.args(["test", "--quiet", "--package", self.package, "--test", self.program, "--"]);
+        command.args(["--exact", "--nocapture", "--include-ignored", self.test]);
+        let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
+        if !output.status.success() {
+            return Err(ClusterError::Failed { test: self.test, status: output.status });
         }
-        _ => None,
-    })
+        Ok(Measured(String::from_utf8_lossy(&output.stdout).into_owned()))
+    }
+}
+
+/// Among what the test runner says.
+struct Measured(String);
+
+impl Measured {
+    fn number(&self, name: &'static str) -> Result<f64, ClusterError> {
+        let mut words = self.0.split_whitespace().skip_while(|word| *word != name);
+        words.nth(1).and_then(|word| word.parse().ok()).ok_or(ClusterError::Answer(name))
+    }
 }
 
 #[cfg(test)]
@@ -61,8 +117,9 @@ mod tests {
 
     #[test]
     fn the_answer_is_found_among_other_lines() {
-        let text = "running 1 test\nleaders 3 acknowledged 30 median 1.20 worst 2.30\n.\n";
-        assert_eq!(parse(text), Some((30, 1.2, 2.3)));
-        assert_eq!(parse("leaders 3"), None);
+        let measured = Measured("running 1 test\nleaders 3 acknowledged 30 median 1.20\n.\n".into());
+        assert_eq!(measured.number("acknowledged").unwrap(), 30.0);
+        assert_eq!(measured.number("median").unwrap(), 1.2);
+        assert!(measured.number("worst").is_err());
     }
 }

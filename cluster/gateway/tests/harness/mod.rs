@@ -52,11 +52,13 @@ pub struct Setting {
     pub overlay: Option<[u8; 3]>,
     /// The test plays the owner of the mesh itself, at this socket in the folder.
     pub own_mesh: Option<fn(&Path)>,
+    /// Where the registry is; none: in a SQLite of its own.
+    pub rqlite: Vec<String>,
 }
 
 impl Default for Setting {
     fn default() -> Self {
-        Self { mesh: true, guardians: 3, overlay: None, own_mesh: None }
+        Self { mesh: true, guardians: 3, overlay: None, own_mesh: None, rqlite: vec![] }
     }
 }
 
@@ -81,7 +83,7 @@ impl Gateway {
             None if setting.mesh => mesh.listen(),
             None => {}
         }
-        let text = configuration(folder.path(), octets, setting.mesh);
+        let text = configuration(folder.path(), octets, &setting);
         // For the commands that run beside the gateway.
         std::fs::write(folder.path().join("gateway.toml"), &text).unwrap();
         let config = Config::parse("test.toml", &text).unwrap();
@@ -219,18 +221,19 @@ impl Gateway {
     }
 }
 
-fn configuration(folder: &Path, octets: [u8; 3], mesh: bool) -> String {
+fn configuration(folder: &Path, octets: [u8; 3], setting: &Setting) -> String {
     let network = octets.map(|octet| octet.to_string()).join(".");
     let control: PathBuf = folder.join("mesh.sock");
     let section = format!("[mesh]\ncontrol = \"{}\"\nendpoint = \"10.0.2.2:51821\"\n", control.display());
     format!(
         "[public]\nlisten = \"127.0.0.1:0\"\n[local]\nlisten = \"127.0.0.1:0\"\n\
-         [store]\npath = \"{}/data/gateway.db\"\n\
+         [store]\npath = \"{}/data/gateway.db\"\nrqlite = {:?}\n\
          [overlay]\nnetwork = \"{network}.0/24\"\naddress = \"{network}.1\"\n\
          [agent]\nport = {}\ntimeout_seconds = 3\n[updates]\nwave_pause_minutes = 0\n{}",
         folder.display(),
+        setting.rqlite,
         free_port(),
-        if mesh { section } else { String::new() },
+        if setting.mesh { section } else { String::new() },
     )
 }
 

@@ -1,0 +1,82 @@
+//! What it costs a node that nobody uses to have its services in common with five others. `cargo xtask bench cluster` reads the lines.
+
+use std::fs;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::cluster::Cluster;
+use super::links::Links;
+use super::{ipfs, olric, rqlite};
+
+const SIX: u8 = 6;
+/// Until they have found each other and rest.
+const SETTLE: Duration = Duration::from_secs(30);
+const MEASURED: Duration = Duration::from_secs(60);
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Processor time and bytes sent since the start, of all nodes together.
+fn spent(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
+    let (mut seconds, mut bytes) = (0.0, 0.0);
+    for node in 1..=nodes {
+        for cluster in clusters {
+            let stat = fs::read_to_string(format!("/proc/{}/stat", cluster.process(node))).unwrap();
+            let after_name = stat.rsplit_once(") ").unwrap().1;
+            let ticks = after_name.split(' ').skip(11).take(2).map(|field| field.parse::<f64>().unwrap());
+            seconds += ticks.sum::<f64>() / TICKS_PER_SECOND;
+        }
+        let devices = fs::read_to_string(format!("/proc/{}/net/dev", clusters[0].process(node))).unwrap();
+        let link = devices.lines().find_map(|line| line.trim().strip_prefix("eth0:")).unwrap();
+        bytes += link.split_whitespace().nth(8).unwrap().parse::<f64>().unwrap();
+    }
+    (seconds, bytes)
+}
+
+/// Of each node: thousandths of a processor, and bytes a second.
+async fn at_rest(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
+    tokio::time::sleep(SETTLE).await;
+    let before = spent(clusters, nodes);
+    tokio::time::sleep(MEASURED).await;
+    let after = spent(clusters, nodes);
+    let each = |before: f64, after: f64| (after - before) / MEASURED.as_secs_f64() / f64::from(nodes);
+    (each(before.0, after.0) * 1000.0, each(before.1, after.1))
+}
+
+fn told(nodes: u8, (cpu, bytes): (f64, f64)) {
+    let which = if nodes == 1 { "alone" } else { "of_six" };
+    println!("cpu_{which} {cpu:.2} bytes_{which} {bytes:.0}");
+}
+
+/// Each test is a thread, with a network and mounts of its own.
+#[actix_rt::test]
+#[ignore = "minutes: cargo xtask bench cluster"]
+async fn rqlite_at_rest() {
+    for nodes in [1, SIX] {
+        let cluster = rqlite::cluster(20).apart(Rc::new(Links::new(20, nodes)));
+        rqlite::begin(&cluster, nodes).await;
+        told(nodes, at_rest(&[&cluster], nodes).await);
+    }
+}
+
+#[actix_rt::test]
+#[ignore = "minutes: cargo xtask bench cluster"]
+async fn olric_at_rest() {
+    for nodes in [1, SIX] {
+        let cluster = olric::cluster(21).apart(Rc::new(Links::new(21, nodes)));
+        olric::begin(&cluster, nodes).await;
+        told(nodes, at_rest(&[&cluster], nodes).await);
+    }
+}
+
+#[actix_rt::test]
+#[ignore = "minutes: cargo xtask bench cluster"]
+async fn ipfs_at_rest() {
+    for nodes in [1, SIX] {
+        let both = ipfs::clusters();
+        let links = Rc::new(Links::new(22, nodes));
+        let [files, pins] = both.map(|cluster| cluster.apart(Rc::clone(&links)));
+        for node in 1..=nodes {
+            ipfs::join([&files, &pins], node, &(1..=node).collect::<Vec<_>>()).await;
+        }
+        told(nodes, at_rest(&[&files, &pins], nodes).await);
+    }
+}

@@ -1,0 +1,93 @@
+//! A network in which each node has a link of its own, so that one can be cut, also in one direction only, and its traffic counted.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
+const IP: &str = "/sbin/ip";
+/// Of nobody: what is sent there is lost without a word.
+const NOWHERE: &str = "02:00:00:00:00:ff";
+/// This test's own place in the network.
+const TEST: u8 = 254;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Cut {
+    /// What it says is lost, and it hears the others.
+    Outwards,
+    Both,
+}
+
+pub struct Links {
+    network: u8,
+    nodes: u8,
+}
+
+impl Links {
+    /// For nodes 1 to `nodes`, known to this thread and its children only, like its mounts.
+    pub fn new(network: u8, nodes: u8) -> Self {
+        fs::create_dir_all("/run/netns").unwrap();
+        mount(Some("netns"), "/run/netns", Some("tmpfs"), MsFlags::empty(), None::<&Path>).unwrap();
+        unshare(CloneFlags::CLONE_NEWNET).expect("run as root: cargo xtask test host");
+        let links = Self { network, nodes };
+        ip("link set lo up");
+        ip("link add switch type bridge forward_delay 0");
+        ip(&format!("address add {}/24 dev switch", links.ip(TEST)));
+        ip("link set switch up");
+        for node in 1..=nodes {
+            ip(&format!("netns add node{node}"));
+            ip(&format!("link add port{node} type veth peer name eth0 netns node{node}"));
+            ip(&format!("link set port{node} master switch up"));
+            inside(node, "link set lo up");
+            inside(node, &format!("address add {}/24 dev eth0", links.ip(node)));
+            inside(node, "link set eth0 up");
+        }
+        links
+    }
+
+    pub fn ip(&self, node: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, 80, self.network, node)
+    }
+
+    /// A program at this node.
+    pub fn command(node: u8, program: &Path) -> Command {
+        let mut command = Command::new(IP);
+        command.args(["netns", "exec", &name(node)]).arg(program);
+        command
+    }
+
+    pub fn cut(&self, node: u8, cut: Cut) {
+        self.each_way(node, cut, |from, to| {
+            inside(from, &format!("neigh replace {to} lladdr {NOWHERE} dev eth0 nud permanent"));
+        });
+    }
+
+    pub fn mend(&self, node: u8, cut: Cut) {
+        self.each_way(node, cut, |from, to| inside(from, &format!("neigh del {to} dev eth0")));
+    }
+
+    fn each_way(&self, node: u8, cut: Cut, change: impl Fn(u8, Ipv4Addr)) {
+        for other in (1..=self.nodes).filter(|other| *other != node) {
+            change(node, self.ip(other));
+            if matches!(cut, Cut::Both) {
+                change(other, self.ip(node));
+            }
+        }
+    }
+}
+
+fn name(node: u8) -> String {
+    format!("node{node}")
+}
+
+fn inside(node: u8, arguments: &str) {
+    ip(&format!("netns exec {} {IP} {arguments}", name(node)));
+}
+
+fn ip(arguments: &str) {
+    let status = Command::new(IP).args(arguments.split(' ')).stdin(Stdio::null()).status();
+    assert!(status.expect("Debian's package iproute2").success(), "ip {arguments}");
+}
