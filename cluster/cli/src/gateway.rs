@@ -1,9 +1,12 @@
 //! HTTP to the gateway and, for the registration code, to a node: bounded in time and size, no redirects.
 //! Knows status codes and error bodies; what an answer means is for the commands.
 
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+mod nodes;
+
+use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
+use orama_protocol::gateway::CLUSTER_PATH;
 use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody, Redacted};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,10 +15,11 @@ use ureq::config::Config;
 use ureq::http::{HeaderValue, Response, Uri};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::typestate::WithBody;
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{Connector, DefaultConnector, NextTimeout};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::Connector;
 use ureq::{Agent, Body, RequestBuilder};
 
+use self::nodes::Nodes;
 use crate::failure::{Exit, Failure};
 use crate::text;
 
@@ -26,8 +30,6 @@ const CONNECT_SECONDS: u64 = 10;
 
 /// In the certificate of all nodes' gateways (`orama_policy::Common`).
 const OWN_NAME: &str = "gateway.orama.internal";
-/// Most addresses that are tried in turn.
-const NODES_MAX: usize = 16;
 
 /// Whose certificates are good.
 pub enum Trust {
@@ -101,22 +103,9 @@ pub struct Gateway {
 
 /// The gateway of a cluster's own nodes.
 struct Own {
-    /// As nodes may call it, each with where it was found.
-    urls: Vec<(String, SocketAddr)>,
+    nodes: Nodes,
     /// SHA-256 of the certificate that all of them have.
     fingerprint: [u8; 32],
-}
-
-/// All nodes of a cluster have one gateway, with one certificate for this name. Any of them will do.
-#[derive(Debug)]
-struct Nodes(Vec<SocketAddr>);
-
-impl Resolver for Nodes {
-    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let mut found = self.empty();
-        self.0.iter().take(NODES_MAX).for_each(|address| found.push(*address));
-        Ok(found)
-    }
 }
 
 impl Gateway {
@@ -169,9 +158,9 @@ impl Gateway {
             .max_redirects(0)
             .proxy(None)
             .timeout_connect(Some(Duration::from_secs(CONNECT_SECONDS)));
-        let addresses = found_at.iter().map(|(_, address)| *address).collect();
-        let agent = Agent::with_parts(config.build(), DefaultConnector::default(), Nodes(addresses));
-        let own = Some(Own { urls: found_at, fingerprint });
+        let nodes = Nodes::new(found_at);
+        let agent = Agent::with_parts(config.build(), nodes.clone(), nodes.clone());
+        let own = Some(Own { nodes, fingerprint });
         Ok(Self { agent, base: format!("https://{OWN_NAME}"), key, own })
     }
 
@@ -192,15 +181,12 @@ impl Gateway {
         self.own.is_some()
     }
 
-    /// How a new node may be told to call the gateway of a cluster's own nodes: the first that takes a connection, and the SHA-256
+    /// How a new node may be told to call the gateway of a cluster's own nodes: one that answers, and the SHA-256
     /// of its certificate.
     pub fn own(&self) -> Option<(&str, [u8; 32])> {
-        let Own { urls, fingerprint } = self.own.as_ref()?;
-        let takes = |(_, address): &&(String, SocketAddr)| {
-            TcpStream::connect_timeout(address, Duration::from_secs(CONNECT_SECONDS)).is_ok()
-        };
-        let (url, _) = urls.iter().find(takes).or_else(|| urls.first())?;
-        Some((url, *fingerprint))
+        let Own { nodes, fingerprint } = self.own.as_ref()?;
+        let _any_answer = self.get_as(CLUSTER_PATH, None);
+        Some((nodes.url()?, *fingerprint))
     }
 
     pub fn has_key(&self) -> bool {

@@ -160,7 +160,11 @@ struct Authority {
 
 impl Authority {
     fn new() -> Self {
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        Self::named(Vec::new())
+    }
+
+    fn named(names: Vec<String>) -> Self {
+        let mut params = CertificateParams::new(names).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self { issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap() }
     }
@@ -226,4 +230,19 @@ fn tls_is_taken_from_the_given_ca_only() {
         1,
         "no key went to a stranger"
     );
+}
+
+#[test]
+fn a_node_that_is_dead_cut_off_or_a_stranger_is_passed_over() {
+    const NAME: &str = "gateway.orama.internal";
+    let (cluster, orama) = (Authority::named(vec![NAME.into()]), Orama::new());
+    orama.file("cluster.pem", &cluster.pem());
+    let ((good, answered), (stranger, overheard)) = (cluster.gateway(NAME), Authority::new().gateway(NAME));
+    let urls = format!("https://127.0.0.1:{},https://{},{stranger},{good}", closed_port(), accept_with(drop));
+    let ran = orama.run(
+        &["monitor", "report", "--api-key-file", "api.key", "--ca", "cluster.pem", "--gateway", &urls],
+        "",
+    );
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!((answered.lock().unwrap().len(), overheard.lock().unwrap().len()), (1, 0));
 }
