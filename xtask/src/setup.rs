@@ -63,6 +63,7 @@ const PACKAGES: [(For, &[&str]); 4] = [
         For::Test,
         &[
             "dnsmasq-base", // the DHCP server of the uplink's host test and of segments with several machines
+            "pebble",       // a certificate authority that speaks ACME
             "python3-venv", // other wallets, which crates/wallet is tested against
         ],
     ),

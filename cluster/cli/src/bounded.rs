@@ -33,3 +33,12 @@ pub fn read_secret_from(stream: impl Read, limit_bytes: u64) -> io::Result<Zeroi
         }
     }
 }
+
+/// From standard input when the path is `-`.
+pub fn read_secret_or_stdin(path: &Path, limit_bytes: u64) -> io::Result<Zeroizing<String>> {
+    if path == Path::new("-") {
+        read_secret_from(io::stdin().lock(), limit_bytes)
+    } else {
+        read_secret(path, limit_bytes)
+    }
+}

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use orama_protocol::Redacted;
-use orama_protocol::gateway::{GivenCertificate, PUBLIC_CERTIFICATE_PATH, PublicCertificate};
+use orama_protocol::gateway::{
+    ACME_PATH, AcmeRequest, GivenCertificate, PUBLIC_CERTIFICATE_PATH, PublicCertificate,
+};
 
 use crate::bounded;
 use crate::failure::{Exit, Failure};
@@ -13,33 +15,47 @@ use crate::output::Output;
 
 /// Longest file, bytes; a chain of four has about 8 KiB.
 const LIMIT_BYTES: u64 = 64 * 1024;
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 #[derive(Args)]
 pub struct CertificateArgs {
     /// By which browsers and other programs call the gateways, for example orama.example.com.
     #[arg(long, value_name = "NAME")]
     name: String,
+    /// The gateways get it from Let's Encrypt, or from this ACME directory, and renew it. With this you accept the authority's terms.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = LETS_ENCRYPT)]
+    #[arg(required_unless_present = "chain", conflicts_with_all = ["chain", "key"])]
+    acme: Option<String>,
+    /// PEM file with the CA of the directory's own certificate, for a private authority.
+    #[arg(long, value_name = "FILE", conflicts_with = "chain")]
+    acme_ca: Option<PathBuf>,
     /// PEM file with the certificate for it and those that lead to its CA, as ACME clients write it (fullchain.pem).
-    #[arg(long, value_name = "FILE")]
-    chain: PathBuf,
+    #[arg(long, value_name = "FILE", requires = "key")]
+    chain: Option<PathBuf>,
     /// PEM file with its private key.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    #[arg(long, value_name = "FILE", requires = "chain")]
+    key: Option<PathBuf>,
 }
 
 pub fn run(args: &CertificateArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let read = |path: &PathBuf| {
         bounded::read_secret(path, LIMIT_BYTES)
+            .map(|mut text| std::mem::take(&mut *text))
             .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display())))
     };
-    let (mut certificate, mut key) = (read(&args.chain)?, read(&args.key)?);
-    let given = GivenCertificate {
-        name: args.name.clone(),
-        certificate: std::mem::take(&mut *certificate),
-        key: Redacted::new(std::mem::take(&mut *key)),
+    let name = args.name.clone();
+    let answer = if let (Some(chain), Some(key)) = (&args.chain, &args.key) {
+        let given = GivenCertificate { name, certificate: read(chain)?, key: Redacted::new(read(key)?) };
+        gateway.post(PUBLIC_CERTIFICATE_PATH, &given)
+    } else {
+        let directory = args.acme.clone().unwrap_or_default();
+        let directory_ca = args.acme_ca.as_ref().map(read).transpose()?;
+        output.progress(&format!("ordering a certificate for {name} at {directory}"));
+        gateway.post(ACME_PATH, &AcmeRequest { name, directory, directory_ca })
     };
-    let failed = |error: CallError| error.into_failure("the gateways do not take the certificate");
-    let body = gateway.post(PUBLIC_CERTIFICATE_PATH, &given).map_err(failed)?;
+    let failed =
+        |error: CallError| error.into_failure(&format!("cannot set up a certificate for {}", args.name));
+    let body = answer.map_err(failed)?;
     let shown: PublicCertificate = gateway::decode(PUBLIC_CERTIFICATE_PATH, &body).map_err(failed)?;
     output.pass(&body, || format!("every gateway of the cluster answers for https://{} now", shown.name));
     Ok(())

@@ -1,19 +1,9 @@
 //! What a report of the fleet means: how many nodes may still fail, and what needs a person.
 
-use std::collections::BTreeSet;
-
-use orama_protocol::gateway::{CustodyReport, FleetReport, NodeReport};
+use orama_protocol::gateway::{FleetReport, Need, NodeReport};
 use orama_protocol::peers::VOTERS;
 
 use crate::text::printable;
-
-/// Something that does not mend itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Need {
-    pub what: String,
-    /// What to type or to do.
-    pub next: String,
-}
 
 /// Hosts without an agent have no health of their own to report.
 pub fn is_node(node: &NodeReport) -> bool {
@@ -52,47 +42,10 @@ pub fn may_fail(report: &FleetReport) -> usize {
     keys.fold(data, usize::min)
 }
 
-/// The most urgent first.
+/// What needs a person, the most urgent first, as the gateway says it.
 pub fn needs(report: &FleetReport) -> Vec<Need> {
-    let mut needs = Vec::new();
-    let mut need = |what: String, next: &str| needs.push(Need { what, next: next.into() });
-    if !report.alarms.is_empty() {
-        let about: BTreeSet<String> =
-            report.alarms.iter().map(|alarm| printable(&alarm.node_id, 64)).collect();
-        let next = match report.alarms.iter().all(|alarm| alarm.kind == "update-stopped") {
-            true => "see `orama node update` for the nodes that fell back, and what they said last",
-            false => "find out whether it was you; then `orama node approve ID` or `orama node revoke ID`",
-        };
-        need(format!("alarm about {}", about.into_iter().collect::<Vec<_>>().join(", ")), next);
-    }
-    let keys_of = |wanted: fn(&CustodyReport) -> bool| -> Vec<String> {
-        let nodes = report.nodes.iter().filter(|node| node.custody.as_ref().is_some_and(wanted));
-        nodes.map(|node| printable(&node.node_id, 64)).collect()
-    };
-    let locked = keys_of(|custody| custody.reachable < custody.k);
-    if !locked.is_empty() {
-        need(
-            format!("too few guardians answer for the key of {}", locked.join(", ")),
-            "bring the guardians back before anything reboots",
-        );
-    }
-    let unwell = nodes(report).filter(|node| !is_well(node));
-    let unwell: Vec<String> = unwell.map(|node| printable(&node.node_id, 64)).collect();
-    if !unwell.is_empty() {
-        let verb = if unwell.len() == 1 { "is" } else { "are" };
-        need(
-            format!("{} {verb} not healthy", unwell.join(", ")),
-            "see `orama node status --node-id ID` for the reason",
-        );
-    }
-    let scarce = keys_of(|custody| custody.keeper == "guardians" && custody.reachable == custody.k);
-    if !scarce.is_empty() {
-        need(
-            format!("no guardian to spare for the key of {}", scarce.join(", ")),
-            "bring one back or add one: with one fewer the node does not open after a reboot",
-        );
-    }
-    needs
+    let shown = |need: &Need| Need { what: printable(&need.what, 1000), next: printable(&need.next, 300) };
+    report.needs.iter().map(shown).collect()
 }
 
 #[cfg(test)]
@@ -113,7 +66,12 @@ pub mod tests {
             })
         };
         let nodes: Vec<_> = (0..all).map(node).collect();
-        serde_json::from_value(json!({ "at": "2026-12-23T08:00:00Z", "nodes": nodes })).unwrap()
+        let needs = match down {
+            0 => json!([]),
+            _ => json!([{ "what": "node-10.0.0.0 is not healthy", "next": "see `orama node status`" }]),
+        };
+        serde_json::from_value(json!({ "at": "2026-12-23T08:00:00Z", "nodes": nodes, "needs": needs }))
+            .unwrap()
     }
 
     #[test]
@@ -131,14 +89,5 @@ pub mod tests {
         ] {
             assert_eq!(verdict(&report(all, down, answer)), expected);
         }
-    }
-
-    #[test]
-    fn what_locks_nodes_comes_before_what_is_down() {
-        let said = |report| needs(&report).into_iter().map(|need| need.what).collect::<Vec<_>>();
-        assert!(said(report(6, 0, 5)).is_empty());
-        let said = said(report(2, 1, 2));
-        assert_eq!(said[0], "too few guardians answer for the key of node-10.0.0.0, node-10.0.0.1");
-        assert_eq!(said[1..], ["node-10.0.0.0 is not healthy"]);
     }
 }

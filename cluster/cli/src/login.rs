@@ -1,4 +1,4 @@
-//! `orama login`: the owner's wallet in place of an API key. One file in the configuration folder has what all other commands then
+//! `orama login`: a wallet in place of an API key. One file in the configuration folder has what all other commands then
 //! need: where the gateways are, their certificate, and the credential.
 
 use std::path::PathBuf;
@@ -28,6 +28,9 @@ const REPORT_PATH: &str = "/v1/fleet/report";
 
 #[derive(Args)]
 pub struct LoginArgs {
+    /// Address of the cluster's owner, when that is not you: only gateways that it vouches for are trusted.
+    #[arg(long, value_name = "ADDRESS")]
+    owner: Option<Address>,
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -82,7 +85,7 @@ fn each(urls: &str) -> impl Iterator<Item = &str> {
 pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let (urls, ca) = connection.place()?;
     let wallet = Wallet::find(&args.wallet)?;
-    let (certificate, owner, vouched) = match ca {
+    let (certificate, owner, vouched) = match ca.filter(|_| args.owner.is_none()) {
         // Who trusts the gateway vouches for it, so that the next machine needs the wallet alone.
         Some(ca) => {
             let (signature, owner) = vouch(&wallet, &ca, output)?;
@@ -93,13 +96,31 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
             (certificate, owner, None)
         }
     };
+    let operator = match args.owner {
+        None => owner,
+        Some(expected) if expected == owner => wallet.address()?,
+        Some(expected) => {
+            return Err(Failure::new(
+                Exit::Unauthorized,
+                format!("this gateway belongs to {owner}, not to {expected}"),
+            )
+            .next("check the gateway's address and the owner's"));
+        }
+    };
     let sha256 = gateway::fingerprint(certificate.as_bytes())?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = UtcSeconds::from_unix_seconds(now)
         .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is wrong"))?;
-    let sign_in = SignIn::new(owner, sha256, now).map_err(|error| Failure::because(Exit::Failed, &error))?;
-    output.progress(&format!("signing in as {owner}"));
-    let signature = wallet.sign_as(&owner, &sign_in.to_string())?;
+    let sign_in =
+        SignIn::new(operator, sha256, now).map_err(|error| Failure::because(Exit::Failed, &error))?;
+    output.progress(&format!("signing in as {operator}"));
+    let signature =
+        wallet.sign_as(&operator, &sign_in.to_string()).map_err(|failure| match failure.exit {
+            Exit::Unauthorized => {
+                failure.next("if the cluster is somebody else's, name its owner with --owner ADDRESS")
+            }
+            _ => failure,
+        })?;
     let credential = Redacted::new(sign_in.credential(&signature));
     let mut session = Session { gateway: urls, certificate, credential };
     let gateway = session.open()?;
@@ -120,9 +141,10 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
     write_private(&path, zeroize::Zeroizing::new(text).as_bytes())?;
     let until = sign_in.until().map(|until| until.to_string()).unwrap_or_default();
     let json = serde_json::json!({
-        "status": "signed in", "owner": owner.to_string(), "until": until, "gateway": session.gateway,
+        "status": "signed in", "owner": owner.to_string(), "wallet": operator.to_string(),
+        "until": until, "gateway": session.gateway,
     });
-    let said = format!("signed in as {owner} until {until}; `orama status` shows the cluster");
+    let said = format!("signed in as {operator} until {until}; `orama status` shows the cluster");
     output.answer(&json, &said);
     Ok(())
 }
@@ -159,7 +181,11 @@ fn ask(urls: &str) -> Result<(String, Address), Failure> {
             break;
         }
     }
-    let known: ClusterIdentity = gateway::decode(CLUSTER_PATH, &answer?).map_err(failed)?;
+    vouched(gateway::decode(CLUSTER_PATH, &answer?).map_err(failed)?)
+}
+
+/// The certificate, and whose word it has.
+pub fn vouched(known: ClusterIdentity) -> Result<(String, Address), Failure> {
     let foreign = || Failure::new(Exit::Unauthorized, "nobody's wallet vouches for this gateway");
     let signature: Signature = known.signature.parse().map_err(|_| foreign())?;
     let text = Certificate(gateway::fingerprint(known.certificate.as_bytes())?).to_string();

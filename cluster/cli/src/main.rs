@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod alarms;
 mod bounded;
 mod certificate;
 mod connection;
@@ -18,6 +19,7 @@ mod operator;
 mod output;
 mod policy;
 mod release;
+mod secret;
 mod status;
 mod text;
 mod tunnel;
@@ -50,12 +52,20 @@ enum Command {
     /// Invites, enrolls and manages nodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Gives the gateways a certificate for a public name, also when it is renewed.
+    /// Sends alarms to webhooks: Slack, ntfy, or a program of yours.
+    #[command(subcommand)]
+    Alarms(alarms::AlarmsCommand),
+    /// Gives the gateways a certificate for a public name: yours, or one that they get and renew by ACME.
     Certificate(certificate::CertificateArgs),
+    /// Prints a secret of the cluster's services; `orama secret rqlite` is the password of rqlite's user `client`.
+    Secret {
+        /// A service, or what a profile names in `secret_of`.
+        name: String,
+    },
     /// Manages who may lead the cluster.
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
-    /// Signs in with the owner's wallet: for 12 hours no command needs --gateway, --ca or an API key.
+    /// Signs in with your wallet: for 12 hours no command needs --gateway, --ca or an API key.
     Login(login::LoginArgs),
     /// Forgets the sign-in on this machine.
     Logout,
@@ -138,7 +148,9 @@ fn run(cli: Cli, output: &Output) -> Result<ExitCode, Failure> {
             monitor::report(&cli.connection.with_key()?, output)?;
         }
         Command::Status(args) => status::run(&args, cli.connection.with_key()?, output)?,
+        Command::Alarms(command) => alarms::run(command, &cli.connection.with_key()?, output)?,
         Command::Certificate(args) => certificate::run(&args, &cli.connection.with_key()?, output)?,
+        Command::Secret { name } => secret::run(&name, &cli.connection.with_key()?, output)?,
         Command::Login(args) => login::run(&args, &cli.connection, output)?,
         Command::Logout => login::end(output)?,
         Command::Operator(command) => operator::run(command, &cli.connection.with_key()?, output)?,

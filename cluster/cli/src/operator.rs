@@ -1,4 +1,6 @@
-//! `orama operator key`: who else may lead the cluster, and how far.
+//! `orama operator`: who else may lead the cluster, and how far.
+
+mod wallet;
 
 use clap::{Subcommand, ValueEnum};
 use orama_protocol::gateway::{KEYS_PATH, KeyList, KeyRequest, KeyResponse, OperatorRole, WithdrawnKey};
@@ -14,6 +16,9 @@ pub enum OperatorCommand {
     /// Makes, lists and withdraws API keys.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Adds, lists and withdraws wallets that may sign in beside the owner's.
+    #[command(subcommand)]
+    Wallet(wallet::WalletCommand),
 }
 
 #[derive(Subcommand)]
@@ -60,7 +65,13 @@ impl From<Role> for OperatorRole {
 }
 
 pub fn run(command: OperatorCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let OperatorCommand::Key(command) = command;
+    match command {
+        OperatorCommand::Key(command) => key(command, gateway, output),
+        OperatorCommand::Wallet(command) => wallet::run(command, gateway, output),
+    }
+}
+
+fn key(command: KeyCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     match command {
         KeyCommand::Create { name, role } => {
             let failed = |error: CallError| error.into_failure(&format!("cannot make a key for {name}"));

@@ -60,7 +60,15 @@ impl Wallet {
         }
     }
 
-    /// The same, if this is the wallet of the node's owner.
+    /// A program tells it by a signature only.
+    pub fn address(&self) -> Result<Address, Failure> {
+        const TEXT: &str =
+            "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
+        let key = self.sign(TEXT)?.recover(TEXT).map_err(|error| Failure::because(Exit::Failed, &error))?;
+        Ok(key.address())
+    }
+
+    /// Signs, if this is the wallet of the node's owner.
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
         let signature = self.sign(text)?;
         signature.verify(text, owner).map_err(|error| {

@@ -58,7 +58,7 @@ impl From<SqlError> for AdoptError {
     fn from(error: SqlError) -> Self {
         match error {
             SqlError::Constraint(_) => Self::Conflict,
-            SqlError::Failed(_) => Self::Store(error),
+            SqlError::Failed(_) | SqlError::Unavailable { .. } => Self::Store(error),
         }
     }
 }

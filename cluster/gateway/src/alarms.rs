@@ -18,6 +18,7 @@ use crate::store::SqlError;
 mod board;
 mod guardians;
 mod revoke;
+pub mod tell;
 
 pub use board::OwnerProblem;
 pub use guardians::Guardians;
@@ -127,6 +128,7 @@ async fn round(
     for (key, text) in &now {
         if !raised.contains_key(key) {
             tracing::error!("ALARM: {text}");
+            state.alarmed.notify_one();
         }
     }
     for (key, text) in raised.iter() {

@@ -3,17 +3,19 @@
 
 mod access;
 mod adopt;
+mod alarm_targets;
 mod alarms;
 mod certificate;
 mod dismissal;
 mod enroll;
-mod fleet;
+pub(crate) mod fleet;
 mod invite;
 mod leave;
 mod local;
 mod node;
 mod operator;
 mod request;
+mod secret;
 mod sign_in;
 mod update;
 
@@ -26,7 +28,8 @@ use actix_web::{HttpResponse, ResponseError, web};
 use orama_protocol::ErrorBody;
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, PLACE_PATH};
 use orama_protocol::gateway::{
-    CERTIFICATE_PATH, CLUSTER_PATH, KEYS_PATH, OperatorRole, PUBLIC_CERTIFICATE_PATH,
+    ACME_PATH, ALARM_TARGETS_PATH, CERTIFICATE_PATH, CLUSTER_PATH, KEYS_PATH, OperatorRole,
+    PUBLIC_CERTIFICATE_PATH, SECRET_PATH, WALLETS_PATH,
 };
 use orama_protocol::recovery::RECOVERY_PATH;
 
@@ -49,7 +52,7 @@ const OWN: Access = Access::Key(OperatorRole::Own);
 
 /// Everything that the public listener serves. The application is built from this table, so a route that is not
 /// in it does not exist, and the tests that walk it miss none.
-pub const PUBLIC_ROUTES: [Route; 28] = [
+pub const PUBLIC_ROUTES: [Route; 37] = [
     Route { method: "POST", path: "/v1/node/invite", access: OWN },
     Route { method: "GET", path: "/v1/node/invite", access: READ },
     Route { method: "POST", path: "/v1/node/invite/withdraw", access: OWN },
@@ -73,9 +76,18 @@ pub const PUBLIC_ROUTES: [Route; 28] = [
     Route { method: "GET", path: CLUSTER_PATH, access: Access::Anyone },
     Route { method: "POST", path: CERTIFICATE_PATH, access: OWN },
     Route { method: "POST", path: PUBLIC_CERTIFICATE_PATH, access: OWN },
+    Route { method: "POST", path: ACME_PATH, access: OWN },
+    Route { method: "POST", path: SECRET_PATH, access: OWN },
+    Route { method: "POST", path: WALLETS_PATH, access: OWN },
+    Route { method: "GET", path: WALLETS_PATH, access: OWN },
+    Route { method: "POST", path: "/v1/operator/wallet/withdraw", access: OWN },
     Route { method: "POST", path: KEYS_PATH, access: OWN },
     Route { method: "GET", path: KEYS_PATH, access: OWN },
     Route { method: "POST", path: "/v1/operator/key/withdraw", access: OWN },
+    Route { method: "POST", path: ALARM_TARGETS_PATH, access: OWN },
+    Route { method: "GET", path: ALARM_TARGETS_PATH, access: READ },
+    Route { method: "POST", path: "/v1/alarms/target/remove", access: OWN },
+    Route { method: "POST", path: "/v1/alarms/target/test", access: OPERATE },
     Route { method: "GET", path: "/v1/fleet/report", access: READ },
     Route { method: "POST", path: "/v1/fleet/update", access: OPERATE },
 ];
@@ -94,6 +106,17 @@ impl ApiError {
 
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    /// Strangers may read it, too: addresses stay in the log.
+    fn of_store(error: &SqlError) -> Self {
+        let SqlError::Unavailable { may_be_written, .. } = error else { return Self::internal(error) };
+        tracing::warn!(%error, "a request failed");
+        let message = match may_be_written {
+            true => "the registry lost its leader during a write, which may have happened; repeat the order",
+            false => "the registry has no leader; try again in a moment, and check that most nodes are up",
+        };
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     /// Logs what happened; the caller learns only that it was us.
@@ -125,7 +148,7 @@ async fn store<T: Send + 'static>(
     work: impl FnOnce(&State) -> Result<T, SqlError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = state.blocking(work).await.map_err(|error| ApiError::internal(&error))?;
-    done.map_err(|error| ApiError::internal(&error))
+    done.map_err(|error| ApiError::of_store(&error))
 }
 
 /// Headers of every answer: nothing here is for a browser to guess at or for anybody to cache.
@@ -182,9 +205,18 @@ fn handler(row: &Route) -> actix_web::Route {
         ("GET", CLUSTER_PATH) => web::get().to(sign_in::cluster),
         ("POST", CERTIFICATE_PATH) => web::post().to(sign_in::certificate),
         ("POST", PUBLIC_CERTIFICATE_PATH) => web::post().to(certificate::give),
+        ("POST", ACME_PATH) => web::post().to(certificate::order),
+        ("POST", SECRET_PATH) => web::post().to(secret::show),
+        ("POST", WALLETS_PATH) => web::post().to(sign_in::appoint),
+        ("GET", WALLETS_PATH) => web::get().to(sign_in::list),
+        ("POST", "/v1/operator/wallet/withdraw") => web::post().to(sign_in::withdraw),
         ("POST", KEYS_PATH) => web::post().to(operator::create),
         ("GET", KEYS_PATH) => web::get().to(operator::list),
         ("POST", "/v1/operator/key/withdraw") => web::post().to(operator::withdraw),
+        ("POST", ALARM_TARGETS_PATH) => web::post().to(alarm_targets::put),
+        ("GET", ALARM_TARGETS_PATH) => web::get().to(alarm_targets::list),
+        ("POST", "/v1/alarms/target/remove") => web::post().to(alarm_targets::remove),
+        ("POST", "/v1/alarms/target/test") => web::post().to(alarm_targets::test),
         ("GET", "/v1/fleet/report") => web::get().to(fleet::report),
         ("POST", "/v1/fleet/update") => web::post().to(update::rollout),
         // A row without a handler would be a hole in the table: the first request of any test finds it.

@@ -3,6 +3,7 @@
 
 #![deny(unsafe_code)]
 
+mod acme;
 pub mod admin_key;
 mod adopt;
 mod agent;
@@ -22,6 +23,7 @@ mod look;
 pub mod mesh;
 mod mesh_client;
 pub mod node_config;
+mod outside;
 pub mod overlay;
 mod peers;
 mod public_certificate;
@@ -34,6 +36,7 @@ mod state;
 pub mod store;
 mod tls;
 pub mod token;
+mod troubles;
 mod turn;
 
 pub use config::Config;

@@ -2,6 +2,7 @@
 //! Owns the SQL; the store below only runs it. All calls block: use them inside `web::block`.
 
 mod admissions;
+mod alarms;
 mod beginning;
 mod invites;
 mod membership;
@@ -14,6 +15,7 @@ mod turn;
 mod updates;
 
 pub use admissions::Admissions;
+pub use alarms::AlarmTarget;
 pub use membership::{Custodies, Leave, Leaving};
 pub use nodes::{Failure, Node, NodeKey, Role};
 pub use operators::{KeyRefused, Operator};

@@ -10,6 +10,7 @@ use actix_web::middleware::from_fn;
 use actix_web::{App, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 
+use crate::acme;
 use crate::admin_key::{self, AdminKeyError};
 use crate::agent::Agents;
 use crate::alarms;
@@ -70,8 +71,8 @@ pub struct Running {
     /// Where the admin key was written, when this start made it.
     pub admin_key: Option<PathBuf>,
     servers: Vec<(ServerHandle, tokio::task::JoinHandle<std::io::Result<()>>)>,
-    /// What runs beside the listeners where there is a mesh.
-    mesh: Vec<tokio::task::JoinHandle<()>>,
+    /// What runs beside the listeners.
+    tasks: Vec<tokio::task::JoinHandle<()>>,
     /// On a node: it ends when another gateway serves.
     turn: Option<(Arc<State>, tokio::task::JoinHandle<()>)>,
 }
@@ -108,8 +109,8 @@ impl Running {
                 }
             }
         }
-        for mesh in self.mesh {
-            mesh.abort();
+        for task in self.tasks {
+            task.abort();
         }
     }
 }
@@ -171,6 +172,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         rollout: Default::default(),
         watch: Default::default(),
         decided: Default::default(),
+        alarmed: Default::default(),
         finishing: Default::default(),
         config,
     });
@@ -181,7 +183,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         certificate: None,
         admin_key,
         servers: vec![],
-        mesh: vec![],
+        tasks: vec![],
         turn: None,
     };
     serve_local(&state, &mut running)?;
@@ -197,9 +199,13 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
             state.registry.set_own_endpoint(&endpoint.to_string())?;
         }
         let agents = Agents::new(&state.config);
-        running.mesh.push(actix_web::rt::spawn(alarms::run(Arc::clone(&state))));
-        running.mesh.push(actix_web::rt::spawn(rollout::run(Arc::clone(&state), Agents::new(&state.config))));
-        running.mesh.push(actix_web::rt::spawn(peers::run(state, agents)));
+        running.tasks.push(actix_web::rt::spawn(alarms::run(Arc::clone(&state))));
+        let telling = alarms::tell::run(Arc::clone(&state), Agents::new(&state.config));
+        running.tasks.push(actix_web::rt::spawn(telling));
+        running
+            .tasks
+            .push(actix_web::rt::spawn(rollout::run(Arc::clone(&state), Agents::new(&state.config))));
+        running.tasks.push(actix_web::rt::spawn(peers::run(state, agents)));
     }
     Ok(running)
 }
@@ -223,6 +229,8 @@ fn serve_public(
             tracing::error!(%error, "the certificate for the public name cannot be used: give it again")
         }
     }
+    let renewing = acme::renew(Arc::clone(state), Arc::clone(&identity.shown.certificates));
+    running.tasks.push(actix_web::rt::spawn(renewing));
     let _first = state.certificate.set(identity.shown);
     let state = Arc::clone(state);
     let connections = Arc::clone(&state.connections);

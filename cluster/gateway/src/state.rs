@@ -43,6 +43,8 @@ pub struct State {
     pub watch: alarms::Watch,
     /// Wakes whoever asks them, after an operator's decision.
     pub decided: tokio::sync::Notify,
+    /// Wakes whoever tells people of alarms.
+    pub alarmed: tokio::sync::Notify,
     /// Held while a node is removed.
     pub finishing: tokio::sync::Mutex<()>,
 }

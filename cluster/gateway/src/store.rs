@@ -32,6 +32,9 @@ pub enum SqlError {
     Constraint(String),
     #[error("the store failed: {0}")]
     Failed(String),
+    /// Its nodes have no leader, or lost it during the call.
+    #[error("the store is unavailable: {why}")]
+    Unavailable { why: String, may_be_written: bool },
 }
 
 /// All calls block.

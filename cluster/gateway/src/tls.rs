@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::config::Config;
 use crate::data_folder::{self, FileError};
-use crate::public_certificate::Certificates;
+use crate::public_certificate::{ACME_PROTOCOL, Certificates};
 use crate::token;
 
 const CERTIFICATE: &str = "gateway.crt";
@@ -68,11 +68,12 @@ pub fn identity(config: &Config) -> Result<Identity, TlsError> {
     let own = CertifiedKey::from_der(chain, key.clone_key(), &provider).map_err(TlsError::Unusable)?;
     let certificates = Certificates::new(own, &key).map(Arc::new);
     let certificates = certificates.ok_or_else(|| unreadable("its key seals nothing".into()))?;
-    let config = ServerConfig::builder_with_provider(provider)
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Unusable)?
         .with_no_client_auth()
         .with_cert_resolver(Arc::clone(&certificates) as Arc<_>);
+    config.alpn_protocols = vec![ACME_PROTOCOL.to_vec()];
     let shown = Shown { certificates, pem, sha256 };
     Ok(Identity { config, fingerprint: token::hex(&sha256), certificate, shown })
 }

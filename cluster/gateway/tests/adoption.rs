@@ -135,7 +135,26 @@ async fn the_owners_wallet_alone_opens_the_gateway() {
     assert_eq!(gateway.post("/v1/node/adopt", adoption).await.0, 200);
     assert_eq!(report(&credential(&key)).await.0, 200);
     let (status, body) = report(&credential(&SecretKey::generate().unwrap())).await;
-    assert!(status == 401 && body.to_string().contains("did not sign in here"), "{status} {body}");
+    assert!(status == 401 && body.to_string().contains("is not an operator"), "{status} {body}");
+
+    // Another wallet has the role that the owner signed, whatever the store says, and until it is withdrawn.
+    let ada = SecretKey::generate().unwrap();
+    let (wallet, session) = (ada.public_key().address(), credential(&ada));
+    let row = |by: &SecretKey, certificate, stored: &str| {
+        let signature = by.sign(&statement::Appointment { wallet, role: "read", certificate }.to_string());
+        json!({ "address": wallet.to_string(), "role": stored, "signature": signature.to_string() })
+    };
+    for forged in [row(&ada, sha256, "read"), row(&key, [0; 32], "read"), row(&key, sha256, "own")] {
+        assert_eq!(gateway.post("/v1/operator/wallet", forged.clone()).await.0, 400);
+        assert!(gateway.registry().put_operator_wallet(&serde_json::from_value(forged).unwrap()).unwrap());
+        assert_eq!(report(&session).await.0, 401);
+    }
+    assert_eq!(gateway.post("/v1/operator/wallet", row(&key, sha256, "read")).await.0, 200);
+    assert_eq!(report(&session).await.0, 200);
+    assert_eq!(as_bearer(Method::POST, "/v1/node/invite", &session, json!({})).await.0, 403);
+    let withdrawn = json!({ "address": wallet.to_string().to_lowercase() });
+    assert_eq!(gateway.post("/v1/operator/wallet/withdraw", withdrawn).await.0, 200);
+    assert_eq!(report(&session).await.0, 401);
 
     // Who knows the wallet and nothing else learns the certificate from anybody, and believes only the owner's word for it.
     let cluster = async || read(gateway.client.get(gateway.url(CLUSTER_PATH)).send().await.unwrap()).await;
@@ -287,4 +306,15 @@ async fn where_the_owner_admits_each_node_nobody_is_enrolled_without_his_word() 
     assert_eq!(config.admission.unwrap().signature, word(4, 4));
     let signatures: Vec<_> = config.peers.into_iter().map(|peer| peer.admission).collect();
     assert_eq!(signatures, [Some(word(1, harness::mesh::OWN)), Some(word(2, 2))]);
+}
+
+#[actix_web::test]
+async fn secrets_of_services_are_given_out_but_none_that_leads_the_cluster() {
+    let gateway = lonely().await;
+    let ask = async |service: &str| gateway.post("/v1/cluster/secret", json!({ "service": service })).await;
+    let common = orama_policy::Common::new(gateway.registry().cluster_secret().unwrap().expose(), vec![]);
+    assert_eq!(ask("rqlite").await.1["secret"], *common.secret_of("rqlite"));
+    for kept in ["gateway", "registry", "operator"] {
+        assert_eq!(ask(kept).await.0, 403, "{kept}");
+    }
 }

@@ -222,3 +222,37 @@ async fn a_node_that_was_forced_out_gets_no_shares_and_can_still_be_revoked() {
     assert_eq!(gateway.registry().expelled().unwrap(), [public_key(4)]);
     gateway.stop().await;
 }
+
+#[actix_web::test]
+async fn an_alarm_reaches_every_target_once_whichever_gateway_leads() {
+    const PATH: &str = "/v1/alarms/target";
+    let (mut gateway, _guardians) = cluster().await;
+    let hook = FakeAgent::start(gateway.overlay(99), GUARDIAN_PORT).await;
+    let url = format!("http://{}:{GUARDIAN_PORT}/s3cret", gateway.overlay(99));
+    let target = |form: &str, url: &str| json!({ "name": form, "form": form, "url": url });
+    assert_eq!(gateway.post(PATH, target("json", "file:///etc/passwd")).await.0, 400);
+    assert_eq!(gateway.post(PATH, target("json", &url)).await.0, 200);
+    let [_, path, _, body] = eventually("the alarm", async || hook.heard().pop()).await;
+    assert_eq!(path, "/s3cret");
+    assert!(body.contains(&format!("orama node revoke node-{}", gateway.overlay(4))), "{body}");
+    eventually("it is noted", async || gateway.registry().told_troubles().unwrap().pop_first()).await;
+
+    gateway.stop().await;
+    gateway.run().await;
+    eventually("the alarm stands", async || gateway.report().await.alarms.pop()).await;
+    for form in ["ntfy", "slack"] {
+        assert_eq!(gateway.post(PATH, target(form, &url)).await.0, 200);
+    }
+    assert!(!gateway.get(PATH).await.1.to_string().contains("s3cret"));
+    let test = async || gateway.post(&format!("{PATH}/test"), json!({})).await.1.to_string();
+    assert_eq!(test().await.matches("arrived").count(), 3);
+    let heard = hook.heard();
+    assert!(heard.len() == 3 && heard.iter().all(|[.., body]| body.contains("this is a test")), "{heard:?}");
+    // A redirect to a login page is no delivery.
+    hook.answers(302, "");
+    assert_eq!(test().await.matches("302").count(), 3);
+    for status in [200, 404] {
+        assert_eq!(gateway.post(&format!("{PATH}/remove"), json!({ "name": "ntfy" })).await.0, status);
+    }
+    gateway.stop().await;
+}

@@ -352,13 +352,15 @@ fn no_acknowledged_write_is_lost_with_the_leader(folder: &Path, cluster: &mut Ve
 }
 
 /// The whole of an enrollment, in turn with the registry in a SQLite and in an RQLite of three. `cargo xtask bench cluster` wants more of
-/// them, and reads the last line.
+/// them, and reads the line that it prints. In the end two of the three die, and the operator is told so.
 #[actix_web::test]
 async fn a_node_is_enrolled_whatever_keeps_the_registry() {
-    let wanted = std::env::var("ORAMA_ENROLLMENTS").map_or(2, |text| text.parse().expect("a number of nodes"));
+    let wanted =
+        std::env::var("ORAMA_ENROLLMENTS").map_or(2, |text| text.parse().expect("a number of nodes"));
     let folder = tempfile::tempdir().unwrap();
     let first = Rqlited::start(folder.path(), 31, None);
-    let _cluster = [first, Rqlited::start(folder.path(), 32, Some(31)), Rqlited::start(folder.path(), 33, Some(31))];
+    let mut cluster =
+        vec![first, Rqlited::start(folder.path(), 32, Some(31)), Rqlited::start(folder.path(), 33, Some(31))];
     let shared = [31, 32, 33].map(|number| format!("http://{}:4001", ip(number))).to_vec();
     let on_rqlite = Setting { rqlite: shared, ..Setting::default() };
     let gateways = [Gateway::start().await, Gateway::start_with(on_rqlite).await];
@@ -378,6 +380,10 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
         all[all.len() / 2]
     });
     println!("enrollments {wanted} sqlite {sqlite:.4} rqlite {rqlite:.4}");
+
+    cluster.truncate(1);
+    let (status, body) = gateways[1].post("/v1/node/invite", serde_json::json!({})).await;
+    assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }
 
 /// The disk of the one that leads is full: it leads no more, and the others go on.

@@ -2,13 +2,8 @@
 
 mod harness;
 
-use std::sync::Arc;
-
-use harness::Gateway;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use harness::{Gateway, reaches};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 
 const NAME: &str = "orama.example.com";
 
@@ -16,16 +11,6 @@ const NAME: &str = "orama.example.com";
 fn made(name: &str) -> (String, String) {
     let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     (made.cert.pem(), made.signing_key.serialize_pem())
-}
-
-/// Whether who calls by this name and trusts nothing but this certificate gets through.
-async fn reaches(gateway: &Gateway, name: &str, trusted: &str) -> bool {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(trusted.as_bytes()).unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    let socket = TcpStream::connect(("127.0.0.1", gateway.running.as_ref().unwrap().public.unwrap().port()));
-    let name = ServerName::try_from(name.to_owned()).unwrap();
-    tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket.await.unwrap()).await.is_ok()
 }
 
 async fn give(gateway: &Gateway, name: &str, (certificate, key): (&str, &str)) -> (u16, Value) {

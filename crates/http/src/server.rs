@@ -69,7 +69,7 @@ where
     listen(&listener, Backlog::new(BACKLOG)?)?;
     let Terms { connections, tls, signals, blocking_threads } = terms;
     let tls = tls.map(|mut config| {
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols.insert(0, b"http/1.1".to_vec());
         TlsAcceptor::from(Arc::new(config))
     });
     let mut builder = Server::build()

@@ -81,12 +81,107 @@ pub struct GivenCertificate {
     pub key: Redacted,
 }
 
-/// The answer.
+/// `POST`: the same from a certificate authority that speaks ACME (RFC 8555), whose terms the caller accepts with it.
+pub const ACME_PATH: &str = "/v1/cluster/acme";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AcmeRequest {
+    /// It must lead to port 443 of gateways.
+    pub name: String,
+    /// `https://` URL of the authority's directory.
+    pub directory: String,
+    /// PEM text of the only CA that the directory's own certificate may come from; absent: the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory_ca: Option<String>,
+}
+
+/// The answer to both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicCertificate {
     pub name: String,
     /// Of the first certificate, lowercase hex.
     pub sha256: String,
+}
+
+/// `POST`: `${secret}` of a service's profile, for clients that are no services themselves.
+pub const SECRET_PATH: &str = "/v1/cluster/secret";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SecretRequest {
+    pub service: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServiceSecret {
+    pub secret: Redacted,
+}
+
+/// `GET` lists where alarms are told, `POST` adds or replaces one; below it are `/remove` and `/test`.
+pub const ALARM_TARGETS_PATH: &str = "/v1/alarms/target";
+
+/// What is understood where alarms are told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AlarmForm {
+    /// `{"text", "needs": [Need], "over": ["…"]}`
+    Json,
+    /// `{"text"}`
+    Slack,
+    /// Plain text, with the headers of ntfy.
+    Ntfy,
+}
+
+impl AlarmForm {
+    pub const ALL: [Self; 3] = [Self::Json, Self::Slack, Self::Ntfy];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Slack => "slack",
+            Self::Ntfy => "ntfy",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NewTarget {
+    /// As that of a key.
+    pub name: String,
+    pub form: AlarmForm,
+    /// `https://` or `http://`, with whatever secret belongs to it.
+    pub url: Redacted,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShownTarget {
+    pub name: String,
+    pub form: AlarmForm,
+    /// Of its address, whose rest is a secret.
+    pub host: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetList {
+    pub targets: Vec<ShownTarget>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedTarget {
+    pub name: String,
+}
+
+/// What became of a test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlarmTest {
+    pub answers: Vec<AlarmAnswer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlarmAnswer {
+    pub name: String,
+    pub done: bool,
+    /// `arrived`, or why not.
+    pub answer: String,
 }
 
 /// `GET` lists the operators' keys, `POST` makes one; `/withdraw` below it withdraws one.
@@ -147,6 +242,29 @@ pub struct OperatorKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithdrawnKey {
     pub name: String,
+}
+
+/// `GET` lists the wallets that may sign in beside the owner's, `POST` adds one or changes its role; `/withdraw` below it takes
+/// a [`WithdrawnWallet`].
+pub const WALLETS_PATH: &str = "/v1/operator/wallet";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperatorWallet {
+    /// `0x…`
+    pub address: String,
+    pub role: OperatorRole,
+    /// The owner's, over the statement `operator`.
+    pub signature: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WalletList {
+    pub wallets: Vec<OperatorWallet>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WithdrawnWallet {
+    pub address: String,
 }
 
 /// `POST /v1/node/adopt`: a node that its owner's wallet enrolled joins the cluster of this gateway.
@@ -255,6 +373,20 @@ pub struct FleetReport {
     /// Absent where the gateway reboots no nodes: it has no mesh, or is older than updates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutReport>,
+    /// The gateways' public name, when less than a sixth of its certificate's life is left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiring_certificate: Option<String>,
+    /// The most urgent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<Need>,
+}
+
+/// Something that does not mend itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Need {
+    pub what: String,
+    /// What to type or to do.
+    pub next: String,
 }
 
 /// How the gateway brings releases of the OS to the nodes. Also the answer of `POST /v1/fleet/update`, which takes an

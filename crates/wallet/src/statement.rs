@@ -244,6 +244,29 @@ impl fmt::Display for Certificate {
     }
 }
 
+/// "This wallet may do this much at the gateways with this certificate".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appointment {
+    pub wallet: Address,
+    /// `read`, `operate` or `own`.
+    pub role: &'static str,
+    pub certificate: [u8; 32],
+}
+
+impl Appointment {
+    /// As [`Admission::is_signed`].
+    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+        is_word_of(owner, signature, self)
+    }
+}
+
+impl fmt::Display for Appointment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "OramaOS operator 1\nwallet {}\nrole {}", self.wallet, self.role)?;
+        write!(f, "certificate sha256 {}", hex_text(&self.certificate))
+    }
+}
+
 fn is_word_of(owner: &Address, signature: &str, statement: &impl fmt::Display) -> bool {
     signature
         .parse()

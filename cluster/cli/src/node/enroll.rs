@@ -1,7 +1,6 @@
 //! `orama node enroll`: code from the node, invite and code to the gateway, then follow the node.
 
 use std::cell::OnceCell;
-use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
@@ -170,12 +169,7 @@ fn how_to_check(node_id: &str) -> String {
 fn token(argument: Option<String>, file: Option<&Path>) -> Result<Redacted, Failure> {
     let text = match (argument, file) {
         (Some(token), _) => zeroize::Zeroizing::new(token),
-        (None, Some(path)) if path == Path::new("-") => {
-            bounded::read_secret_from(io::stdin().lock(), TOKEN_LIMIT_BYTES).map_err(|error| {
-                Failure::new(Exit::Usage, format!("cannot read the token from stdin: {error}"))
-            })?
-        }
-        (None, Some(path)) => bounded::read_secret(path, TOKEN_LIMIT_BYTES).map_err(|error| {
+        (None, Some(path)) => bounded::read_secret_or_stdin(path, TOKEN_LIMIT_BYTES).map_err(|error| {
             Failure::new(Exit::Usage, format!("cannot read the token file {}: {error}", path.display()))
         })?,
         (None, None) => return Err(Failure::new(Exit::Usage, "no invite token is given")),

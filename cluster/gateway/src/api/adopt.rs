@@ -29,7 +29,8 @@ fn refused(error: AdoptError) -> ApiError {
         | AdoptError::Conflict
         | AdoptError::List(_) => StatusCode::CONFLICT,
         AdoptError::NoMesh | AdoptError::Mesh(_) => StatusCode::SERVICE_UNAVAILABLE,
-        AdoptError::Store(_) | AdoptError::Lost(_) => return ApiError::internal(&error),
+        AdoptError::Store(error) => return ApiError::of_store(error),
+        AdoptError::Lost(_) => return ApiError::internal(&error),
     };
     ApiError::new(status, error.to_string())
 }

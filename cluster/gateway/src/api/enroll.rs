@@ -183,7 +183,8 @@ fn refuse(error: &AttemptError) -> ApiError {
         }
         AttemptError::Refused(_) | AttemptError::NodeLeft => StatusCode::BAD_GATEWAY,
         AttemptError::NoAnswer | AttemptError::TooSlow => StatusCode::GATEWAY_TIMEOUT,
-        AttemptError::Store(_) | AttemptError::Random(_) | AttemptError::Lost(_) => {
+        AttemptError::Store(error) => return ApiError::of_store(error),
+        AttemptError::Random(_) | AttemptError::Lost(_) => {
             return ApiError::internal(error);
         }
     };

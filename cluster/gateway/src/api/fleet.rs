@@ -20,6 +20,7 @@ use crate::peers::is_past_enrollment;
 use crate::registry::{Custodies, Failure, Node, Role};
 use crate::state::{State, now, rfc3339};
 use crate::store::SqlError;
+use crate::troubles;
 
 /// How long one node may take, and so the report: all are asked at once.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
@@ -31,17 +32,17 @@ pub async fn report(
     state: web::Data<State>,
     agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
-    let state = state.into_inner();
-    let Read { nodes, failures, leaving, last } = store(&state, Read::all).await?;
+    Ok(HttpResponse::Ok().json(read(&state.into_inner(), &agents).await?))
+}
+
+pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetReport, ApiError> {
+    let Read { nodes, failures, leaving, last } = store(state, Read::all).await?;
 
     let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
-    let asked = nodes.iter().cloned().map(|node| {
-        let (state, agents) = (Arc::clone(&state), agents.clone());
-        async move {
-            match node.role {
-                Role::Agent => ask_agent(&state, &agents, node).await,
-                Role::Peer => ask_peer(node).await,
-            }
+    let asked = nodes.iter().cloned().map(|node| async move {
+        match node.role {
+            Role::Agent => ask_agent(state, agents, node).await,
+            Role::Peer => ask_peer(node).await,
         }
     });
     let answers: Vec<Answer> = join_all(asked).await;
@@ -54,7 +55,7 @@ pub async fn report(
             state.membership.notify_one();
             confirmed.iter().try_for_each(|node_id| state.registry.confirm(node_id, now()))
         };
-        store(&state, confirm).await?;
+        store(state, confirm).await?;
     }
 
     let gives_shares = |answer: &&(Answer, &Node)| answer.0.gives_shares;
@@ -85,9 +86,19 @@ pub async fn report(
     reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
     let heard = state.health.fresh(Instant::now());
     reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
-    let alarms = alarms::all(&state, &nodes);
+    let alarms = alarms::all(state, &nodes);
     let rollout = state.mesh.is_some().then(|| state.rollout.report());
-    Ok(HttpResponse::Ok().json(FleetReport { at: rfc3339(now()), nodes: reports, alarms, rollout }))
+    let expiring_certificate = state.certificate.get().and_then(|shown| shown.certificates.expiring(now()));
+    let mut report = FleetReport {
+        at: rfc3339(now()),
+        nodes: reports,
+        alarms,
+        rollout,
+        expiring_certificate,
+        needs: vec![],
+    };
+    report.needs = troubles::needs(&troubles::of(&report));
+    Ok(report)
 }
 
 /// What the store knows, in one go.

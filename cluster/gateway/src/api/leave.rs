@@ -46,7 +46,8 @@ pub async fn order(
     if !wait {
         leave::finish(&state, &agents, &node).await.map_err(|error| match error {
             FinishError::Mesh(error) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-            FinishError::Store(_) | FinishError::Lost(_) => ApiError::internal(&error),
+            FinishError::Store(error) => ApiError::of_store(&error),
+            FinishError::Lost(_) => ApiError::internal(&error),
         })?;
         return Ok(removed(&node));
     }

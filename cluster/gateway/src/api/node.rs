@@ -124,7 +124,8 @@ pub(super) fn failed(why: &str) -> ApiError {
 pub(super) fn refused(error: GuardError) -> ApiError {
     match &error {
         GuardError::Endangered(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
-        GuardError::Store(_) | GuardError::Lost(_) => ApiError::internal(&error),
+        GuardError::Store(error) => ApiError::of_store(error),
+        GuardError::Lost(_) => ApiError::internal(&error),
     }
 }
 

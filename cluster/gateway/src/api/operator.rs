@@ -18,17 +18,23 @@ pub async fn create(
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let KeyRequest { name, role } = request::json(&request::body(payload).await?)?;
-    let harmless = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '@');
-    if name.is_empty() || name.len() > NAME_LIMIT_CHARS || !name.chars().all(harmless) {
-        let what = format!("name is not 1 to {NAME_LIMIT_CHARS} characters of A-Z a-z 0-9 . - _ @");
-        return Err(ApiError::bad_request(what));
-    }
+    check_name(&name)?;
     let key = token::generate().map_err(|error| ApiError::internal(&error))?;
     let (digest, made_by) = (token::digest(&key), access::operator(&request));
     let operator = Operator { name: name.clone(), role };
     let add = move |state: &State| state.registry.add_operator_key(&digest, &operator, &made_by, now());
     store(&state, add).await?.map_err(refused)?;
     Ok(HttpResponse::Ok().json(KeyResponse { name, role, key }))
+}
+
+/// Also of other things that operators name.
+pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
+    let harmless = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '@');
+    if name.is_empty() || name.len() > NAME_LIMIT_CHARS || !name.chars().all(harmless) {
+        let what = format!("name is not 1 to {NAME_LIMIT_CHARS} characters of A-Z a-z 0-9 . - _ @");
+        return Err(ApiError::bad_request(what));
+    }
+    Ok(())
 }
 
 pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {

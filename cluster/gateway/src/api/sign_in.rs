@@ -1,10 +1,12 @@
-//! The owner's wallet in place of an API key, and how somebody who has only the wallet knows this gateway.
+//! Wallets in place of API keys: the owner's, those that the owner appointed, and how somebody who has only a wallet knows this gateway.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::Redacted;
-use orama_protocol::gateway::{CertificateSignature, ClusterIdentity, OperatorRole};
-use orama_wallet::statement::{Certificate, UtcSeconds};
+use orama_protocol::gateway::{
+    CertificateSignature, ClusterIdentity, OperatorRole, OperatorWallet, WalletList, WithdrawnWallet,
+};
+use orama_wallet::statement::{Appointment, Certificate, UtcSeconds};
 use orama_wallet::{Address, PublicKey, SignIn, SignInError};
 
 use super::{ApiError, request, store};
@@ -22,10 +24,71 @@ pub fn operator(state: &State, credential: &Redacted) -> Result<Result<Operator,
     let (Some(shown), Some(now)) = (state.certificate.get(), now) else {
         return Ok(Err(SignInError::Foreign.to_string()));
     };
-    let operator = Operator { name: format!("wallet {owner}"), role: OperatorRole::Own };
-    Ok(SignIn::check(credential.expose(), &owner, shown.sha256, now)
-        .map(|()| operator)
-        .map_err(|why| format!("{why}; `orama login` signs in anew")))
+    let wallet = match SignIn::check(credential.expose(), shown.sha256, now) {
+        Ok(wallet) => wallet,
+        Err(why) => return Ok(Err(format!("{why}; `orama login` signs in anew"))),
+    };
+    let address = wallet.to_string();
+    let role = if wallet == owner {
+        Some(OperatorRole::Own)
+    } else {
+        let row = state.registry.operator_wallets()?.into_iter().find(|row| row.address == address);
+        row.filter(|row| is_appointed(row, &owner, shown)).map(|row| row.role)
+    };
+    Ok(role.map(|role| Operator { name: format!("wallet {address}"), role }).ok_or_else(|| {
+        format!("{address} is not an operator of this cluster; its owner adds one with `orama operator wallet add`")
+    }))
+}
+
+fn is_appointed(row: &OperatorWallet, owner: &Address, shown: &Shown) -> bool {
+    row.address.parse().is_ok_and(|wallet| {
+        Appointment { wallet, role: row.role.name(), certificate: shown.sha256 }
+            .is_signed(&row.signature, owner)
+    })
+}
+
+pub async fn appoint(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let mut row: OperatorWallet = request::json(&request::body(payload).await?)?;
+    row.address = canonical(&row.address)?;
+    let (owner, shown) = (store(&state, owner).await?, state.certificate.get());
+    if !owner.zip(shown).is_some_and(|(owner, shown)| is_appointed(&row, &owner, shown)) {
+        return Err(ApiError::bad_request("the cluster's owner did not sign that this wallet has this role"));
+    }
+    let stored = row.clone();
+    if !store(&state, move |state| state.registry.put_operator_wallet(&stored)).await? {
+        return Err(ApiError::new(StatusCode::CONFLICT, "there are too many wallets: withdraw one"));
+    }
+    Ok(HttpResponse::Ok().json(row))
+}
+
+pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
+    let wallets = store(&state, |state| state.registry.operator_wallets()).await?;
+    Ok(HttpResponse::Ok().json(WalletList { wallets }))
+}
+
+pub async fn withdraw(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let withdrawn: WithdrawnWallet = request::json(&request::body(payload).await?)?;
+    let address = canonical(&withdrawn.address)?;
+    if !store(&state, move |state| state.registry.withdraw_operator_wallet(&address)).await? {
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "this wallet is not in the list of operators"));
+    }
+    Ok(HttpResponse::Ok().json(withdrawn))
+}
+
+/// With its checksum, as rows have it.
+fn canonical(address: &str) -> Result<String, ApiError> {
+    let parsed = address.parse::<Address>();
+    parsed
+        .map(|address| address.to_string())
+        .map_err(|error| ApiError::bad_request(format!("address: {error}")))
 }
 
 pub async fn cluster(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {

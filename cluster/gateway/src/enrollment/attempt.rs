@@ -125,7 +125,7 @@ impl From<SqlError> for AttemptError {
     fn from(error: SqlError) -> Self {
         match error {
             SqlError::Constraint(_) => Self::Conflict,
-            SqlError::Failed(_) => Self::Store(error),
+            SqlError::Failed(_) | SqlError::Unavailable { .. } => Self::Store(error),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Whose keys open the operators' routes, and how far. A key is kept as its digest; the first one, which the gateway made or was given, is a
 //! setting, and goes by the name [`FIRST`].
 
-use orama_protocol::gateway::{OperatorKey, OperatorRole};
+use orama_protocol::gateway::{OperatorKey, OperatorRole, OperatorWallet};
 
 use super::{Cells, Registry};
 use crate::state::rfc3339;
@@ -10,7 +10,7 @@ use crate::token::same_digest;
 
 /// Name of the key that every gateway begins with.
 pub const FIRST: &str = "first";
-/// Keys beside the first.
+/// Keys beside the first, and wallets beside the owner's.
 const KEYS_MAX: i64 = 100;
 
 /// Who calls.
@@ -116,6 +116,37 @@ impl Registry {
             })
         };
         first.into_iter().map(Ok).chain(rows.into_iter().map(key)).collect()
+    }
+
+    /// As they are stored: a row counts only when the owner's signature is in it.
+    pub fn operator_wallets(&self) -> Result<Vec<OperatorWallet>, SqlError> {
+        let rows =
+            self.query("SELECT address, role, signature FROM operator_wallets ORDER BY address", vec![])?;
+        let wallet = |row| {
+            let mut cells = Cells::new(row);
+            Ok(OperatorWallet {
+                address: cells.text()?,
+                role: role(&cells.text()?)?,
+                signature: cells.text()?,
+            })
+        };
+        rows.into_iter().map(wallet).collect()
+    }
+
+    /// False when there are too many.
+    pub fn put_operator_wallet(&self, wallet: &OperatorWallet) -> Result<bool, SqlError> {
+        let OperatorWallet { address, role, signature } = wallet;
+        let changed = self.execute(
+            "INSERT OR REPLACE INTO operator_wallets (address, role, signature) SELECT ?1, ?2, ?3
+             WHERE (SELECT COUNT(*) FROM operator_wallets WHERE address <> ?1) < ?4",
+            vec![address.as_str().into(), role.name().into(), signature.as_str().into(), KEYS_MAX.into()],
+        )?;
+        Ok(changed > 0)
+    }
+
+    /// False when there is none.
+    pub fn withdraw_operator_wallet(&self, address: &str) -> Result<bool, SqlError> {
+        Ok(self.execute("DELETE FROM operator_wallets WHERE address = ?", vec![address.into()])? > 0)
     }
 
     /// It opens nothing from then on. One key that may do everything always stays.

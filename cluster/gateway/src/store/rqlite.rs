@@ -180,7 +180,8 @@ fn seek(
             // One that is hopeless would only make a write unclear.
             if left < patience / 10 {
                 let seconds = patience.as_secs();
-                return Err(SqlError::Failed(format!("no RQLite took a call within {seconds} s: {reason}")));
+                let why = format!("no RQLite took a call within {seconds} s: {reason}");
+                return Err(SqlError::Unavailable { why, may_be_written: false });
             }
             // What the leader itself says is certain. When it is not found for long, it may be one that only the others reach.
             let why = match ask(address, left > patience / 2, left.min(patience / 2)) {
@@ -198,7 +199,7 @@ fn seek(
                     let why = format!(
                         "RQLite at {address} did not confirm a write, which may have happened: {why}"
                     );
-                    return Err(SqlError::Failed(why));
+                    return Err(SqlError::Unavailable { why, may_be_written: true });
                 }
                 Err(Trouble::Unclear(why) | Trouble::NotDone(why)) => why,
             };

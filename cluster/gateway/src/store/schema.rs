@@ -153,6 +153,12 @@ pub const ADDITIONS: &[&str] = &[
     // API keys of operators beside the first one.
     "CREATE TABLE IF NOT EXISTS operator_keys (
         digest TEXT PRIMARY KEY, name TEXT NOT NULL UNIQUE, role TEXT NOT NULL, made_by TEXT NOT NULL, made_at INTEGER NOT NULL)",
+    // Wallets that may sign in beside the owner's, each with the owner's signature.
+    "CREATE TABLE IF NOT EXISTS operator_wallets (address TEXT PRIMARY KEY, role TEXT NOT NULL, signature TEXT NOT NULL)",
+    // Where alarms are told, and which were, each the last time.
+    "CREATE TABLE IF NOT EXISTS alarm_targets (name TEXT PRIMARY KEY, form TEXT NOT NULL, url TEXT NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS alarms_told (
+        kind TEXT NOT NULL, node_id TEXT NOT NULL, told_at INTEGER NOT NULL, PRIMARY KEY (kind, node_id))",
     // The last enrolled node of each id that left: it can still be revoked.
     "CREATE TABLE IF NOT EXISTS former_nodes (
         node_id TEXT PRIMARY KEY, wg_ip TEXT NOT NULL, public_key TEXT NOT NULL)",

@@ -275,3 +275,16 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut ask: i
     }
     panic!("never happened: {what}");
 }
+
+/// Whether who calls by this name and trusts nothing but this certificate gets through.
+pub async fn reaches(gateway: &Gateway, name: &str, trusted: &str) -> bool {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(trusted.as_bytes()).unwrap()).unwrap();
+    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let socket = tokio::net::TcpStream::connect((
+        "127.0.0.1",
+        gateway.running.as_ref().unwrap().public.unwrap().port(),
+    ));
+    let name = rustls::pki_types::ServerName::try_from(name.to_owned()).unwrap();
+    tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket.await.unwrap()).await.is_ok()
+}

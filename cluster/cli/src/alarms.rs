@@ -1,0 +1,129 @@
+//! `orama alarms`: where people hear of what needs them, without looking.
+
+use std::path::PathBuf;
+
+use clap::{Subcommand, ValueEnum};
+use orama_protocol::Redacted;
+use orama_protocol::gateway::{
+    ALARM_TARGETS_PATH, AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList,
+};
+
+use crate::bounded::read_secret_or_stdin;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway};
+use crate::output::Output;
+use crate::text::{printable, table};
+
+const URL_LIMIT_BYTES: u64 = 4096;
+
+#[derive(Subcommand)]
+pub enum AlarmsCommand {
+    /// Sends alarms to a webhook; replaces the target of the same name.
+    Add {
+        /// What you call it.
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// A file with the address, which is a secret as a rule; `-` reads it from standard input.
+        #[arg(long, value_name = "FILE")]
+        url_file: PathBuf,
+        /// The format that it expects.
+        #[arg(long, value_enum, default_value = "json")]
+        form: Form,
+    },
+    /// Lists where alarms go.
+    List,
+    /// Sends a test everywhere, and says what became of it.
+    Test,
+    /// Stops sending alarms to a target.
+    Remove {
+        /// Its name, from the list.
+        #[arg(value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum Form {
+    /// `{"text", "needs": [{"what", "next"}], "over": [...]}`
+    Json,
+    /// Slack, and what takes the same: Mattermost, Rocket.Chat, Google Chat.
+    Slack,
+    /// A topic of ntfy.sh, or of a server of your own.
+    Ntfy,
+}
+
+impl From<Form> for AlarmForm {
+    fn from(form: Form) -> Self {
+        match form {
+            Form::Json => Self::Json,
+            Form::Slack => Self::Slack,
+            Form::Ntfy => Self::Ntfy,
+        }
+    }
+}
+
+pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    match command {
+        AlarmsCommand::Add { name, url_file, form } => {
+            let url = read_secret_or_stdin(&url_file, URL_LIMIT_BYTES).map_err(|error| {
+                Failure::new(Exit::Usage, format!("cannot read {}: {error}", url_file.display()))
+            })?;
+            let url = Redacted::new(url.trim().to_owned());
+            let failed =
+                |error: CallError| error.into_failure(&format!("cannot add the alarm target {name}"));
+            let target = NewTarget { name: name.clone(), form: form.into(), url };
+            let body = gateway.post(ALARM_TARGETS_PATH, &target).map_err(failed)?;
+            let shown: ShownTarget = gateway::decode(ALARM_TARGETS_PATH, &body).map_err(failed)?;
+            let host = printable(&shown.host, 100);
+            output
+                .pass(&body, || format!("alarms go to {host} from now on; try it with `orama alarms test`"));
+        }
+        AlarmsCommand::List => {
+            let failed = |error: CallError| error.into_failure("cannot list the alarm targets");
+            let body = gateway.get(ALARM_TARGETS_PATH).map_err(failed)?;
+            let list: TargetList = gateway::decode(ALARM_TARGETS_PATH, &body).map_err(failed)?;
+            output.pass(&body, || render(&list));
+        }
+        AlarmsCommand::Test => {
+            let failed = |error: CallError| error.into_failure("cannot test the alarm targets");
+            let path = format!("{ALARM_TARGETS_PATH}/test");
+            let body = gateway.post(&path, &serde_json::json!({})).map_err(failed)?;
+            let test: AlarmTest = gateway::decode(&path, &body).map_err(failed)?;
+            if test.answers.is_empty() {
+                return Err(Failure::new(Exit::NotFound, "there is no alarm target")
+                    .next("give an address with `orama alarms add NAME --url-file FILE`"));
+            }
+            let rows =
+                test.answers.iter().map(|it| vec![printable(&it.name, 32), printable(&it.answer, 200)]);
+            output.pass(&body, || table(&["NAME", "ANSWER"], &rows.collect::<Vec<_>>()));
+            let silent = test.answers.iter().filter(|answer| !answer.done).count();
+            if silent > 0 {
+                let what = format!("{silent} of {} did not take it", test.answers.len());
+                return Err(Failure::new(Exit::Failed, what)
+                    .next("check the address, and give it again under its name"));
+            }
+        }
+        AlarmsCommand::Remove { name, consent } => {
+            consent.ask(&format!("{name} gets no more alarms"))?;
+            let failed = |error: CallError| error.into_failure(&format!("cannot remove {name}"));
+            let path = format!("{ALARM_TARGETS_PATH}/remove");
+            let body = gateway.post(&path, &NamedTarget { name: name.clone() }).map_err(failed)?;
+            output.pass(&body, || format!("alarms no longer go to {name}"));
+        }
+    }
+    Ok(())
+}
+
+fn render(list: &TargetList) -> String {
+    if list.targets.is_empty() {
+        return "there is no alarm target; give an address with `orama alarms add NAME --url-file FILE`"
+            .into();
+    }
+    let row = |target: &ShownTarget| {
+        vec![printable(&target.name, 32), target.form.name().to_owned(), printable(&target.host, 100)]
+    };
+    table(&["NAME", "FORM", "HOST"], &list.targets.iter().map(row).collect::<Vec<_>>())
+}

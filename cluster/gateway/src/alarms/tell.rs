@@ -1,0 +1,183 @@
+//! Tells people outside what needs them, at the addresses that an operator gave: once when it is there, each day while it lasts, and when it is
+//! over. Of all gateways only the one that has the turn does so, and what was told is in the registry, so that the next one goes on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use orama_protocol::gateway::{AlarmAnswer, AlarmForm, FleetReport, Need};
+use serde_json::json;
+use ureq::tls::RootCerts;
+
+use crate::agent::Agents;
+use crate::api::fleet;
+use crate::outside;
+use crate::registry::AlarmTarget;
+use crate::state::{State, now};
+use crate::troubles::{self, Kind, Troubles};
+
+/// Between two looks at the fleet; an alarm of the guardians ends the pause.
+const LOOK: Duration = Duration::from_secs(20);
+/// A reboot is over by then, and an update's as well.
+const PATIENCE: Duration = Duration::from_secs(300);
+const AGAIN_SECONDS: i64 = 24 * 3600;
+/// Longest reason of a failure, characters.
+const WORDS: usize = 200;
+
+/// Runs as long as the gateway does, where there is a mesh.
+pub async fn run(state: Arc<State>, agents: Agents) {
+    let mut seen = Seen::default();
+    loop {
+        if let Err(why) = round(&state, &agents, &mut seen).await {
+            tracing::warn!(why, "cannot send alarms");
+        }
+        let _ = tokio::time::timeout(LOOK, state.alarmed.notified()).await;
+    }
+}
+
+/// What earlier looks of this gateway found.
+#[derive(Default)]
+struct Seen {
+    since: BTreeMap<(Kind, String), Instant>,
+    /// Told, and not there at the last look.
+    missing: Troubles,
+}
+
+impl Seen {
+    /// What is to be told now, and what is over. That takes two looks: a gateway that just got the turn has not heard the guardians yet.
+    fn judge(
+        &mut self,
+        there: &Troubles,
+        told: BTreeMap<(Kind, String), i64>,
+        (instant, seconds): (Instant, i64),
+    ) -> (Troubles, Troubles) {
+        self.since.retain(|trouble, _| there.contains(trouble));
+        let mut is_due = |trouble: &&(Kind, String)| {
+            let since = *self.since.entry((*trouble).clone()).or_insert(instant);
+            let lasts = trouble.0.is_alarm() || instant.duration_since(since) >= PATIENCE;
+            lasts && told.get(trouble).is_none_or(|at| seconds - at >= AGAIN_SECONDS)
+        };
+        let news = there.iter().filter(&mut is_due).cloned().collect();
+        let missing: Troubles = told.into_keys().filter(|trouble| !there.contains(trouble)).collect();
+        let over = missing.intersection(&self.missing).cloned().collect();
+        self.missing = missing;
+        (news, over)
+    }
+}
+
+async fn round(state: &Arc<State>, agents: &Agents, seen: &mut Seen) -> Result<(), String> {
+    let read = |state: &State| Ok((state.registry.alarm_targets()?, state.registry.told_troubles()?));
+    let (targets, told) = blocking(state, read).await?;
+    if targets.is_empty() {
+        *seen = Seen::default();
+        return Ok(());
+    }
+    let report = fleet::read(state, agents).await.map_err(|error| error.to_string())?;
+    let (news, over) = seen.judge(&troubles::of(&report), told, (Instant::now(), now()));
+    if news.is_empty() && over.is_empty() {
+        return Ok(());
+    }
+    let answers = send(targets, Message::new(&report, &news, &over)).await;
+    for answer in answers.iter().filter(|answer| !answer.done) {
+        tracing::warn!(target = answer.name, why = answer.answer, "an alarm did not arrive");
+    }
+    // Where nobody heard it, it is told again in the next round.
+    if answers.iter().any(|answer| answer.done) {
+        blocking(state, move |state| state.registry.tell_troubles(&news, &over, now())).await?;
+    }
+    Ok(())
+}
+
+async fn blocking<T: Send + 'static>(
+    state: &Arc<State>,
+    work: impl FnOnce(&State) -> Result<T, crate::store::SqlError> + Send + 'static,
+) -> Result<T, String> {
+    state.blocking(work).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
+/// What somebody reads who knows nothing yet.
+#[derive(Clone)]
+pub struct Message {
+    needs: Vec<Need>,
+    over: Vec<String>,
+}
+
+impl Message {
+    fn new(report: &FleetReport, news: &Troubles, over: &Troubles) -> Self {
+        // The guardians' alarms are sentences of their own, with all that is known.
+        let told = |node_id: &String| news.iter().any(|(kind, about)| kind.is_alarm() && about == node_id);
+        let alarms = report.alarms.iter().filter(|alarm| told(&alarm.node_id));
+        let mut needs: Vec<Need> =
+            alarms.map(|alarm| Need { what: alarm.text.clone(), next: String::new() }).collect();
+        needs.extend(troubles::needs(&news.iter().filter(|(kind, _)| !kind.is_alarm()).cloned().collect()));
+        Self { needs, over: troubles::needs(over).into_iter().map(|need| need.what).collect() }
+    }
+
+    pub fn test() -> Self {
+        let what = "this is a test: alarms of your OramaOS cluster arrive here".to_owned();
+        Self { needs: vec![Need { what, next: String::new() }], over: vec![] }
+    }
+
+    fn text(&self) -> String {
+        let needs = self.needs.iter().map(|Need { what, next }| match &**next {
+            "" => what.clone(),
+            next => format!("{what}\n{next}"),
+        });
+        needs.chain(self.over.iter().map(|what| format!("over: {what}"))).collect::<Vec<_>>().join("\n\n")
+    }
+}
+
+/// To all of them at once.
+pub async fn send(targets: Vec<AlarmTarget>, message: Message) -> Vec<AlarmAnswer> {
+    let sent = targets.into_iter().map(async |target| {
+        let (name, message) = (target.name.clone(), message.clone());
+        let (done, answer) = match outside::call(move || deliver(&target, &message)).await {
+            Ok(()) => (true, "arrived".to_owned()),
+            // Its words repeat the address, which is a secret.
+            Err(ureq::Error::BadUri(_)) => (false, "the address is malformed".to_owned()),
+            Err(error) => (false, error.to_string().chars().take(WORDS).collect()),
+        };
+        AlarmAnswer { name, done, answer }
+    });
+    futures_util::future::join_all(sent).await
+}
+
+fn deliver(target: &AlarmTarget, message: &Message) -> Result<(), ureq::Error> {
+    let post = outside::client(RootCerts::WebPki).post(target.url.expose());
+    let answer = match target.form {
+        AlarmForm::Json => {
+            post.send_json(json!({ "text": message.text(), "needs": message.needs, "over": message.over }))?
+        }
+        AlarmForm::Slack => post.send_json(json!({ "text": message.text() }))?,
+        AlarmForm::Ntfy => {
+            let priority = if message.needs.is_empty() { "default" } else { "high" };
+            post.header("Title", "OramaOS").header("Priority", priority).send(message.text())?
+        }
+    };
+    if answer.status().is_success() { Ok(()) } else { Err(ureq::Error::StatusCode(answer.status().as_u16())) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_told_at_once_a_reboot_never_and_what_lasts_each_day() {
+        let [key, unwell] = [Kind::Key, Kind::Unwell].map(|kind| (kind, "node-10.0.0.2".to_owned()));
+        let (mut seen, mut told, start) = (Seen::default(), BTreeMap::new(), Instant::now());
+        let mut look = |there: &[&(Kind, String)], at: u32| {
+            let there = there.iter().copied().cloned().collect();
+            let now = (start + Duration::from_secs(at.into()), at.into());
+            let (news, over) = seen.judge(&there, told.clone(), now);
+            told.extend(news.iter().map(|trouble| (trouble.clone(), now.1)));
+            told.retain(|trouble, _| !over.contains(trouble));
+            [news, over].map(|all| all.iter().map(|(kind, _)| kind.name()).collect::<String>())
+        };
+        assert_eq!(look(&[&key, &unwell], 0), ["key", ""]);
+        assert_eq!(look(&[], 100), ["", ""], "one look is not enough");
+        assert_eq!(look(&[&key, &unwell], 400), ["", ""]);
+        assert_eq!(look(&[&unwell], 700), ["unwell", ""]);
+        assert_eq!(look(&[&unwell], 720), ["", "key"]);
+        assert_eq!(look(&[&unwell], 700 + 24 * 3600), ["unwell", ""]);
+    }
+}

@@ -1,0 +1,75 @@
+//! Where alarms are told: given, listed, tried and taken back by operators.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpResponse, web};
+use orama_protocol::gateway::{AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList};
+use ureq::http::Uri;
+
+use super::operator::check_name;
+use super::{ApiError, request, store};
+use crate::alarms::tell::{self, Message};
+use crate::registry::AlarmTarget;
+use crate::state::State;
+
+const URL_LIMIT_CHARS: usize = 1024;
+
+pub async fn put(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let NewTarget { name, form, url } = request::json(&request::body(payload).await?)?;
+    check_name(&name)?;
+    // The text itself may be a secret, and is not repeated.
+    let host = host(url.expose()).ok_or_else(|| {
+        ApiError::bad_request(format!(
+            "url is not an https:// or http:// address of at most {URL_LIMIT_CHARS} characters"
+        ))
+    })?;
+    let target = AlarmTarget { name: name.clone(), form, url };
+    if !store(&state, move |state| state.registry.put_alarm_target(&target)).await? {
+        return Err(ApiError::new(StatusCode::CONFLICT, "there are ten alarm targets already: remove one"));
+    }
+    state.alarmed.notify_one();
+    Ok(HttpResponse::Ok().json(ShownTarget { name, form, host }))
+}
+
+pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
+    let targets = store(&state, |state| state.registry.alarm_targets()).await?;
+    let shown = |target: AlarmTarget| ShownTarget {
+        host: host(target.url.expose()).unwrap_or_default(),
+        name: target.name,
+        form: target.form,
+    };
+    Ok(HttpResponse::Ok().json(TargetList { targets: targets.into_iter().map(shown).collect() }))
+}
+
+pub async fn remove(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let NamedTarget { name } = request::json(&request::body(payload).await?)?;
+    let asked = name.clone();
+    if !store(&state, move |state| state.registry.remove_alarm_target(&asked)).await? {
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target of this name"));
+    }
+    Ok(HttpResponse::Ok().json(NamedTarget { name }))
+}
+
+pub async fn test(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
+    let targets = store(&state, |state| state.registry.alarm_targets()).await?;
+    let answers = tell::send(targets, Message::test()).await;
+    Ok(HttpResponse::Ok().json(AlarmTest { answers }))
+}
+
+fn host(url: &str) -> Option<String> {
+    let uri = url.parse::<Uri>().ok().filter(|_| url.len() <= URL_LIMIT_CHARS)?;
+    let is_web = matches!(uri.scheme_str(), Some("https" | "http"));
+    uri.host().filter(|host| is_web && !host.is_empty()).map(str::to_owned)
+}

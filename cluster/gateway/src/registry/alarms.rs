@@ -1,0 +1,87 @@
+//! Where alarms are told, and which of them were.
+
+use std::collections::BTreeMap;
+
+use orama_protocol::Redacted;
+use orama_protocol::gateway::AlarmForm;
+
+use super::{Cells, Registry};
+use crate::store::{SqlError, Statement};
+use crate::troubles::{Kind, Troubles};
+
+/// More would be a mistake, and each costs time.
+const TARGETS_MAX: i64 = 10;
+
+#[derive(Clone, Debug)]
+pub struct AlarmTarget {
+    pub name: String,
+    pub form: AlarmForm,
+    /// There are secrets in it, as a rule.
+    pub url: Redacted,
+}
+
+impl Registry {
+    pub fn alarm_targets(&self) -> Result<Vec<AlarmTarget>, SqlError> {
+        let rows = self.query("SELECT name, form, url FROM alarm_targets ORDER BY name", vec![])?;
+        let target = |row| {
+            let mut cells = Cells::new(row);
+            let (name, form) = (cells.text()?, cells.text()?);
+            let form = AlarmForm::ALL.into_iter().find(|known| known.name() == form);
+            let form = form.ok_or_else(|| SqlError::Failed(format!("{name} takes no form that is known")))?;
+            Ok(AlarmTarget { url: self.reveal(&url_of(&name), cells.text()?)?, name, form })
+        };
+        rows.into_iter().map(target).collect()
+    }
+
+    /// Replaces the one of this name; false when there are too many.
+    pub fn put_alarm_target(&self, target: &AlarmTarget) -> Result<bool, SqlError> {
+        let AlarmTarget { name, form, url } = target;
+        let changed = self.execute(
+            "INSERT INTO alarm_targets (name, form, url) SELECT ?1, ?2, ?3
+             WHERE (SELECT COUNT(*) FROM alarm_targets WHERE name <> ?1) < ?4
+             ON CONFLICT (name) DO UPDATE SET form = excluded.form, url = excluded.url",
+            vec![
+                name.as_str().into(),
+                form.name().into(),
+                self.conceal(&url_of(name), url)?.as_str().into(),
+                TARGETS_MAX.into(),
+            ],
+        )?;
+        Ok(changed == 1)
+    }
+
+    /// False when there is none of this name.
+    pub fn remove_alarm_target(&self, name: &str) -> Result<bool, SqlError> {
+        Ok(self.execute("DELETE FROM alarm_targets WHERE name = ?", vec![name.into()])? == 1)
+    }
+
+    /// When each was told last.
+    pub fn told_troubles(&self) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
+        let rows = self.query("SELECT kind, node_id, told_at FROM alarms_told", vec![])?;
+        let told = rows.into_iter().map(|row| {
+            let mut cells = Cells::new(row);
+            let (kind, node_id, at) = (cells.text()?, cells.text()?, cells.integer()?);
+            // None: of a later release.
+            let kind = Kind::ALL.into_iter().find(|known| known.name() == kind);
+            Ok(kind.map(|kind| ((kind, node_id), at)))
+        });
+        told.filter_map(Result::transpose).collect()
+    }
+
+    pub fn tell_troubles(&self, news: &Troubles, over: &Troubles, now: i64) -> Result<(), SqlError> {
+        let told = news.iter().map(|(kind, node_id)| Statement {
+            sql: "INSERT OR REPLACE INTO alarms_told (kind, node_id, told_at) VALUES (?, ?, ?)",
+            values: vec![kind.name().into(), node_id.as_str().into(), now.into()],
+        });
+        let over = over.iter().map(|(kind, node_id)| Statement {
+            sql: "DELETE FROM alarms_told WHERE kind = ? AND node_id = ?",
+            values: vec![kind.name().into(), node_id.as_str().into()],
+        });
+        self.sql.execute(&told.chain(over).collect::<Vec<_>>())?;
+        Ok(())
+    }
+}
+
+fn url_of(name: &str) -> String {
+    format!("the address for alarms called {name}")
+}
