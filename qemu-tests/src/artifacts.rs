@@ -24,8 +24,10 @@ pub enum Image {
     Small,
     /// The small one as a release is compiled: for how much memory the agent takes, and which keys are left in it.
     Shipped,
-    /// The product with a vault-guardian and rqlite: nodes that keep each other's keys, and one database.
+    /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
+    /// The small one with a vault-guardian and names. It names an owner and no gateway: such nodes need no host.
+    Cluster,
     /// The small one with a policy for rqlite that does not parse.
     BadPolicy,
     /// What comes after the small one: the same, and a line more.
@@ -51,12 +53,13 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 9] = [
+    pub const ALL: [Image; 10] = [
         Image::Node,
         Image::Twins,
         Image::Small,
         Image::Shipped,
         Image::Keeper,
+        Image::Cluster,
         Image::BadPolicy,
         Image::Next,
         Image::Broken,
@@ -74,7 +77,7 @@ impl Image {
             | Image::BadPolicy
             | Image::Next
             | Image::Broken => 320,
-            Image::Abuse => 512,
+            Image::Cluster | Image::Abuse => 512,
         }
     }
 }
@@ -104,6 +107,7 @@ impl Artifacts {
             Image::Small => "small.img",
             Image::Shipped => "shipped.img",
             Image::Keeper => "keeper.img",
+            Image::Cluster => "cluster.img",
             Image::BadPolicy => "bad-policy.img",
             Image::Next => "next.img",
             Image::Broken => "broken.img",

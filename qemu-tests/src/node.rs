@@ -2,8 +2,11 @@
 //! Owns addresses and paths; says nothing about what the answers should be.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use orama_protocol::enroll::RegistrationCode;
 
 use crate::http::{Answer, HttpError, Request, send};
@@ -56,24 +59,35 @@ pub fn is_closed(network: &Namespace, address: SocketAddr) -> bool {
     )
 }
 
-/// Runs a statement in the node's rqlite.
-pub fn execute(network: &Namespace, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-    rqlite(network, address, "/db/execute", statement)
+/// A client of the nodes' rqlite.
+pub struct Database {
+    network: Arc<Namespace>,
+    /// The header's value.
+    pub authorization: String,
 }
 
-/// The same for who asks again: a node that passes it on waits no longer than this for a leader that may just have died.
-pub fn execute_soon(network: &Namespace, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-    rqlite(network, address, "/db/execute?timeout=1s", statement)
-}
+impl Database {
+    pub fn new(network: Arc<Namespace>, password: &str) -> Self {
+        Self { network, authorization: format!("Basic {}", STANDARD.encode(format!("client:{password}"))) }
+    }
 
-/// Asks the node's rqlite.
-pub fn query(network: &Namespace, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-    rqlite(network, address, "/db/query?level=strong", statement)
-}
+    pub fn execute(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
+        self.post(address, "/db/execute", statement)
+    }
 
-fn rqlite(network: &Namespace, address: Ipv4Addr, path: &str, statement: &str) -> Result<Answer, HttpError> {
-    let body = serde_json::json!([statement]).to_string();
-    let headers = [("Content-Type", "application/json")];
-    let request = Request { method: "POST", path, headers: &headers, body: body.as_bytes() };
-    send(network, SocketAddr::from((address, RQLITE_PORT)), &request, PATIENCE)
+    /// For who asks again: a node that passes it on waits no longer than this for a leader that may just have died.
+    pub fn execute_soon(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
+        self.post(address, "/db/execute?timeout=1s", statement)
+    }
+
+    pub fn query(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
+        self.post(address, "/db/query?level=strong", statement)
+    }
+
+    fn post(&self, address: Ipv4Addr, path: &str, statement: &str) -> Result<Answer, HttpError> {
+        let body = serde_json::json!([statement]).to_string();
+        let headers = [("Content-Type", "application/json"), ("Authorization", &self.authorization)];
+        let request = Request { method: "POST", path, headers: &headers, body: body.as_bytes() };
+        send(&self.network, SocketAddr::from((address, RQLITE_PORT)), &request, PATIENCE)
+    }
 }

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use orama_protocol::agent::Status;
 use orama_protocol::enroll::EnrollResponse;
-use orama_protocol::gateway::FleetReport;
+use orama_protocol::gateway::{FleetReport, ServiceSecret};
 use orama_protocol::update::{UpdateState, UpdateStatus};
 use serde::de::DeserializeOwned;
 
 use crate::artifacts::{Artifacts, ArtifactsError};
 use crate::cluster::{Cluster, GATEWAY};
 use crate::net::Namespace;
+use crate::node::Database;
 use crate::process::interrupted;
 use crate::vm::PUBLIC_ADDRESS;
 
@@ -82,6 +83,12 @@ impl Operator {
 
     pub fn gateway_url() -> String {
         format!("https://{GATEWAY}")
+    }
+
+    /// With the password that the gateway tells.
+    pub fn database(&self) -> Result<Database, OperatorError> {
+        let ServiceSecret { secret } = self.ask(&["secret", "rqlite"])?;
+        Ok(Database::new(Arc::clone(&self.network), secret.expose()))
     }
 
     /// A fresh invite token.

@@ -4,8 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use orama_protocol::gateway::FleetReport;
+use orama_protocol::gateway::{FleetReport, ServiceSecret};
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 use serde::de::DeserializeOwned;
@@ -14,17 +15,23 @@ use serde_json::Value;
 use crate::artifacts::{Artifacts, Image};
 use crate::cluster::Plan;
 use crate::fleet::Fleet;
+use crate::node::Database;
 use crate::operator::OperatorError;
 use crate::overlay::{NodeFile, Overlay, OverlayError};
 use crate::scenario::ScenarioError;
 
 /// Whose address is in the images.
 pub const OWNER: [u8; 32] = [0x11; 32];
+/// A wallet that is nobody's owner.
+pub const OTHER: [u8; 32] = [0x22; 32];
+/// For whatever a cluster does by itself: elections, a gateway that takes over, keys that are split anew.
+const LIMIT: Duration = Duration::from_secs(420);
 const PASSWORD: &str = "correct horse battery staple";
 
 pub struct OwnedCluster {
     pub fleet: Fleet,
     program: PathBuf,
+    started: Instant,
     /// How to reach it: what the first enrollment told.
     pub access: Vec<(&'static str, String)>,
 }
@@ -40,12 +47,14 @@ impl OwnedCluster {
         let fleet = Fleet::prepare(artifacts, name, Plan::NODES_ONLY, image, machines)?;
         let folder = fleet.folder();
         let failed = |source| ScenarioError::Folder { path: folder.to_owned(), source };
-        let key = SecretKey::from_bytes(&OWNER).map_err(|error| failed(std::io::Error::other(error)))?;
-        let keystore = Keystore::write(&key, PASSWORD.as_bytes(), Cost::Cheap);
-        let keystore = keystore.map_err(|error| failed(std::io::Error::other(error)))?;
-        std::fs::write(folder.join("keystore"), keystore).map_err(failed)?;
+        for (name, key) in [("owner", OWNER), ("other", OTHER)] {
+            let key = SecretKey::from_bytes(&key).map_err(|error| failed(std::io::Error::other(error)))?;
+            let keystore = Keystore::write(&key, PASSWORD.as_bytes(), Cost::Cheap);
+            let keystore = keystore.map_err(|error| failed(std::io::Error::other(error)))?;
+            std::fs::write(folder.join(name), keystore).map_err(failed)?;
+        }
         std::fs::write(folder.join("password"), PASSWORD).map_err(failed)?;
-        Ok(Self { program: artifacts.program("orama")?, fleet, access: Vec::new() })
+        Ok(Self { program: artifacts.program("orama")?, fleet, started: Instant::now(), access: Vec::new() })
     }
 
     /// The command, as the operator has it: nothing names the host's gateway.
@@ -74,8 +83,13 @@ impl OwnedCluster {
     }
 
     pub fn with_wallet(&self, arguments: &[&str]) -> Result<Value, OperatorError> {
+        self.with_wallet_of("owner", arguments)
+    }
+
+    /// `owner` or `other`.
+    pub fn with_wallet_of(&self, whose: &str, arguments: &[&str]) -> Result<Value, OperatorError> {
         let path = |name: &str| self.fleet.folder().join(name).display().to_string();
-        let wallet = ["--keystore", &path("keystore"), "--password-file", &path("password")];
+        let wallet = ["--keystore", &path(whose), "--password-file", &path("password")];
         self.orama(&[arguments, &wallet].concat())
     }
 
@@ -117,6 +131,46 @@ impl OwnedCluster {
     /// Also of a cluster that is not well, or has a node that was too busy to answer.
     pub fn report(&self) -> Result<FleetReport, OperatorError> {
         self.run(&["monitor", "report"], &[0, 1])
+    }
+
+    /// With the password that a gateway tells.
+    pub fn database(&self) -> Result<Database, OperatorError> {
+        let ServiceSecret { secret } = self.orama(&["secret", "rqlite"])?;
+        Ok(Database::new(Arc::clone(self.fleet.cluster.network()), secret.expose()))
+    }
+
+    /// How far a scenario is, and how long that took.
+    pub fn told(&self, what: &str) {
+        println!("{:4} s  {what}", self.started.elapsed().as_secs());
+    }
+
+    /// Tries until it works; a scenario fails when it does not in time.
+    #[track_caller]
+    pub fn wait<T, E: std::fmt::Debug>(&self, what: &str, look: impl Fn() -> Result<T, E>) -> T {
+        let begun = Instant::now();
+        loop {
+            match look() {
+                Ok(found) => return found,
+                Err(last) => assert!(begun.elapsed() < LIMIT, "no sign of {what}: {last:?}"),
+            }
+            std::thread::sleep(Duration::from_secs(3));
+        }
+    }
+
+    #[track_caller]
+    pub fn wait_report(&self, what: &str, wanted: impl Fn(&FleetReport) -> bool) -> FleetReport {
+        self.wait(what, || match self.report() {
+            Ok(report) if wanted(&report) => Ok(report),
+            other => Err(format!("{other:?}")),
+        })
+    }
+
+    /// Until the cluster has exactly so many nodes, and all are healthy.
+    #[track_caller]
+    pub fn wait_healthy(&self, nodes: usize) -> FleetReport {
+        self.wait_report(&format!("{nodes} healthy nodes"), |report| {
+            report.nodes.len() == nodes && report.nodes.iter().all(|node| node.healthy)
+        })
     }
 
     /// What the command kept of this node when it was enrolled.

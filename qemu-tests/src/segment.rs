@@ -11,6 +11,8 @@ use crate::cluster::HOST_AS_SEEN_BY_NODES;
 use crate::net::Namespace;
 use crate::process::{Process, ProcessError};
 
+/// The only name that the segment's DNS knows.
+pub const HOST_NAME: &str = "host.example";
 const BRIDGE: &str = "segment0";
 /// Address of the first machine; the others follow.
 const FIRST: [u8; 4] = [10, 0, 2, 101];
@@ -82,11 +84,19 @@ fn port(index: u8) -> Port {
 
 fn server(network: &Namespace, folder: &Path, ports: &[Port]) -> Command {
     let mut command = network.command("dnsmasq");
-    // No names, no files of this machine, in the foreground, and its words on standard error.
-    command.args(["--port=0", "--conf-file=/dev/null", "--no-daemon", "--log-facility=-", "--user=root"]);
+    // No files of this machine, in the foreground, and its words on standard error.
+    command.args([
+        "--no-resolv",
+        "--no-hosts",
+        "--conf-file=/dev/null",
+        "--no-daemon",
+        "--log-facility=-",
+        "--user=root",
+    ]);
     command.args(["--bind-interfaces", "--leasefile-ro", "--pid-file="]).arg(format!("--interface={BRIDGE}"));
     command.arg(format!("--dhcp-leasefile={}", folder.join("leases").display()));
     command.arg(format!("--dhcp-range={HOST_AS_SEEN_BY_NODES},static,255.255.255.0,1h"));
+    command.arg(format!("--host-record={HOST_NAME},{HOST_AS_SEEN_BY_NODES}")).arg("--local=/#/");
     for Port { mac, address, .. } in ports {
         command.arg(format!("--dhcp-host={mac},{address}"));
     }

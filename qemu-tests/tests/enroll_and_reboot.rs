@@ -94,7 +94,7 @@ fn through_the_gateway(scenario: &mut Scenario, enrolled: &Enrolled) {
 
 fn write_a_row(scenario: &Scenario, enrolled: &Enrolled) {
     let run = |statement: &str| {
-        let answer = node::execute(scenario.network(), enrolled.address, statement).or_fail();
+        let answer = scenario.operator.database().or_fail().execute(enrolled.address, statement).or_fail();
         assert_eq!(answer.status, 200, "{}", answer.text());
         assert!(!answer.text().contains("\"error\""), "{}", answer.text());
     };
@@ -130,7 +130,12 @@ fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) {
     assert!(unlock.good >= 3 && unlock.needed == 3 && unlock.holders == 5, "{unlock:?}");
     assert_eq!(status.agent.root_processes, 1);
     assert!(status.agent.rss_bytes <= AGENT_LIMIT_BYTES, "{} bytes", status.agent.rss_bytes);
-    let answer = node::query(scenario.network(), enrolled.address, "SELECT name FROM survivors").or_fail();
+    let answer = scenario
+        .operator
+        .database()
+        .or_fail()
+        .query(enrolled.address, "SELECT name FROM survivors")
+        .or_fail();
     assert!(answer.text().contains("written before the reboot"), "{}", answer.text());
 }
 

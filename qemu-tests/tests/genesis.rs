@@ -14,10 +14,10 @@ use orama_wallet::{SecretKey, open, opened_key, sealed_from_text};
 use qemu_tests::http::{Request, send};
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::OWNER;
+use qemu_tests::owned::{OTHER, OWNER};
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
 
-use owner::{Genesis, OTHER, bring, phase, sealed_key};
+use owner::{Genesis, bring, phase, sealed_key};
 
 const ADDRESS: &str = "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A";
 

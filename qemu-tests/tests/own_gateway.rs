@@ -1,20 +1,20 @@
 //! Three machines and the owner's wallet, and nothing else: the first begins the cluster and is its gateway, the others join through
 //! it. The first dies, and the cluster is led through those that are left. The gateway that the images name is never asked.
 
-use std::time::{Duration, Instant};
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
 
 use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::node;
 use qemu_tests::operator::OperatorError;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::owned::{OTHER, OWNER, OwnedCluster};
 use qemu_tests::scenario::PROVISION_LIMIT;
+use qemu_tests::segment::HOST_NAME;
 use serde_json::Value;
 
 const MACHINES: u8 = 3;
-/// The others see that a gateway is silent, elect who leads the database, and take over.
-const TAKE_OVER_LIMIT: Duration = Duration::from_secs(300);
 
 /// Has the cluster's gateway take in a machine, as whoever has the API key can: URL, certificate, key, machine.
 const ADOPT: &str = r#"
@@ -32,15 +32,15 @@ except urllib.error.HTTPError as error:
 
 struct Cluster {
     owned: OwnedCluster,
-    started: Instant,
 }
 
 #[test]
 fn three_machines_and_a_wallet_are_a_cluster() {
     let mut cluster = Cluster::prepare();
     cluster.owned.fleet.start_enrolling(0..MACHINES.into()).or_fail();
-    cluster.told("three machines wait to be enrolled");
+    cluster.owned.told("three machines wait to be enrolled");
     cluster.begins();
+    cluster.an_alarm_leaves_the_sandbox();
     for machine in 1..MACHINES.into() {
         cluster.joins(machine);
     }
@@ -55,42 +55,49 @@ fn three_machines_and_a_wallet_are_a_cluster() {
 impl Cluster {
     fn prepare() -> Self {
         let artifacts = Artifacts::from_environment().or_fail();
-        let mut owned = OwnedCluster::prepare(&artifacts, "own-gateway", Image::Small, MACHINES).or_fail();
-        // Nothing that nodes say to each other may depend on it.
-        owned.fleet.machine(1).set_clock_ahead(Duration::from_secs(3600));
-        Self { owned, started: Instant::now() }
-    }
-
-    fn told(&self, what: &str) {
-        println!("{:4} s  {what}", self.started.elapsed().as_secs());
+        let owned = OwnedCluster::prepare(&artifacts, "own-gateway", Image::Small, MACHINES).or_fail();
+        Self { owned }
     }
 
     fn begins(&mut self) {
         self.owned.begins().or_fail();
-        self.told("the first is a cluster with a gateway of its own");
+        self.owned.told("the first is a cluster with a gateway of its own");
+    }
+
+    /// By a name, which the gateway has to look up.
+    fn an_alarm_leaves_the_sandbox(&self) {
+        let hook = self.owned.fleet.network().run(|| TcpListener::bind("0.0.0.0:8099")).or_fail();
+        let heard = std::thread::spawn(move || {
+            let (mut stream, mut request) = (hook.accept().or_fail().0, vec![0; 4]);
+            stream.read_exact(&mut request).or_fail();
+            stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").or_fail();
+            stream.read_to_end(&mut request).or_fail();
+            String::from_utf8(request).or_fail()
+        });
+        let file = self.owned.fleet.folder().join("hook").display().to_string();
+        std::fs::write(&file, format!("http://{HOST_NAME}:8099/")).or_fail();
+        for order in [&["add", "hook", "--url-file", &file][..], &["test"], &["remove", "hook", "--yes"]] {
+            self.owned.orama::<Value>(&[&["alarms"], order].concat()).or_fail();
+        }
+        assert!(heard.join().expect("a request").contains("this is a test"));
     }
 
     fn joins(&self, machine: usize) {
         let node_id = self.owned.joins(machine).or_fail();
-        self.told(&format!("{node_id} has joined"));
+        self.owned.told(&format!("{node_id} has joined"));
     }
 
     fn every_gateway_leads(&mut self) {
         for machine in 0..MACHINES.into() {
             self.owned.lead_through([machine]);
-            let report = self.wait("a report of three healthy nodes", |cluster| {
-                cluster.owned.report().ok().filter(|report| {
-                    report.nodes.len() == usize::from(MACHINES)
-                        && report.nodes.iter().all(|node| node.healthy)
-                })
-            });
+            let report = self.owned.wait_healthy(MACHINES.into());
             assert!(report.alarms.is_empty(), "{report:?}");
         }
         assert!(
             self.owned.fleet.operator.report().or_fail().nodes.is_empty(),
             "the host's gateway was asked"
         );
-        self.told("every node's gateway leads all three");
+        self.owned.told("every node's gateway leads all three");
     }
 
     /// The files that the first enrollment wrote are lost. Any node tells who its owner is, and lets in nobody else.
@@ -103,10 +110,26 @@ impl Cluster {
         assert_eq!(known.split(',').count(), usize::from(MACHINES), "{session}");
         assert_eq!(self.owned.report().or_fail().nodes.len(), usize::from(MACHINES));
         self.invite().or_fail();
+        self.another_wallet_reads(&url);
         self.owned.orama::<Value>(&["logout"]).or_fail();
         assert!(self.owned.report().is_err(), "signed out");
         self.owned.access = access;
-        self.told("the owner's wallet alone leads the cluster");
+        self.owned.told("the owner's wallet alone leads the cluster");
+    }
+
+    fn another_wallet_reads(&self, url: &str) {
+        let [owner, other] = [OWNER, OTHER]
+            .map(|key| SecretKey::from_bytes(&key).or_fail().public_key().address().to_string());
+        let login =
+            |owner: &str| self.owned.with_wallet_of("other", &["login", "--gateway", url, "--owner", owner]);
+        let refused = login(&owner).expect_err("nobody appointed it");
+        assert!(refused.message().contains("is not an operator"), "{refused}");
+        self.owned.with_wallet(&["operator", "wallet", "add", &other, "--role", "read"]).or_fail();
+        let refused = login(&other).expect_err("another owner is expected");
+        assert!(refused.message().contains("this gateway belongs to"), "{refused}");
+        login(&owner).or_fail();
+        let refused = self.invite().expect_err("it may read");
+        assert!(refused.message().contains("403"), "{refused}");
     }
 
     /// Who has the operator's key, and even the owner's public one, brings a machine of his own.
@@ -125,15 +148,15 @@ impl Cluster {
         let answer = String::from_utf8(python.output().or_fail().stdout).or_fail();
         assert!(answer.starts_with("503") && answer.contains("did not admit"), "{answer}");
         assert_eq!(self.owned.report().or_fail().nodes.len(), usize::from(MACHINES));
-        self.told("a machine that the owner's wallet did not admit stays out");
+        self.owned.told("a machine that the owner's wallet did not admit stays out");
     }
 
     fn the_first_dies(&mut self) {
         self.owned.fleet.machine(0).power_cut().or_fail();
         self.owned.lead_through(0..MACHINES.into());
-        let token = self.wait("an invite without the first node", |cluster| cluster.invite().ok());
+        let token = self.owned.wait("an invite without the first node", || self.invite());
         assert!(token["token"].is_string(), "{token}");
-        self.told("the first is dead, and the others lead the cluster");
+        self.owned.told("the first is dead, and the others lead the cluster");
         let machine = self.owned.fleet.machine(0);
         machine.power_on().or_fail();
         machine.wait_for("orama: phase waiting-for-owner", PROVISION_LIMIT).or_fail();
@@ -150,19 +173,16 @@ impl Cluster {
             true => (("node-10.0.0.3", 2), ("node-10.0.0.2", 1)),
             false => (("node-10.0.0.2", 1), ("node-10.0.0.3", 2)),
         };
-        self.told(&format!("{} leads", leads.0));
+        self.owned.told(&format!("{} leads", leads.0));
         self.owned.lead_through([stays.1]);
         let order = |node: &'static str| ["node", "leave", node, "--force", "--yes"];
         let refused = self.owned.orama::<Value>(&order("node-10.0.0.1")).expect_err("nobody's wallet");
         assert!(refused.message().contains("no wallet"), "{refused}");
         for (node, left) in [("node-10.0.0.1", 2), (leads.0, 1)] {
             self.owned.with_wallet(&order(node)).or_fail();
-            self.wait("a cluster without it", |cluster| {
-                let report = cluster.owned.report().ok()?;
-                let healthy = report.nodes.iter().all(|node| node.healthy);
-                (report.nodes.len() == left && healthy && cluster.invite().is_ok()).then_some(())
-            });
-            self.told(&format!("{node} has left"));
+            self.owned.wait_healthy(left);
+            self.owned.wait("an invite", || self.invite());
+            self.owned.told(&format!("{node} has left"));
         }
         self.owned.fleet.machine(leads.1).wait_for("orama: phase enrolling", PROVISION_LIMIT).or_fail();
         stays
@@ -182,38 +202,19 @@ impl Cluster {
     fn half_is_lost(&mut self, (stays, machine): (&str, usize)) {
         let other = 3 - machine;
         self.joins(other);
-        let report = self.wait("two healthy nodes", |cluster| {
-            cluster
-                .owned
-                .report()
-                .ok()
-                .filter(|report| report.nodes.len() == 2 && report.nodes.iter().all(|node| node.healthy))
-        });
+        let report = self.owned.wait_healthy(2);
         let lost = report.nodes.iter().find(|node| node.node_id != stays).expect("the other one");
         self.owned.fleet.machine(other).power_cut().or_fail();
         let file = self.owned.file_of(stays).expect("a file of the node that is left");
         let file = file.display().to_string();
         let order = ["node", "leave", &lost.node_id, "--force", "--yes", "--at", &file];
         self.owned.with_wallet(&order).or_fail();
-        self.wait("a cluster of the one that is left", |cluster| {
-            let report = cluster.owned.report().ok()?;
-            (report.nodes.len() == 1 && report.nodes[0].healthy && cluster.invite().is_ok()).then_some(())
-        });
-        self.told("half of the cluster is lost, and the other half begins anew with all it had");
+        self.owned.wait_healthy(1);
+        self.owned.wait("an invite", || self.invite());
+        self.owned.told("half of the cluster is lost, and the other half begins anew with all it had");
     }
 
     fn invite(&self) -> Result<Value, OperatorError> {
         self.owned.orama(&["node", "invite"])
-    }
-
-    fn wait<T>(&self, what: &str, look: impl Fn(&Self) -> Option<T>) -> T {
-        let begun = Instant::now();
-        loop {
-            if let Some(found) = look(self) {
-                return found;
-            }
-            assert!(begun.elapsed() < TAKE_OVER_LIMIT, "no sign of {what}: {:?}", self.owned.report());
-            std::thread::sleep(Duration::from_secs(2));
-        }
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use orama_protocol::agent::{ServiceState, ServiceStatus, Status};
 use orama_protocol::refusals::Refusals;
 use qemu_tests::artifacts::Image;
-use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{Enrolled, Scenario};
 
@@ -126,7 +125,7 @@ fn wait(
 
 /// In rqlite, which has to answer whatever goes on beside it.
 fn execute(scenario: &Scenario, enrolled: &Enrolled, statement: &str) {
-    let answer = node::execute(scenario.network(), enrolled.address, statement).or_fail();
+    let answer = scenario.operator.database().or_fail().execute(enrolled.address, statement).or_fail();
     assert!(answer.status == 200 && !answer.text().contains("error"), "{statement}: {}", answer.text());
 }
 

@@ -72,7 +72,8 @@ impl Run {
     /// Does it, and sees that all eight came through it.
     fn step(&mut self, what: &str, work: impl FnOnce(&Node<'_>)) {
         println!("{what}");
-        work(&Node { network: self.scenario.network(), address: self.node.address });
+        let database = self.scenario.operator.database().or_fail();
+        work(&Node { network: self.scenario.network(), address: self.node.address, database });
         let status = self.scenario.operator.status(&self.node.node_id).or_fail();
         self.nobody_was_refused(&status);
         for name in SERVICES {

@@ -1,17 +1,19 @@
-//! A cluster of nothing but OramaOS nodes: the first belongs to its owner's wallet, five join, and from then on they
-//! keep each other's keys and have one database. Two die, the others reboot, one is replaced, one leaves, all lose power
-//! at once. Everything is real; nobody else keeps a share, and nobody helps after the first minutes.
+//! Six blank machines and their owner's wallet, and no other host. Each joins through the one before it; from then on they keep each
+//! other's keys and have one database, one gateway and each other's names. The first and another die, the first is replaced, one
+//! leaves, and all lose power at once. Everything is real, and nobody opens a node after the first minutes.
 
 #[path = "six_nodes/cluster.rs"]
 mod cluster;
 #[path = "six_nodes/header.rs"]
 mod header;
-#[path = "six_nodes/owner.rs"]
-mod owner;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
+use qemu_tests::scenario::PROVISION_LIMIT;
+use serde_json::Value;
 
 use cluster::Six;
 use header::SealedKey;
@@ -19,195 +21,125 @@ use header::SealedKey;
 /// The first six machines; the seventh is the replacement.
 const SIX: [usize; 6] = [0, 1, 2, 3, 4, 5];
 const REPLACEMENT: usize = 6;
-const SECOND: usize = 1;
-/// Those that die: one comes back later, one never.
+/// Those that die, both with a vote in the databases: the one that began and leads everything for good, the other for a while.
+const FIRST: usize = 0;
 const SLEEPER: usize = 4;
-const DEAD: usize = 5;
 /// Those that stay up meanwhile, and the one of them that leaves at the end.
-const ALIVE: [usize; 4] = [0, 1, 2, 3];
+const ALIVE: [usize; 4] = [1, 2, 3, 5];
 const LEAVER: usize = 3;
 /// Those that are the cluster at the end.
-const AT_LAST: [usize; 5] = [0, 1, 2, SLEEPER, REPLACEMENT];
+const AT_LAST: [usize; 5] = [1, 2, SLEEPER, 5, REPLACEMENT];
 
 #[test]
-fn six_nodes_keep_each_others_keys() {
+fn six_machines_and_a_wallet_are_a_cluster_in_which_none_matters() {
     let mut six = Six::prepare("six-nodes", 7);
-    six.fleet.start_enrolling(0..6).or_fail();
-    six.told("six machines wait to be enrolled");
-    genesis_and_adoption(&mut six);
-    let sealed = SealedKey::in_header_of(&mut six.fleet, 0);
+    six.owned.fleet.start_enrolling(0..6).or_fail();
+    six.owned.told("six machines wait to be enrolled");
+    six.owned.begins().or_fail();
+    six.ids.push("node-10.0.0.1".into());
+    six.owned.told("the first is a cluster of one");
+    let sealed = SealedKey::in_header_of(&mut six.owned.fleet, FIRST);
     five_join(&mut six);
-    everybody_keeps_everybody_elses_key(&mut six);
+    everybody_keeps_everybody_elses_key(&six);
     the_owner_is_needed_no_longer(&mut six, &sealed);
-    two_die_and_the_others_reboot(&mut six);
-    one_is_replaced(&mut six);
+    two_die(&mut six);
+    the_first_is_replaced(&mut six);
     one_leaves(&mut six);
     all_lose_power(&mut six);
 }
 
-fn genesis_and_adoption(six: &mut Six) {
-    let public = six.fleet.public_address(0);
-    let enrolled = six.owner.enroll(&six.fleet, public, cluster::FIRST);
-    assert_eq!(enrolled.code, Some(0), "{enrolled:?}");
-    six.ids.push("node-10.0.0.2".into());
-    six.told("the owner's wallet has enrolled the first");
-    let adopted = six.owner.adopt(&six.fleet, "node-10.0.0.2");
-    assert_eq!(adopted.code, Some(0), "{adopted:?}");
-    let again = six.owner.adopt(&six.fleet, "node-10.0.0.2");
-    assert_eq!(again.code, Some(0), "{again:?}");
-    assert_eq!(six.status(0).custody.map(|custody| custody.keeper), Some("wallet".into()));
-    six.told("the gateway has adopted it");
-    six.share_a_database(&[0]);
-}
-
-/// The operator has no tunnel to a node that joins now, so nobody could open it after a power cut.
-fn nobody_joins_without_a_recovery_file(six: &mut Six) -> String {
-    let public = six.fleet.public_address(SECOND);
-    let shown = || node::registration_code_at(six.fleet.network(), public).or_fail().expect("it waits").code;
-    let (code, invite) = (shown(), six.fleet.operator.invite("1h").or_fail());
-    let refused = six.fleet.operator.enroll_when_registered(public, &invite).expect_err("without a file");
-    for words in ["only the owner's wallet opens the new node", "with --recovery FILE and the wallet"] {
-        assert!(refused.message().contains(words), "{}", refused.message());
-    }
-    assert!(!refused.is_not_found());
-    assert_eq!(shown(), code, "it has a new code");
-    let report = six.fleet.operator.report().or_fail();
-    assert!(report.nodes.iter().all(|row| row.node_id == six.ids[0]), "{report:?}");
-    invite
-}
-
-/// The second node, alone with the first: it loses its power, and its recovery file opens it.
-fn the_second_is_opened_with_its_file(six: &mut Six, invite: &str) {
-    six.join_with(SECOND, invite);
-    let machine = six.fleet.machine(SECOND);
-    machine.wait_for("orama: key sealed to the owner's wallet", PROVISION_LIMIT).or_fail();
-    machine.wait_for("orama: all services spawned", PROVISION_LIMIT).or_fail();
-    machine.power_cut().or_fail();
-    machine.power_on().or_fail();
-    machine.wait_for("orama: phase waiting-for-owner", BOOT_LIMIT).or_fail();
-    six.recover(SECOND);
-    six.fleet.machine(SECOND).wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
-    six.told("the second has joined, lost its power, and was opened with its recovery file");
-}
-
 fn five_join(six: &mut Six) {
-    let invite = nobody_joins_without_a_recovery_file(six);
-    the_second_is_opened_with_its_file(six, &invite);
-    for machine in &SIX[2..] {
+    for machine in &SIX[1..] {
         six.join(*machine);
     }
-    for machine in &SIX[2..] {
-        let machine = six.fleet.machine(*machine);
-        machine.wait_for("orama: key sealed to the owner's wallet", PROVISION_LIMIT).or_fail();
-        machine.wait_for("orama: all services spawned", PROVISION_LIMIT).or_fail();
-    }
-    six.told("five have joined");
+    six.owned.lead_through(SIX);
     six.share_a_database(&SIX);
-    six.told("a row that is written at one is read at all");
     six.know_each_others_names(&SIX);
-    six.told("every node names all others");
+    six.owned.told("they have one database, and every node names all others");
 }
 
-fn everybody_keeps_everybody_elses_key(six: &mut Six) {
+fn everybody_keeps_everybody_elses_key(six: &Six) {
     six.wait_split(&SIX, 3, 5);
     for machine in SIX {
         let status = six.status(machine);
         let custody = status.custody.expect("who keeps its key");
-        let holders: Vec<&str> = custody.holders.iter().map(|holder| holder.node_id.as_str()).collect();
-        let mut others: Vec<&str> =
-            six.ids.iter().map(String::as_str).filter(|id| *id != six.id(machine)).collect();
-        others.sort_unstable();
-        let mut sorted = holders.clone();
-        sorted.sort_unstable();
-        assert_eq!(sorted, others, "the nodes keep it, and nobody else");
-        assert!(status.alarms.is_empty(), "{:?}", status.alarms);
-        let public = six.fleet.public_address(machine);
+        let guardians: BTreeSet<_> = custody.holders.iter().map(|holder| &holder.node_id).collect();
+        assert_eq!(guardians, six.ids.iter().filter(|id| **id != six.ids[machine]).collect());
+        assert_eq!(status.alarms, [""; 0]);
+        let public = six.owned.fleet.public_address(machine);
         assert!(
-            node::is_closed(six.fleet.network(), node::enrollment_at(public)),
+            node::is_closed(six.owned.fleet.network(), node::enrollment_at(public)),
             "9999 answers at {public}"
         );
     }
-    six.told("every node's key is with the five others");
+    six.owned.told("every node's key is with the five others");
 }
 
 fn the_owner_is_needed_no_longer(six: &mut Six, sealed: &SealedKey) {
-    sealed.is_gone(&mut six.fleet, 0);
-    let public = six.fleet.public_address(0);
-    let refused = six.owner.unlock(&six.fleet, public);
-    assert!(refused.code == Some(1), "{refused:?}");
-    assert!(refused.errors.contains("no longer needed: the key is with 5 guardians"), "{refused:?}");
+    sealed.is_gone(&mut six.owned.fleet, FIRST);
+    let public = six.owned.fleet.public_address(FIRST).to_string();
+    let refused = six
+        .owned
+        .with_wallet(&["node", "unlock", "--genesis", "--node-ip", &public])
+        .expect_err("it is open");
+    assert!(refused.message().contains("no longer needed: the key is with 5 guardians"), "{refused}");
 }
 
-/// Three holders are left of each key, and all three reboot with its owner: each serves the others before its own
-/// volume is open.
-fn two_die_and_the_others_reboot(six: &mut Six) {
-    for machine in [SLEEPER, DEAD] {
-        six.fleet.machine(machine).power_cut().or_fail();
-    }
-    let refused = six.fleet.operator.command(six.id(0), "reboot", None).expect_err("two are down");
-    assert!(
-        refused.message().contains("would be left with 2 of the 3 guardians it needs"),
-        "{}",
-        refused.message()
-    );
-    for machine in ALIVE {
-        let order = ["node", "command", "reboot", six.id(machine), "--force"];
-        six.fleet.operator.read::<serde_json::Value>(&order).or_fail();
-    }
-    for machine in ALIVE {
-        six.fleet.machine(machine).wait_for("orama: rebooting", BOOT_LIMIT).or_fail();
-    }
-    for machine in ALIVE {
-        six.comes_back(machine);
+/// The command names the dead one first, and goes on to the next by itself.
+fn two_die(six: &mut Six) {
+    for machine in [FIRST, SLEEPER] {
+        six.owned.fleet.machine(machine).power_cut().or_fail();
     }
     six.share_a_database(&ALIVE);
-    six.told("two died, and the four others have rebooted");
+    six.owned.lead_through(ALIVE);
+    six.owned.wait("the guard", || {
+        let refused =
+            six.owned.orama::<Value>(&["node", "command", "reboot", &six.ids[1]]).expect_err("two are down");
+        refused
+            .message()
+            .contains("would be left with 2 of the 3 guardians it needs")
+            .then_some(())
+            .ok_or(refused)
+    });
+    six.owned.told("two died, and the four others go on");
 }
 
-fn one_is_replaced(six: &mut Six) {
-    let gone = six.id(DEAD).to_owned();
-    let left = six.fleet.operator.run(&["node", "leave", "--yes", &gone, "--force"]).or_fail();
-    assert!(left.status.success(), "{}", String::from_utf8_lossy(&left.stderr));
-    six.fleet.start_enrolling(REPLACEMENT..REPLACEMENT + 1).or_fail();
+fn the_first_is_replaced(six: &mut Six) {
+    six.owned.with_wallet(&["node", "leave", "--yes", &six.ids[FIRST], "--force"]).or_fail();
+    six.owned.fleet.start_enrolling(REPLACEMENT..REPLACEMENT + 1).or_fail();
     six.join(REPLACEMENT);
-    assert_ne!(six.id(REPLACEMENT), gone, "somebody's share is still said to be at that address");
+    assert_ne!(six.ids[REPLACEMENT], six.ids[FIRST], "somebody's share is still said to be at that address");
     // Of four each: the other sleeps still, and is no loss to those who have enough without it.
     six.wait_split(&ALIVE, 3, 4);
-    six.told("one was replaced, and the keys of those who are awake have followed");
-    six.fleet.machine(SLEEPER).power_on().or_fail();
-    six.comes_back(SLEEPER);
-    six.wait_split(&[0, 1, 2, 3, SLEEPER, REPLACEMENT], 3, 5);
-    six.share_a_database(&[0, 1, 2, 3, SLEEPER, REPLACEMENT]);
-    six.told("the other is back: every key is with five again");
+    six.owned.told("the first was replaced, and the keys of those who are awake have followed");
+    six.owned.fleet.machine(SLEEPER).set_clock_ahead(Duration::from_secs(3600));
+    six.come_back(&[SLEEPER]);
+    six.wait_split(&[1, 2, 3, SLEEPER, 5, REPLACEMENT], 3, 5);
+    six.share_a_database(&[SLEEPER, REPLACEMENT]);
+    six.owned.told("the other is back, its clock an hour ahead: every key is with five again");
 }
 
 fn one_leaves(six: &mut Six) {
-    let gone = six.id(LEAVER).to_owned();
-    let left = six.fleet.operator.run(&["node", "leave", "--yes", &gone]).or_fail();
-    assert!(left.status.success(), "{}", String::from_utf8_lossy(&left.stderr));
-    let machine = six.fleet.machine(LEAVER);
+    six.owned.lead_through(AT_LAST);
+    six.owned.with_wallet(&["node", "leave", "--yes", &six.ids[LEAVER]]).or_fail();
+    let machine = six.owned.fleet.machine(LEAVER);
     let told = machine.wait_for("orama: this node's shares are deleted at", PROVISION_LIMIT).or_fail();
     // The dead one may be named beside them: it has a share of a former split.
     assert!(told.contains("deleted at 5 of "), "{told}");
+    machine.power_cut().or_fail();
     six.wait_split(&AT_LAST, 3, 4);
-    let report = six.fleet.operator.report().or_fail();
-    assert!(report.nodes.iter().all(|node| node.node_id != gone), "{report:?}");
-    six.share_a_database(&AT_LAST);
-    six.told("one has left in order");
+    six.owned.wait_healthy(AT_LAST.len());
+    six.know_each_others_names(&AT_LAST);
+    six.owned.told("one has left in order");
 }
 
-/// No node, no guardian, no gateway is needed but those that come up themselves.
+/// Four are just enough: each has three guardians then, which serve before their own volume is open.
 fn all_lose_power(six: &mut Six) {
-    six.fleet.power_cut().or_fail();
-    for machine in AT_LAST {
-        six.fleet.machine(machine).power_on().or_fail();
-    }
-    for machine in AT_LAST {
-        six.comes_back(machine);
-        let status = six.status(machine);
-        assert!(status.alarms.is_empty(), "{:?}", status.alarms);
-    }
+    six.owned.fleet.power_cut().or_fail();
+    let (early, late) = AT_LAST.split_at(4);
+    six.come_back(early);
+    six.come_back(late);
     six.wait_split(&AT_LAST, 3, 4);
     six.share_a_database(&AT_LAST);
-    six.told("all lost power, and all are back by themselves");
+    six.owned.told("all lost power, and all are back by themselves");
 }

@@ -8,7 +8,6 @@ use orama_protocol::agent::Status;
 use orama_protocol::update::UpdateState;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::cluster::Guardian;
-use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
@@ -32,8 +31,12 @@ fn a_node_is_updated_and_a_broken_release_falls_back() {
     scenario.wait_enrollment_mode().or_fail();
     let enrolled = scenario.enroll().or_fail();
     scenario.wait_healthy(&enrolled.node_id).or_fail();
-    let written =
-        node::execute(scenario.network(), enrolled.address, "CREATE TABLE kept (id INTEGER)").or_fail();
+    let written = scenario
+        .operator
+        .database()
+        .or_fail()
+        .execute(enrolled.address, "CREATE TABLE kept (id INTEGER)")
+        .or_fail();
     assert_eq!(written.status, 200, "{}", written.text());
     scenario.operator.wait_release(&enrolled.node_id, "0.1.0", PROVISION_LIMIT).or_fail();
 
@@ -71,7 +74,8 @@ fn becomes_newer(scenario: &mut Scenario, enrolled: &Enrolled) {
     scenario.machine.wait_for("release 0.2.0 runs for the first time", BOOT_LIMIT).or_fail();
     let status = scenario.operator.wait_release(&enrolled.node_id, "0.2.0", PROVISION_LIMIT).or_fail();
     assert_eq!((status.slot.as_str(), &status.alarms), ("b", &vec![]));
-    let kept = node::query(scenario.network(), enrolled.address, "SELECT COUNT(*) FROM kept").or_fail();
+    let kept =
+        scenario.operator.database().or_fail().query(enrolled.address, "SELECT COUNT(*) FROM kept").or_fail();
     assert!(!kept.text().contains("error"), "{}", kept.text());
 }
 

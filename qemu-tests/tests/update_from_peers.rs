@@ -6,7 +6,6 @@ use std::time::Duration;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::cluster::Plan;
 use qemu_tests::fleet::Fleet;
-use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::PROVISION_LIMIT;
@@ -41,7 +40,7 @@ fn a_node_gives_its_release_to_another() {
     fleet.operator.look_for_releases(&nodes[1].node_id).or_fail();
     fleet.machine(1).wait_for("orama: fetching release 0.2.0", UPDATE_LIMIT).or_fail();
     let first = nodes[0].wg_ip.parse().expect("an address");
-    let answer = node::query(fleet.network(), first, "SELECT 1").or_fail();
+    let answer = fleet.operator.database().or_fail().query(first, "SELECT 1").or_fail();
     assert_eq!(answer.status, 200, "{}", answer.text());
     // Its power is cut when all is written, and again when it runs and nobody has called it good.
     for moment in ["orama: release 0.2.0 is ready", "orama: release 0.2.0 runs for the first time"] {

@@ -43,8 +43,14 @@ const BROKEN_POLICY: &str = "version = 1\nname = \"rqlite\"\nbinary = = \"/opt/o
 /// to start under emulation and fit into 256 MiB.
 const SMALL: [&str; 3] = ["rqlite", "registry", "gateway"];
 
+const KEEPER: [&str; 2] = ["vault-guardian", "rqlite"];
+
 /// Services of the image for whole clusters: what nodes are to each other, a database that is one, and names.
-const KEEPER: [&str; 3] = ["vault-guardian", "rqlite", "coredns"];
+const CLUSTER: [&str; 5] = ["vault-guardian", "rqlite", "registry", "gateway", "coredns"];
+
+/// Several emulated machines on two processors stand still for seconds, which Raft would take for their death.
+const PATIENT_RAFT: &str =
+    r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImagesError {
@@ -156,6 +162,7 @@ fn purpose_of(kind: Kind) -> Purpose {
         Kind::Twins
         | Kind::Small
         | Kind::Keeper
+        | Kind::Cluster
         | Kind::BadPolicy
         | Kind::Next
         | Kind::Broken
@@ -171,6 +178,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let services = match kind {
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
+        Kind::Cluster => Some(&CLUSTER[..]),
         Kind::Small | Kind::Shipped | Kind::BadPolicy | Kind::Next | Kind::Broken | Kind::Abuse => {
             Some(&SMALL[..])
         }
@@ -178,6 +186,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     copy_profiles(&from, &policies, services)?;
     match kind {
         Kind::Twins => add_twins(&from, &policies)?,
+        Kind::Cluster => slow_raft_down(&policies)?,
         Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
         Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
         Kind::Node | Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Next | Kind::Broken => {}
@@ -186,6 +195,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     match kind {
         Kind::Small | Kind::Shipped | Kind::Keeper => write(&agent_toml, &[AGENT_TOML, TEST_OWNER].concat())?,
         Kind::BadPolicy => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL].concat())?,
+        Kind::Cluster => write(&agent_toml, TEST_OWNER)?,
         Kind::Next => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, "# newer\n"].concat())?,
         Kind::Broken => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, "[broken]\n"].concat())?,
         _ => write(&agent_toml, AGENT_TOML)?,
@@ -193,7 +203,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let standard = ImageOptions::new(&workspace.root, &workspace.target);
     Ok(ImageOptions {
         agent_toml: Some(agent_toml),
-        gateway_ca: Some(artifacts.pki()?.authority),
+        gateway_ca: (kind != Kind::Cluster).then_some(artifacts.pki()?.authority),
         policies: Some(policies),
         out: Some(out),
         purpose: purpose_of(kind),
@@ -205,6 +215,14 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             _ => standard.version.clone(),
         },
         ..standard
+    })
+}
+
+fn slow_raft_down(policies: &Path) -> Result<(), ImagesError> {
+    ["rqlite.toml", "registry.toml"].into_iter().map(|name| policies.join(name)).try_for_each(|path| {
+        let text =
+            fs::read_to_string(&path).map_err(|source| ImagesError::File { path: path.clone(), source })?;
+        write(&path, &text.replacen("arguments = [", &format!("arguments = [{PATIENT_RAFT}"), 1))
     })
 }
 

@@ -14,10 +14,11 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orama_policy::{Common, JoinAs, OtherNode, Policy, Sets, Variables};
-use orama_volume::vault::AGENT_DIRECTORY;
+use orama_volume::vault::{AGENT_DIRECTORY, Vault};
 
 use super::links::Links;
 
+pub const SECRET: &str = "the cluster's secret";
 pub const TEMPORARY: &str = env!("CARGO_TARGET_TMPDIR");
 /// How long a service may need for anything, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -84,7 +85,10 @@ impl Cluster {
     /// What agents call the volume of this node.
     pub fn volume(&self, node: u8) -> PathBuf {
         let volume = self.folder.path().join(node.to_string());
-        fs::create_dir_all(volume.join(AGENT_DIRECTORY)).unwrap();
+        if !volume.exists() {
+            fs::create_dir_all(volume.join(AGENT_DIRECTORY)).unwrap();
+            Vault::at(&volume).write_cluster_secret(SECRET).unwrap();
+        }
         volume
     }
 
@@ -104,7 +108,7 @@ impl Cluster {
         let others =
             self.members.borrow().iter().filter(|other| **other != node).copied().collect::<Vec<_>>();
         let other = |node: u8| OtherNode { node_id: self.id(node), wg_ip: self.ip(node).into() };
-        let common = Common::new("the cluster's secret", others.into_iter().map(other).collect());
+        let common = Common::new(SECRET, others.into_iter().map(other).collect());
         let command = |arguments: Vec<String>| {
             let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
             let mut command = match &self.links {

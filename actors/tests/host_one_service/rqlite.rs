@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use orama_actors::facts::{Departure, Facts, Identity, Member};
 use orama_actors::service::departures::{self, CommonServices};
 use orama_actors::service::seat::{self, Seat};
-use orama_policy::JoinAs;
+use orama_policy::{Common, JoinAs};
 
-use super::cluster::{Cluster, TEMPORARY};
+use super::cluster::{Cluster, SECRET, TEMPORARY};
 use super::links::{Cut, Links};
 use super::program;
 
@@ -31,9 +31,13 @@ pub fn cluster(network: u8) -> Cluster {
     Cluster::new("rqlite", PROGRAM.clone(), network)
 }
 
+fn client() -> awc::Client {
+    let password = Common::new(SECRET, Vec::new()).secret_of("rqlite");
+    awc::Client::builder().timeout(Duration::from_secs(3)).basic_auth("client", Some(&password)).finish()
+}
+
 async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
-    let client = awc::Client::builder().timeout(Duration::from_secs(3)).finish();
-    let mut answer = client.get(format!("http://{address}:4001{path}")).send().await.ok()?;
+    let mut answer = client().get(format!("http://{address}:4001{path}")).send().await.ok()?;
     let text = String::from_utf8(answer.body().await.ok()?.to_vec()).ok()?;
     answer.status().is_success().then_some(text)
 }
@@ -63,10 +67,9 @@ async fn write(cluster: &Cluster, node: u8, statement: &str) {
     let body = serde_json::json!([statement]);
     cluster
         .wait(statement, async || {
-            let client = awc::Client::builder().timeout(Duration::from_secs(3)).finish();
             // A node that passes it on waits no longer for a leader that may just have died.
             let url = format!("http://{}:4001/db/execute?timeout=1s", cluster.ip(node));
-            let mut answer = client.post(url).send_json(&body).await.ok()?;
+            let mut answer = client().post(url).send_json(&body).await.ok()?;
             let text = String::from_utf8(answer.body().await.ok()?.to_vec()).ok()?;
             (text.contains("results") && !text.contains("error")).then_some(())
         })
@@ -114,6 +117,22 @@ fn common(cluster: &Cluster, node: u8) -> (Facts, CommonServices) {
     facts.set_volume_ready(true);
     let common = CommonServices::new(facts.clone(), &[Arc::new(cluster.policy(node))], cluster.volume(node));
     (facts, common)
+}
+
+#[actix_rt::test]
+async fn a_member_of_the_mesh_needs_the_password_for_sql_and_the_key_for_raft() {
+    let cluster = cluster(9);
+    begin(&cluster, 1).await;
+    let query = "/db/query?q=SELECT%201";
+    assert!(get(cluster.ip(1), query).await.is_some());
+    let bare = awc::Client::default().get(format!("http://{}:4001{query}", cluster.ip(1))).send().await;
+    assert_eq!(bare.unwrap().status(), 401);
+    let raft = format!("https://{}:4002", cluster.ip(1));
+    let curl = std::process::Command::new("curl")
+        .args(["-sSk", "--noproxy", "*", "--tls-max", "1.2", "-m", "20", &raft])
+        .output();
+    let said = String::from_utf8(curl.unwrap().stderr).unwrap();
+    assert!(said.contains("alert"), "TLS must refuse who has no certificate: {said}");
 }
 
 #[actix_rt::test]

@@ -126,7 +126,7 @@ fn the_policies_we_ship_are_good() {
     let variables =
         Variables { node_id: "node-1".to_owned(), wg_ip: "10.0.0.4".parse().expect("address"), joins: None };
     assert_eq!(
-        loaded.policies[1].expand_args(&variables),
+        loaded.policies[1].expand_args(&variables)[..8],
         [
             "-node-id",
             "node-1",
@@ -134,9 +134,8 @@ fn the_policies_we_ship_are_good() {
             "10.0.0.4:4001",
             "-raft-addr",
             "10.0.0.4:4002",
-            "-cluster-connect-timeout",
-            "2s",
-            "/opt/orama/.orama/data/rqlite"
+            "-auth",
+            "/opt/orama/.orama/data/rqlite/auth.json"
         ]
     );
     for policy in &loaded.policies {

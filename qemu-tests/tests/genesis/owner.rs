@@ -12,11 +12,9 @@ use qemu_tests::http::Answer;
 use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::overlay::Overlay;
-use qemu_tests::owned::OWNER;
+use qemu_tests::owned::{OTHER, OWNER};
 use qemu_tests::vm::{Machine, PUBLIC_ADDRESS};
 
-/// Not the owner: a secret key.
-pub const OTHER: [u8; 32] = [0x22; 32];
 const PASSWORD: &str = "correct horse battery staple\n";
 
 pub struct Genesis {

@@ -9,7 +9,7 @@ use qemu_tests::dns::{self, Over};
 use qemu_tests::guardian_client;
 use qemu_tests::http::{Answer, Request, send};
 use qemu_tests::net::Namespace;
-use qemu_tests::node::{execute, query};
+use qemu_tests::node::Database;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::resp;
 
@@ -29,6 +29,7 @@ static STORED: AtomicU64 = AtomicU64::new(0);
 pub struct Node<'a> {
     pub network: &'a Namespace,
     pub address: Ipv4Addr,
+    pub database: Database,
 }
 
 impl Node<'_> {
@@ -37,7 +38,8 @@ impl Node<'_> {
     }
 
     fn http(&self, port: u16, method: &str, path: &str, kind: &str, body: &[u8]) -> Answer {
-        let headers = [("Content-Type", kind)];
+        let mut headers = vec![("Content-Type", kind)];
+        headers.extend((port == 4001).then_some(("Authorization", &*self.database.authorization)));
         let request = Request { method, path, headers: &headers, body };
         send(self.network, self.at(port), &request, PATIENCE).or_fail()
     }
@@ -62,7 +64,7 @@ pub fn everything(node: &Node<'_>) {
 
 pub fn rqlite(node: &Node<'_>) {
     let run = |statement: &str| {
-        let answer = execute(node.network, node.address, statement).or_fail();
+        let answer = node.database.execute(node.address, statement).or_fail();
         assert_eq!(answer.status, 200, "{}", answer.text());
         assert!(!answer.text().contains("\"error\""), "{statement}: {}", answer.text());
     };
@@ -73,7 +75,7 @@ pub fn rqlite(node: &Node<'_>) {
     }
     run("UPDATE load SET text = text || 'x' WHERE id % 2 = 0");
     assert_eq!(rows(node), ROWS);
-    let wrong = execute(node.network, node.address, "INSERT INTO nowhere VALUES (1)").or_fail();
+    let wrong = node.database.execute(node.address, "INSERT INTO nowhere VALUES (1)").or_fail();
     assert!(wrong.text().contains("no such table"), "{}", wrong.text());
     let backup = node.expect(200, 4001, "GET", "/db/backup", "", b"");
     assert!(backup.body.starts_with(b"SQLite format 3\0"));
@@ -86,7 +88,7 @@ pub fn rqlite(node: &Node<'_>) {
 
 /// How many rows of the load are in rqlite.
 pub fn rows(node: &Node<'_>) -> usize {
-    let answer = query(node.network, node.address, "SELECT count(*) FROM load").or_fail();
+    let answer = node.database.query(node.address, "SELECT count(*) FROM load").or_fail();
     let count = answer.json()["results"][0]["values"][0][0].as_u64();
     count.map(|count| count as usize).unwrap_or_else(|| panic!("{}", answer.text()))
 }

@@ -253,6 +253,11 @@ fn throughput(
         let path = workspace.root.join("policies").join(format!("{service}.toml"));
         let text = fs::read_to_string(&path).map_err(|source| SpawnError::File { path, source })?;
         let mut text = text.replace("/opt/orama/.orama/data/", &format!("{}/data/", place.0.display()));
+        // No agent is here to write the files with passwords and keys.
+        let needs_file = |line: &str| {
+            ["\"-auth", "\"-node-c", "\"-node-k", "\"-node-v"].iter().any(|it| line.contains(it))
+        };
+        text = text.split_inclusive('\n').filter(|line| !needs_file(line)).collect();
         if let Some(folder) = config {
             // The node's own configuration; a copy, because the tree may be below /tmp.
             let here = place.0.join(folder);

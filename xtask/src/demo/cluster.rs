@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::forward;
+use qemu_tests::node::Database;
 use qemu_tests::overlay::Overlay;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::interrupted;
-use qemu_tests::{forward, node};
 
 use super::narrator::Narrator;
 use super::story::{Failure, Reason};
@@ -97,8 +98,9 @@ fn the_leader_dies(owned: &mut OwnedCluster, narrator: &Narrator) -> Result<(), 
     let (Some(second), Some(last)) = (others.first(), others.last()) else {
         return Err(StoryError::Late("second node").into());
     };
+    let database = until("password of rqlite", || owned.database().ok())?;
     let client = owned.overlay(second)?;
-    write(&client, "CREATE TABLE IF NOT EXISTS demo (number INTEGER PRIMARY KEY)")?;
+    write(&database, &client, "CREATE TABLE IF NOT EXISTS demo (number INTEGER PRIMARY KEY)")?;
     let (mut acknowledged, mut longest) = (0, Duration::ZERO);
     for number in 0..BEFORE + AFTER {
         if number == BEFORE {
@@ -106,7 +108,7 @@ fn the_leader_dies(owned: &mut OwnedCluster, narrator: &Narrator) -> Result<(), 
             narrator.say(&format!("{acknowledged} rows are written at {second}; the first node, which leads rqlite, loses its power"));
         }
         let begun = Instant::now();
-        write(&client, &format!("INSERT OR REPLACE INTO demo VALUES ({number})"))?;
+        write(&database, &client, &format!("INSERT OR REPLACE INTO demo VALUES ({number})"))?;
         acknowledged += 1;
         longest = longest.max(begun.elapsed());
     }
@@ -118,7 +120,7 @@ fn the_leader_dies(owned: &mut OwnedCluster, narrator: &Narrator) -> Result<(), 
     narrator.begin("every row is read at the last node");
     let reader = owned.overlay(last)?;
     let found = until("answer of rqlite", || {
-        let answer = node::query(reader.network(), reader.file.wg_ip, "SELECT count(*) FROM demo").ok()?;
+        let answer = database.query(reader.file.wg_ip, "SELECT count(*) FROM demo").ok()?;
         answer.text().contains("values").then(|| answer.text())
     })?;
     if !found.contains(&format!("[[{acknowledged}]]")) {
@@ -129,9 +131,9 @@ fn the_leader_dies(owned: &mut OwnedCluster, narrator: &Narrator) -> Result<(), 
 }
 
 /// Again until it is acknowledged: each statement may be repeated.
-fn write(client: &Overlay, statement: &str) -> Result<(), StoryError> {
+fn write(database: &Database, client: &Overlay, statement: &str) -> Result<(), StoryError> {
     until("write into rqlite", || {
-        let answer = node::execute_soon(client.network(), client.file.wg_ip, statement).ok()?;
+        let answer = database.execute_soon(client.file.wg_ip, statement).ok()?;
         (answer.status == 200 && !answer.text().contains("\"error\"")).then_some(())
     })
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::cluster::GATEWAY;
+use qemu_tests::forward;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario, ScenarioError};
 use qemu_tests::vm::{PANIC, Start};
-use qemu_tests::{forward, node};
 
 use super::narrator::Narrator;
 
@@ -269,7 +269,7 @@ fn write_row(scenario: &Scenario, node: &Enrolled) -> Result<(), Reason> {
         "CREATE TABLE demo (id INTEGER PRIMARY KEY, text TEXT)",
         "INSERT INTO demo (text) VALUES ('written before the reboot')",
     ] {
-        let answer = node::execute(scenario.network(), node.address, statement)?;
+        let answer = scenario.operator.database()?.execute(node.address, statement)?;
         if answer.status != 200 || answer.text().contains("\"error\"") {
             return Err(StoryError::Rqlite { status: answer.status, text: answer.text() }.into());
         }
@@ -296,7 +296,7 @@ fn reboot(scenario: &mut Scenario, node: &Enrolled, narrator: &Narrator) -> Resu
 fn still_there(scenario: &mut Scenario, node: &Enrolled, narrator: &Narrator) -> Result<(), Reason> {
     narrator.begin("what was written before the reboot is still there");
     scenario.wait_healthy(&node.node_id)?;
-    let answer = node::query(scenario.network(), node.address, "SELECT text FROM demo")?;
+    let answer = scenario.operator.database()?.query(node.address, "SELECT text FROM demo")?;
     if !answer.text().contains("written before the reboot") {
         return Err(StoryError::RowLost(answer.text()).into());
     }
