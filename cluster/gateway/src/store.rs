@@ -42,6 +42,10 @@ pub trait Sql: Send + Sync {
     /// Runs all statements in one transaction and tells how many rows each changed.
     fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError>;
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError>;
+    /// From the nearest copy, which may be behind: for what every gateway asks all the time.
+    fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.query(statement)
+    }
 }
 
 /// Brings a store to the newest schema.

@@ -76,7 +76,7 @@ pub async fn await_turn(state: &Arc<State>, socket: TcpListener) -> std::io::Res
                     let taken = state.blocking(move |state| state.registry.take_turn(own, turn)).await;
                     match taken {
                         Ok(Ok(true)) => break,
-                        Ok(Ok(false)) => continue,
+                        Ok(Ok(false)) => {}
                         Ok(Err(error)) => tracing::warn!(%error, "cannot take the turn"),
                         Err(error) => tracing::warn!(%error, "cannot take the turn"),
                     }

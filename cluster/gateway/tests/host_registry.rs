@@ -386,6 +386,28 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }
 
+/// Each entry of the log is a write to the disk of every node, and 250 gateways look at the turn every three seconds.
+#[test]
+fn reads_are_fresh_and_hardly_any_goes_through_the_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let _cluster = [Rqlited::start(folder.path(), 41, None), Rqlited::start(folder.path(), 42, Some(41))];
+    let open = |number| Registry::new(Box::new(rqlite(&[number]))).unwrap();
+    let (writer, reader) = (open(41), open(42));
+    for number in (0..20).map(|number| number.to_string()) {
+        writer.set_certificate_signature(&number).unwrap();
+        assert_eq!(reader.certificate_signature().unwrap(), Some(number));
+    }
+    let entries = || {
+        let status: serde_json::Value = serde_json::from_str(&get(41, "/status").unwrap()).unwrap();
+        status["store"]["raft"]["last_log_index"].as_u64().unwrap()
+    };
+    std::thread::sleep(Duration::from_secs(1));
+    let before = entries();
+    assert_eq!((reader.turn().unwrap(), entries()), (None, before));
+    (0..100).for_each(|_| assert!(reader.nodes().unwrap().is_empty()));
+    assert!((1..20).contains(&(entries() - before)), "one for each lease, which had run out");
+}
+
 /// The disk of the one that leads is full: it leads no more, and the others go on.
 #[test]
 fn a_leader_with_a_full_disk_keeps_nobody_from_writing() {

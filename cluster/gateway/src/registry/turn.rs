@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 
 use super::{Cells, Registry};
-use crate::store::SqlError;
+use crate::store::{SqlError, Statement};
 
 /// Who has the turn, and how far he has counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,8 +14,12 @@ pub struct Turn {
 }
 
 impl Registry {
+    /// It may be an earlier one, from which nothing can be taken.
     pub fn turn(&self) -> Result<Option<Turn>, SqlError> {
-        let rows = self.query("SELECT wg_ip, beat FROM gateway_turn", vec![])?.into_iter();
+        let rows = self
+            .sql
+            .query_stale(&Statement { sql: "SELECT wg_ip, beat FROM gateway_turn", values: vec![] })?
+            .into_iter();
         let mut turn = rows.map(|row| {
             let mut cells = Cells::new(row);
             let bad = || SqlError::Failed("the address of the gateway whose turn it is is none".into());

@@ -1,5 +1,6 @@
-//! The store of several gateways: RQLite, by its HTTP API as of 8.36. Each call is one transaction. Reads go through the
-//! cluster's log as well, so none is stale; RQLite's cheaper "linearizable" does the same, as it compares a term with an index.
+//! The store of several gateways: RQLite, by its HTTP API as of 8.36. Each call is one transaction. A read goes through the
+//! cluster's log, or to the leader within [`LEASE`] of something that did, so none is stale. RQLite's own "linearizable" always takes the
+//! log, which costs every node a write to its disk: it compares a term with an index.
 //! A write is sent again only when it was surely not carried out.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,6 +22,8 @@ use super::{Row, Sql, SqlError, Statement, Value};
 
 /// Longest time for a call. The nodes elect another leader in 1 s to 4 s.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// After a leader has brought something through the log, no other can be elected for this long: nodes wait 1 s for a silent one.
+const LEASE: Duration = Duration::from_millis(900);
 /// Opening a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// After nobody could take a call.
@@ -29,6 +32,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const ANSWER_LIMIT_BYTES: u64 = 32 * 1024 * 1024;
 /// Longest reason that is passed on, characters.
 const REASON_LIMIT_CHARS: usize = 300;
+/// Without blob_array a blob among numbers would look like text.
+const QUERY: &str = "/db/query?blob_array&level=";
 /// How errors end that say that nothing was carried out, whether our node says so or the one that it asked.
 const NOT_DONE: [&str; 7] = [
     "leader not found",
@@ -45,6 +50,8 @@ pub struct Rqlite {
     /// The header that says who asks, where that matters.
     credential: Option<Redacted>,
     nodes: Mutex<Nodes>,
+    /// Who brought something through the log last, and when that was sent.
+    confirmed: Mutex<Option<(SocketAddrV4, Instant)>>,
 }
 
 /// Whom to ask.
@@ -103,20 +110,31 @@ impl Rqlite {
             .timeout_connect(Some(CONNECT_LIMIT))
             .build();
         let agent = Agent::with_parts(config, MeshConnector { own }, DefaultResolver::default());
-        Self { agent, credential: None, nodes: Mutex::new(Nodes { last: None, configured }) }
+        let nodes = Mutex::new(Nodes { last: None, configured });
+        Self { agent, credential: None, nodes, confirmed: Mutex::default() }
     }
 
+    /// Through the log.
     fn call(&self, path: &str, statements: &[Statement], writes: bool) -> Result<Vec<Part>, SqlError> {
         let body = encode(statements);
         let parts = seek(&self.nodes, PATIENCE, writes, |address, redirect, limit| {
-            let redirect = if redirect { "&redirect" } else { "" };
-            self.ask(&format!("http://{address}{path}&noparse{redirect}"), &body, limit)
+            let (sent, only_leader) = (Instant::now(), if redirect { "&redirect" } else { "" });
+            let parts = self.ask(&format!("http://{address}{path}&noparse{only_leader}"), &body, limit);
+            *lock(&self.confirmed) = (redirect && parts.is_ok()).then_some((address, sent));
+            parts
         })?;
         match parts.iter().find_map(|part| part.error.as_deref()) {
             Some(why) => Err(refused(why)),
             None if parts.len() == statements.len() => Ok(parts),
             None => Err(SqlError::Failed("RQLite's answer does not match the statements".into())),
         }
+    }
+
+    /// Past the log. None, whatever went wrong: the way through the log tells.
+    fn read_at(&self, address: SocketAddrV4, level: &str, statement: &Statement) -> Option<Part> {
+        let url = format!("http://{address}{QUERY}{level}&noparse&redirect");
+        let parts = self.ask(&url, &encode(std::slice::from_ref(statement)), CONNECT_LIMIT);
+        parts.ok()?.pop().filter(|part| part.error.is_none())
     }
 
     fn ask(&self, url: &str, body: &[u8], limit: Duration) -> Result<Vec<Part>, Trouble> {
@@ -142,9 +160,22 @@ impl Sql for Rqlite {
     }
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
-        // Without blob_array a blob among numbers would look like text.
-        let parts = self.call("/db/query?level=strong&blob_array", std::slice::from_ref(statement), false)?;
+        let confirmed = *lock(&self.confirmed);
+        if let Some((leader, sent)) = confirmed
+            && sent.elapsed() < LEASE
+            && let Some(part) = self.read_at(leader, "weak", statement)
+            && sent.elapsed() < LEASE
+        {
+            return rows(part);
+        }
+        let parts = self.call(&format!("{QUERY}strong"), std::slice::from_ref(statement), false)?;
         parts.into_iter().next().map_or(Ok(vec![]), rows)
+    }
+
+    fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        let nearest = lock(&self.nodes).configured.first().copied();
+        let part = nearest.and_then(|address| self.read_at(address, "none&freshness=5s", statement));
+        part.map_or_else(|| self.query(statement), rows)
     }
 }
 
@@ -155,8 +186,8 @@ impl Nodes {
     }
 }
 
-fn lock(nodes: &Mutex<Nodes>) -> MutexGuard<'_, Nodes> {
-    nodes.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Asks one node after another until one gives a result. `ask` gets the address, whether the node shall name the leader instead
