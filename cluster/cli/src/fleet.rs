@@ -2,6 +2,7 @@
 
 use orama_protocol::gateway::{FleetReport, Need, NodeReport};
 use orama_protocol::peers::VOTERS;
+use orama_protocol::troubles;
 
 use crate::text::printable;
 
@@ -42,10 +43,10 @@ pub fn may_fail(report: &FleetReport) -> usize {
     keys.fold(data, usize::min)
 }
 
-/// What needs a person, the most urgent first, as the gateway says it.
+/// What needs a person, the most urgent first.
 pub fn needs(report: &FleetReport) -> Vec<Need> {
     let shown = |need: &Need| Need { what: printable(&need.what, 1000), next: printable(&need.next, 300) };
-    report.needs.iter().map(shown).collect()
+    troubles::needs(&troubles::of(report)).iter().map(shown).collect()
 }
 
 #[cfg(test)]
@@ -66,12 +67,7 @@ pub mod tests {
             })
         };
         let nodes: Vec<_> = (0..all).map(node).collect();
-        let needs = match down {
-            0 => json!([]),
-            _ => json!([{ "what": "node-10.0.0.0 is not healthy", "next": "see `orama node status`" }]),
-        };
-        serde_json::from_value(json!({ "at": "2026-12-23T08:00:00Z", "nodes": nodes, "needs": needs }))
-            .unwrap()
+        serde_json::from_value(json!({ "at": "2026-12-23T08:00:00Z", "nodes": nodes })).unwrap()
     }
 
     #[test]

@@ -60,6 +60,11 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Whether asking again may help: the gateway restarts, or its registry elects a leader.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreachable(..) | Self::Timeout(_) | Self::Status { status: 503, .. })
+    }
+
     /// As a failure of the command, with what to do about it.
     pub fn into_failure(self, doing: &str) -> Failure {
         let (exit, next) = match &self {
@@ -145,10 +150,11 @@ impl Gateway {
             let uri: Uri = url.parse().expect("a checked URL");
             let host = uri.host().unwrap_or_default();
             let found = (host, uri.port_u16().unwrap_or(443)).to_socket_addrs();
-            let found = found.map_err(|error| {
-                Failure::new(Exit::Unreachable, format!("cannot find the gateway {url}: {error}"))
-            })?;
-            found_at.extend(found.map(|address| (url.clone(), address)));
+            found_at.extend(found.into_iter().flatten().map(|address| (url.clone(), address)));
+        }
+        if found_at.is_empty() {
+            return Err(Failure::new(Exit::Unreachable, format!("cannot find the gateway {urls}"))
+                .next("check the name, or give a node's address"));
         }
         let fingerprint = Sha256::digest(certificate.der()).into();
         let tls = TlsConfig::builder().root_certs(RootCerts::from([certificate])).build();

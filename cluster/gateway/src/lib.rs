@@ -36,7 +36,6 @@ mod state;
 pub mod store;
 mod tls;
 pub mod token;
-mod troubles;
 mod turn;
 
 pub use config::Config;

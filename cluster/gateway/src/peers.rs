@@ -38,6 +38,8 @@ const AT_ONCE: usize = 32;
 const STORE_INTERVAL: Duration = Duration::from_secs(30);
 /// After the start the WireGuard peers are set and shake hands first. A change does not wait for that.
 const START_PAUSE: Duration = Duration::from_secs(5);
+/// More changes than one node can be ahead of another.
+const REVISIONS_UNSEEN: i64 = 3600;
 /// Pause when the store or the mesh does not answer.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -141,7 +143,7 @@ async fn round(state: &Arc<State>, agents: &Agents, memory: &mut Memory) -> Resu
     let misses = cluster.misses_guardians();
     if std::mem::replace(&mut memory.missed_guardians, misses) && !misses {
         // The nodes drop the last peers that are not in their lists when they get a new one.
-        let raised = state.blocking(|state| state.registry.raise_peers_revision(now())).await;
+        let raised = state.blocking(|state| state.registry.raise_peers_revision(0)).await;
         raised.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         state.membership.notify_one();
     }
@@ -308,6 +310,7 @@ async fn learn(
     });
     let guardian = look::own_guardian(&status) == Some(true) && !node.guardian;
     let confirmed = node.confirmed_at.is_none() && is_past_enrollment(&status);
+    let known = i64::try_from(status.peers_revision).unwrap_or(i64::MAX);
     let behind = is_behind(revision, status.peers_revision, now());
     if status.peers_revision > revision && !behind && matches!(outcome, Outcome::Failed(_)) {
         let claimed = status.peers_revision;
@@ -329,7 +332,8 @@ async fn learn(
         }
         if behind {
             tracing::warn!(node_id, "a node knows a newer list of peers than this store: was it restored?");
-            state.registry.raise_peers_revision(now())?;
+            // Past what others may know, but not as far as a wrong clock: nodes reject lists of the future.
+            state.registry.raise_peers_revision(now().min(known.saturating_add(REVISIONS_UNSEEN)))?;
         }
         Ok::<_, SqlError>(())
     });

@@ -152,6 +152,7 @@ async fn the_owners_wallet_alone_opens_the_gateway() {
     assert_eq!(gateway.post("/v1/operator/wallet", row(&key, sha256, "read")).await.0, 200);
     assert_eq!(report(&session).await.0, 200);
     assert_eq!(as_bearer(Method::POST, "/v1/node/invite", &session, json!({})).await.0, 403);
+    assert_eq!(gateway.get("/v1/operator/wallet").await.1["wallets"][0]["signature"], "");
     let withdrawn = json!({ "address": wallet.to_string().to_lowercase() });
     assert_eq!(gateway.post("/v1/operator/wallet/withdraw", withdrawn).await.0, 200);
     assert_eq!(report(&session).await.0, 401);

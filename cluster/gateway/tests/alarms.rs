@@ -6,7 +6,9 @@ use harness::agent::FakeAgent;
 use harness::member::split;
 use harness::node::AGENT_TOKEN;
 use harness::{Gateway, eventually, public_key};
+use orama_protocol::gateway::Alarm;
 use orama_protocol::mesh_control::MeshPeer;
+use orama_protocol::troubles::of_alarm;
 use orama_protocol::{GUARDIAN_PORT, Redacted};
 use serde_json::{Value, json};
 
@@ -235,14 +237,20 @@ async fn an_alarm_reaches_every_target_once_whichever_gateway_leads() {
     let [_, path, _, body] = eventually("the alarm", async || hook.heard().pop()).await;
     assert_eq!(path, "/s3cret");
     assert!(body.contains(&format!("orama node revoke node-{}", gateway.overlay(4))), "{body}");
-    eventually("it is noted", async || gateway.registry().told_troubles().unwrap().pop_first()).await;
+    eventually("it is noted", async || gateway.registry().told_troubles("json").unwrap().pop_first()).await;
 
     gateway.stop().await;
     gateway.run().await;
     eventually("the alarm stands", async || gateway.report().await.alarms.pop()).await;
     for form in ["ntfy", "slack"] {
         assert_eq!(gateway.post(PATH, target(form, &url)).await.0, 200);
+        eventually("it hears, too", async || gateway.registry().told_troubles(form).unwrap().pop_first())
+            .await;
     }
+    assert_eq!(hook.heard().len(), 2, "the first has heard it before");
+    let alarm = gateway.report().await.alarms.remove(0);
+    let from_elsewhere = Alarm { address: Some("192.0.2.66".into()), ..alarm.clone() };
+    assert_ne!(of_alarm(&alarm), of_alarm(&from_elsewhere), "that would be news");
     assert!(!gateway.get(PATH).await.1.to_string().contains("s3cret"));
     let test = async || gateway.post(&format!("{PATH}/test"), json!({})).await.1.to_string();
     assert_eq!(test().await.matches("arrived").count(), 3);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use harness::{Gateway, eventually, reaches, read, trusting};
 use nix::sched::{CloneFlags, unshare};
+use orama_protocol::troubles;
 use serde_json::json;
 
 const NAME: &str = "orama.example.com";
@@ -85,15 +86,15 @@ async fn a_certificate_is_ordered_missed_when_it_ends_and_renewed_by_the_next_ga
     let (status, body) = gateway.post("/v1/cluster/acme", order).await;
     assert_eq!(status, 200, "{body}");
     assert!(reaches(&gateway, NAME, &root).await);
-    assert_eq!(gateway.report().await.needs, []);
+    assert_eq!(gateway.report().await.expiring_certificate, None);
     assert!(!gateway.registry().public_certificate().unwrap().unwrap().contains("key_pkcs8"));
 
     tokio::time::sleep(Duration::from_secs(LIFE_SECONDS + 1)).await;
     assert!(!reaches(&gateway, NAME, &root).await);
-    assert!(gateway.report().await.needs[0].what.contains(NAME));
+    assert!(troubles::needs(&troubles::of(&gateway.report().await))[0].what.contains(NAME));
     gateway.stop().await;
     gateway.run().await;
     eventually("the renewal", async || reaches(&gateway, NAME, &root).await.then_some(())).await;
-    assert_eq!(gateway.report().await.needs, []);
+    assert_eq!(gateway.report().await.expiring_certificate, None);
     gateway.stop().await;
 }

@@ -253,7 +253,7 @@ pub struct OperatorWallet {
     /// `0x…`
     pub address: String,
     pub role: OperatorRole,
-    /// The owner's, over the statement `operator`.
+    /// The owner's, over the statement `operator`; empty in a list.
     pub signature: String,
 }
 
@@ -376,9 +376,6 @@ pub struct FleetReport {
     /// The gateways' public name, when less than a sixth of its certificate's life is left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiring_certificate: Option<String>,
-    /// The most urgent first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub needs: Vec<Need>,
 }
 
 /// Something that does not mend itself.

@@ -14,6 +14,7 @@ pub mod peers;
 pub mod recovery;
 mod redacted;
 pub mod refusals;
+pub mod troubles;
 pub mod update;
 pub mod window;
 mod words;

@@ -48,7 +48,7 @@ pub fn until_running(
                 say(output, &mut last, step);
             }
             // The gateway may be restarting; any other refusal will not get better.
-            Err(error @ (CallError::Unreachable(..) | CallError::Timeout(_))) => {
+            Err(error) if error.is_transient() => {
                 say(output, &mut last, Failure::because(Exit::Unreachable, &error).what().to_owned());
             }
             Err(error) => {

@@ -133,7 +133,7 @@ fn follow(
                 return Ok(());
             }
             // The gateway may be restarting: it goes on with the leave, and so do we.
-            Err(error @ (CallError::Unreachable(..) | CallError::Timeout(_))) => {
+            Err(error) if error.is_transient() => {
                 say(output, &mut last, Failure::because(Exit::Unreachable, &error).what().to_owned());
             }
             Err(error) => {

@@ -310,6 +310,7 @@ fn a_leave_that_takes_time_is_followed_until_the_gateway_forgets_the_node() {
     let gateway = FakeGateway::start(|request, before| match (request.line.as_str(), before) {
         ("POST /v1/node/leave", _) => Answer::Json(202, LEAVING.into()),
         (_, 1) => ok(LEAVING),
+        (_, 2) => error(503, "the registry has no leader"),
         _ => error(404, "no node node-10.0.0.4"),
     });
     let orama = Orama::new();
@@ -319,7 +320,7 @@ fn a_leave_that_takes_time_is_followed_until_the_gateway_forgets_the_node() {
     assert_eq!(ran.err.matches("node-10.0.0.5: moves its shares: storing").count(), 1, "{ran:?}");
     let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
     let look = "GET /v1/node/leave?node_id=node-10.0.0.4";
-    assert_eq!(lines, ["POST /v1/node/leave", look, look]);
+    assert_eq!(lines, ["POST /v1/node/leave", look, look, look]);
 
     let gateway = FakeGateway::answering(Answer::Json(202, LEAVING.into()));
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4", "--no-wait"]);

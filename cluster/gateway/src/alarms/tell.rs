@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::{AlarmAnswer, AlarmForm, FleetReport, Need};
+use orama_protocol::troubles::{self, Kind, Troubles};
 use serde_json::json;
 use ureq::tls::RootCerts;
 
@@ -14,7 +15,6 @@ use crate::api::fleet;
 use crate::outside;
 use crate::registry::AlarmTarget;
 use crate::state::{State, now};
-use crate::troubles::{self, Kind, Troubles};
 
 /// Between two looks at the fleet; an alarm of the guardians ends the pause.
 const LOOK: Duration = Duration::from_secs(20);
@@ -26,7 +26,7 @@ const WORDS: usize = 200;
 
 /// Runs as long as the gateway does, where there is a mesh.
 pub async fn run(state: Arc<State>, agents: Agents) {
-    let mut seen = Seen::default();
+    let mut seen = BTreeMap::new();
     loop {
         if let Err(why) = round(&state, &agents, &mut seen).await {
             tracing::warn!(why, "cannot send alarms");
@@ -65,27 +65,32 @@ impl Seen {
     }
 }
 
-async fn round(state: &Arc<State>, agents: &Agents, seen: &mut Seen) -> Result<(), String> {
-    let read = |state: &State| Ok((state.registry.alarm_targets()?, state.registry.told_troubles()?));
-    let (targets, told) = blocking(state, read).await?;
+/// Each target by itself: one that fails is tried again in the next round, whatever the others took.
+async fn round(state: &Arc<State>, agents: &Agents, seen: &mut BTreeMap<String, Seen>) -> Result<(), String> {
+    let targets = blocking(state, |state| state.registry.alarm_targets()).await?;
+    seen.retain(|name, _| targets.iter().any(|target| target.name == *name));
     if targets.is_empty() {
-        *seen = Seen::default();
         return Ok(());
     }
-    let report = fleet::read(state, agents).await.map_err(|error| error.to_string())?;
-    let (news, over) = seen.judge(&troubles::of(&report), told, (Instant::now(), now()));
-    if news.is_empty() && over.is_empty() {
-        return Ok(());
+    let report = &fleet::read(state, agents).await.map_err(|error| error.to_string())?;
+    let (there, mut due) = (troubles::of(report), Vec::new());
+    for target in targets {
+        let name = target.name.clone();
+        let seen = seen.entry(name.clone()).or_default();
+        let told = blocking(state, move |state| state.registry.told_troubles(&name)).await?;
+        let (news, over) = seen.judge(&there, told, (Instant::now(), now()));
+        if news.is_empty() && over.is_empty() {
+            continue;
+        }
+        due.push(async move {
+            let AlarmAnswer { name, done, answer } = send(target, Message::new(report, &news, &over)).await;
+            if !done {
+                return Err(format!("{name}: {answer}"));
+            }
+            blocking(state, move |state| state.registry.tell_troubles(&name, &news, &over, now())).await
+        });
     }
-    let answers = send(targets, Message::new(&report, &news, &over)).await;
-    for answer in answers.iter().filter(|answer| !answer.done) {
-        tracing::warn!(target = answer.name, why = answer.answer, "an alarm did not arrive");
-    }
-    // Where nobody heard it, it is told again in the next round.
-    if answers.iter().any(|answer| answer.done) {
-        blocking(state, move |state| state.registry.tell_troubles(&news, &over, now())).await?;
-    }
-    Ok(())
+    futures_util::future::join_all(due).await.into_iter().collect()
 }
 
 async fn blocking<T: Send + 'static>(
@@ -96,7 +101,6 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// What somebody reads who knows nothing yet.
-#[derive(Clone)]
 pub struct Message {
     needs: Vec<Need>,
     over: Vec<String>,
@@ -105,8 +109,7 @@ pub struct Message {
 impl Message {
     fn new(report: &FleetReport, news: &Troubles, over: &Troubles) -> Self {
         // The guardians' alarms are sentences of their own, with all that is known.
-        let told = |node_id: &String| news.iter().any(|(kind, about)| kind.is_alarm() && about == node_id);
-        let alarms = report.alarms.iter().filter(|alarm| told(&alarm.node_id));
+        let alarms = report.alarms.iter().filter(|alarm| news.contains(&troubles::of_alarm(alarm)));
         let mut needs: Vec<Need> =
             alarms.map(|alarm| Need { what: alarm.text.clone(), next: String::new() }).collect();
         needs.extend(troubles::needs(&news.iter().filter(|(kind, _)| !kind.is_alarm()).cloned().collect()));
@@ -127,19 +130,15 @@ impl Message {
     }
 }
 
-/// To all of them at once.
-pub async fn send(targets: Vec<AlarmTarget>, message: Message) -> Vec<AlarmAnswer> {
-    let sent = targets.into_iter().map(async |target| {
-        let (name, message) = (target.name.clone(), message.clone());
-        let (done, answer) = match outside::call(move || deliver(&target, &message)).await {
-            Ok(()) => (true, "arrived".to_owned()),
-            // Its words repeat the address, which is a secret.
-            Err(ureq::Error::BadUri(_)) => (false, "the address is malformed".to_owned()),
-            Err(error) => (false, error.to_string().chars().take(WORDS).collect()),
-        };
-        AlarmAnswer { name, done, answer }
-    });
-    futures_util::future::join_all(sent).await
+pub async fn send(target: AlarmTarget, message: Message) -> AlarmAnswer {
+    let name = target.name.clone();
+    let (done, answer) = match outside::call(move || deliver(&target, &message)).await {
+        Ok(()) => (true, "arrived".to_owned()),
+        // Its words repeat the address, which is a secret.
+        Err(ureq::Error::BadUri(_)) => (false, "the address is malformed".to_owned()),
+        Err(error) => (false, error.to_string().chars().take(WORDS).collect()),
+    };
+    AlarmAnswer { name, done, answer }
 }
 
 fn deliver(target: &AlarmTarget, message: &Message) -> Result<(), ureq::Error> {

@@ -64,7 +64,8 @@ pub async fn test(
 ) -> Result<HttpResponse, ApiError> {
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
     let targets = store(&state, |state| state.registry.alarm_targets()).await?;
-    let answers = tell::send(targets, Message::test()).await;
+    let sent = targets.into_iter().map(|target| tell::send(target, Message::test()));
+    let answers = futures_util::future::join_all(sent).await;
     Ok(HttpResponse::Ok().json(AlarmTest { answers }))
 }
 

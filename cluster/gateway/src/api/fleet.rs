@@ -20,7 +20,6 @@ use crate::peers::is_past_enrollment;
 use crate::registry::{Custodies, Failure, Node, Role};
 use crate::state::{State, now, rfc3339};
 use crate::store::SqlError;
-use crate::troubles;
 
 /// How long one node may take, and so the report: all are asked at once.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
@@ -89,16 +88,7 @@ pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetRep
     let alarms = alarms::all(state, &nodes);
     let rollout = state.mesh.is_some().then(|| state.rollout.report());
     let expiring_certificate = state.certificate.get().and_then(|shown| shown.certificates.expiring(now()));
-    let mut report = FleetReport {
-        at: rfc3339(now()),
-        nodes: reports,
-        alarms,
-        rollout,
-        expiring_certificate,
-        needs: vec![],
-    };
-    report.needs = troubles::needs(&troubles::of(&report));
-    Ok(report)
+    Ok(FleetReport { at: rfc3339(now()), nodes: reports, alarms, rollout, expiring_certificate })
 }
 
 /// What the store knows, in one go.

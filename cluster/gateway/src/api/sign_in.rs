@@ -66,7 +66,9 @@ pub async fn appoint(
 }
 
 pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
-    let wallets = store(&state, |state| state.registry.operator_wallets()).await?;
+    let mut wallets = store(&state, |state| state.registry.operator_wallets()).await?;
+    // With it a wallet could be added again after it was withdrawn.
+    wallets.iter_mut().for_each(|row| row.signature.clear());
     Ok(HttpResponse::Ok().json(WalletList { wallets }))
 }
 

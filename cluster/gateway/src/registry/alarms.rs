@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use orama_protocol::Redacted;
 use orama_protocol::gateway::AlarmForm;
+use orama_protocol::troubles::{Kind, Troubles};
 
 use super::{Cells, Registry};
 use crate::store::{SqlError, Statement};
-use crate::troubles::{Kind, Troubles};
 
 /// More would be a mistake, and each costs time.
 const TARGETS_MAX: i64 = 10;
@@ -30,7 +30,8 @@ impl Registry {
             let form = form.ok_or_else(|| SqlError::Failed(format!("{name} takes no form that is known")))?;
             Ok(AlarmTarget { url: self.reveal(&url_of(&name), cells.text()?)?, name, form })
         };
-        rows.into_iter().map(target).collect()
+        let skipped = |error: &SqlError| tracing::error!(%error, "an alarm target is skipped: add it again");
+        Ok(rows.into_iter().flat_map(|row| target(row).inspect_err(skipped)).collect())
     }
 
     /// Replaces the one of this name; false when there are too many.
@@ -56,26 +57,33 @@ impl Registry {
     }
 
     /// When each was told last.
-    pub fn told_troubles(&self) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
-        let rows = self.query("SELECT kind, node_id, told_at FROM alarms_told", vec![])?;
+    pub fn told_troubles(&self, target: &str) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
+        let rows = self
+            .query("SELECT kind, subject, told_at FROM alarms_told WHERE target = ?", vec![target.into()])?;
         let told = rows.into_iter().map(|row| {
             let mut cells = Cells::new(row);
-            let (kind, node_id, at) = (cells.text()?, cells.text()?, cells.integer()?);
+            let (kind, subject, at) = (cells.text()?, cells.text()?, cells.integer()?);
             // None: of a later release.
             let kind = Kind::ALL.into_iter().find(|known| known.name() == kind);
-            Ok(kind.map(|kind| ((kind, node_id), at)))
+            Ok(kind.map(|kind| ((kind, subject), at)))
         });
         told.filter_map(Result::transpose).collect()
     }
 
-    pub fn tell_troubles(&self, news: &Troubles, over: &Troubles, now: i64) -> Result<(), SqlError> {
-        let told = news.iter().map(|(kind, node_id)| Statement {
-            sql: "INSERT OR REPLACE INTO alarms_told (kind, node_id, told_at) VALUES (?, ?, ?)",
-            values: vec![kind.name().into(), node_id.as_str().into(), now.into()],
+    pub fn tell_troubles(
+        &self,
+        target: &str,
+        news: &Troubles,
+        over: &Troubles,
+        now: i64,
+    ) -> Result<(), SqlError> {
+        let told = news.iter().map(|(kind, subject)| Statement {
+            sql: "INSERT OR REPLACE INTO alarms_told (target, kind, subject, told_at) VALUES (?, ?, ?, ?)",
+            values: vec![target.into(), kind.name().into(), subject.as_str().into(), now.into()],
         });
-        let over = over.iter().map(|(kind, node_id)| Statement {
-            sql: "DELETE FROM alarms_told WHERE kind = ? AND node_id = ?",
-            values: vec![kind.name().into(), node_id.as_str().into()],
+        let over = over.iter().map(|(kind, subject)| Statement {
+            sql: "DELETE FROM alarms_told WHERE target = ? AND kind = ? AND subject = ?",
+            values: vec![target.into(), kind.name().into(), subject.as_str().into()],
         });
         self.sql.execute(&told.chain(over).collect::<Vec<_>>())?;
         Ok(())

@@ -65,8 +65,8 @@ impl Registry {
     }
 
     /// For a store that was restored from an old copy, whose nodes know newer lists than it has.
-    pub fn raise_peers_revision(&self, now: i64) -> Result<(), SqlError> {
-        self.execute("UPDATE peers_revision SET revision = MAX(revision + 1, ?)", vec![now.into()])?;
+    pub fn raise_peers_revision(&self, at_least: i64) -> Result<(), SqlError> {
+        self.execute("UPDATE peers_revision SET revision = MAX(revision + 1, ?)", vec![at_least.into()])?;
         Ok(())
     }
 

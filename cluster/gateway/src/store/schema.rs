@@ -158,7 +158,9 @@ pub const ADDITIONS: &[&str] = &[
     // Where alarms are told, and which were, each the last time.
     "CREATE TABLE IF NOT EXISTS alarm_targets (name TEXT PRIMARY KEY, form TEXT NOT NULL, url TEXT NOT NULL)",
     "CREATE TABLE IF NOT EXISTS alarms_told (
-        kind TEXT NOT NULL, node_id TEXT NOT NULL, told_at INTEGER NOT NULL, PRIMARY KEY (kind, node_id))",
+        target TEXT NOT NULL, kind TEXT NOT NULL, subject TEXT NOT NULL, told_at INTEGER NOT NULL, PRIMARY KEY (target, kind, subject))",
+    "CREATE TRIGGER IF NOT EXISTS alarm_target_removed AFTER DELETE ON alarm_targets
+     BEGIN DELETE FROM alarms_told WHERE target = old.name; END",
     // The last enrolled node of each id that left: it can still be revoked.
     "CREATE TABLE IF NOT EXISTS former_nodes (
         node_id TEXT PRIMARY KEY, wg_ip TEXT NOT NULL, public_key TEXT NOT NULL)",

@@ -227,11 +227,11 @@ fn configuration(folder: &Path, octets: [u8; 3], setting: &Setting) -> String {
     let section = format!("[mesh]\ncontrol = \"{}\"\nendpoint = \"10.0.2.2:51821\"\n", control.display());
     format!(
         "[public]\nlisten = \"127.0.0.1:0\"\n[local]\nlisten = \"127.0.0.1:0\"\n\
-         [store]\npath = \"{}/data/gateway.db\"\nrqlite = {:?}\n\
+         [store]\npath = \"{}/data/gateway.db\"\n{}\
          [overlay]\nnetwork = \"{network}.0/24\"\naddress = \"{network}.1\"\n\
          [agent]\nport = {}\ntimeout_seconds = 3\n[updates]\nwave_pause_minutes = 0\n{}",
         folder.display(),
-        setting.rqlite,
+        if setting.rqlite.is_empty() { String::new() } else { format!("rqlite = {:?}\n", setting.rqlite) },
         free_port(),
         if setting.mesh { section } else { String::new() },
     )

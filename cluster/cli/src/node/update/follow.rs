@@ -89,7 +89,7 @@ impl Follow {
             match monitor::fetch(gateway) {
                 Ok((_, report)) => self.step(report, gateway, output)?,
                 // The gateway may be restarting.
-                Err(error @ (CallError::Unreachable(..) | CallError::Timeout(_))) => {
+                Err(error) if error.is_transient() => {
                     self.say(
                         output,
                         BTreeSet::from([Failure::because(Exit::Unreachable, &error).what().to_owned()]),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use orama_protocol::gateway::{CustodyReport, FleetReport, Need, NodeReport};
+use crate::gateway::{Alarm, CustodyReport, FleetReport, Need, NodeReport};
 
 /// The most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ impl Kind {
         let (is, of) = (if let [_] = nodes { "is" } else { "are" }, nodes.join(", "));
         let (what, next) = match self {
             Self::Key => (
-                format!("somebody asks for the key of {of}"),
+                format!("alarm about {of}"),
                 "find out whether it was you; then `orama node approve ID` or `orama node revoke ID`",
             ),
             Self::UpdateStopped => (
@@ -70,14 +70,21 @@ impl Kind {
     }
 }
 
-/// Each with the node that it is about.
+/// Each with what it is about: a node, as a rule.
 pub type Troubles = BTreeSet<(Kind, String)>;
 
+pub fn of_alarm(alarm: &Alarm) -> (Kind, String) {
+    match &*alarm.kind {
+        "update-stopped" => (Kind::UpdateStopped, alarm.node_id.clone()),
+        // An old alarm about a node must not hide a new one.
+        kind => {
+            let from = alarm.address.as_ref().unwrap_or(&alarm.wg_ip);
+            (Kind::Key, format!("{} ({kind}, from {from})", alarm.node_id))
+        }
+    }
+}
+
 pub fn of(report: &FleetReport) -> Troubles {
-    let alarms = report.alarms.iter().map(|alarm| match &*alarm.kind {
-        "update-stopped" => (Kind::UpdateStopped, &alarm.node_id),
-        _ => (Kind::Key, &alarm.node_id),
-    });
     // A host without an agent has no health, and an enrollment that failed left no node.
     let is_unwell = |node: &&NodeReport| {
         node.role != "peer" && node.phase != "failed" && !(node.reachable && node.healthy)
@@ -90,7 +97,8 @@ pub fn of(report: &FleetReport) -> Troubles {
     };
     let keys = report.nodes.iter().filter_map(|node| Some((of_key(node.custody.as_ref()?)?, &node.node_id)));
     let name = report.expiring_certificate.iter().map(|name| (Kind::Certificate, name));
-    alarms.chain(unwell).chain(keys).chain(name).map(|(kind, node_id)| (kind, node_id.clone())).collect()
+    let others = unwell.chain(keys).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
+    report.alarms.iter().map(of_alarm).chain(others).collect()
 }
 
 pub fn needs(troubles: &Troubles) -> Vec<Need> {
