@@ -34,6 +34,7 @@ use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
 
 use crate::agent_log::AgentLog;
+use crate::firewall::Firewall;
 use auth::Gate;
 
 /// Largest request body, bytes. The largest real one is a command of under 100 bytes.
@@ -57,6 +58,9 @@ pub struct Node {
     /// `a` or `b`.
     pub slot: char,
     pub common: CommonServices,
+    pub firewall: Firewall,
+    pub clock: tokio::sync::watch::Receiver<String>,
+    pub secure_boot: bool,
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use orama_slots::Slot;
 use orama_slots::verity::{RunningSlotError, running_slot};
@@ -13,6 +14,10 @@ pub struct Image {
     /// `IMAGE_VERSION` of os-release.
     pub version: Arc<str>,
     pub slot: Slot,
+    /// That of its files: not after it was made.
+    pub date: SystemTime,
+    /// Whether the firmware checked what it started.
+    pub secure_boot: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -25,11 +30,17 @@ pub enum ImageError {
     Slot(#[source] RunningSlotError),
 }
 
-/// Reads both; a node that does not know what it runs does not start.
+/// A node that does not know what it runs does not start.
 pub fn read() -> Result<Image, ImageError> {
     let release = std::fs::read_to_string(Path::new(OS_RELEASE)).map_err(ImageError::Release)?;
     let version = version_in(&release).ok_or(ImageError::NoVersion)?.into();
-    Ok(Image { version, slot: running_slot().map_err(ImageError::Slot)? })
+    let date = std::fs::metadata(OS_RELEASE).and_then(|file| file.modified()).map_err(ImageError::Release)?;
+    Ok(Image {
+        version,
+        date,
+        secure_boot: orama_slots::secure_boot::is_on(),
+        slot: running_slot().map_err(ImageError::Slot)?,
+    })
 }
 
 fn version_in(release: &str) -> Option<&str> {

@@ -4,8 +4,10 @@
 
 mod agent_log;
 mod api;
+mod clock;
 mod console;
 mod facts;
+mod firewall;
 mod image;
 mod names;
 mod pid1;

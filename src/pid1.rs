@@ -7,4 +7,5 @@ pub mod mounts;
 pub mod orphans;
 pub mod panic;
 pub mod power;
+pub mod time;
 pub mod watchdog;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::agent_log::AgentLog;
 use crate::console::{Terminal, uptime_seconds};
+use crate::firewall::Firewall;
 use crate::pid1::power::End;
 
 /// Console lines, kept in the agent's log too so that the gateway can show them.
@@ -50,12 +51,22 @@ impl Power for PowerSwitch {
 }
 
 /// The kernel's WireGuard. One lock: changes to an interface never interleave.
-#[derive(Default)]
 pub struct KernelMesh {
+    firewall: Firewall,
     interface: Mutex<Option<Interface>>,
 }
 
 impl KernelMesh {
+    pub fn behind(firewall: Firewall) -> Self {
+        Self { firewall, interface: Mutex::default() }
+    }
+
+    /// Does it unless the interface is up, or coming up.
+    pub fn while_down<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        let interface = self.interface.try_lock().ok()?;
+        interface.is_none().then(work)
+    }
+
     fn with<T, E: std::error::Error>(
         &self,
         call: impl FnOnce(&mut Interface) -> Result<T, E>,
@@ -73,9 +84,12 @@ impl Mesh for KernelMesh {
         orama_mesh::confine(INTERFACE).map_err(|error| {
             MeshFailure(format!("cannot keep the mesh's addresses off other interfaces: {error}"))
         })?;
+        let port = config.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
+        self.firewall.open_wireguard(port).map_err(|error| MeshFailure(describe(&error)))?;
+        let mut interface = self.interface.lock().unwrap_or_else(PoisonError::into_inner);
         let up = Interface::up(INTERFACE, config, Backend::Kernel);
         let up = up.map_err(|error| MeshFailure(describe(&error)))?;
-        *self.interface.lock().unwrap_or_else(PoisonError::into_inner) = Some(up);
+        *interface = Some(up);
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use orama_slots::cmdline::{VERITY_BLOCK_BYTES, VerityRoot};
 use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk};
 use orama_slots::running::RunningUki;
 use orama_slots::standby::{Standby, uki_offset};
-use orama_slots::{Device, Slot, boot_count, record};
+use orama_slots::{Device, Slot, boot_count, record, secure_boot};
 
 /// Lines that are told of a boot that failed.
 const LAST_LINES: usize = 20;
@@ -144,6 +144,10 @@ impl StandbySlot for Writing {
     }
 
     fn seal(&mut self) -> Result<(), SlotFailure> {
+        let read = |buffer: &mut [u8], within| {
+            self.standby.read_at(buffer, self.place(Part::Uki, within)).map_err(io::Error::other)
+        };
+        secure_boot::check_signer(self.manifest.layout().uki_bytes, read).map_err(failure)?;
         self.standby.seal(&self.root).map_err(failure)
     }
 

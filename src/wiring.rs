@@ -25,6 +25,7 @@ use orama_actors::unlock::{UnlockActor, UnlockSettings};
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_actors::wg::WgActor;
 use orama_config::{Config, EnrollmentMode, Gateway};
+use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
 use orama_uplink::UplinkStatus;
 use orama_volume::vault::AGENT_DIRECTORY;
@@ -33,6 +34,8 @@ use tokio::sync::watch;
 
 use crate::agent_log::kept;
 use crate::api::{self, Node};
+use crate::clock::Clock;
+use crate::firewall::Firewall;
 use crate::image::Image;
 use crate::pid1::orphans::{self, Orphans};
 use crate::pid1::power::End;
@@ -79,7 +82,15 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
     let console: Arc<dyn Console> = screen.clone();
     guard_machine(&registry);
 
-    let uplink = bring_up_network(&config, &registry, &console);
+    let (policies, roster) = roster::load(Path::new(POLICIES), &registry.facts)?;
+    let firewall = Firewall::raise(&policies)?;
+    actix_rt::spawn(firewall.clone().close_after_enrollment(registry.facts.clone()));
+    let mesh = Arc::new(KernelMesh::behind(firewall.clone()));
+    let uplink = bring_up_network(&config, &console);
+    let (state, clock) = watch::channel("not synchronized yet".to_owned());
+    let keeper =
+        Clock { servers: config.time.servers.clone(), floor: image.date, mesh: Arc::clone(&mesh), state };
+    actix_rt::spawn(keeper.keep(uplink.clone(), registry.facts.clone(), Arc::clone(&console)));
     let escalate = {
         let power = Arc::clone(&power);
         move |gave_up: GaveUp| power.reboot(&gave_up.to_string())
@@ -88,12 +99,12 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
         Arc::new(LuksVolume::new(&disk.data, VOLUME_ROOT).growing(&disk.disk, DATA_PARTITION));
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
     let header = Header { record: Record::new(Arc::clone(&volume), owner), volume: Arc::clone(&volume) };
-    let (roster, common) = start_services(&registry, &console, escalate.clone())?;
+    let common = start_services(&registry, policies, &roster, &console, escalate.clone())?;
     let roster = Arc::new(roster);
     let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     actix_rt::spawn(names::keep(Path::new(HOSTS), &registry.facts, services)?);
     serve_guardian(&registry, &roster, &header, &console);
-    let mesh: Arc<dyn Mesh> = Arc::new(KernelMesh::default());
+    let mesh: Arc<dyn Mesh> = mesh;
     serve_gateway(&registry, &roster, (Arc::clone(&mesh), header.record.clone()));
     start_workers(&registry, &config, &image, (header, mesh), &console, uplink, escalate.clone())?;
     {
@@ -113,6 +124,9 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
         version: Arc::clone(&image.version),
         slot: image.slot.letter(),
         common,
+        firewall,
+        clock,
+        secure_boot: image.secure_boot,
     };
     actix_rt::spawn(serve_api(node));
     start_updates(&registry, &config, &image, &disk, &console, escalate.clone())?;
@@ -260,10 +274,11 @@ fn enroll_settings(
 /// Services that have a policy get an actor each; refused ones stay visible with their reason.
 fn start_services(
     registry: &Registry,
+    policies: Vec<Arc<Policy>>,
+    roster: &Roster,
     console: &Arc<dyn Console>,
     escalate: impl Fn(GaveUp) + Clone + 'static,
-) -> Result<(Roster, CommonServices), Failure> {
-    let (policies, roster) = roster::load(Path::new(POLICIES), &registry.facts)?;
+) -> Result<CommonServices, Failure> {
     let launcher = SandboxLauncher::new(policies.clone(), registry.facts.clone(), VOLUME_ROOT.into())?;
     let launcher = Arc::new(launcher);
     let services = registry.services.clone();
@@ -280,13 +295,13 @@ fn start_services(
     let launch = LaunchThread::start_with(launcher, logs)?;
     registry.facts.refusals().open(&policies, launch.logs().clone());
     let links =
-        supervise_services(&registry.restarts, registry.clone(), &roster, &launch, console, escalate.clone());
+        supervise_services(&registry.restarts, registry.clone(), roster, &launch, console, escalate.clone());
     let (shared, starting) =
         (Arc::new(Roster { plans: roster.plans.clone(), refused: roster.refused.clone() }), registry.clone());
     start(registry, "services", &registry.services, escalate, move |_| {
         ServicesActor::new(starting.clone(), Arc::clone(&shared), launch.clone(), Arc::clone(&links))
     });
-    Ok((roster, common))
+    Ok(common)
 }
 
 /// What this node's guardian keeps, and the socket at which it asks for it; an image without a guardian has none.
@@ -324,24 +339,14 @@ fn serve_gateway(registry: &Registry, roster: &Roster, (mesh, record): (Arc<dyn 
 }
 
 /// Starts the uplink and narrates it. Nobody waits for it: an enrolled node reads its header meanwhile.
-fn bring_up_network(
-    config: &Config,
-    registry: &Registry,
-    console: &Arc<dyn Console>,
-) -> watch::Receiver<UplinkStatus> {
+fn bring_up_network(config: &Config, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
     let (task, status) = orama_uplink::bring_up(config.network.clone(), PathBuf::from(RESOLV_CONF));
     actix_rt::spawn(task);
-    let (mut told, facts, console) = (status.clone(), registry.facts.clone(), Arc::clone(console));
+    let (mut told, console) = (status.clone(), Arc::clone(console));
     actix_rt::spawn(async move {
         while told.changed().await.is_ok() {
-            let (line, has_address) = {
-                let status = told.borrow_and_update();
-                (format!("network: {}", *status), status.lease().is_some())
-            };
+            let line = format!("network: {}", *told.borrow_and_update());
             console.line(&line);
-            if has_address {
-                facts.set_network_up();
-            }
         }
     });
     status

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 21] = [
+const UNSAFE_FILES: [&str; 22] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
     "cluster/gateway/tests/program.rs",       // hands that descriptor to the program under test
@@ -26,6 +26,7 @@ const UNSAFE_FILES: [&str; 21] = [
     "qemu-tests/abuser/src/main.rs",      // does what no service should
     "qemu-tests/src/net.rs",              // pre_exec: children enter a namespace
     "src/pid1/memory.rs",                 // mallopt
+    "src/pid1/time.rs",                   // adjtimex
     "src/pid1/watchdog.rs",               // the watchdog's ioctl
 ];
 

@@ -41,7 +41,7 @@ struct Inner {
 pub struct NodeFacts {
     pub phase: Phase,
     pub reason: String,
-    /// The uplink has had an address since power-on.
+    /// The uplink has had an address since power-on, and the clock its chance to be set.
     pub network_up: bool,
     pub identity: Option<Identity>,
     /// None: the API must not listen.

@@ -26,7 +26,7 @@ pub enum Image {
     Shipped,
     /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
-    /// The small one with a vault-guardian and names. It names an owner and no gateway: such nodes need no host.
+    /// Guardian, gateway, registry and names. It names an owner and no gateway: such nodes need no host.
     Cluster,
     /// The small one with a policy for rqlite that does not parse.
     BadPolicy,
@@ -36,6 +36,10 @@ pub enum Image {
     Broken,
     /// The small one with services that do what no service should.
     Abuse,
+    /// No services, drivers for real servers, and signed for Secure Boot.
+    Metal,
+    /// What comes after that, signed with the same key.
+    SignedNext,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +57,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 10] = [
+    pub const ALL: [Image; 12] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -64,6 +68,8 @@ impl Image {
         Image::Next,
         Image::Broken,
         Image::Abuse,
+        Image::Metal,
+        Image::SignedNext,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -77,7 +83,7 @@ impl Image {
             | Image::BadPolicy
             | Image::Next
             | Image::Broken => 320,
-            Image::Cluster | Image::Abuse => 512,
+            Image::Cluster | Image::Abuse | Image::Metal | Image::SignedNext => 512,
         }
     }
 }
@@ -112,6 +118,8 @@ impl Artifacts {
             Image::Next => "next.img",
             Image::Broken => "broken.img",
             Image::Abuse => "abuse.img",
+            Image::Metal => "metal.img",
+            Image::SignedNext => "signed-next.img",
         })
     }
 

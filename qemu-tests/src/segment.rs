@@ -13,6 +13,8 @@ use crate::process::{Process, ProcessError};
 
 /// The only name that the segment's DNS knows.
 pub const HOST_NAME: &str = "host.example";
+/// More addresses of the host, which leases name as time servers.
+pub const TIME_SERVERS: [&str; 3] = ["10.0.2.11", "10.0.2.12", "10.0.2.13"];
 const BRIDGE: &str = "segment0";
 /// Address of the first machine; the others follow.
 const FIRST: [u8; 4] = [10, 0, 2, 101];
@@ -54,6 +56,9 @@ impl Segment {
     pub fn start(network: &Namespace, folder: &Path, machines: u8) -> Result<Self, SegmentError> {
         ip(network, &format!("link add {BRIDGE} type bridge forward_delay 0"))?;
         ip(network, &format!("address add {HOST_AS_SEEN_BY_NODES}/24 dev {BRIDGE}"))?;
+        for address in TIME_SERVERS {
+            ip(network, &format!("address add {address}/32 dev {BRIDGE}"))?;
+        }
         ip(network, &format!("link set {BRIDGE} up"))?;
         let ports: Vec<Port> = (0..machines).map(port).collect();
         for Port { interface, .. } in &ports {
@@ -101,6 +106,7 @@ fn server(network: &Namespace, folder: &Path, ports: &[Port]) -> Command {
         command.arg(format!("--dhcp-host={mac},{address}"));
     }
     command.arg(format!("--dhcp-option=option:router,{HOST_AS_SEEN_BY_NODES}"));
+    command.arg(format!("--dhcp-option=option:ntp-server,{}", TIME_SERVERS.join(",")));
     command
 }
 

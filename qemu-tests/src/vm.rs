@@ -20,12 +20,11 @@ use crate::segment::Port;
 
 /// Debian's package ovmf.
 const FIRMWARE_CODE: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
+const SECURE_FIRMWARE_CODE: &str = "/usr/share/OVMF/OVMF_CODE_4M.secboot.fd";
 const FIRMWARE_VARIABLES: &str = "/usr/share/OVMF/OVMF_VARS_4M.fd";
 /// The address in the private namespace that stands for the machine's public one: QEMU listens there and
 /// passes what comes on to the machine.
 pub const PUBLIC_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-/// QEMU 7.2 emulates CMPXCHG16B with wrong flags, and Linux 6.12 dies of it.
-const CPU: &str = "max,cx16=off";
 /// What a machine has unless it is told otherwise, MiB.
 const MEMORY_MIB: u32 = 256;
 
@@ -34,6 +33,8 @@ const MEMORY_MIB: u32 = 256;
 pub enum Start {
     /// OVMF, which finds the boot loader on the disk.
     Firmware,
+    /// The same with Secure Boot, in setup mode until somebody gives it keys.
+    SecureFirmware,
     /// QEMU loads the kernel: about 5 s sooner, for runs that are not about firmware.
     Kernel { kernel: PathBuf, initrd: PathBuf, command_line: String },
 }
@@ -53,8 +54,9 @@ impl Start {
     }
 }
 
-/// What a node has in public: enrollment, WireGuard and its gateway. Its agent has to be closed there.
-const PASSED_ON: [(&str, u16); 4] = [("tcp", 9999), ("tcp", 9998), ("udp", 51820), ("tcp", 443)];
+/// What a node has in public: enrollment, WireGuard and its gateway. Its agent has to be closed there, and so has the last.
+const PASSED_ON: [(&str, u16); 5] =
+    [("tcp", 9999), ("tcp", 9998), ("udp", 51820), ("tcp", 443), ("tcp", 8099)];
 
 /// What the machine's one network card is plugged into.
 #[derive(Clone, Debug)]
@@ -64,7 +66,27 @@ enum Uplink {
     Segment(Port),
 }
 
+/// QEMU's names of what a machine is made of.
+#[derive(Clone, Copy, Debug)]
+pub struct Devices {
+    pub processor: &'static str,
+    pub controller: Option<&'static str>,
+    pub disk: &'static str,
+    pub card: &'static str,
+}
+
+impl Devices {
+    /// The plainest processor is emulated fastest: a boot takes an eighth less than with `max`.
+    pub const VIRTIO: Self = Self {
+        processor: "qemu64,rdrand=on",
+        controller: None,
+        disk: "virtio-blk-pci",
+        card: "virtio-net-pci",
+    };
+}
+
 pub struct Machine {
+    devices: Devices,
     network: Arc<Namespace>,
     folder: PathBuf,
     start: Start,
@@ -116,6 +138,7 @@ impl Machine {
             network,
             folder: folder.to_owned(),
             start: Start::kernel_of(image)?,
+            devices: Devices::VIRTIO,
             memory_mib: MEMORY_MIB,
             clock_ahead: Duration::ZERO,
             disk_stalls: false,
@@ -132,6 +155,11 @@ impl Machine {
     /// What the next power-on starts from.
     pub fn start_from(&mut self, start: Start) {
         self.start = start;
+    }
+
+    /// From the next power-on.
+    pub fn set_devices(&mut self, devices: Devices) {
+        self.devices = devices;
     }
 
     /// From the next power-on its clock is wrong by this.
@@ -253,7 +281,9 @@ impl Machine {
             Ok(accelerator) => command.arg(accelerator),
             Err(_) => command.arg("tcg,thread=multi"),
         };
-        command.args(["-cpu", CPU, "-smp", "1", "-m", &self.memory_mib.to_string()]);
+        // QEMU 7.2 emulates CMPXCHG16B with wrong flags, and Linux 6.12 dies of it.
+        command.arg("-cpu").arg(format!("{},cx16=off", self.devices.processor));
+        command.args(["-smp", "1", "-m", &self.memory_mib.to_string()]);
         if !self.clock_ahead.is_zero() {
             let there = SystemTime::now() + self.clock_ahead;
             let seconds = there.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -267,8 +297,13 @@ impl Machine {
             .arg(format!("file,id=console,append=on,path={}", self.serial_log().display()));
         command.args(["-serial", "chardev:console"]);
         match &self.start {
-            Start::Firmware => {
-                command.arg("-drive").arg(format!("if=pflash,format=raw,readonly=on,file={FIRMWARE_CODE}"));
+            Start::Firmware | Start::SecureFirmware => {
+                let mut code = FIRMWARE_CODE;
+                if matches!(self.start, Start::SecureFirmware) {
+                    code = SECURE_FIRMWARE_CODE;
+                    command.args(["-global", "driver=cfi.pflash01,property=secure,value=on"]);
+                }
+                command.arg("-drive").arg(format!("if=pflash,format=raw,readonly=on,file={code}"));
                 let variables = self.variables();
                 command.arg("-drive").arg(format!("if=pflash,format=raw,file={}", variables.display()));
             }
@@ -279,18 +314,21 @@ impl Machine {
         let disk = self.disk();
         let pace =
             if self.disk_stalls { ",throttling.bps-total=1,throttling.bps-total-max=32768" } else { "" };
-        command.arg("-drive").arg(format!("if=virtio,format=raw,file={}{pace}", disk.display()));
+        command.arg("-drive").arg(format!("if=none,id=disk,format=raw,file={}{pace}", disk.display()));
+        let Devices { controller, disk, card, .. } = self.devices;
+        command.args(controller.into_iter().flat_map(|controller| ["-device", controller]));
+        command.arg("-device").arg(format!("{disk},drive=disk"));
         match &self.uplink {
             Uplink::Own => {
                 let mut netdev = "user,id=uplink".to_owned();
                 for (protocol, number) in PASSED_ON {
                     netdev.push_str(&format!(",hostfwd={protocol}:{PUBLIC_ADDRESS}:{number}-:{number}"));
                 }
-                command.arg("-netdev").arg(netdev).args(["-device", "virtio-net-pci,netdev=uplink"]);
+                command.arg("-netdev").arg(netdev).args(["-device", &format!("{card},netdev=uplink")]);
             }
             Uplink::Segment(Port { interface, mac, .. }) => {
                 let netdev = format!("tap,id=uplink,ifname={interface},script=no,downscript=no");
-                let device = format!("virtio-net-pci,netdev=uplink,mac={mac}");
+                let device = format!("{card},netdev=uplink,mac={mac}");
                 command.arg("-netdev").arg(netdev).arg("-device").arg(device);
             }
         }

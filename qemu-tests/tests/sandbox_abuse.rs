@@ -6,6 +6,7 @@ use std::time::Duration;
 use orama_protocol::agent::{ServiceState, ServiceStatus, Status};
 use orama_protocol::refusals::Refusals;
 use qemu_tests::artifacts::Image;
+use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{Enrolled, Scenario};
 
@@ -61,6 +62,12 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     assert!(told("connect: Err(") && told("PermissionDenied"), "{text}");
     assert!(told("fast open: Err(") && told("Operation not supported"), "{text}");
     assert!(told("mptcp: Err(") && told("Protocol not available"), "{text}");
+    assert!(told("outside: Err(PermissionDenied)"), "{text}");
+    let is_closed = |address| node::is_closed(scenario.network(), (address, 8099).into());
+    assert!(
+        !is_closed(enrolled.address) && is_closed(scenario.machine.public_address()),
+        "for the mesh only"
+    );
 }
 
 fn refusals_are_counted_and_explained(scenario: &Scenario, enrolled: &Enrolled) {

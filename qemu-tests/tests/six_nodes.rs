@@ -21,7 +21,7 @@ use header::SealedKey;
 /// The first six machines; the seventh is the replacement.
 const SIX: [usize; 6] = [0, 1, 2, 3, 4, 5];
 const REPLACEMENT: usize = 6;
-/// Those that die, both with a vote in the databases: the one that began and leads everything for good, the other for a while.
+/// Those that die, both with a vote in the database: the one that began and leads everything for good, the other for a while.
 const FIRST: usize = 0;
 const SLEEPER: usize = 4;
 /// Those that stay up meanwhile, and the one of them that leaves at the end.
@@ -90,6 +90,7 @@ fn two_die(six: &mut Six) {
     for machine in [FIRST, SLEEPER] {
         six.owned.fleet.machine(machine).power_cut().or_fail();
     }
+    six.status(ALIVE[0]);
     six.share_a_database(&ALIVE);
     six.owned.lead_through(ALIVE);
     six.owned.wait("the guard", || {
@@ -105,7 +106,7 @@ fn two_die(six: &mut Six) {
 }
 
 fn the_first_is_replaced(six: &mut Six) {
-    six.owned.with_wallet(&["node", "leave", "--yes", &six.ids[FIRST], "--force"]).or_fail();
+    six.leave(FIRST, &["--force"]);
     six.owned.fleet.start_enrolling(REPLACEMENT..REPLACEMENT + 1).or_fail();
     six.join(REPLACEMENT);
     assert_ne!(six.ids[REPLACEMENT], six.ids[FIRST], "somebody's share is still said to be at that address");
@@ -121,7 +122,7 @@ fn the_first_is_replaced(six: &mut Six) {
 
 fn one_leaves(six: &mut Six) {
     six.owned.lead_through(AT_LAST);
-    six.owned.with_wallet(&["node", "leave", "--yes", &six.ids[LEAVER]]).or_fail();
+    six.leave(LEAVER, &[]);
     let machine = six.owned.fleet.machine(LEAVER);
     let told = machine.wait_for("orama: this node's shares are deleted at", PROVISION_LIMIT).or_fail();
     // The dead one may be named beside them: it has a share of a former split.

@@ -33,7 +33,16 @@ const ROUTES: [(&str, &str); 12] = [
 
 fn node() -> Node {
     let (registry, log, common) = Default::default();
-    Node { registry, log, version: "1.0.0".into(), slot: 'a', common }
+    Node {
+        registry,
+        log,
+        version: "1.0.0".into(),
+        slot: 'a',
+        common,
+        firewall: Default::default(),
+        clock: tokio::sync::watch::channel(String::new()).1,
+        secure_boot: false,
+    }
 }
 
 async fn call(

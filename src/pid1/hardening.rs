@@ -54,6 +54,7 @@ mod tests {
         let value = |name| SETTINGS.iter().find(|setting| setting.0 == name).unwrap().1;
         let range = value("net/ipv4/ip_local_port_range");
         let ports: Vec<u64> = range.split(' ').map(|port| port.parse().unwrap()).collect();
+        assert_eq!(ports[0], u64::from(orama_firewall::FIRST_LOCAL_PORT));
         assert_eq!(ports[1] - ports[0] + 1, orama_policy::LOCAL_PORTS);
         assert_eq!(value("vm/max_map_count").parse(), Ok(orama_policy::MAPPED_SOCKETS));
         assert_eq!(value("net/ipv4/tcp_max_tw_buckets").parse(), Ok(orama_policy::CLOSED_SOCKETS));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use qemu_tests::artifacts::{Artifacts, Image as Kind};
 use qemu_tests::pki::PkiError;
 
-use crate::image::{self, Image, ImageError, ImageOptions, Parts, Purpose};
+use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Signer};
 use crate::workspace::{TestTarget, Workspace};
 
 /// How a machine in the private network finds its gateway: slirp shows the host at 10.0.2.2.
@@ -28,9 +28,13 @@ wallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"
 url = \"http://10.0.2.2:8480\"
 ";
 
+/// Time comes from the lease, or from nowhere.
+const NO_INTERNET: &str = "\n[time]\nservers = []\n";
+
 /// Versions of the images that others are updated to.
 const NEXT: &str = "0.2.0";
 const BROKEN: &str = "0.3.0";
+const SIGNED_NEXT: &str = "0.5.0";
 const UNWELL: &str = "0.4.0";
 
 /// So that a scenario need not wait five minutes for each of three boots.
@@ -45,8 +49,9 @@ const SMALL: [&str; 3] = ["rqlite", "registry", "gateway"];
 
 const KEEPER: [&str; 2] = ["vault-guardian", "rqlite"];
 
-/// Services of the image for whole clusters: what nodes are to each other, a database that is one, and names.
-const CLUSTER: [&str; 5] = ["vault-guardian", "rqlite", "registry", "gateway", "coredns"];
+/// Services of the image for whole clusters: what nodes are to each other, gateways with their database, and names. Two
+/// processors do not carry a second Raft on six emulated machines.
+const CLUSTER: [&str; 4] = ["vault-guardian", "registry", "gateway", "coredns"];
 
 /// Several emulated machines on two processors stand still for seconds, which Raft would take for their death.
 const PATIENT_RAFT: &str =
@@ -166,7 +171,9 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::BadPolicy
         | Kind::Next
         | Kind::Broken
-        | Kind::Abuse => Purpose::Test,
+        | Kind::Abuse
+        | Kind::Metal
+        | Kind::SignedNext => Purpose::Test,
     }
 }
 
@@ -178,6 +185,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let services = match kind {
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
+        Kind::Metal | Kind::SignedNext => Some(&[][..]),
         Kind::Cluster => Some(&CLUSTER[..]),
         Kind::Small | Kind::Shipped | Kind::BadPolicy | Kind::Next | Kind::Broken | Kind::Abuse => {
             Some(&SMALL[..])
@@ -189,17 +197,28 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Cluster => slow_raft_down(&policies)?,
         Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
         Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
-        Kind::Node | Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Next | Kind::Broken => {}
+        Kind::Node
+        | Kind::Small
+        | Kind::Shipped
+        | Kind::Keeper
+        | Kind::Next
+        | Kind::Broken
+        | Kind::Metal
+        | Kind::SignedNext => {}
     }
     let agent_toml = out.with_extension("agent.toml");
-    match kind {
-        Kind::Small | Kind::Shipped | Kind::Keeper => write(&agent_toml, &[AGENT_TOML, TEST_OWNER].concat())?,
-        Kind::BadPolicy => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL].concat())?,
-        Kind::Cluster => write(&agent_toml, TEST_OWNER)?,
-        Kind::Next => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, "# newer\n"].concat())?,
-        Kind::Broken => write(&agent_toml, &[AGENT_TOML, TEST_OWNER, "[broken]\n"].concat())?,
-        _ => write(&agent_toml, AGENT_TOML)?,
-    }
+    let parts: &[&str] = match kind {
+        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::SignedNext => {
+            &[AGENT_TOML, TEST_OWNER]
+        }
+        Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
+        Kind::Cluster => &[TEST_OWNER],
+        Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
+        Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
+        Kind::Node | Kind::Twins | Kind::Abuse => &[AGENT_TOML],
+    };
+    write(&agent_toml, &(parts.concat() + NO_INTERNET))?;
+    let is_metal = matches!(kind, Kind::Metal | Kind::SignedNext);
     let standard = ImageOptions::new(&workspace.root, &workspace.target);
     Ok(ImageOptions {
         agent_toml: Some(agent_toml),
@@ -207,10 +226,13 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         policies: Some(policies),
         out: Some(out),
         purpose: purpose_of(kind),
+        flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
+        secure_boot: is_metal.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
         agent_fails: kind == Kind::Broken,
         version: match kind {
             Kind::Next => NEXT.into(),
             Kind::Broken => BROKEN.into(),
+            Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),
             _ => standard.version.clone(),
         },
@@ -219,11 +241,10 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
 }
 
 fn slow_raft_down(policies: &Path) -> Result<(), ImagesError> {
-    ["rqlite.toml", "registry.toml"].into_iter().map(|name| policies.join(name)).try_for_each(|path| {
-        let text =
-            fs::read_to_string(&path).map_err(|source| ImagesError::File { path: path.clone(), source })?;
-        write(&path, &text.replacen("arguments = [", &format!("arguments = [{PATIENT_RAFT}"), 1))
-    })
+    let path = policies.join("registry.toml");
+    let text =
+        fs::read_to_string(&path).map_err(|source| ImagesError::File { path: path.clone(), source })?;
+    write(&path, &text.replacen("arguments = [", &format!("arguments = [{PATIENT_RAFT}"), 1))
 }
 
 fn add_twins(from: &Path, to: &Path) -> Result<(), ImagesError> {

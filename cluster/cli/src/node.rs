@@ -51,7 +51,13 @@ pub enum NodeCommand {
     /// Opens the data volume of a node with its owner's wallet: the first node of a cluster, or by a recovery key.
     Unlock(genesis::UnlockArgs),
     /// Shows what a node is doing: phase, key shares, services, WireGuard peers; exits with 1 when it is not healthy.
-    Status(several::Nodes),
+    Status {
+        #[command(flatten)]
+        nodes: several::Nodes,
+        /// Show what its packet filter lets through, and its WireGuard peers.
+        #[arg(long)]
+        network: bool,
+    },
     /// Shows where nodes are with OS updates; looks for releases, pauses and follows them. Without orders nodes update by
     /// themselves.
     Update(update::UpdateArgs),
@@ -235,9 +241,9 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Enroll(args) if args.genesis.genesis => genesis::enroll(*args, output),
         NodeCommand::Enroll(args) => enroll::run(*args, &connection.without_need_of_key()?, output),
         NodeCommand::Unlock(args) => genesis::unlock(args, output),
-        NodeCommand::Status(nodes) => {
+        NodeCommand::Status { nodes, network } => {
             let gateway = connection.with_key()?;
-            nodes.each(&gateway, output, |node, _| manage::status(node, &gateway, output))
+            nodes.each(&gateway, output, |node, _| manage::status(node, network, &gateway, output))
         }
         NodeCommand::Update(args) => update::run(&args, &connection.with_key()?, output),
         NodeCommand::Logs(args) => logs::run(&args, &connection.with_key()?, output),

@@ -21,6 +21,7 @@ use network::UplinkConfig;
 pub const PATH: &str = "/etc/orama/agent.toml";
 /// Largest file that is read, bytes.
 const SIZE_LIMIT_BYTES: u64 = 64 * 1024;
+const TIME_SERVERS_MAX: usize = 8;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -38,6 +39,26 @@ pub struct Config {
     pub owner: Option<Owner>,
     #[serde(default)]
     pub update: Update,
+    #[serde(default)]
+    pub time: Time,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Time {
+    /// Names or IPv4 addresses of NTP servers, beside those of the DHCP lease.
+    pub servers: Vec<String>,
+}
+
+/// Of four operators, none of whom smears leap seconds.
+impl Default for Time {
+    fn default() -> Self {
+        Self {
+            servers: ["time.cloudflare.com", "time.nist.gov", "ptbtime1.ptb.de", "ntp.se"]
+                .map(String::from)
+                .into(),
+        }
+    }
 }
 
 /// Where new releases of the operating system come from, and who signs them.
@@ -187,6 +208,10 @@ pub enum ConfigError {
     UpdateUrl { path: PathBuf, url: String },
     #[error("{path}: update.threshold is {threshold}, and {signers} wallets sign releases")]
     Threshold { path: PathBuf, threshold: u8, signers: usize },
+    #[error(
+        "{path}: time.servers takes up to {TIME_SERVERS_MAX} names or IPv4 addresses, without scheme or port"
+    )]
+    TimeServers { path: PathBuf },
 }
 
 impl Config {
@@ -233,6 +258,12 @@ fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
         let threshold = config.update.threshold;
         return Err(ConfigError::Threshold { path: path.into(), threshold, signers });
     }
+    let is_host = |name: &String| {
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+    };
+    if config.time.servers.len() > TIME_SERVERS_MAX || !config.time.servers.iter().all(is_host) {
+        return Err(ConfigError::TimeServers { path: path.into() });
+    }
     Ok(config)
 }
 
@@ -261,6 +292,7 @@ mod tests {
         check("[gateway]\nurl = \"https://a\"\n", Err("exactly one of"));
         check("[gateway]\nurl = \"http://a\"\nca = \"/x\"\n", Err("must begin with https://"));
         check(&format!("{pinned}[wireguard]\nprot = 1\n"), Err("unknown field `prot`"));
+        check(&format!("{pinned}[time]\nservers = [\"ntp.example:123\"]\n"), Err("without scheme or port"));
         let owned = |wallet: &str| format!("{pinned}[owner]\nwallet = \"{wallet}\"\n");
         check(&owned("0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A"), Ok(()));
         check("[owner]\nwallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"\n", Ok(()));

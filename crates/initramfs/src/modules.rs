@@ -24,11 +24,13 @@ pub enum ModulesError {
     Close(#[source] io::Error),
 }
 
-/// One line of the list. `?` in front marks a module for hardware that this machine may lack.
+/// One line of the list. `?` in front marks a module for hardware that this machine may lack; behind a space
+/// stands a pattern for the `modalias` of a device without which it is not even tried.
 #[derive(Debug, PartialEq, Eq)]
 struct Listed<'a> {
     path: &'a Path,
     optional: bool,
+    device: Option<&'a str>,
 }
 
 /// Loads all, then forbids loading for the life of this kernel: the image has no other modules, so only
@@ -36,7 +38,11 @@ struct Listed<'a> {
 pub fn load_listed() -> Result<(), ModulesError> {
     let text = fs::read_to_string(LIST).map_err(ModulesError::List)?;
     let mut watched = false;
+    let devices = devices();
     for listed in parse(&text)? {
+        if listed.device.is_some_and(|pattern| !devices.iter().any(|alias| fits(pattern, alias))) {
+            continue;
+        }
         match load(listed.path) {
             Ok(()) => watched = watched || start_watchdog(),
             Err(_) if listed.optional => {}
@@ -44,6 +50,17 @@ pub fn load_listed() -> Result<(), ModulesError> {
         }
     }
     fs::write("/proc/sys/kernel/modules_disabled", "1").map_err(ModulesError::Close)
+}
+
+/// The `modalias` of each device on the buses that the kernel has searched before it started us.
+fn devices() -> Vec<String> {
+    let buses = ["/sys/bus/pci/devices", "/sys/bus/acpi/devices"].into_iter().flat_map(fs::read_dir);
+    buses.flatten().flatten().flat_map(|device| fs::read_to_string(device.path().join("modalias"))).collect()
+}
+
+/// Whether the parts of the pattern, separated by `*`, are in the alias in their order.
+fn fits(pattern: &str, alias: &str) -> bool {
+    pattern.split('*').try_fold(alias, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
 
 /// Once there is one, a boot that stands still resets the machine and costs a try. Closing the device does not stop it, and
@@ -57,9 +74,10 @@ fn parse(text: &str) -> Result<Vec<Listed<'_>>, ModulesError> {
         .lines()
         .filter(|line| !line.is_empty())
         .take(MODULES_LIMIT + 1)
-        .map(|line| match line.strip_prefix('?') {
-            Some(path) => Listed { path: Path::new(path), optional: true },
-            None => Listed { path: Path::new(line), optional: false },
+        .map(|line| {
+            let (path, device) =
+                line.split_once(' ').map_or((line, None), |(path, device)| (path, Some(device)));
+            Listed { path: Path::new(path.trim_start_matches('?')), optional: path.starts_with('?'), device }
         })
         .collect();
     if lines.len() > MODULES_LIMIT { Err(ModulesError::TooMany) } else { Ok(lines) }
@@ -88,8 +106,16 @@ mod tests {
     #[test]
     fn order_and_optional_mark_are_kept() {
         let list = parse("/lib/a.ko\n?/lib/b.ko\n\n/lib/c.ko\n").unwrap();
-        let line = |path, optional| Listed { path: Path::new(path), optional };
+        let line = |path, optional| Listed { path: Path::new(path), optional, device: None };
         assert_eq!(list, [line("/lib/a.ko", false), line("/lib/b.ko", true), line("/lib/c.ko", false)]);
+    }
+
+    #[test]
+    fn a_driver_is_for_its_devices_only() {
+        let pattern = parse("?/lib/igb.ko pci:v00008086*bc02\n").unwrap()[0].device.unwrap();
+        assert!(fits(pattern, "pci:v00008086d000010D3sv00008086sd00000000bc02sc00i00\n"));
+        assert!(!fits(pattern, "pci:v00008086d00002922sv00001AF4sd00001100bc01sc06i01\n"));
+        assert!(!fits(pattern, "pci:v00001AF4d00001000sv00008086sd00000001bc02sc00i00\n"));
     }
 
     #[test]

@@ -67,6 +67,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         capabilities: capabilities(report, &raw.capabilities.ambient),
         limits: rlimits(report, &raw.rlimits),
         cgroup: cgroup(report, &raw.cgroup),
+        firewall: filesystem::firewall(report, &raw.firewall),
         landlock: filesystem::landlock(report, &raw.landlock),
         seccomp: seccomp::seccomp(report, &raw.seccomp, sets),
         filesystem,

@@ -74,6 +74,7 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
         limits,
         cgroup,
         landlock,
+        firewall,
         seccomp,
     } = &**new;
     let was: &Spec = old;
@@ -107,6 +108,7 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
     changes.differs("reload", was.reload != *reload);
 
     files(&mut changes, &was.filesystem, filesystem);
+    openings(&mut changes, &was.firewall.in_words(), &firewall.in_words());
     fence(&mut changes, &was.landlock, landlock);
     held(&mut changes, &was.capabilities, capabilities);
     shared(&mut changes, &was.namespaces, namespaces);
@@ -209,6 +211,15 @@ fn files(changes: &mut Changes, before: &Filesystem, after: &Filesystem) {
     changes.bound("data volume", before.disk_bytes, after.disk_bytes, size);
     if let (Some(before), Some(after)) = (before.writable.first(), after.writable.first()) {
         changes.changed("data directory", &before.display().to_string(), &after.display().to_string());
+    }
+}
+
+fn openings(changes: &mut Changes, before: &[String], after: &[String]) {
+    changes.subject = "network";
+    for (from, to, direction) in [(before, after, Direction::Gained), (after, before, Direction::Lost)] {
+        for opening in to.iter().filter(|opening| !from.contains(opening)) {
+            changes.add(direction, opening.clone());
+        }
     }
 }
 

@@ -46,8 +46,8 @@ pub use schema::schema;
 pub use score::{Check, Score, score};
 pub use sets::Sets;
 pub use spec::{
-    CgroupLimits, Cluster, Filesystem, Landlock, LandlockMode, Liveness, Membership, Namespaces, Prepare,
-    PrivateFile, Probe, RaftPeers, Readiness, Restart, Rlimit, Spec, Stop,
+    CgroupLimits, Cluster, Filesystem, Firewall, Landlock, LandlockMode, Liveness, Membership, Namespaces,
+    Prepare, PrivateFile, Probe, RaftPeers, Readiness, Restart, Rlimit, Spec, Stop,
 };
 pub use template::{JoinAs, Template, Variable, Variables};
 pub use verdict::{Consequence, NearMiss, Verdict, always};

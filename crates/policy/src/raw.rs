@@ -94,6 +94,9 @@ pub(crate) struct File {
     /// Restrictions by Landlock on top of the mounts.
     #[serde(default)]
     pub landlock: Landlock,
+    /// What a node's packet filter lets through between the service and networks other than the mesh. Default nothing.
+    #[serde(default)]
+    pub firewall: Firewall,
     /// Which system calls it may make.
     pub seccomp: Seccomp,
 }
@@ -254,6 +257,23 @@ pub(crate) struct Landlock {
     /// TCP ports it may connect to; without this field any.
     #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
     pub tcp_connect: Option<Vec<Spanned<i64>>>,
+}
+
+#[derive(Deserialize, Default, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Firewall {
+    /// TCP ports at which everybody reaches it.
+    #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
+    pub public_tcp: Option<Vec<Spanned<i64>>>,
+    /// UDP ports at which everybody reaches it.
+    #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
+    pub public_udp: Option<Vec<Spanned<i64>>>,
+    /// Whether it may open TCP connections to the outside; `[landlock] tcp_connect` limits the ports.
+    #[serde(default)]
+    pub outbound_tcp: bool,
+    /// UDP ports outside that it may send to; looking up names takes 53.
+    #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
+    pub outbound_udp: Option<Vec<Spanned<i64>>>,
 }
 
 #[derive(Deserialize, Default, JsonSchema)]

@@ -43,6 +43,7 @@ pub struct Spec {
     pub limits: Vec<Rlimit>,
     pub cgroup: CgroupLimits,
     pub landlock: Landlock,
+    pub firewall: Firewall,
     pub seccomp: Seccomp,
 }
 
@@ -223,6 +224,27 @@ pub struct CgroupLimits {
     pub cpu_quota_percent: Option<u64>,
     /// 1 to 10000, the kernel's default is 100.
     pub io_weight: Option<u64>,
+}
+
+/// What passes between the service and networks other than the mesh, on a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Firewall {
+    pub public_tcp: Vec<u16>,
+    pub public_udp: Vec<u16>,
+    pub outbound_tcp: bool,
+    pub outbound_udp: Vec<u16>,
+}
+
+impl Firewall {
+    /// One sentence for each opening.
+    pub(crate) fn in_words(&self) -> Vec<String> {
+        let Self { public_tcp, public_udp, outbound_tcp, outbound_udp } = self;
+        let tcp = public_tcp.iter().map(|port| format!("is open to everybody at TCP port {port}"));
+        let udp = public_udp.iter().map(|port| format!("is open to everybody at UDP port {port}"));
+        let connects = outbound_tcp.then(|| "may connect over TCP outside the mesh".to_owned());
+        let sends = outbound_udp.iter().map(|port| format!("may send to UDP port {port} outside the mesh"));
+        tcp.chain(udp).chain(connects).chain(sends).collect()
+    }
 }
 
 /// Restrictions by Landlock on top of the mounts.

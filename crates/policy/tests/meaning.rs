@@ -167,6 +167,12 @@ fn differences_are_of_meaning() {
     );
     check(
         "[seccomp]",
+        "[firewall]\npublic_tcp = [80]\n[seccomp]",
+        &["is open to everybody at TCP port 80"],
+        &[],
+    );
+    check(
+        "[seccomp]",
         "[landlock]\ntcp_bind = [80]\n[seccomp]",
         &[],
         &["may listen on TCP ports other than [80]"],

@@ -61,6 +61,15 @@ pub struct Status {
     pub uptime_seconds: u64,
     /// Active rootfs slot, `a` or `b`.
     pub slot: String,
+    /// Whether the firmware checked the signatures of what it started.
+    #[serde(default)]
+    pub secure_boot: bool,
+    /// How the clock compared with the time servers when they were last asked, for a person.
+    #[serde(default)]
+    pub clock: String,
+    /// What passes outside the mesh. Empty: an older node, without a packet filter.
+    #[serde(default)]
+    pub firewall: Vec<FirewallRule>,
     pub wireguard: Option<WireguardStatus>,
     pub unlock: Option<UnlockStatus>,
     /// Revision of the last list of peers that the node took; 0 before the first.
@@ -87,6 +96,18 @@ impl Status {
     pub fn is_locked(&self) -> bool {
         matches!(self.phase.as_str(), "joining" | "unlocking" | "waiting-for-peers" | "waiting-for-owner")
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirewallRule {
+    /// A service, or what the agent needs it for.
+    pub of: String,
+    /// `in` or `out`.
+    pub direction: String,
+    /// `tcp` or `udp`.
+    pub protocol: String,
+    /// Null: any.
+    pub port: Option<u16>,
 }
 
 /// What the node's own guardian keeps.

@@ -11,6 +11,7 @@ mod efivar;
 pub mod esp;
 pub mod record;
 pub mod running;
+pub mod secure_boot;
 pub mod standby;
 mod uki;
 pub mod verity;

@@ -10,6 +10,8 @@ use orama_config::network::StaticConfig;
 const MIN_MTU: u16 = 576;
 /// Most routes that are taken from one answer.
 const MAX_ROUTES: usize = 32;
+/// And time servers: fewer than an image has by default.
+const MAX_TIME_SERVERS: usize = 3;
 
 /// The configuration of the uplink as it is now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +23,7 @@ pub struct Lease {
     /// All routes, the default route among them, in the order in which they can be added.
     pub routes: Vec<Route>,
     pub dns: Vec<Ipv4Addr>,
+    pub ntp: Vec<Ipv4Addr>,
     /// Set when the DHCP server named one that makes sense.
     pub mtu: Option<u16>,
 }
@@ -44,6 +47,7 @@ impl Lease {
             gateway: config.gateway,
             routes,
             dns: config.dns.clone(),
+            ntp: vec![],
             mtu: None,
         }
     }
@@ -79,6 +83,7 @@ impl Lease {
                 .and_then(|route| route.via),
             routes,
             dns: answer.dns_srvs.clone().unwrap_or_default(),
+            ntp: answer.ntp_srvs.iter().flatten().take(MAX_TIME_SERVERS).copied().collect(),
             mtu: answer.mtu.filter(|&mtu| mtu >= MIN_MTU),
         })
     }

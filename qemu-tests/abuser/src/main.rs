@@ -2,8 +2,8 @@
 //! `sandbox_abuse`, one profile per abuse, and says in its log what it did. What it may not reach is the test's part.
 
 use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -137,7 +137,8 @@ fn foreign() {
     println!("a 32-bit system call came back");
 }
 
-/// Connects past the ports of its profile: as anybody would, and with the first data.
+/// Connects past the ports of its profile: as anybody would, and with the first data. Then it sends to the outside, and
+/// listens on every address.
 fn reach() -> ! {
     const PORT: u16 = 4001;
     println!("connect: {:?}", TcpStream::connect((Ipv4Addr::LOCALHOST, PORT)).map(|_| ()));
@@ -166,5 +167,11 @@ fn reach() -> ! {
     let socket = unsafe { libc::socket(libc::AF_INET, libc::SOCK_STREAM, libc::IPPROTO_MPTCP) };
     let outcome = if socket < 0 { Err(io::Error::last_os_error()) } else { Ok(socket) };
     println!("mptcp: {outcome:?}");
+    let sent = UdpSocket::bind("0.0.0.0:0").and_then(|socket| socket.send_to(b"secret", "10.0.2.2:53"));
+    println!("outside: {:?}", sent.map_err(|error| error.kind()));
+    for mut caller in TcpListener::bind("0.0.0.0:8099").expect("its port").incoming().flatten() {
+        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+        let _gone = caller.read(&mut [0; 4096]).and_then(|_| caller.write_all(answer));
+    }
     rest()
 }

@@ -1,14 +1,15 @@
-//! The machines, and what is waited for again and again. Services are asked through the owner's WireGuard, node by node.
+//! The machines, and what is waited for again and again. Names are asked for through the owner's WireGuard, node by node.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use orama_protocol::agent::Status;
-use orama_protocol::gateway::CustodyReport;
+use orama_protocol::gateway::{CustodyReport, KeyList};
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::dns::{self, Over};
-use qemu_tests::http::{Answer, HttpError};
 use qemu_tests::node::PATIENCE;
+use qemu_tests::operator::OperatorError;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
@@ -19,14 +20,15 @@ pub struct Six {
     /// Node ids by machine.
     pub ids: Vec<String>,
     /// In the cluster's database.
-    rows: usize,
+    rows: BTreeSet<String>,
+    attempts: Cell<u32>,
 }
 
 impl Six {
     pub fn prepare(name: &str, machines: u8) -> Self {
         let artifacts = Artifacts::from_environment().or_fail();
         let owned = OwnedCluster::prepare(&artifacts, name, Image::Cluster, machines).or_fail();
-        Self { owned, ids: Vec::new(), rows: 0 }
+        Self { owned, ids: Vec::new(), rows: BTreeSet::new(), attempts: Cell::new(0) }
     }
 
     fn address(&self, machine: usize) -> Ipv4Addr {
@@ -43,9 +45,38 @@ impl Six {
     pub fn join(&mut self, machine: usize) {
         assert_eq!(self.ids.len(), machine);
         self.owned.lead_through([machine - 1]);
-        self.owned.wait("a gateway", || self.owned.orama::<Value>(&["node", "invite", "list"]));
-        self.ids.push(self.owned.joins(machine).or_fail());
+        self.ids.push(self.insist("an enrollment", || self.owned.joins(machine)).or_fail());
         self.owned.told(&format!("{} has joined", self.ids[machine]));
+    }
+
+    pub fn leave(&self, machine: usize, more: &[&str]) {
+        let order = [&["node", "leave", "--yes", &self.ids[machine]], more].concat();
+        let repeated = Cell::new(false);
+        let left =
+            self.insist("a leave", || match (repeated.replace(true), self.owned.with_wallet(&order)) {
+                // The first order was carried out after all.
+                (true, Err(error)) if error.is_not_found() => Ok(()),
+                (_, other) => other.map(drop),
+            });
+        left.or_fail();
+    }
+
+    /// Again when the command says that no gateway or no leader was there: six emulated machines can keep theirs from answering.
+    fn insist<T>(
+        &self,
+        what: &str,
+        order: impl Fn() -> Result<T, OperatorError>,
+    ) -> Result<T, OperatorError> {
+        let is_transient = |last: &str| {
+            ["cannot reach", "in time", "503: the registry"].iter().any(|words| last.contains(words))
+        };
+        self.owned.wait(what, || match order() {
+            Err(error) if error.message().lines().last().is_some_and(is_transient) => {
+                self.owned.told(&format!("again: {error}"));
+                Err(error)
+            }
+            other => Ok(other),
+        })
     }
 
     /// From the power switch to healthy services, without anybody's help.
@@ -62,30 +93,25 @@ impl Six {
         }
     }
 
-    /// The cluster has one database: each of these machines writes a row, and reads all that were ever written.
+    /// The cluster has one database: through each of these machines a row is written, and all are read that ever were.
     pub fn share_a_database(&mut self, machines: &[usize]) {
-        let database = self.owned.wait("rqlite's password", || self.owned.database());
+        let access = self.owned.access.clone();
         for machine in machines {
-            let (id, address) = (&self.ids[*machine], self.address(*machine));
-            let _overlay = self.owned.overlay(id).or_fail();
-            let answered = |wanted: &str, ask: &dyn Fn() -> Result<Answer, HttpError>| {
-                self.owned.wait(&format!("{wanted} from the database of {id}"), || {
-                    match ask().map(|it| it.text()) {
-                        Ok(text) if text.contains(wanted) && !text.contains("error") => Ok(()),
-                        other => Err(other),
-                    }
-                });
-            };
-            if self.rows == 0 {
-                let create = "CREATE TABLE IF NOT EXISTS met (number INTEGER PRIMARY KEY)";
-                answered("results", &|| database.execute(address, create));
-            }
-            self.rows += 1;
-            // It may be asked twice.
-            let insert = format!("INSERT OR REPLACE INTO met VALUES ({})", self.rows);
-            answered("rows_affected", &|| database.execute(address, &insert));
-            answered(&format!("[[{}]]", self.rows), &|| database.query(address, "SELECT count(*) FROM met"));
+            self.owned.lead_through([*machine]);
+            let name = self.owned.wait("a new key", || {
+                // An attempt that failed may have taken its name.
+                let name = format!("key-{}", self.attempts.replace(self.attempts.get() + 1));
+                self.owned
+                    .orama::<Value>(&["operator", "key", "create", &name, "--role", "read"])
+                    .map(|_| name)
+            });
+            self.rows.insert(name);
+            let list: KeyList =
+                self.owned.wait("the keys", || self.owned.orama(&["operator", "key", "list"]));
+            let found = list.keys.into_iter().map(|key| key.name).collect();
+            assert!(self.rows.is_subset(&found), "{:?} were acknowledged, {found:?} are there", self.rows);
         }
+        self.owned.access = access;
     }
 
     /// Each of these machines is asked for the addresses of the others, and of a service that all have.
@@ -111,7 +137,7 @@ impl Six {
             for other in machines {
                 resolves(&format!("{}.nodes.orama.internal", self.ids[*other]), &[*other]);
             }
-            resolves("rqlite.orama.internal", machines);
+            resolves("registry.orama.internal", machines);
         }
     }
 

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::BUILD_TIME;
 use super::manifest::{hex, sha256};
+use super::secure_boot::Signer;
 use super::tool::{ToolError, run, tool};
 
 const BOOT_LOADER: &str = "/usr/lib/systemd/boot/efi/systemd-bootx64.efi";
@@ -50,7 +51,7 @@ pub enum DiskError {
     Table(#[source] ToolError),
     #[error("cannot make the boot partition")]
     Esp(#[source] ToolError),
-    #[error("cannot convert to qcow2")]
+    #[error("cannot convert the disk")]
     Convert(#[source] ToolError),
 }
 
@@ -60,6 +61,22 @@ pub struct Contents<'a> {
     pub rootfs: &'a Path,
     pub uki: &'a Path,
     pub data_mib: u32,
+    /// Who signs the boot loader, and a folder for that.
+    pub secure_boot: Option<(&'a Signer, &'a Path)>,
+}
+
+/// What providers take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// For dd, and most providers
+    Raw,
+    /// KVM, OpenStack, Proxmox
+    Qcow2,
+    /// Azure: of fixed size
+    Vhd,
+    /// VMware, and snapshots for an AMI: stream-optimized
+    #[value(alias = "ami-ready")]
+    Vmdk,
 }
 
 /// Writes the disk to `to`. It appears under its name only when it is complete.
@@ -78,11 +95,18 @@ pub fn make(contents: &Contents<'_>, to: &Path) -> Result<(), DiskError> {
     fs::rename(&fresh, to).map_err(|source| DiskError::Write { path: to.into(), source })
 }
 
-/// The same disk as qcow2, beside it. Compressed, as the root file system is not; by zlib, as QEMU before 5.1 and some
-/// providers refuse zstd.
-pub fn to_qcow2(disk: &Path) -> Result<PathBuf, DiskError> {
-    let to = disk.with_extension("qcow2");
-    run(tool("qemu-img").args(["convert", "-c", "-f", "raw", "-O", "qcow2"]).args([disk, &to]))
+/// The same disk in another format, beside it.
+pub fn convert(disk: &Path, format: Format) -> Result<PathBuf, DiskError> {
+    let (extension, how): (_, &[&str]) = match format {
+        Format::Raw => return Ok(disk.into()),
+        // Compressed, as the root file system is not; by zlib, as QEMU before 5.1 and some providers refuse zstd.
+        Format::Qcow2 => ("qcow2", &["qcow2", "-c"]),
+        // Azure wants whole MiB, not whole cylinders.
+        Format::Vhd => ("vhd", &["vpc", "-o", "subformat=fixed,force_size=on"]),
+        Format::Vmdk => ("vmdk", &["vmdk", "-o", "subformat=streamOptimized"]),
+    };
+    let to = disk.with_extension(extension);
+    run(tool("qemu-img").args(["convert", "-f", "raw", "-O"]).args(how).args([disk, &to]))
         .map_err(DiskError::Convert)?;
     Ok(to)
 }
@@ -161,7 +185,9 @@ fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), Dis
         return Err(DiskError::EspTooSmall { bytes: uki_bytes });
     }
     let loader_conf = disk.with_extension("loader.conf");
-    fs::write(&loader_conf, LOADER_CONF)
+    // Only a machine in setup mode takes the keys.
+    let enroll = if contents.secure_boot.is_some() { "secure-boot-enroll force\n" } else { "" };
+    fs::write(&loader_conf, [LOADER_CONF, enroll].concat())
         .map_err(|source| DiskError::Write { path: loader_conf.clone(), source })?;
     let esp = |command: &mut std::process::Command| {
         // mtools takes the times of files and folders from here.
@@ -176,10 +202,18 @@ fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), Dis
         .args([disk.as_os_str(), blocks.as_ref()]))?;
     let inside = format!("{}@@{FIRST_MIB}M", disk.display());
     esp(tool("mmd").args(["-i", &inside, "::EFI", "::EFI/BOOT", "::EFI/Linux", "::loader"]))?;
+    let mut loader = PathBuf::from(BOOT_LOADER);
+    if let Some((signer, work)) = contents.secure_boot {
+        loader = work.join("signed-loader");
+        signer.sign(Path::new(BOOT_LOADER), &loader).map_err(DiskError::Esp)?;
+        let variables = signer.variables(work).map_err(DiskError::Esp)?;
+        esp(tool("mmd").args(["-i", &inside, "::loader/keys", "::loader/keys/auto"]))?;
+        esp(tool("mcopy").args(["-i", &inside]).args(variables).arg("::loader/keys/auto"))?;
+    }
     // Three tries, then the other entry boots; a node that comes up well takes the counter away.
     let uki_name = format!("::EFI/Linux/oramaos-{}+3.efi", contents.version);
     for (from, to) in [
-        (Path::new(BOOT_LOADER), "::EFI/BOOT/BOOTX64.EFI"),
+        (&*loader, "::EFI/BOOT/BOOTX64.EFI"),
         (&loader_conf, "::loader/loader.conf"),
         (contents.uki, &uki_name),
     ] {
@@ -217,6 +251,21 @@ mod tests {
     #[test]
     fn publishers_know_the_size_of_a_slot() {
         assert_eq!(orama_release::make::SLOT_BYTES, (SLOT_MIB << 20) - BOOT_RECORD_BYTES - (1 << 20));
+    }
+
+    #[test]
+    fn every_format_holds_the_same_disk_of_the_same_size() {
+        let folder = tempfile::tempdir().unwrap();
+        let [disk, back] = ["disk.img", "back"].map(|name| folder.path().join(name));
+        let bytes: Vec<u8> = (0..3 << 20).map(|at| (at % 251) as u8).collect();
+        fs::write(&disk, &bytes).unwrap();
+        for (format, name) in [(Format::Qcow2, "qcow2"), (Format::Vhd, "vpc"), (Format::Vmdk, "vmdk")] {
+            run(tool("qemu-img")
+                .args(["convert", "-f", name])
+                .args([&convert(&disk, format).unwrap(), &back]))
+            .unwrap();
+            assert!(fs::read(&back).unwrap() == bytes, "{name}");
+        }
     }
 
     #[test]

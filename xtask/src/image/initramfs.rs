@@ -1,12 +1,13 @@
 //! The initramfs: /init, the modules with their list, and empty mount points, as a newc archive that is
 //! the same on every build. See Documentation/driver-api/early-userspace/buffer-format.rst.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::BUILD_TIME;
-use super::kernel::Kernel;
+use super::kernel::{Kernel, Need};
 use super::programs::Purpose;
 use super::tool::{ToolError, run, tool};
 
@@ -35,6 +36,7 @@ pub fn make(
     kernel: &Kernel,
     volume_key: Option<&Path>,
     purpose: Purpose,
+    secure_boot: bool,
     to: &Path,
 ) -> Result<(), InitramfsError> {
     let read =
@@ -46,18 +48,21 @@ pub fn make(
     archive.add("init", PROGRAM, &read(init)?);
     archive.add("lib", FOLDER, &[]);
     archive.add("lib/modules", FOLDER, &[]);
-    let mut list = String::new();
+    let (mut list, mut added) = (String::new(), BTreeSet::new());
     for module in &kernel.modules {
         let name = module.path.file_name().unwrap_or_default().to_string_lossy();
         let inside = format!("lib/modules/{name}");
-        let module_file = read(&module.path)?;
-        let contents = match purpose {
-            Purpose::Release => &module_file,
-            Purpose::Test => without_signature(&module_file),
-        };
-        archive.add(&inside, FILE, contents);
-        let mark = if module.optional { "?" } else { "" };
-        list.push_str(&format!("{mark}/{inside}\n"));
+        if added.insert(&module.path) {
+            let file = read(&module.path)?;
+            // Under Secure Boot the kernel loads no other.
+            let signed = purpose == Purpose::Release || secure_boot;
+            archive.add(&inside, FILE, if signed { &file } else { without_signature(&file) });
+        }
+        list.push_str(&match module.need {
+            Need::Required => format!("/{inside}\n"),
+            Need::Optional => format!("?/{inside}\n"),
+            Need::Device(pattern) => format!("?/{inside} {pattern}\n"),
+        });
     }
     archive.add("modules.list", FILE, list.as_bytes());
     if let Some(key) = volume_key {

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::agent_toml;
+use super::disk::Format;
+use super::kernel::Flavour;
 use super::programs::Purpose;
+use super::secure_boot::Signer;
 
 /// Arguments of `cargo xtask image`.
 #[derive(Args, Debug, Clone)]
@@ -31,9 +34,18 @@ pub struct ImageArguments {
     /// Size of the data partition in MiB
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     pub data_mib: u32,
-    /// Also write the disk as qcow2
-    #[arg(long)]
-    pub qcow2: bool,
+    /// Also write the disk in these formats; docs/providers.md says who takes which
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub format: Vec<Format>,
+    /// Which machines it has drivers for; all nodes of a cluster run the same
+    #[arg(long, value_enum, default_value = "cloud")]
+    pub flavour: Flavour,
+    /// Sign boot loader and kernel image with this RSA key (PEM), for Secure Boot
+    #[arg(long, value_name = "FILE", requires = "secure_boot_certificate")]
+    pub secure_boot_key: Option<PathBuf>,
+    /// Its certificate (PEM), which a machine in setup mode enrolls at its first boot
+    #[arg(long, value_name = "FILE", requires = "secure_boot_key")]
+    pub secure_boot_certificate: Option<PathBuf>,
 }
 
 /// Everything that decides an image.
@@ -50,7 +62,9 @@ pub struct ImageOptions {
     pub version: String,
     pub with_services: bool,
     pub data_mib: u32,
-    pub qcow2: bool,
+    pub formats: Vec<Format>,
+    pub flavour: Flavour,
+    pub secure_boot: Option<Signer>,
     pub purpose: Purpose,
     /// A program that takes the place of the service's program with its name.
     pub instead: Option<PathBuf>,
@@ -85,7 +99,12 @@ impl ImageArguments {
             version: self.version,
             with_services: !self.without_services,
             data_mib: self.data_mib,
-            qcow2: self.qcow2,
+            formats: self.format,
+            flavour: self.flavour,
+            secure_boot: self
+                .secure_boot_key
+                .zip(self.secure_boot_certificate)
+                .map(|(key, certificate)| Signer { key, certificate }),
             ..ImageOptions::new(workspace, target)
         }
     }
@@ -104,7 +123,9 @@ impl ImageOptions {
             version: env!("CARGO_PKG_VERSION").into(),
             with_services: true,
             data_mib: 256,
-            qcow2: false,
+            formats: vec![],
+            flavour: Flavour::Cloud,
+            secure_boot: None,
             purpose: Purpose::Release,
             instead: None,
             agent_fails: false,
@@ -140,7 +161,8 @@ impl ImageOptions {
         if !(32..=1 << 20).contains(&self.data_mib) {
             return Err(InputsError::DataSize { mib: self.data_mib });
         }
-        for path in [&self.agent_toml, &self.gateway_ca].into_iter().flatten() {
+        let signer = self.secure_boot.iter().flat_map(|signer| [&signer.key, &signer.certificate]);
+        for path in [&self.agent_toml, &self.gateway_ca].into_iter().flatten().chain(signer) {
             if !path.is_file() {
                 return Err(InputsError::NotAFile { path: path.clone() });
             }

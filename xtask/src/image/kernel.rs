@@ -1,6 +1,8 @@
-//! The kernel of an image: Debian's cloud kernel, fetched as a package and unpacked, never installed here,
+//! The kernel of an image: one of Debian's, fetched as a package and unpacked, never installed here,
 //! and the modules that a node needs, in the order in which they load. It comes from backports because Landlock,
 //! which confines services, knows ports only since Linux 6.7 and scopes since 6.12.
+
+mod modules;
 
 use std::fs;
 use std::io;
@@ -8,50 +10,36 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
+pub use self::modules::{Module, Need};
 use super::backports::{Backports, BackportsError};
 use super::manifest::hex;
 use super::tool::{ToolError, run, tool};
 
 /// The pinned kernel. To move it: name a version here that does not exist. The image is then built with the newest and
-/// says which; set that and the digest of its package in target/image/cache/kernel, and run the VM tests.
-const PACKAGE: &str = "linux-image-6.12.95+deb12-cloud-amd64";
+/// says which; set that and the digests of its packages in target/image/cache/kernel, and run the VM tests.
+const RELEASE: &str = "6.12.95+deb12";
 const VERSION: &str = "6.12.95-1~bpo12+1";
-const SHA256: &str = "69c92f43b23821de79576fa4d7c86e2924ae2c1b247a47cc5ed9339e220fbcb7";
+const CLOUD_SHA256: &str = "69c92f43b23821de79576fa4d7c86e2924ae2c1b247a47cc5ed9339e220fbcb7";
+const METAL_SHA256: &str = "5e524b782be67cb0d6a2e7b51816a2ac519e573ef7324b9a63a4124365653ecc";
 
-/// What Debian says is its newest cloud kernel; used when the mirror no longer has the pinned one.
-const META_PACKAGE: &str = "linux-image-cloud-amd64";
+/// Which machines an image has drivers for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Flavour {
+    /// VirtIO, NVMe, AWS, Google, Azure, VMware, Xen
+    Cloud,
+    /// The same, and SATA, SAS and the usual network cards of servers
+    Metal,
+}
 
-/// Loaded first, so that a driver that stands still is reset.
-const WATCHDOGS: &[&str] = &["softdog", "i6300esb"];
-
-/// Modules that every node needs. Their dependencies come from modules.dep.
-const REQUIRED: &[&str] = &[
-    "virtio_pci",
-    "virtio_blk",
-    "dm-verity",
-    "squashfs",
-    "dm-crypt",
-    "xts",
-    // XTS is built on it where the CPU has no AES instructions.
-    "ecb",
-    "virtio_net",
-    "wireguard",
-    // Disk limits of services: ext4 loads it when the data volume is mounted.
-    "quota_v2",
-];
-
-/// Modules for hardware or firmware that a machine may lack: they refuse to load there.
-const OPTIONAL: &[&str] = &[
-    "efivarfs",
-    "efi-pstore",
-    "virtio_scsi",
-    "sd_mod",
-    "virtio_rng",
-    "aesni-intel",
-    // dm-verity hashes all that is read; the kernel's plain code is several times as slow.
-    "sha256-ssse3",
-    "qemu_fw_cfg",
-];
+impl Flavour {
+    /// How the names of Debian's packages end, and the digest of the pinned one.
+    fn pin(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Cloud => ("cloud-amd64", CLOUD_SHA256),
+            Self::Metal => ("amd64", METAL_SHA256),
+        }
+    }
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum KernelError {
@@ -61,10 +49,10 @@ pub enum KernelError {
     Backports(#[from] BackportsError),
     #[error("cannot fetch a kernel package")]
     Fetch(#[source] ToolError),
-    #[error("{META_PACKAGE} names no kernel package")]
+    #[error("Debian's backports name no kernel package")]
     Meta,
-    #[error("{} has SHA-256 {found}, not the pinned {SHA256}", path.display())]
-    Digest { path: PathBuf, found: String },
+    #[error("{} has SHA-256 {found}, not the pinned {wanted}", path.display())]
+    Digest { path: PathBuf, found: String, wanted: &'static str },
     #[error("cannot unpack the kernel package")]
     Unpack(#[source] ToolError),
     #[error("kernel package has no {what}")]
@@ -88,17 +76,11 @@ pub struct Kernel {
     pub notes: Vec<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Module {
-    pub path: PathBuf,
-    pub optional: bool,
-}
-
 /// Fetches and unpacks the kernel unless the cache has it, and resolves the modules.
-pub fn prepare(cache: &Path) -> Result<Kernel, KernelError> {
+pub fn prepare(cache: &Path, flavour: Flavour) -> Result<Kernel, KernelError> {
     let folder = cache.join("kernel");
     create(&folder)?;
-    let (package, notes) = fetch(&folder)?;
+    let (package, notes) = fetch(&folder, flavour)?;
     let tree = unpacked(&package)?;
     let release = only_name_in(&tree.join("lib/modules"))?;
     let modules_folder = tree.join("lib/modules").join(&release);
@@ -110,8 +92,7 @@ pub fn prepare(cache: &Path) -> Result<Kernel, KernelError> {
         let path = modules_folder.join(name);
         fs::read_to_string(&path).map_err(|source| KernelError::File { path, source })
     };
-    let lists = [(WATCHDOGS, true), (REQUIRED, false), (OPTIONAL, true)];
-    let modules = resolve(&read("modules.dep")?, &read("modules.builtin")?, &lists)?
+    let modules = modules::of(flavour, &read("modules.dep")?, &read("modules.builtin")?)?
         .into_iter()
         .map(|module| Module { path: modules_folder.join(module.path), ..module })
         .collect();
@@ -125,25 +106,30 @@ fn create(path: &Path) -> Result<(), KernelError> {
 }
 
 /// The pinned package, or with a note the newest.
-fn fetch(folder: &Path) -> Result<(PathBuf, Vec<String>), KernelError> {
-    let pinned = folder.join(format!("{PACKAGE}_{VERSION}_amd64.deb"));
+fn fetch(folder: &Path, flavour: Flavour) -> Result<(PathBuf, Vec<String>), KernelError> {
+    let (kind, wanted) = flavour.pin();
+    let pinned = folder.join(format!("linux-image-{RELEASE}-{kind}_{VERSION}_amd64.deb"));
     if !pinned.is_file() {
         let backports = Backports::update(&folder.join("apt"))?;
-        match download(&backports, folder, &format!("{PACKAGE}={VERSION}"), &pinned) {
-            Err(KernelError::Fetch(_)) => return fetch_offered(&backports, folder),
+        match download(&backports, folder, &format!("linux-image-{RELEASE}-{kind}={VERSION}"), &pinned) {
+            Err(KernelError::Fetch(_)) => return fetch_offered(&backports, folder, kind),
             other => other?,
         }
     }
     let bytes = fs::read(&pinned).map_err(|source| KernelError::File { path: pinned.clone(), source })?;
     match hex(&Sha256::digest(bytes)) {
-        found if found == SHA256 => Ok((pinned, Vec::new())),
-        found => Err(KernelError::Digest { path: pinned, found }),
+        found if found == wanted => Ok((pinned, Vec::new())),
+        found => Err(KernelError::Digest { path: pinned, found, wanted }),
     }
 }
 
-fn fetch_offered(backports: &Backports, folder: &Path) -> Result<(PathBuf, Vec<String>), KernelError> {
-    let depends =
-        run(backports.apt("apt-cache").args(["depends", META_PACKAGE])).map_err(KernelError::Fetch)?;
+fn fetch_offered(
+    backports: &Backports,
+    folder: &Path,
+    kind: &str,
+) -> Result<(PathBuf, Vec<String>), KernelError> {
+    let depends = run(backports.apt("apt-cache").args(["depends", &format!("linux-image-{kind}")]))
+        .map_err(KernelError::Fetch)?;
     let package = depends
         .lines()
         .filter_map(|line| line.trim().strip_prefix("Depends: "))
@@ -157,7 +143,7 @@ fn fetch_offered(backports: &Backports, folder: &Path) -> Result<(PathBuf, Vec<S
         download(backports, folder, &format!("{package}={version}"), &path)?;
     }
     let note = format!(
-        "kernel {PACKAGE} {VERSION} is pinned but no longer offered; {package} {version} was used, so this \
+        "kernel linux-image-{RELEASE}-{kind} {VERSION} is pinned but no longer offered; {package} {version} was used, so this \
          image differs from one built with the pin"
     );
     Ok((path, vec![note]))
@@ -199,75 +185,5 @@ fn only_name_in(folder: &Path) -> Result<String, KernelError> {
     match (names.next(), names.next()) {
         (Some(name), None) => Ok(name),
         _ => Err(KernelError::NotOne { folder: folder.into() }),
-    }
-}
-
-/// Load order for the wanted modules: lists of them, and whether each is optional. What is built into the kernel needs no
-/// file; an optional module that this kernel lacks is left out.
-fn resolve(modules_dep: &str, builtin: &str, lists: &[(&[&str], bool)]) -> Result<Vec<Module>, KernelError> {
-    let mut order: Vec<Module> = Vec::new();
-    let wanted = lists.iter().flat_map(|(names, optional)| names.iter().map(|name| (*name, *optional)));
-    for (name, is_optional) in wanted {
-        let Some((path, dependencies)) = modules_dep
-            .lines()
-            .filter_map(|line| line.split_once(':'))
-            .find(|(path, _)| is_module(path, name))
-        else {
-            if is_optional || builtin.lines().any(|path| is_module(path, name)) {
-                continue;
-            }
-            return Err(KernelError::NoModule { name: name.into() });
-        };
-        // modules.dep lists the module needed first last.
-        for path in dependencies.split_whitespace().rev().chain([path]) {
-            if !order.iter().any(|module| module.path == Path::new(path)) {
-                order.push(Module { path: path.into(), optional: is_optional });
-            }
-        }
-    }
-    Ok(order)
-}
-
-/// Hyphen and underscore are the same in module names.
-fn is_module(path: &str, name: &str) -> bool {
-    let file = path.rsplit('/').next().unwrap_or(path);
-    file.strip_suffix(".ko").is_some_and(|stem| stem.replace('-', "_") == name.replace('-', "_"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DEP: &str =
-        "k/a.ko: k/b.ko k/c_x.ko\nk/b.ko: k/c_x.ko\nk/c_x.ko:\nk/d.ko: k/c_x.ko k/e.ko\nk/e.ko:\n";
-
-    fn names(required: &[&str], optional: &[&str]) -> Vec<String> {
-        let mark = |module: Module| {
-            let name = module.path.file_stem().unwrap().to_str().unwrap().to_owned();
-            if module.optional { format!("?{name}") } else { name }
-        };
-        resolve(DEP, "k/built-in.ko\n", &[(required, false), (optional, true)])
-            .unwrap()
-            .into_iter()
-            .map(mark)
-            .collect()
-    }
-
-    #[test]
-    fn dependencies_come_first_and_once() {
-        assert_eq!(names(&["a"], &[]), ["c_x", "b", "a"]);
-        assert_eq!(names(&["b", "a", "c-x"], &[]), ["c_x", "b", "a"]);
-    }
-
-    #[test]
-    fn what_only_an_optional_module_needs_is_optional() {
-        assert_eq!(names(&["b"], &["d"]), ["c_x", "b", "?e", "?d"]);
-    }
-
-    #[test]
-    fn only_required_modules_must_exist() {
-        assert_eq!(names(&["built_in"], &["gone"]), [""; 0]);
-        let error = resolve(DEP, "", &[(&["gone"], false)]).unwrap_err();
-        assert_eq!(error.to_string(), "kernel has no module gone");
     }
 }

@@ -15,6 +15,7 @@ mod profiles;
 mod programs;
 mod rootfs;
 mod sbom;
+mod secure_boot;
 mod services;
 mod tool;
 mod uki;
@@ -27,8 +28,10 @@ use std::time::Instant;
 use orama_slots::disk::BootDisk;
 
 pub use inputs::{ImageArguments, ImageOptions};
+pub use kernel::Flavour;
 pub use manifest::Artifact;
 pub use programs::Purpose;
+pub use secure_boot::Signer;
 pub use tool::patient;
 
 /// Every time stamp in an image: 2026-01-01T00:00:00Z, in seconds since 1970.
@@ -45,7 +48,8 @@ pub struct Image {
     pub folder: PathBuf,
     /// The GPT disk, raw and sparse.
     pub disk: PathBuf,
-    pub qcow2: Option<PathBuf>,
+    /// The same in the formats that were asked for.
+    pub converted: Vec<PathBuf>,
     /// SquashFS with the verity tree behind it, as it lies in slot A.
     pub rootfs: PathBuf,
     pub root_hash: String,
@@ -86,6 +90,8 @@ pub enum ImageError {
     Initramfs(#[from] initramfs::InitramfsError),
     #[error("cannot make the unified kernel image")]
     Uki(#[from] uki::UkiError),
+    #[error("cannot sign for Secure Boot")]
+    Sign(#[source] tool::ToolError),
     #[error("cannot make the disk")]
     Disk(#[from] disk::DiskError),
     #[error("cannot list what the image is made of")]
@@ -104,7 +110,7 @@ pub fn run(options: &ImageOptions) -> Result<(), ImageError> {
         println!("note: {note}");
     }
     println!("root hash {}", image.root_hash);
-    for path in [Some(&image.disk), image.qcow2.as_ref()].into_iter().flatten() {
+    for path in [&image.disk].into_iter().chain(image.converted.iter().filter(|path| **path != image.disk)) {
         println!("{}", path.display());
     }
     Ok(())
@@ -113,7 +119,6 @@ pub fn run(options: &ImageOptions) -> Result<(), ImageError> {
 /// What all images of one purpose are made of.
 pub struct Parts {
     programs: programs::Programs,
-    kernel: kernel::Kernel,
 }
 
 impl Parts {
@@ -122,9 +127,7 @@ impl Parts {
         let mut steps = Steps::start();
         let programs = programs::build(options)?;
         steps.done("programs");
-        let kernel = kernel::prepare(&options.cache_folder())?;
-        steps.done("kernel");
-        Ok(Parts { programs, kernel })
+        Ok(Parts { programs })
     }
 }
 
@@ -138,11 +141,13 @@ pub fn build(options: &ImageOptions) -> Result<Image, ImageError> {
 /// Builds one of several images. Unchanged services are not built again.
 pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageError> {
     options.validate()?;
-    let Parts { programs, kernel } = parts;
+    let programs = &parts.programs;
     let out = options.out_folder();
     let work = out.join("work");
     prepare(&out, &work)?;
     let mut steps = Steps::start();
+    let kernel = &kernel::prepare(&options.cache_folder(), options.flavour)?;
+    steps.done("kernel");
 
     let wanted = profiles::programs(&options.policies_folder())?;
     let mut binaries = programs.service_binaries();
@@ -175,7 +180,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("root file system");
 
     let initrd = out.join("initrd");
-    initramfs::make(&programs.init, kernel, None, options.purpose, &initrd)?;
+    initramfs::make(&programs.init, kernel, None, options.purpose, options.secure_boot.is_some(), &initrd)?;
     let cmdline = uki::command_line(&verified);
     let parts = uki::Parts {
         os_release: &rootfs::os_release(&options.version),
@@ -185,6 +190,9 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     };
     let uki = out.join(format!("oramaos-{}.efi", options.version));
     uki::make(&parts, &work, &uki)?;
+    if let Some(signer) = &options.secure_boot {
+        signer.sign(&uki, &uki).map_err(ImageError::Sign)?;
+    }
     let kernel_copy = out.join("kernel");
     copy(&kernel.vmlinuz, &kernel_copy)?;
     let cmdline_file = out.join("cmdline");
@@ -192,10 +200,16 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("unified kernel image");
 
     let disk = out.join(format!("oramaos-v{}-amd64.img", options.version));
-    let contents =
-        disk::Contents { version: &options.version, rootfs: &rootfs, uki: &uki, data_mib: options.data_mib };
+    let contents = disk::Contents {
+        version: &options.version,
+        rootfs: &rootfs,
+        uki: &uki,
+        data_mib: options.data_mib,
+        secure_boot: options.secure_boot.as_ref().map(|signer| (signer, &*work)),
+    };
     disk::make(&contents, &disk)?;
-    let qcow2 = if options.qcow2 { Some(disk::to_qcow2(&disk)?) } else { None };
+    let converted =
+        options.formats.iter().map(|format| disk::convert(&disk, *format)).collect::<Result<_, _>>()?;
     steps.done("disk");
 
     let mut notes = kernel.notes.clone();
@@ -209,7 +223,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         version: options.version.clone(),
         folder: out,
         disk,
-        qcow2,
+        converted,
         rootfs,
         root_hash: verified.root_hash,
         kernel: kernel_copy,
@@ -263,8 +277,8 @@ pub fn service_for_bench(workspace: &Path, target: &Path, binary: &str) -> Resul
 /// node with. Boots with the kernel and command line of the image.
 pub fn floor_initrd(options: &ImageOptions, key: &Path, to: &Path) -> Result<(), ImageError> {
     let init = programs::build_floor_init(options)?;
-    let kernel = kernel::prepare(&options.cache_folder())?;
-    initramfs::make(&init, &kernel, Some(key), options.purpose, to)?;
+    let kernel = kernel::prepare(&options.cache_folder(), options.flavour)?;
+    initramfs::make(&init, &kernel, Some(key), options.purpose, false, to)?;
     Ok(())
 }
 

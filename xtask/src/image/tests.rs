@@ -11,7 +11,7 @@ use std::time::Duration;
 use orama_slots::cmdline::VerityRoot;
 use orama_slots::standby::superblock;
 
-use super::kernel::{Kernel, Module};
+use super::kernel::{Kernel, Module, Need};
 use super::programs::Purpose;
 use super::{disk, initramfs, listing, rootfs, uki};
 
@@ -71,15 +71,21 @@ fn build(text: &str) -> Built {
         vmlinuz: at("vmlinuz"),
         release: "6.1.0".into(),
         package: ("linux-image".into(), "1".into()),
-        modules: vec![Module { path: at("a.ko"), optional: false }],
+        modules: vec![Module { path: at("a.ko"), need: Need::Required }],
         notes: Vec::new(),
     };
-    initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, &at("initrd")).unwrap();
+    initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, false, &at("initrd")).unwrap();
     let cmdline = format!("orama.verity={}", verified.root_hash);
     let parts =
         uki::Parts { os_release: "ID=oramaos\n", cmdline: &cmdline, kernel: &kernel, initrd: &at("initrd") };
     uki::make(&parts, folder.path(), &at("uki.efi")).unwrap();
-    let contents = disk::Contents { version: "1.0", rootfs: &squashfs, uki: &at("uki.efi"), data_mib: 32 };
+    let contents = disk::Contents {
+        version: "1.0",
+        rootfs: &squashfs,
+        uki: &at("uki.efi"),
+        data_mib: 32,
+        secure_boot: None,
+    };
     disk::make(&contents, &at("disk.img")).unwrap();
     Built { root_hash: verified.root_hash, folder }
 }

@@ -9,13 +9,13 @@ use crate::monitor;
 use crate::output::Output;
 use crate::text;
 
-pub fn status(node: &Node, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| error.into_failure(&format!("cannot get the status of {node}"));
     let path = format!("/v1/node/status?{}", node.query());
     let body = gateway.get(&path).map_err(failed)?;
     let status: Status = gateway::decode(&path, &body).map_err(failed)?;
-    output.pass(&body, || status::render(&status));
-    if !output.json() {
+    output.pass(&body, || if network { status::render_network(&status) } else { status::render(&status) });
+    if !output.json() && !network {
         output.pass(b"", || format!("key      {}", key(&status, gateway)));
     }
     healthy(node, &status)
@@ -63,7 +63,7 @@ pub fn command(
 ) -> Result<(), Failure> {
     let action = order.action;
     if action == Action::Status {
-        return status(node, gateway, output);
+        return status(node, false, gateway, output);
     }
     let what = order.service.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
     let doing = match &order.service {

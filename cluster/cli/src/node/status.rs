@@ -1,6 +1,6 @@
 //! An agent's status as text for a person. Every word in it comes from a node and is made harmless first.
 
-use orama_protocol::agent::{ServiceStatus, Status, UnlockStatus, WireguardStatus};
+use orama_protocol::agent::{FirewallRule, ServiceStatus, Status, UnlockStatus, WireguardStatus};
 
 use super::update::words;
 use crate::text::{self, printable, size, span, table};
@@ -19,6 +19,8 @@ pub fn render(status: &Status) -> String {
     line(&mut shown, "up", &span(status.uptime_seconds));
     let slot = printable(&status.slot, 16);
     line(&mut shown, "image", &format!("{} in slot {slot}", printable(&status.version, WORDS)));
+    line(&mut shown, "boot", if status.secure_boot { "Secure Boot is on" } else { "Secure Boot is off" });
+    line(&mut shown, "clock", &printable(&status.clock, WORDS));
     let agent = &status.agent;
     let root = match agent.root_processes {
         1 => "it is the only root process".to_owned(),
@@ -45,6 +47,27 @@ pub fn render(status: &Status) -> String {
         line(&mut shown, "ALARM", &printable(alarm, WORDS));
     }
     render_services(&mut shown, status);
+    if let Some(wireguard) = &status.wireguard {
+        render_wireguard(&mut shown, wireguard);
+    }
+    shown
+}
+
+/// What the packet filter lets through, and the mesh.
+pub fn render_network(status: &Status) -> String {
+    let name = printable(status.node_id.as_deref().unwrap_or("the node"), WORDS);
+    let row = |rule: &FirewallRule| {
+        let port = rule.port.map_or_else(|| "any".to_owned(), |port| port.to_string());
+        [&rule.direction, &rule.protocol, &port, &rule.of].map(|cell| printable(cell, 64)).to_vec()
+    };
+    let rows: Vec<_> = status.firewall.iter().map(row).collect();
+    let mut shown = match rows.is_empty() {
+        true => format!("{name} has no packet filter: update it\n"),
+        false => format!(
+            "outside the mesh {name} lets through ICMP and:\n{}",
+            table(&["WAY", "PROTOCOL", "PORT", "FOR"], &rows)
+        ),
+    };
     if let Some(wireguard) = &status.wireguard {
         render_wireguard(&mut shown, wireguard);
     }
@@ -168,6 +191,9 @@ mod tests {
             healthy: false,
             uptime_seconds: 75,
             slot: "a".into(),
+            secure_boot: false,
+            clock: String::new(),
+            firewall: vec![],
             wireguard: None,
             unlock: Some(UnlockStatus {
                 generation: 1,
@@ -222,6 +248,7 @@ node     node-10.0.0.4, NOT healthy
 phase    waiting-for-peers: one share is missing
 up       1m 15s
 image    1.2.3 in slot a
+boot     Secure Boot is off
 agent    0.1.0, 8.0 MiB, it is the only root process
 update   no update source configured
 unlock   2 of 3 shares since the boot, 4 guardians, generation 1: node-10.0.0.3 refused: revoked [31m; node-10.0.0.5 timed-out, next try in 4s

@@ -1,4 +1,4 @@
-//! `[filesystem]` and `[landlock]`.
+//! `[filesystem]`, `[landlock]` and `[firewall]`.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use crate::error::Report;
 use crate::fields::{MAX_ENTRIES, bounded, number, one_of, shown_path};
 use crate::names::Device;
 use crate::raw;
-use crate::spec::{Filesystem, Landlock, LandlockMode};
+use crate::spec::{Filesystem, Firewall, Landlock, LandlockMode};
 
 /// Size of the private /tmp unless the policy says otherwise, in bytes.
 const DEFAULT_TMP_BYTES: u64 = 64 << 20;
@@ -77,6 +77,15 @@ pub(super) fn landlock(report: &mut Report<'_>, raw: &raw::Landlock) -> Landlock
         report.add(word.span(), "ports are listed, and `mode = \"off\"` would ignore them");
     }
     landlock
+}
+
+pub(super) fn firewall(report: &mut Report<'_>, raw: &raw::Firewall) -> Firewall {
+    Firewall {
+        public_tcp: ports(report, "public_tcp", &raw.public_tcp).unwrap_or_default(),
+        public_udp: ports(report, "public_udp", &raw.public_udp).unwrap_or_default(),
+        outbound_tcp: raw.outbound_tcp,
+        outbound_udp: ports(report, "outbound_udp", &raw.outbound_udp).unwrap_or_default(),
+    }
 }
 
 fn ports(report: &mut Report<'_>, field: &str, list: &Option<Vec<Spanned<i64>>>) -> Option<Vec<u16>> {

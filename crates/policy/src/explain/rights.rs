@@ -101,6 +101,7 @@ pub(super) fn network(spec: &Spec) -> Vec<String> {
                 .to_owned(),
         );
     }
+    lines.extend(spec.firewall.in_words());
     let landlock = &spec.landlock;
     let certain = match landlock.mode {
         LandlockMode::Require => "",

@@ -1,0 +1,63 @@
+//! The packet filter of a node, for IPv4 and IPv6: what passes on interfaces other than loopback and the mesh. It keeps no state, so a
+//! flood has no table to fill. TCP is judged by who begins a connection, an answer over UDP by its ports.
+//! Mesh addresses are kept off other interfaces by `orama_mesh::confine`.
+
+#![forbid(unsafe_code)]
+
+mod nftables;
+
+use std::io;
+
+use nftables::{Chain, Match, Rule, Verdict};
+
+/// The first port that the kernel chooses by itself.
+pub const FIRST_LOCAL_PORT: u16 = 32768;
+/// Root's own packets always leave.
+pub const ROOT: u32 = 0;
+
+const TCP: Match<'_> = Match::Protocol(libc::IPPROTO_TCP as u8);
+const UDP: Match<'_> = Match::Protocol(libc::IPPROTO_UDP as u8);
+
+/// One way through the filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Opening {
+    PublicTcp(u16),
+    PublicUdp(u16),
+    OutboundTcp,
+    OutboundUdp(u16),
+    /// Its packets count as those of the user whose data they carry.
+    Wireguard(u16),
+}
+
+/// Replaces the filter in one step. Each opening is for one user; all else is rejected.
+pub fn apply(mesh: &str, openings: &[(u32, Opening)]) -> io::Result<()> {
+    use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
+    let mut input = vec![vec![Interface(mesh)], vec![Interface("lo")]];
+    let mut output = input.clone();
+    for &(uid, opening) in openings {
+        let (inwards, outwards) = match opening {
+            Opening::PublicTcp(port) => {
+                (Some(vec![TCP, To(port)]), vec![TCP, From(port), NoNewConnection, User(uid)])
+            }
+            Opening::PublicUdp(port) => (Some(vec![UDP, To(port)]), vec![UDP, From(port), User(uid)]),
+            Opening::OutboundTcp => (None, vec![TCP, User(uid)]),
+            Opening::OutboundUdp(port) => {
+                (Some(vec![UDP, From(port), ToAtLeast(FIRST_LOCAL_PORT)]), vec![UDP, To(port), User(uid)])
+            }
+            Opening::Wireguard(port) => (Some(vec![UDP, To(port)]), vec![UDP, From(port)]),
+        };
+        input.extend(inwards);
+        output.push(outwards);
+    }
+    input.push(vec![TCP, NoNewConnection]);
+    // Path MTU discovery and IPv6's neighbours.
+    input.extend([libc::IPPROTO_ICMP, libc::IPPROTO_ICMPV6].map(|number| vec![Protocol(number as u8)]));
+    // What the kernel sends by itself has no user, and passes.
+    let chains = [(Chain::Input, input, vec![]), (Chain::Output, output, vec![UserOtherThan(ROOT)])];
+    let rules = chains.into_iter().flat_map(|(chain, accepted, rest)| {
+        let accepted = accepted.into_iter().map(|matches| (matches, Verdict::Accept));
+        let rejected = [([&rest[..], &[TCP]].concat(), Verdict::Reset), (rest, Verdict::Drop)];
+        accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
+    });
+    nftables::replace(rules)
+}

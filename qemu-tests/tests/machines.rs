@@ -1,0 +1,48 @@
+//! The disks and network cards of providers, as far as QEMU has them: with each a node finds its root and shows its code. SATA and an
+//! Intel card are in `secure_boot`.
+
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::net::Namespace;
+use qemu_tests::node;
+use qemu_tests::outcome::OrFail;
+use qemu_tests::scenario::BOOT_LIMIT;
+use qemu_tests::vm::{Devices, Machine};
+
+#[test]
+fn nvme() {
+    boots("machines-nvme", Devices { disk: "nvme,serial=1", ..Devices::VIRTIO });
+}
+
+#[test]
+fn virtio_scsi() {
+    boots(
+        "machines-scsi",
+        Devices { controller: Some("virtio-scsi-pci"), disk: "scsi-hd", ..Devices::VIRTIO },
+    );
+}
+
+#[test]
+fn vmware() {
+    boots(
+        "machines-vmware",
+        Devices { controller: Some("pvscsi"), disk: "scsi-hd", card: "vmxnet3", processor: "max" },
+    );
+}
+
+fn boots(name: &str, devices: Devices) {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let (network, folder) = (Arc::new(Namespace::create().or_fail()), artifacts.run_folder(name).or_fail());
+    let mut machine =
+        Machine::new(Arc::clone(&network), &folder, &artifacts.image(Image::Small).or_fail()).or_fail();
+    machine.set_devices(devices);
+    machine.power_on().or_fail();
+    machine.wait_for("orama: registration code", BOOT_LIMIT).or_fail();
+    // The lease may come after the code.
+    let is_shown =
+        |_| node::registration_code(&network).inspect_err(|_| sleep(Duration::from_secs(3))).is_ok();
+    assert!((0..5).any(is_shown), "port 9999 does not answer");
+}

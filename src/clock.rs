@@ -1,0 +1,173 @@
+//! Keeps the wall clock right, by SNTP. It is stepped only while WireGuard is down, whose peers reject a handshake that seems older than
+//! the last; after that it is slewed. Servers are not authenticated, so most of those that answer must agree.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use orama_actors::facts::Facts;
+use orama_actors::ports::Console;
+use orama_uplink::UplinkStatus;
+use rsntp::AsyncSntpClient;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::pid1::time;
+use crate::ports::KernelMesh;
+
+const NTP_PORT: u16 = 123;
+/// For a name, and again for the answer: a boot waits for both.
+const PATIENCE: Duration = Duration::from_millis(1500);
+/// For a name once nobody waits: the C library gives each of three resolvers 5 s.
+const NAME_PATIENCE: Duration = Duration::from_secs(15);
+/// NTP's usual longest and shortest interval; the latter after a failure.
+const ASK_EVERY: Duration = Duration::from_secs(1024);
+const ASK_AGAIN: Duration = Duration::from_secs(64);
+/// Clocks this close agree, seconds.
+const CLOSE: f64 = 2.0;
+/// Slewing this away would take a week, seconds.
+const ALARMING: f64 = 300.0;
+/// What one server alone may change, seconds: a hardware clock in any local time.
+const ALONE_MAX: f64 = 15.0 * 3600.0;
+
+pub struct Clock {
+    /// Of `agent.toml`; those of the lease are asked as well.
+    pub servers: Vec<String>,
+    /// The verified image's own date, before which it cannot be.
+    pub floor: SystemTime,
+    pub mesh: Arc<KernelMesh>,
+    /// One line for status.
+    pub state: watch::Sender<String>,
+}
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum ClockError {
+    #[error("no time server answers")]
+    Silence,
+    #[error("the time servers disagree")]
+    Disagreement,
+    #[error("one time server alone wants to move it by {0:+.0} s")]
+    Alone(f64),
+    #[error("the time servers say a time before this image was made")]
+    BeforeFloor,
+    #[error("{0:.0} s away from the time servers, closing in by 43 s a day")]
+    Far(f64),
+    #[error("the kernel refuses to change it")]
+    Kernel(#[from] nix::Error),
+}
+
+impl Clock {
+    /// Says that the network is up after its first attempt, as WireGuard waits for that.
+    pub async fn keep(
+        self,
+        mut uplink: watch::Receiver<UplinkStatus>,
+        facts: Facts,
+        console: Arc<dyn Console>,
+    ) {
+        if self.floor_offset() > 0.0
+            && let Err(error) = time::step(self.floor_offset())
+        {
+            tracing::error!("cannot set the clock to the image's date: {error}");
+        }
+        let (mut was_right, mut alarmed) = (None, false);
+        loop {
+            let Ok(leased) =
+                uplink.wait_for(|status| status.lease().is_some()).await.map(|status| status.clone())
+            else {
+                return;
+            };
+            let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
+            let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
+            let corrected = self.correct(ask(leased.chain(self.servers.clone()), patience).await);
+            if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING)
+                && !std::mem::replace(&mut alarmed, true)
+            {
+                facts.raise_alarm("the clock is far from the time servers'; a reboot sets it");
+            }
+            let is_right = corrected.is_ok();
+            let line = corrected
+                .unwrap_or_else(|error| format!("not synchronized: {}", orama_failure::chain(&error)));
+            if was_right.replace(is_right) != Some(is_right) {
+                console.line(&format!("clock: {line}"));
+            }
+            self.state.send_replace(line);
+            facts.set_network_up();
+            tokio::time::sleep(if is_right { ASK_EVERY } else { ASK_AGAIN }).await;
+        }
+    }
+
+    fn floor_offset(&self) -> f64 {
+        let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        seconds(self.floor) - seconds(SystemTime::now())
+    }
+
+    fn correct(&self, offsets: Vec<f64>) -> Result<String, ClockError> {
+        let answered = offsets.len();
+        let (offset, agreed) = agree(offsets, self.floor_offset())?;
+        let by = format!("{agreed} of {answered} time servers");
+        let is_far = offset.abs() > CLOSE;
+        if is_far && self.mesh.while_down(|| time::step(offset)).transpose()?.is_some() {
+            time::mark_synchronized()?;
+            return Ok(format!("moved by {offset:+.0} s to agree with {by}"));
+        }
+        time::slew(offset.clamp(-CLOSE, CLOSE))?;
+        if is_far {
+            return Err(ClockError::Far(offset.abs()));
+        }
+        time::mark_synchronized()?;
+        Ok(format!("agrees with {by} ({offset:+.3} s)"))
+    }
+}
+
+/// By how many seconds each server that answers is ahead. Two names of one address have one vote.
+async fn ask(servers: impl Iterator<Item = String>, for_names: Duration) -> Vec<f64> {
+    let look_up = async |name: String| {
+        timeout(for_names, tokio::net::lookup_host((name, NTP_PORT)))
+            .await
+            .ok()?
+            .ok()?
+            .find(SocketAddr::is_ipv4)
+    };
+    let addresses: BTreeSet<_> = join_all(servers.map(look_up)).await.into_iter().flatten().collect();
+    let offset = async |address: SocketAddr| {
+        let answer = timeout(PATIENCE, AsyncSntpClient::new().synchronize(address)).await.ok()?.ok()?;
+        Some(answer.clock_offset().as_secs_f64())
+    };
+    join_all(addresses.into_iter().map(offset)).await.into_iter().flatten().collect()
+}
+
+/// The median, and how many agree with it.
+fn agree(mut offsets: Vec<f64>, floor: f64) -> Result<(f64, usize), ClockError> {
+    offsets.sort_by(f64::total_cmp);
+    let median = *offsets.get(offsets.len() / 2).ok_or(ClockError::Silence)?;
+    match offsets.iter().filter(|offset| (*offset - median).abs() <= CLOSE).count() {
+        agreed if 2 * agreed <= offsets.len() => Err(ClockError::Disagreement),
+        _ if median < floor => Err(ClockError::BeforeFloor),
+        1 if median.abs() > ALONE_MAX => Err(ClockError::Alone(median)),
+        agreed => Ok((median, agreed)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const YEAR: f64 = 365.0 * 86400.0;
+
+    #[test]
+    fn a_liar_moves_no_clock_far_and_two_that_agree_do() {
+        for (offsets, expected) in [
+            (vec![], Err(ClockError::Silence)),
+            (vec![-3600.0], Ok((-3600.0, 1))),
+            (vec![10.0 * YEAR], Err(ClockError::Alone(10.0 * YEAR))),
+            (vec![0.0, 10.0 * YEAR], Err(ClockError::Disagreement)),
+            (vec![10.0 * YEAR, 0.5, 0.25], Ok((0.5, 2))),
+            (vec![YEAR, YEAR], Ok((YEAR, 2))),
+            (vec![-10.0 * YEAR; 3], Err(ClockError::BeforeFloor)),
+        ] {
+            assert_eq!(agree(offsets.clone(), -YEAR), expected, "{offsets:?}");
+        }
+    }
+}
