@@ -1,18 +1,23 @@
 //! For host tests of several crates, which include this file: the program of a service, built from its pinned module as for the
 //! image. Go sees by itself whether there is anything to do.
 
+#[path = "source.rs"]
+mod source;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// `package`, and whether it needs a C compiler, as in `xtask/src/image/services.rs`.
 pub fn built(module: &Path, package: &str, (cgo, tags): (bool, &str), program: PathBuf) -> PathBuf {
     let path = std::env::var("PATH").unwrap_or_default();
+    let scratch = tempfile::tempdir().unwrap();
+    let (module, mode) = source::prepared(module, scratch.path()).unwrap();
     let build = Command::new("go")
         .current_dir(module)
         .env("PATH", format!("{path}:/usr/local/go/bin"))
         .env("CGO_ENABLED", if cgo { "1" } else { "0" })
         .env_remove("GOFLAGS")
-        .args(["build", "-mod=readonly", "-trimpath", "-buildvcs=false", "-tags", tags])
+        .args(["build", mode, "-trimpath", "-buildvcs=false", "-tags", tags])
         .args(["-ldflags", "-s -w -extldflags -static", "-o"])
         .args([program.as_os_str(), package.as_ref()])
         .status();

@@ -43,6 +43,7 @@ const PACKAGES: [(For, &[&str]); 4] = [
             "kmod",
             "libc6-dev",
             "mtools",
+            "patch",
             "qemu-utils",
             "sbsigntool",
             "squashfs-tools",

@@ -51,8 +51,9 @@ impl Cluster {
     }
 
     /// Each node with a link of its own. Nobody has an address before.
-    pub fn apart(self, links: Rc<Links>) -> Self {
-        Self { links: Some(links), ..self }
+    pub fn apart(mut self, links: Rc<Links>) -> Self {
+        self.links = Some(links);
+        self
     }
 
     pub fn ip(&self, node: u8) -> Ipv4Addr {

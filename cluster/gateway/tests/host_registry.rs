@@ -382,6 +382,7 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     println!("enrollments {wanted} sqlite {sqlite:.4} rqlite {rqlite:.4}");
 
     cluster.truncate(1);
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let (status, body) = gateways[1].post("/v1/node/invite", serde_json::json!({})).await;
     assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }

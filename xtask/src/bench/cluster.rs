@@ -29,21 +29,16 @@ pub enum ClusterError {
 
 /// A test that prints what it measured: words, each with its number behind it.
 struct Measurement {
-    package: &'static str,
     program: &'static str,
     test: &'static str,
 }
 
 const LEADERS: Measurement = Measurement {
-    package: "orama-actors",
     program: "host_one_service",
     test: "rqlite::no_write_that_was_acknowledged_is_lost_with_a_leader",
 };
-const ENROLLING: Measurement = Measurement {
-    package: "orama-gateway",
-    program: "host_registry",
-    test: "a_node_is_enrolled_whatever_keeps_the_registry",
-};
+const ENROLLING: Measurement =
+    Measurement { program: "host_registry", test: "a_node_is_enrolled_whatever_keeps_the_registry" };
 /// Each with its test.
 const IDLE: [(&str, &str); 3] = [
     ("rqlite; the gateways' registry is another", "idle::rqlite_at_rest"),
@@ -52,7 +47,7 @@ const IDLE: [(&str, &str); 3] = [
 ];
 
 pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
-    setup::ensure(For::Bench)?;
+    setup::ensure(For::Test)?;
     let of = LEADERS.run(workspace, &[("ORAMA_LEADERS", &leaders.to_string())])?;
     let median = of.number("median")?;
     println!(
@@ -91,7 +86,7 @@ impl Measurement {
     fn run(&self, workspace: &Workspace, settings: &[(&str, &str)]) -> Result<Measured, ClusterError> {
         let mut command = cargo();
         command.current_dir(&workspace.root).envs(settings.iter().copied());
-        command.args(["test", "--quiet", "--package", self.package, "--test", self.program, "--"]);
+        command.args(["test", "--quiet", "--workspace", "--test", self.program, "--"]);
         command.args(["--exact", "--nocapture", "--include-ignored", self.test]);
         let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
         if !output.status.success() {

@@ -1,6 +1,9 @@
 //! Services that are other projects' programs, each from its pinned Go module in services/. A binary is
 //! built again only when the module, the toolchain or the flags changed.
 
+#[path = "../../../services/source.rs"]
+mod source;
+
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
@@ -36,7 +39,7 @@ const SERVICES: [Service; 5] = [
         module: "rqlite",
         binary: "rqlited",
         package: "github.com/rqlite/rqlite/v8/cmd/rqlited",
-        sources: &[],
+        sources: &["vendor.patch"],
         cgo: true,
         tags: "osusergo,netgo,sqlite_omit_load_extension",
         ldflags: "-s -w -buildid= -X github.com/rqlite/rqlite/v8/cmd.Version=v8.36.0 -extldflags -static",
@@ -90,6 +93,8 @@ pub enum ServicesError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
+    #[error("cannot patch the source of {binary}")]
+    Patch { binary: &'static str, source: io::Error },
     #[error("go could not build {binary}")]
     Build { binary: &'static str, source: ToolError },
 }
@@ -121,11 +126,14 @@ fn build_one(service: &Service, workspace: &Path, folder: &Path) -> Result<PathB
 }
 
 fn compile(service: &Service, module: &Path, binary: &Path, more: &[&OsStr]) -> Result<(), ServicesError> {
+    let failed = |source| ServicesError::Patch { binary: service.binary, source };
+    let scratch = tempfile::tempdir().map_err(failed)?;
+    let (module, mode) = source::prepared(module, scratch.path()).map_err(failed)?;
     let mut go = tool("go");
     go.current_dir(module)
         .env("CGO_ENABLED", if service.cgo { "1" } else { "0" })
         .env_remove("GOFLAGS")
-        .args(["build", "-mod=readonly"])
+        .args(["build", mode])
         .args(more);
     go.args(["-trimpath", "-buildvcs=false", "-tags", service.tags, "-ldflags", service.ldflags, "-o"]);
     go.arg(binary).arg(service.package);
