@@ -10,8 +10,10 @@ use std::process::Command;
 /// `package`, and whether it needs a C compiler, as in `xtask/src/image/services.rs`.
 pub fn built(module: &Path, package: &str, (cgo, tags): (bool, &str), program: PathBuf) -> PathBuf {
     let path = std::env::var("PATH").unwrap_or_default();
-    let scratch = tempfile::tempdir().unwrap();
-    let (module, mode) = source::prepared(module, scratch.path()).unwrap();
+    // Test programs may run side by side.
+    let lock = std::fs::File::create(program.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let (module, mode) = source::prepared(module, &program.with_extension("source")).unwrap();
     let build = Command::new("go")
         .current_dir(module)
         .env("PATH", format!("{path}:/usr/local/go/bin"))

@@ -7,11 +7,12 @@ use std::process::Command;
 
 const PATCH: &str = "vendor.patch";
 
-/// Where to build, and Go's flag for it. `scratch` is an empty folder.
+/// Where to build, and Go's flag for it. `scratch` should be the same folder each time, or Go compiles all C code again.
 pub fn prepared(module: &Path, scratch: &Path) -> io::Result<(PathBuf, &'static str)> {
     if !module.join(PATCH).exists() {
         return Ok((module.to_owned(), "-mod=readonly"));
     }
+    std::fs::create_dir_all(scratch)?;
     for entry in std::fs::read_dir(module)? {
         let entry = entry?;
         std::fs::copy(entry.path(), scratch.join(entry.file_name()))?;

@@ -127,8 +127,7 @@ fn build_one(service: &Service, workspace: &Path, folder: &Path) -> Result<PathB
 
 fn compile(service: &Service, module: &Path, binary: &Path, more: &[&OsStr]) -> Result<(), ServicesError> {
     let failed = |source| ServicesError::Patch { binary: service.binary, source };
-    let scratch = tempfile::tempdir().map_err(failed)?;
-    let (module, mode) = source::prepared(module, scratch.path()).map_err(failed)?;
+    let (module, mode) = source::prepared(module, &binary.with_extension("source")).map_err(failed)?;
     let mut go = tool("go");
     go.current_dir(module)
         .env("CGO_ENABLED", if service.cgo { "1" } else { "0" })
