@@ -19,7 +19,7 @@ use crate::ports::KernelMesh;
 
 const NTP_PORT: u16 = 123;
 /// For a name, and again for the answer: a boot waits for both.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const PATIENCE: Duration = Duration::from_secs(3);
 /// For a name once nobody waits: the C library gives each of three resolvers 5 s.
 const NAME_PATIENCE: Duration = Duration::from_secs(15);
 /// NTP's usual longest and shortest interval; the latter after a failure.
