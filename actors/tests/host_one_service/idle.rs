@@ -41,42 +41,49 @@ async fn at_rest(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
     (each(before.0, after.0) * 1000.0, each(before.1, after.1))
 }
 
-fn told(nodes: u8, (cpu, bytes): (f64, f64)) {
-    let which = if nodes == 1 { "alone" } else { "of_six" };
-    println!("cpu_{which} {cpu:.2} bytes_{which} {bytes:.0}");
+/// Each on a thread, which has a network and mounts of its own.
+fn alone_and_of_six(measure: impl AsyncFn(u8) -> (f64, f64) + Sync) {
+    std::thread::scope(|scope| {
+        for (nodes, which) in [(1, "alone"), (SIX, "of_six")] {
+            let measure = &measure;
+            scope.spawn(move || {
+                let (cpu, bytes) = actix_rt::System::new().block_on(measure(nodes));
+                println!("cpu_{which} {cpu:.2} bytes_{which} {bytes:.0}");
+            });
+        }
+    });
 }
 
-/// Each test is a thread, with a network and mounts of its own.
-#[actix_rt::test]
+#[test]
 #[ignore = "minutes: cargo xtask bench cluster"]
-async fn rqlite_at_rest() {
-    for nodes in [1, SIX] {
+fn rqlite_at_rest() {
+    alone_and_of_six(async |nodes| {
         let cluster = rqlite::cluster(20).apart(Rc::new(Links::new(20, nodes)));
         rqlite::begin(&cluster, nodes).await;
-        told(nodes, at_rest(&[&cluster], nodes).await);
-    }
+        at_rest(&[&cluster], nodes).await
+    });
 }
 
-#[actix_rt::test]
+#[test]
 #[ignore = "minutes: cargo xtask bench cluster"]
-async fn olric_at_rest() {
-    for nodes in [1, SIX] {
+fn olric_at_rest() {
+    alone_and_of_six(async |nodes| {
         let cluster = olric::cluster(21).apart(Rc::new(Links::new(21, nodes)));
         olric::begin(&cluster, nodes).await;
-        told(nodes, at_rest(&[&cluster], nodes).await);
-    }
+        at_rest(&[&cluster], nodes).await
+    });
 }
 
-#[actix_rt::test]
+#[test]
 #[ignore = "minutes: cargo xtask bench cluster"]
-async fn ipfs_at_rest() {
-    for nodes in [1, SIX] {
+fn ipfs_at_rest() {
+    alone_and_of_six(async |nodes| {
         let both = ipfs::clusters();
         let links = Rc::new(Links::new(22, nodes));
         let [files, pins] = both.map(|cluster| cluster.apart(Rc::clone(&links)));
         for node in 1..=nodes {
             ipfs::join([&files, &pins], node, &(1..=node).collect::<Vec<_>>()).await;
         }
-        told(nodes, at_rest(&[&files, &pins], nodes).await);
-    }
+        at_rest(&[&files, &pins], nodes).await
+    });
 }

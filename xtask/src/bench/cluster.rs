@@ -59,8 +59,11 @@ pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
 
     let of = ENROLLING.run(workspace, &[("ORAMA_ENROLLMENTS", ENROLLMENTS)])?;
     let ratio = of.number("rqlite")? / of.number("sqlite")?;
-    println!("\n{ENROLLMENTS} enrollments through a gateway, median against those with a SQLite of its own");
+    println!(
+        "\n{ENROLLMENTS} enrollments of simulated nodes: the gateway's part, median against a SQLite of its own"
+    );
     println!("{:<48} {ratio:>8.2}  (limit {ENROLLMENT_LIMIT})", "an RQLite of three");
+    println!("{:<48} {:>8.0}", "milliseconds more", 1000.0 * (of.number("rqlite")? - of.number("sqlite")?));
 
     println!("\nservices of a node that nobody uses: thousandths of a processor, and bytes sent a second");
     println!("{:<48} {:>8} {:>8} {:>8} {:>8}", "", "alone", "of six", "alone", "of six");
