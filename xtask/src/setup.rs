@@ -56,6 +56,7 @@ const PACKAGES: [(For, &[&str]); 4] = [
         For::Demo,
         &[
             "curl",            // what the demo tells to try; requests that the orama command would never send
+            "dnsmasq-base",    // DHCP for several machines, and for the uplink's host test
             "iproute2",        // the cluster's network namespace and its segments
             "ovmf",            // the firmware of virtual machines
             "python3",         // the web server of releases; docs/tools
@@ -65,7 +66,6 @@ const PACKAGES: [(For, &[&str]); 4] = [
     (
         For::Test,
         &[
-            "dnsmasq-base", // the DHCP server of the uplink's host test and of segments with several machines
             "pebble",       // a certificate authority that speaks ACME
             "python3-venv", // other wallets, which crates/wallet is tested against
         ],
@@ -192,6 +192,7 @@ mod tests {
             assert_eq!(needed(command).any(|package| package == "runc"), wanted, "{command:?}");
             assert!(needed(command).any(|package| package == "squashfs-tools"), "{command:?}");
         }
+        assert!(needed(For::Demo).any(|package| package == "dnsmasq-base"), "for --nodes");
         assert!(needed(For::Demo).all(|package| package != "python3-venv"));
     }
 
