@@ -71,7 +71,7 @@ impl Clock {
         {
             tracing::error!("cannot set the clock to the image's date: {error}");
         }
-        let (mut was_right, mut alarmed) = (None, false);
+        let mut was_right = None;
         loop {
             let Ok(leased) =
                 uplink.wait_for(|status| status.lease().is_some()).await.map(|status| status.clone())
@@ -81,9 +81,7 @@ impl Clock {
             let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
             let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
             let corrected = self.correct(ask(leased.chain(self.servers.clone()), patience).await);
-            if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING)
-                && !std::mem::replace(&mut alarmed, true)
-            {
+            if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING) {
                 facts.raise_alarm("the clock is far from the time servers'; a reboot sets it");
             }
             let is_right = corrected.is_ok();
