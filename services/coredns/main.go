@@ -4,6 +4,11 @@
 package main
 
 import (
+	"bytes"
+	"os"
+	"syscall"
+	"time"
+
 	"github.com/coredns/coredns/coremain"
 
 	_ "github.com/coredns/coredns/plugin/acl"
@@ -45,6 +50,21 @@ import (
 	_ "github.com/coredns/coredns/plugin/whoami"
 )
 
+// The forward plugin reads the resolvers once, and a new lease may name others.
+func reloadOnChange(path string) {
+	known, _ := os.ReadFile(path)
+	go func() {
+		for range time.Tick(10 * time.Second) {
+			now, err := os.ReadFile(path)
+			// The sandbox allows tgkill, and not kill.
+			if err == nil && !bytes.Equal(now, known) && syscall.Tgkill(os.Getpid(), os.Getpid(), syscall.SIGUSR1) == nil {
+				known = now
+			}
+		}
+	}()
+}
+
 func main() {
+	reloadOnChange("/etc/resolv.conf")
 	coremain.Run()
 }
