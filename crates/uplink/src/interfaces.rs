@@ -26,7 +26,6 @@ pub(crate) fn candidates<'a>(all: &'a [Interface], named: Option<&str>) -> Vec<&
 pub(crate) fn choose<'a>(
     all: &'a [Interface],
     named: Option<&str>,
-    needs_link: bool,
     attempt: u32,
 ) -> Result<&'a Interface, String> {
     let candidates = candidates(all, named);
@@ -36,7 +35,7 @@ pub(crate) fn choose<'a>(
             None => "there is no ethernet interface".to_owned(),
         });
     }
-    let usable: Vec<_> = candidates.iter().filter(|interface| interface.has_link || !needs_link).collect();
+    let usable: Vec<_> = candidates.iter().filter(|interface| interface.has_link).collect();
     if usable.is_empty() {
         let names: Vec<_> = candidates.iter().map(|interface| interface.name.as_str()).collect();
         return Err(format!("no link on {}", names.join(", ")));
@@ -61,9 +60,9 @@ mod tests {
             interface(3, "eth1", false, true),
             interface(4, "br0", true, true),
         ];
-        let name = |attempt| choose(&all, None, true, attempt).unwrap().name.clone();
+        let name = |attempt| choose(&all, None, attempt).unwrap().name.clone();
         assert_eq!([name(1), name(2), name(3)], ["eth1", "eth2", "eth1"]);
-        assert_eq!(choose(&all, Some("br0"), true, 7).unwrap().name, "br0");
+        assert_eq!(choose(&all, Some("br0"), 7).unwrap().name, "br0");
     }
 
     #[test]
@@ -73,9 +72,8 @@ mod tests {
             interface(2, "eth0", false, false),
             interface(3, "eth1", false, false),
         ];
-        assert_eq!(choose(&all, None, true, 1).unwrap_err(), "no link on eth0, eth1");
-        assert_eq!(choose(&all, Some("eth7"), true, 1).unwrap_err(), "there is no interface eth7");
-        assert_eq!(choose(&all[..1], None, true, 1).unwrap_err(), "there is no ethernet interface");
-        assert_eq!(choose(&all, None, false, 1).unwrap().name, "eth0");
+        assert_eq!(choose(&all, None, 1).unwrap_err(), "no link on eth0, eth1");
+        assert_eq!(choose(&all, Some("eth7"), 1).unwrap_err(), "there is no interface eth7");
+        assert_eq!(choose(&all[..1], None, 1).unwrap_err(), "there is no ethernet interface");
     }
 }

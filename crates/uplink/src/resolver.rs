@@ -11,6 +11,8 @@ const MAX_NAMESERVERS: usize = 3;
 /// Search domains are left out: what a name means must not depend on who runs the DHCP server.
 pub(crate) fn text(dns: &[Ipv4Addr]) -> String {
     let mut text = String::from("# written by orama-agent\n");
+    // What the C library assumes anyway. CoreDNS does not start without one, and the cluster's own names would be gone too.
+    let dns = if dns.is_empty() { &[Ipv4Addr::LOCALHOST] } else { dns };
     for server in dns.iter().take(MAX_NAMESERVERS) {
         text.push_str(&format!("nameserver {server}\n"));
     }
@@ -48,7 +50,10 @@ mod tests {
             "# written by orama-agent\nnameserver 192.0.2.1\nnameserver 192.0.2.2\nnameserver 192.0.2.3\n"
         );
         write(&path, &[]).unwrap();
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "# written by orama-agent\n");
+        assert_eq!(
+            std::fs::read_to_string(&path).unwrap(),
+            "# written by orama-agent\nnameserver 127.0.0.1\n"
+        );
         assert_eq!(std::fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
     }
 }

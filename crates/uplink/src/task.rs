@@ -59,7 +59,8 @@ impl fmt::Display for UplinkStatus {
             }
             Self::Up(lease) => {
                 write!(f, "{} has {}", lease.interface, lease.address)?;
-                lease.gateway.map_or(Ok(()), |gateway| write!(f, ", gateway {gateway}"))
+                lease.gateway.map_or(Ok(()), |gateway| write!(f, ", gateway {gateway}"))?;
+                f.write_str(if lease.dns.is_empty() { ", no DNS server" } else { "" })
             }
             Self::Expired(lease) => {
                 write!(f, "the lease of {} on {} ran out, asking again", lease.address, lease.interface)
@@ -111,7 +112,7 @@ impl Uplink {
     async fn attempt(&mut self, attempt: u32) -> Result<Infallible, Failure> {
         let netlink = Netlink::open()?;
         let mode = self.config.mode.clone();
-        let interface = self.prepare(&netlink, attempt, mode == Mode::Dhcp).await?;
+        let interface = self.prepare(&netlink, attempt).await?;
         let mut client = match mode {
             Mode::Static(config) => {
                 self.take(&netlink, &interface, Lease::from_config(&interface.name, &config)).await?;
@@ -138,7 +139,7 @@ impl Uplink {
     }
 
     /// Sets `lo` and the candidates up and chooses the one to use.
-    async fn prepare(&self, netlink: &Netlink, attempt: u32, needs_link: bool) -> Result<Interface, Failure> {
+    async fn prepare(&self, netlink: &Netlink, attempt: u32) -> Result<Interface, Failure> {
         let named = self.config.interface.as_deref();
         let all = netlink.interfaces().await?;
         let loopback = all.iter().filter(|interface| interface.name == "lo");
@@ -148,7 +149,9 @@ impl Uplink {
         let mut waited = Duration::ZERO;
         loop {
             let all = netlink.interfaces().await?;
-            match interfaces::choose(&all, named, needs_link, attempt) {
+            // A static address stays where it is put: on the first card with a link, however many attempts that took.
+            let turn = if self.config.mode == Mode::Dhcp { attempt } else { 1 };
+            match interfaces::choose(&all, named, turn) {
                 Ok(interface) => return Ok(interface.clone()),
                 Err(reason) if waited >= LINK_WAIT || interfaces::candidates(&all, named).is_empty() => {
                     return Err(reason.into());
