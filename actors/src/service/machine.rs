@@ -193,7 +193,7 @@ pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u
             _ => Vec::new(),
         },
         Event::Unresponsive(why) => match state.phase {
-            Phase::Running => next.stop(rules, why, true),
+            Phase::Running => next.back_off(rules, why, now, jitter),
             _ => Vec::new(),
         },
         Event::Exited(how) => match state.phase {

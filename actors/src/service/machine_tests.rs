@@ -57,6 +57,16 @@ impl Service {
 }
 
 #[test]
+fn a_service_that_hangs_pauses_and_counts_like_one_that_ended() {
+    let [hung, ended] = [Event::Unresponsive, Event::Exited].map(|event| {
+        let mut service = Service::new();
+        service.run();
+        (service.on(event("mute".into())), service.state)
+    });
+    assert_eq!(hung, ended);
+}
+
+#[test]
 fn a_service_that_dies_is_backed_off_longer_and_longer_and_then_given_up() {
     let mut service = Service::new();
     service.run();
