@@ -2,10 +2,11 @@
 //! A setting that this kernel does not have is reported, not fatal.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 /// Path below /proc/sys, value, and why.
-const SETTINGS: [(&str, &str, &str); 22] = [
+const SETTINGS: [(&str, &str, &str); 21] = [
     ("kernel/modules_disabled", "1", "every module was loaded by the initramfs; nothing may add code later"),
     ("kernel/kexec_load_disabled", "1", "a new kernel comes through a verified boot only"),
     ("kernel/sysrq", "0", "the console must not be a way around the agent"),
@@ -19,7 +20,6 @@ const SETTINGS: [(&str, &str, &str); 22] = [
     ("kernel/panic_on_oops", "1", "a damaged kernel must reboot, not limp"),
     ("user/max_user_namespaces", "0", "no service gains capabilities in a namespace of its own"),
     ("net/ipv4/conf/all/rp_filter", "1", "a mesh address must arrive through the mesh"),
-    ("net/ipv4/conf/all/accept_redirects", "0", "routes come from the agent"),
     (
         "net/ipv4/ip_local_port_range",
         "32768 65535",
@@ -34,11 +34,29 @@ const SETTINGS: [(&str, &str, &str); 22] = [
     ("net/ipv4/tcp_syncookies", "1", "port 9999 is open to the world while the node enrolls"),
 ];
 
+/// These switch off what a kernel may be built without.
+const MAY_LACK: [&str; 6] = [
+    "kernel/modules_disabled",
+    "kernel/kexec_load_disabled",
+    "kernel/sysrq",
+    "kernel/unprivileged_bpf_disabled",
+    "kernel/core_pattern",
+    "net/mptcp/enabled",
+];
+
 /// Applies every setting below `root` (normally `/proc/sys`) and returns what could not be set.
 pub fn apply(root: &Path) -> Vec<String> {
     let mut missed = Vec::new();
-    for (name, value, why) in SETTINGS {
-        if let Err(error) = fs::write(root.join(name), value) {
+    // `all` does not overrule an interface's own setting.
+    let interfaces = fs::read_dir(root.join("net/ipv4/conf")).into_iter().flatten().flatten();
+    let redirects: Vec<_> = interfaces
+        .map(|entry| format!("net/ipv4/conf/{}/accept_redirects", entry.file_name().display()))
+        .collect();
+    let redirects = redirects.iter().map(|name| (name.as_str(), "0", "routes come from the agent"));
+    for (name, value, why) in redirects.chain(SETTINGS) {
+        if let Err(error) = fs::write(root.join(name), value)
+            && !(error.kind() == ErrorKind::NotFound && MAY_LACK.contains(&name))
+        {
             missed.push(format!("kernel setting {name}={value} not applied ({why}): {error}"));
         }
     }
@@ -68,7 +86,10 @@ mod tests {
         let root = std::env::temp_dir().join(format!("orama-hardening-{}", std::process::id()));
         fs::create_dir_all(root.join("kernel")).unwrap();
         fs::write(root.join("kernel/sysrq"), "176").unwrap();
+        fs::create_dir_all(root.join("net/ipv4/conf/eth0")).unwrap();
         let missed = apply(&root);
+        assert_eq!(fs::read_to_string(root.join("net/ipv4/conf/eth0/accept_redirects")).unwrap(), "0");
+        assert!(!missed.iter().any(|line| line.contains("mptcp")), "{missed:?}");
         assert_eq!(fs::read_to_string(root.join("kernel/sysrq")).unwrap(), "0");
         assert!(missed.iter().any(|line| line.contains("user/max_user_namespaces")), "{missed:?}");
         fs::remove_dir_all(&root).unwrap();

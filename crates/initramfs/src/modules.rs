@@ -37,7 +37,7 @@ struct Listed<'a> {
 /// an intruder could bring one.
 pub fn load_listed() -> Result<(), ModulesError> {
     let text = fs::read_to_string(LIST).map_err(ModulesError::List)?;
-    let mut watched = false;
+    let mut watched = start_watchdog();
     let devices = devices();
     for listed in parse(&text)? {
         if listed.device.is_some_and(|pattern| !devices.iter().any(|alias| fits(pattern, alias))) {
@@ -49,7 +49,11 @@ pub fn load_listed() -> Result<(), ModulesError> {
             Err(source) => return Err(ModulesError::Load { path: listed.path.into(), source }),
         }
     }
-    fs::write("/proc/sys/kernel/modules_disabled", "1").map_err(ModulesError::Close)
+    match fs::write("/proc/sys/kernel/modules_disabled", "1") {
+        // A kernel that has no modules.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        closed => closed.map_err(ModulesError::Close),
+    }
 }
 
 /// The `modalias` of each device on the buses that the kernel has searched before it started us.
