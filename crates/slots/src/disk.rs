@@ -42,7 +42,7 @@ pub enum FindDiskError {
     Uevent { path: PathBuf, what: &'static str },
     #[error("more than {DEVICES_LIMIT} block devices")]
     TooManyDevices,
-    #[error("no disk carries the partitions {}", PARTITION_NAMES.join(", "))]
+    #[error("no disk carries the partitions {}: is the disk smaller than the image, or has it another sector size?", PARTITION_NAMES.join(", "))]
     NoDisk,
     #[error("several disks carry our partitions and the firmware does not say which one was booted: {}", disks.join(", "))]
     Ambiguous { disks: Vec<String> },

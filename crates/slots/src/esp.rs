@@ -17,6 +17,7 @@ use folder::{DELETED, SLOT_BYTES, SLOTS_PER_SECTOR};
 /// Where systemd-boot looks for UKIs.
 const UKI_FOLDER: [&str; 2] = ["EFI", "Linux"];
 
+/// What every disk writes wholly or not at all; larger sectors are made of these.
 const SECTOR: usize = 512;
 
 /// A table entry has 28 bits; the others are to be kept.
@@ -110,31 +111,32 @@ impl<'d, D: Device> Esp<'d, D> {
         let word = |at: usize| half(at) | half(at + 2) << 16;
         let (per_cluster, reserved, tables, table_sectors) =
             (u64::from(boot[13]), half(14), boot[16], word(36));
+        let sector_bytes = half(11);
         let data_sector = reserved + u64::from(tables) * table_sectors;
         let sectors = if half(19) == 0 { word(32) } else { half(19) };
         let clusters = sectors.saturating_sub(data_sector) / per_cluster.max(1);
         let checks = [
             (boot[510..] == [0x55, 0xaa] && half(22) == 0 && table_sectors > 0, "no FAT32 boot sector"),
-            (half(11) == SECTOR as u64, "sector size"),
+            (matches!(sector_bytes, 512 | 4096), "sector size"),
             (per_cluster.is_power_of_two() && matches!(tables, 1 | 2), "geometry"),
             (half(40) == 0, "tables are not mirrored"),
             ((1..CLUSTERS_LIMIT).contains(&clusters), "size"),
-            (table_sectors * SECTOR as u64 / 4 >= clusters + 2, "table is too short"),
+            (table_sectors * sector_bytes / 4 >= clusters + 2, "table is too short"),
         ];
         if let Some((_, what)) = checks.into_iter().find(|(holds, _)| !holds) {
             return Err(EspError::Format { what });
         }
         let mut bytes = vec![0; (clusters as usize + 2) * 4];
-        device.read_at(&mut bytes, reserved * SECTOR as u64).map_err(EspError::Read)?;
+        device.read_at(&mut bytes, reserved * sector_bytes).map_err(EspError::Read)?;
         let entry = |raw: &[u8]| u32::from_le_bytes([raw[0], raw[1], raw[2], raw[3]]);
         let mut esp = Esp {
             device,
-            cluster_bytes: per_cluster * SECTOR as u64,
+            cluster_bytes: per_cluster * sector_bytes,
             tables_at: (0..u64::from(tables))
-                .map(|n| (reserved + n * table_sectors) * SECTOR as u64)
+                .map(|n| (reserved + n * table_sectors) * sector_bytes)
                 .collect(),
-            summary_at: half(48) * SECTOR as u64,
-            data_at: data_sector * SECTOR as u64,
+            summary_at: half(48) * sector_bytes,
+            data_at: data_sector * sector_bytes,
             root: word(44) as u32,
             table: bytes.chunks_exact(4).map(entry).collect(),
             folder: Vec::new(),

@@ -1,26 +1,21 @@
 //! A GPT whose last partition is to reach the end of a larger disk, as bytes in and bytes out (UEFI 2.10, chapter 5).
 //! Pure: reading, writing and telling the kernel is `grow`.
 
-/// Sector size of the table, in bytes. Images are made for 512 and do not boot from disks of another size.
-pub(crate) const SECTOR_BYTES: usize = 512;
-/// Sectors of the first copy: protective MBR, header, 128 entries of 128 bytes.
-pub(crate) const FIRST_COPY_SECTORS: usize = 34;
-/// Sectors of the second copy: entries, header.
-const SECOND_COPY_SECTORS: u64 = 33;
-/// What is written of the first copy, in bytes: MBR, header and the first 24 entries lie in it, so that one write of
-/// one page carries every change and no power cut can leave a header that does not fit its entries.
-pub(crate) const HEAD_BYTES: usize = 4096;
-/// Partitions end at a multiple of this many sectors (1 MiB), as they begin.
-const ALIGNMENT_SECTORS: u64 = 2048;
+/// What is read of a disk: protective MBR, header, the entries and their spare place, with the largest sectors.
+pub(crate) const HEAD_BYTES: usize = 2 * 4096 + 2 * ENTRIES_BYTES;
+/// Partitions end at a multiple of this, as they begin.
+const ALIGNMENT_BYTES: u64 = 1 << 20;
 
 const ENTRY_BYTES: usize = 128;
 const ENTRY_COUNT: usize = 128;
-const ENTRIES_AT: usize = 2 * SECTOR_BYTES;
+const ENTRIES_BYTES: usize = ENTRY_COUNT * ENTRY_BYTES;
+const ENTRIES_LBA: u64 = 2;
 /// Header fields, bytes from the header's start.
 const HEADER_BYTES: usize = 92;
 const CRC_AT: usize = 16;
 const MY_LBA_AT: usize = 24;
 const OTHER_LBA_AT: usize = 32;
+const FIRST_USABLE_AT: usize = 40;
 const LAST_USABLE_AT: usize = 48;
 const ENTRIES_LBA_AT: usize = 72;
 const ENTRIES_CRC_AT: usize = 88;
@@ -45,71 +40,72 @@ pub enum TableError {
 /// What to write, and what comes out of it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// The first [`HEAD_BYTES`] of the disk.
-    pub head: Vec<u8>,
-    /// The second copy, to be written first.
-    pub second_copy: Vec<u8>,
-    pub second_copy_at: u64,
+    /// Where and what; each is on the disk before the next begins.
+    pub writes: Vec<(u64, Vec<u8>)>,
     pub partition_start: u64,
     pub old_partition_length: u64,
     pub partition_length: u64,
 }
 
 /// `None` when the partition ends where it would anyway. Positions and lengths of the plan are in bytes.
-pub(crate) fn plan(first_copy: &[u8], disk_sectors: u64, partition: u32) -> Result<Option<Plan>, TableError> {
-    check(first_copy)?;
-    let header = &first_copy[SECTOR_BYTES..][..HEADER_BYTES];
-    let old_other = number(header, OTHER_LBA_AT);
+pub(crate) fn plan(
+    head: &[u8; HEAD_BYTES],
+    disk_bytes: u64,
+    partition: u32,
+) -> Result<Option<Plan>, TableError> {
+    let sector = [512, 4096].into_iter().find(|at| head[*at..].starts_with(b"EFI PART"));
+    let sector = sector.ok_or(TableError::Broken("no signature"))?;
+    let (sectors, bytes) = (|bytes: u64| bytes / sector as u64, |sectors: u64| sectors * sector as u64);
+    let (disk_sectors, entries_sectors) = (sectors(disk_bytes), sectors(ENTRIES_BYTES as u64));
+    let mut entries = checked_entries(head, sector)?.to_vec();
+    let mut header = head[sector..2 * sector].to_vec();
+    let old_other = number(&header, OTHER_LBA_AT);
     if old_other >= disk_sectors {
         return Err(TableError::DiskTooSmall { found: disk_sectors, needed: old_other.saturating_add(1) });
     }
-    let entry_at = entry_of(first_copy, partition)?;
-    let (start, end) =
-        (number(first_copy, entry_at + FIRST_LBA_AT), number(first_copy, entry_at + LAST_LBA_AT));
-    let last_usable = disk_sectors - SECOND_COPY_SECTORS - 1;
-    let new_end = ((last_usable + 1) / ALIGNMENT_SECTORS * ALIGNMENT_SECTORS).saturating_sub(1);
+    let entry_at = entry_of(&entries, partition)?;
+    let (start, end) = (number(&entries, entry_at + FIRST_LBA_AT), number(&entries, entry_at + LAST_LBA_AT));
+    let (last, second_entries) = (disk_sectors - 1, disk_sectors - 1 - entries_sectors);
+    let new_end = sectors(bytes(second_entries) / ALIGNMENT_BYTES * ALIGNMENT_BYTES).saturating_sub(1);
     if new_end <= end {
         return Ok(None);
     }
 
-    let mut first = first_copy[..FIRST_COPY_SECTORS * SECTOR_BYTES].to_vec();
-    // The protective MBR's only partition covers the disk, as far as 32 bits go.
-    let covered = u32::try_from(disk_sectors - 1).unwrap_or(u32::MAX);
-    first[446 + 12..446 + 16].copy_from_slice(&covered.to_le_bytes());
-    put(&mut first, entry_at + LAST_LBA_AT, new_end);
-    let entries = first[ENTRIES_AT..].to_vec();
-    let header = &mut first[SECTOR_BYTES..2 * SECTOR_BYTES];
-    put(header, OTHER_LBA_AT, disk_sectors - 1);
-    put(header, LAST_USABLE_AT, last_usable);
+    // A provider's tool may have rewritten the table, and called the spare place usable.
+    let first_usable = number(&header, FIRST_USABLE_AT).max(ENTRIES_LBA + 2 * entries_sectors);
+    if entries.chunks(ENTRY_BYTES).any(|entry| (1..first_usable).contains(&number(entry, FIRST_LBA_AT))) {
+        return Err(TableError::Layout("a partition begins right behind it"));
+    }
+    put(&mut header, FIRST_USABLE_AT, first_usable);
+    put(&mut entries, entry_at + LAST_LBA_AT, new_end);
+    put(&mut header, LAST_USABLE_AT, second_entries - 1);
     header[ENTRIES_CRC_AT..HEADER_BYTES].copy_from_slice(&crc32(&entries).to_le_bytes());
-    seal(header);
-
-    let mut second_header = header.to_vec();
-    put(&mut second_header, MY_LBA_AT, disk_sectors - 1);
-    put(&mut second_header, OTHER_LBA_AT, 1);
-    put(&mut second_header, ENTRIES_LBA_AT, disk_sectors - SECOND_COPY_SECTORS);
-    seal(&mut second_header);
-    let bytes = |sectors: u64| sectors * SECTOR_BYTES as u64;
-    first.truncate(HEAD_BYTES);
+    // Entries are never written where a header points: the first copy moves to a spare place, and back.
+    let is_home = number(&header, ENTRIES_LBA_AT) == ENTRIES_LBA;
+    let spare = is_home.then_some((1, last, ENTRIES_LBA + entries_sectors));
+    let mut writes = Vec::new();
+    for (own, other, entries_at) in
+        [Some((last, 1, second_entries)), spare, Some((1, last, ENTRIES_LBA))].into_iter().flatten()
+    {
+        put(&mut header, MY_LBA_AT, own);
+        put(&mut header, OTHER_LBA_AT, other);
+        put(&mut header, ENTRIES_LBA_AT, entries_at);
+        seal(&mut header);
+        writes.extend([(bytes(entries_at), entries.clone()), (bytes(own), header.clone())]);
+    }
+    // The protective MBR's only partition covers the disk, as far as 32 bits go.
+    writes.push((446 + 12, u32::try_from(last).unwrap_or(u32::MAX).to_le_bytes().into()));
     Ok(Some(Plan {
-        head: first,
-        second_copy: [entries, second_header].concat(),
-        second_copy_at: bytes(disk_sectors - SECOND_COPY_SECTORS),
+        writes,
         partition_start: bytes(start),
         old_partition_length: bytes(end + 1 - start),
         partition_length: bytes(new_end + 1 - start),
     }))
 }
 
-/// A whole first copy in the one layout that the image has.
-fn check(first_copy: &[u8]) -> Result<(), TableError> {
-    if first_copy.len() < FIRST_COPY_SECTORS * SECTOR_BYTES {
-        return Err(TableError::Broken("the disk ends before it"));
-    }
-    let header = &first_copy[SECTOR_BYTES..2 * SECTOR_BYTES];
-    if &header[..8] != b"EFI PART" {
-        return Err(TableError::Broken("no signature"));
-    }
+/// Of a whole first copy in the one layout that the image has.
+fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], TableError> {
+    let header = &head[sector..2 * sector];
     if header[8..16] != [0, 0, 1, 0, HEADER_BYTES as u8, 0, 0, 0] {
         return Err(TableError::Layout("another revision or header size"));
     }
@@ -119,35 +115,34 @@ fn check(first_copy: &[u8]) -> Result<(), TableError> {
         return Err(TableError::Broken("the header's checksum is wrong"));
     }
     let counts = [ENTRY_COUNT as u32, ENTRY_BYTES as u32].map(u32::to_le_bytes).concat();
-    if number(header, MY_LBA_AT) != 1 || number(header, ENTRIES_LBA_AT) != 2 || header[80..88] != counts {
+    let (at, length) = (number(header, ENTRIES_LBA_AT), (ENTRIES_BYTES / sector) as u64);
+    let is_placed = [ENTRIES_LBA, ENTRIES_LBA + length].contains(&at);
+    if number(header, MY_LBA_AT) != 1 || !is_placed || header[80..88] != counts {
         return Err(TableError::Layout("entries in another place, number or size"));
     }
-    let entries = &first_copy[ENTRIES_AT..][..ENTRY_COUNT * ENTRY_BYTES];
+    let entries = &head[at as usize * sector..][..ENTRIES_BYTES];
     if header[ENTRIES_CRC_AT..HEADER_BYTES] != crc32(entries).to_le_bytes() {
         return Err(TableError::Broken("the checksum of the entries is wrong"));
     }
-    if first_copy[446 + 4] != 0xee || first_copy[510..512] != [0x55, 0xaa] {
+    if head[446 + 4] != 0xee || head[510..512] != [0x55, 0xaa] {
         return Err(TableError::Layout("no protective MBR"));
     }
-    Ok(())
+    Ok(entries)
 }
 
 /// Where the entry of a partition (counted from 1) lies, after checking that nothing lies behind the partition.
-fn entry_of(first_copy: &[u8], partition: u32) -> Result<usize, TableError> {
-    let at = |index: usize| ENTRIES_AT + index * ENTRY_BYTES;
-    let used = |&index: &usize| first_copy[at(index)..][..16] != [0; 16];
+fn entry_of(entries: &[u8], partition: u32) -> Result<usize, TableError> {
+    let at = |index: usize| index * ENTRY_BYTES;
+    let used = |&index: &usize| entries[at(index)..][..16] != [0; 16];
     let index = (partition as usize).checked_sub(1).filter(|index| *index < ENTRY_COUNT && used(index));
     let index = index.ok_or(TableError::NoPartition(partition))?;
-    if at(index) + ENTRY_BYTES > HEAD_BYTES {
-        return Err(TableError::Layout("the partition's entry is not among the first 24"));
-    }
-    let end_of = |index: usize| number(first_copy, at(index) + LAST_LBA_AT);
+    let end_of = |index: usize| number(entries, at(index) + LAST_LBA_AT);
     if (0..ENTRY_COUNT).filter(used).any(|other| other != index && end_of(other) >= end_of(index)) {
         return Err(TableError::NotLast(partition));
     }
-    let start = number(first_copy, at(index) + FIRST_LBA_AT);
+    let start = number(entries, at(index) + FIRST_LBA_AT);
     // The bound keeps byte positions within 64 bits.
-    if start > end_of(index) || end_of(index) > u64::MAX >> 10 {
+    if start > end_of(index) || end_of(index) > u64::MAX >> 13 {
         return Err(TableError::Broken("the partition ends before it begins"));
     }
     Ok(at(index))
@@ -187,7 +182,6 @@ mod tests {
 
     #[test]
     fn what_is_no_table_is_refused() {
-        assert!(matches!(plan(&[], 1 << 20, 4), Err(TableError::Broken(_))));
-        assert!(matches!(plan(&[0; 34 * 512], 1 << 20, 4), Err(TableError::Broken(_))));
+        assert!(matches!(plan(&[0; HEAD_BYTES], 1 << 20, 4), Err(TableError::Broken(_))));
     }
 }

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::path::Path;
 
-use crate::gpt::{self, FIRST_COPY_SECTORS, Plan, SECTOR_BYTES, TableError};
+use crate::gpt::{self, HEAD_BYTES, Plan, TableError};
 
 /// What became of the partition.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,18 +28,15 @@ pub enum GrowError {
         #[source]
         source: io::Error,
     },
-    #[error("{disk} has sectors of {found} bytes, its partition table is made for 512")]
-    SectorSize { disk: String, found: i32 },
     #[error("cannot change the partition table of {disk}")]
     Table {
         disk: String,
         #[source]
         source: TableError,
     },
-    #[error("cannot write {copy} copy of the partition table of {disk}")]
+    #[error("cannot write the partition table of {disk}")]
     Write {
         disk: String,
-        copy: &'static str,
         #[source]
         source: io::Error,
     },
@@ -56,23 +53,16 @@ pub enum GrowError {
 /// Moves the end of the last partition (counted from 1) to the end of the disk, for the kernel and then in the table: a
 /// table that says so already is taken as done by the next try.
 ///
-/// A power cut at any moment leaves a valid table, old or new: the second copy is written and synced where nothing
-/// was before, then one write of one page switches the first copy over.
+/// A power cut at any moment leaves a valid table, old or new: one write of one sector switches over.
 pub fn grow_data_partition(disk: &Path, partition: u32) -> Result<Growth, GrowError> {
     let name = || disk.display().to_string();
     let read = |source| GrowError::Read { disk: name(), source };
     let mut file = OpenOptions::new().read(true).write(true).open(disk).map_err(read)?;
     let is_block = file.metadata().map_err(read)?.file_type().is_block_device();
-    if is_block {
-        let found = kernel::sector_bytes(&file).map_err(read)?;
-        if found != SECTOR_BYTES as i32 {
-            return Err(GrowError::SectorSize { disk: name(), found });
-        }
-    }
-    let sectors = file.seek(SeekFrom::End(0)).map_err(read)? / SECTOR_BYTES as u64;
-    let mut first_copy = vec![0; FIRST_COPY_SECTORS * SECTOR_BYTES];
-    file.read_exact_at(&mut first_copy, 0).map_err(read)?;
-    let plan = match gpt::plan(&first_copy, sectors, partition) {
+    let disk_bytes = file.seek(SeekFrom::End(0)).map_err(read)?;
+    let mut head = [0; HEAD_BYTES];
+    file.read_exact_at(&mut head, 0).map_err(read)?;
+    let plan = match gpt::plan(&head, disk_bytes, partition) {
         Ok(Some(plan)) => plan,
         Ok(None) => return Ok(Growth::AlreadyFull),
         Err(source) => return Err(GrowError::Table { disk: name(), source }),
@@ -84,25 +74,14 @@ pub fn grow_data_partition(disk: &Path, partition: u32) -> Result<Growth, GrowEr
             source,
         })?;
     }
-    let write = |copy, result: io::Result<()>| {
-        result.map_err(|source| GrowError::Write { disk: name(), copy, source })
-    };
-    write("the second", write_second_copy(&file, &plan))?;
-    write("the first", write_first_copy(&file, &plan))?;
+    for (at, bytes) in &plan.writes {
+        let written = file.write_all_at(bytes, *at).and_then(|()| file.sync_all());
+        written.map_err(|source| GrowError::Write { disk: name(), source })?;
+    }
     Ok(Growth::Grown { from_bytes: plan.old_partition_length, to_bytes: plan.partition_length })
 }
 
-fn write_second_copy(file: &File, plan: &Plan) -> io::Result<()> {
-    file.write_all_at(&plan.second_copy, plan.second_copy_at)?;
-    file.sync_all()
-}
-
-fn write_first_copy(file: &File, plan: &Plan) -> io::Result<()> {
-    file.write_all_at(&plan.head, 0)?;
-    file.sync_all()
-}
-
-/// The two ioctls on a disk.
+/// The ioctl on a disk.
 #[allow(unsafe_code)]
 mod kernel {
     use super::*;
@@ -130,16 +109,7 @@ mod kernel {
         data: *mut Partition,
     }
 
-    nix::ioctl_read_bad!(block_sector_size, nix::request_code_none!(0x12, 104), i32);
     nix::ioctl_write_ptr_bad!(block_partition, nix::request_code_none!(0x12, 105), Argument);
-
-    pub fn sector_bytes(disk: &File) -> io::Result<i32> {
-        let mut bytes = 0;
-        // SAFETY: BLKSSZGET (0x12, 104) writes one int; `bytes` is one and outlives the call. The descriptor is open
-        // for as long as `disk` is borrowed.
-        unsafe { block_sector_size(disk.as_raw_fd(), &mut bytes) }?;
-        Ok(bytes)
-    }
 
     pub fn resize(disk: &File, number: u32, plan: &Plan) -> io::Result<()> {
         let too_large = |_| io::Error::from(io::ErrorKind::InvalidInput);
@@ -167,31 +137,40 @@ mod kernel {
 mod tests {
     use super::*;
 
-    /// A power cut between the two writes: the first copy still is the old table and still names the old second copy.
+    /// Linux reads no second copy unless it is told to, so the first must be whole.
     #[test]
-    fn the_old_table_stays_whole_until_the_last_write() {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = folder.path().join("disk");
-        let sfdisk = Path::new("/usr/sbin/sfdisk");
-        assert!(sfdisk.exists(), "sfdisk is missing: install the Debian package fdisk");
-        File::create(&disk).unwrap().set_len(16 << 20).unwrap();
-        let run = |input: &[u8], arguments: &[&str]| {
-            let timeout = std::time::Duration::from_secs(20);
-            crate::program::Run { program: sfdisk, arguments, stdin: input, stdout_limit: 1 << 16, timeout }
-                .finish()
-                .unwrap()
-        };
-        let path = disk.to_str().unwrap();
-        assert_eq!(run(b"label: gpt\nstart=2048, name=orama-data\n", &["--quiet", path]).code, 0);
-        let before = run(b"", &["--dump", path]).stdout;
-        let file = OpenOptions::new().read(true).write(true).open(&disk).unwrap();
-        file.set_len(64 << 20).unwrap();
-        let mut first_copy = vec![0; FIRST_COPY_SECTORS * SECTOR_BYTES];
-        file.read_exact_at(&mut first_copy, 0).unwrap();
-        let plan = gpt::plan(&first_copy, (64 << 20) / 512, 1).unwrap().unwrap();
-        write_second_copy(&file, &plan).unwrap();
-        assert_eq!(run(b"", &["--dump", path]).stdout, before);
-        assert!(matches!(grow_data_partition(&disk, 1), Ok(Growth::Grown { .. })));
-        assert_eq!(run(b"", &["--verify", path]).code, 0);
+    fn a_cut_after_any_sector_leaves_a_whole_table_that_grows_again() {
+        for sector in [512, 4096] {
+            let disk = tempfile::NamedTempFile::new().unwrap();
+            let file = disk.as_file();
+            let fdisk = |stdin: &[u8]| {
+                let (program, timeout) = (Path::new("/usr/sbin/fdisk"), std::time::Duration::from_secs(20));
+                let arguments = &["-b", &sector.to_string(), disk.path().to_str().unwrap()];
+                let done = crate::program::Run { program, arguments, stdin, stdout_limit: 1 << 16, timeout }
+                    .finish()
+                    .unwrap();
+                String::from_utf8_lossy(&done.stdout).into_owned() + &done.stderr
+            };
+            let plan = |disk_bytes| {
+                let mut head = [0; HEAD_BYTES];
+                file.read_exact_at(&mut head, 0).unwrap();
+                gpt::plan(&head, disk_bytes, 1).unwrap().unwrap()
+            };
+            file.set_len(16 << 20).unwrap();
+            fdisk(b"g\nn\n\n\n\nw\n");
+            // The first attempt ends with the entries in their spare place.
+            for (disk_bytes, writes) in [(64 << 20, 4), (128 << 20, usize::MAX), (8 << 40, usize::MAX)] {
+                file.set_len(disk_bytes).unwrap();
+                for (at, bytes) in plan(disk_bytes).writes.into_iter().take(writes) {
+                    for (part, at) in bytes.chunks(sector).zip((at..).step_by(sector)) {
+                        file.write_all_at(part, at).unwrap();
+                        plan(2 * disk_bytes);
+                    }
+                }
+                assert_eq!(plan(2 * disk_bytes).old_partition_length, disk_bytes - (2 << 20));
+                let said = fdisk(b"v\nq\n");
+                assert!(said.contains("No errors detected") && !said.contains("corrupt"), "{said}");
+            }
+        }
     }
 }
