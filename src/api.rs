@@ -61,6 +61,7 @@ pub struct Node {
     pub firewall: Firewall,
     pub clock: tokio::sync::watch::Receiver<String>,
     pub secure_boot: bool,
+    pub tpm_use: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.

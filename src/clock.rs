@@ -1,5 +1,7 @@
 //! Keeps the wall clock right, by SNTP. It is stepped only while WireGuard is down, whose peers reject a handshake that seems older than
-//! the last; after that it is slewed. Servers are not authenticated, so most of those that answer must agree.
+//! the last; after that it is slewed. Most of the servers that answer must agree: without NTS, nothing else speaks for them.
+
+mod nts;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -35,6 +37,8 @@ const ALONE_MAX: f64 = 15.0 * 3600.0;
 pub struct Clock {
     /// Of `agent.toml`; those of the lease are asked as well.
     pub servers: Vec<String>,
+    /// Nothing else is believed then, or blocking one port would switch it off.
+    pub nts: bool,
     /// The verified image's own date, before which it cannot be.
     pub floor: SystemTime,
     pub mesh: Arc<KernelMesh>,
@@ -80,7 +84,10 @@ impl Clock {
             };
             let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
             let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
-            let corrected = self.correct(ask(leased.chain(self.servers.clone()), patience).await);
+            let corrected = self.correct(match self.nts {
+                true => nts::ask(&self.servers, patience + 2 * PATIENCE).await,
+                false => ask(leased.chain(self.servers.clone()), patience).await,
+            });
             if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING) {
                 facts.raise_alarm("the clock is far from the time servers'; a reboot sets it");
             }

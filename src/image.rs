@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use orama_slots::Slot;
 use orama_slots::verity::{RunningSlotError, running_slot};
@@ -14,7 +14,7 @@ pub struct Image {
     /// `IMAGE_VERSION` of os-release.
     pub version: Arc<str>,
     pub slot: Slot,
-    /// That of its files: not after it was made.
+    /// That of its sources, signed with the release: not after it was made.
     pub date: SystemTime,
     /// Whether the firmware checked what it started.
     pub secure_boot: bool,
@@ -34,7 +34,8 @@ pub enum ImageError {
 pub fn read() -> Result<Image, ImageError> {
     let release = std::fs::read_to_string(Path::new(OS_RELEASE)).map_err(ImageError::Release)?;
     let version = version_in(&release).ok_or(ImageError::NoVersion)?.into();
-    let date = std::fs::metadata(OS_RELEASE).and_then(|file| file.modified()).map_err(ImageError::Release)?;
+    let seconds = release.lines().find_map(|line| line.strip_prefix("ORAMA_SOURCE_DATE=")?.parse().ok());
+    let date = UNIX_EPOCH + Duration::from_secs(seconds.unwrap_or(0));
     Ok(Image {
         version,
         date,

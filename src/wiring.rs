@@ -57,6 +57,8 @@ const GATEWAY_SERVICE: &str = "gateway";
 const GATEWAY_SOCKET: &str = "/run/orama/gateway/agent.sock";
 /// Number of the data partition: the last of the image's four.
 const DATA_PARTITION: u32 = 4;
+/// Only a TPM 2.0 has it.
+const TPM: &str = "/dev/tpmrm0";
 const ARCH: &str = "amd64";
 /// A name that the kernel makes for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -88,15 +90,21 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
     let mesh = Arc::new(KernelMesh::behind(firewall.clone()));
     let uplink = bring_up_network(&config, &console);
     let (state, clock) = watch::channel("not synchronized yet".to_owned());
-    let keeper =
-        Clock { servers: config.time.servers.clone(), floor: image.date, mesh: Arc::clone(&mesh), state };
+    let keeper = Clock {
+        servers: config.time.servers.clone(),
+        nts: config.time.nts,
+        floor: image.date,
+        mesh: Arc::clone(&mesh),
+        state,
+    };
     actix_rt::spawn(keeper.keep(uplink.clone(), registry.facts.clone(), Arc::clone(&console)));
     let escalate = {
         let power = Arc::clone(&power);
         move |gave_up: GaveUp| power.reboot(&gave_up.to_string())
     };
-    let volume: Arc<dyn DataVolume> =
-        Arc::new(LuksVolume::new(&disk.data, VOLUME_ROOT).growing(&disk.disk, DATA_PARTITION));
+    let luks = LuksVolume::new(&disk.data, VOLUME_ROOT).growing(&disk.disk, DATA_PARTITION);
+    let luks = Arc::new(luks.with_tpm(TPM, config.tpm.seal));
+    let volume: Arc<dyn DataVolume> = luks.clone();
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
     let header = Header { record: Record::new(Arc::clone(&volume), owner), volume: Arc::clone(&volume) };
     let common = start_services(&registry, policies, &roster, &console, escalate.clone())?;
@@ -127,6 +135,7 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
         firewall,
         clock,
         secure_boot: image.secure_boot,
+        tpm_use: Arc::new(move || luks.tpm_use()),
     };
     actix_rt::spawn(serve_api(node));
     start_updates(&registry, &config, &image, &disk, &console, escalate.clone())?;

@@ -31,7 +31,7 @@ const UNSAFE_FILES: [&str; 22] = [
 ];
 
 /// Workspace crates that programs around the node may use.
-const FOR_CLUSTER: [&str; 9] = [
+const FOR_CLUSTER: [&str; 10] = [
     "orama-failure",
     "orama-http",
     "orama-protocol",
@@ -40,6 +40,7 @@ const FOR_CLUSTER: [&str; 9] = [
     "orama-policy",
     "orama-release",
     "orama-sandbox",
+    "orama-volume",
     "orama-wallet",
 ];
 
@@ -67,8 +68,12 @@ impl Package {
     /// Names of all dependencies of any kind.
     fn dependencies(&self) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
-        for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            if let Some(table) = self.manifest.get(section).and_then(toml::Value::as_table) {
+        let targets = self.manifest.get("target").and_then(toml::Value::as_table);
+        let of_targets = targets.into_iter().flatten().map(|(_, target)| target.get("dependencies"));
+        let sections =
+            ["dependencies", "dev-dependencies", "build-dependencies"].map(|name| self.manifest.get(name));
+        for section in of_targets.chain(sections) {
+            if let Some(table) = section.and_then(toml::Value::as_table) {
                 names.extend(table.keys().cloned());
             }
         }

@@ -253,6 +253,8 @@ fn held_is_genuine(volume: &dyn DataVolume, mac_key: &MacKey) -> Result<(), Moun
             sealed.verify(mac_key).map_err(|mismatch| MountProblem::HeldEdited(mismatch.into()))
         }
         Err(ProbeError::Damaged { source, .. }) => Err(MountProblem::HeldEdited(source.into())),
-        Err(error @ (ProbeError::Read { .. } | ProbeError::Export { .. })) => Err(MountProblem::Held(error)),
+        Err(error @ (ProbeError::Read { .. } | ProbeError::Export { .. } | ProbeError::Sealed(_))) => {
+            Err(MountProblem::Held(error))
+        }
     }
 }

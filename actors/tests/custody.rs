@@ -243,6 +243,7 @@ fn genesis(base: &Path) -> VolumeKey {
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        state_key: None,
         custody: Custody::wallet(),
         sealed_key: Some("04c0ffee".into()),
     };

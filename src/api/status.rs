@@ -48,6 +48,7 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         uptime_seconds: uptime_seconds() as u64,
         slot: node.slot.into(),
         secure_boot: node.secure_boot,
+        tpm: (node.tpm_use)(),
         clock: node.clock.borrow().clone(),
         firewall: node.firewall.rules(),
         wireguard: state.wireguard,

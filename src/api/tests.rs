@@ -42,6 +42,7 @@ fn node() -> Node {
         firewall: Default::default(),
         clock: tokio::sync::watch::channel(String::new()).1,
         secure_boot: false,
+        tpm_use: std::sync::Arc::new(String::new),
     }
 }
 

@@ -42,6 +42,7 @@ fn state() -> EarlyState {
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        state_key: None,
         custody: Custody::wallet(),
         sealed_key: Some("04".into()),
     }

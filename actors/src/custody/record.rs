@@ -336,6 +336,11 @@ fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, Record
         // Power went between the commit and the removal.
         forget_kept_keys(volume, shares.generation());
     }
+    if volume.can_seal(&state)
+        && let Err(error) = volume.write_early_state(&state, &mac_key)
+    {
+        tracing::error!("cannot seal the early state to the TPM: {}", describe(&error));
+    }
     Ok(Kept { state, mac_key })
 }
 

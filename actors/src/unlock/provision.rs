@@ -211,6 +211,12 @@ impl Work<'_> {
             .blocking((setup, mac_key), |volume, (setup, mac_key)| write_files(volume, setup, mac_key))
             .await?;
 
+        let owner = match plan {
+            Plan::Seal(owner) => Some(owner),
+            Plan::Share(_) => recovery.as_ref().map(|recovery| recovery.owner),
+        };
+        let state_key = owner.map(|owner| seal_key(&owner, &orama_volume::state_key(&key)));
+        let state_key = state_key.transpose().map_err(ProvisionError::Seal)?;
         let sealed = recovery.map(|recovery| {
             let sealed = seal_key(&recovery.owner, key.expose());
             sealed.map(|sealed| (recovery.give, sealed)).map_err(ProvisionError::Seal)
@@ -227,7 +233,7 @@ impl Work<'_> {
         }
         self.begin("writing the record of enrollment");
         let said = kept.said.clone();
-        let (state, token) = record(setup, volume_uuid, kept)?;
+        let (state, token) = record(setup, volume_uuid, kept, state_key)?;
         // From here on the shares stay where they are: a write that fails may have reached the disk all the same.
         self.stored = None;
         self.blocking((state, mac_key), |volume, (state, mac_key)| commit(volume, state, mac_key)).await?;
@@ -341,6 +347,7 @@ fn record(
     setup: NodeSetup,
     volume_uuid: [u8; 16],
     kept: Kept,
+    state_key: Option<String>,
 ) -> Result<(EarlyState, AgentToken), ProvisionError> {
     let private_key = PrivateKeyText::new(setup.private_key.to_base64()).map_err(ProvisionError::Record)?;
     let state = EarlyState {
@@ -357,6 +364,7 @@ fn record(
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        state_key,
         custody: kept.custody,
         sealed_key: kept.sealed_key,
         first: setup.first,

@@ -33,6 +33,8 @@ mod recovery;
 mod refusals;
 mod several;
 mod status;
+#[cfg(target_os = "linux")]
+mod unseal;
 pub mod update;
 
 #[derive(Subcommand)]
@@ -50,6 +52,12 @@ pub enum NodeCommand {
     Enroll(Box<EnrollArgs>),
     /// Opens the data volume of a node with its owner's wallet: the first node of a cluster, or by a recovery key.
     Unlock(genesis::UnlockArgs),
+    /// Lets a node boot again whose TPM is gone or was cleared, or whose Secure Boot settings changed; needs cryptsetup.
+    ///
+    /// In a rescue system, copy the first 4 MiB of the partition `orama-data` into a file. Run this on the file where your wallet is, write
+    /// it back, and delete it: it holds the node's WireGuard key now. The node then seals its early state to the TPM that it finds.
+    #[cfg(target_os = "linux")]
+    Unseal(unseal::UnsealArgs),
     /// Shows what a node is doing: phase, key shares, services, WireGuard peers; exits with 1 when it is not healthy.
     Status {
         #[command(flatten)]
@@ -241,6 +249,8 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Enroll(args) if args.genesis.genesis => genesis::enroll(*args, output),
         NodeCommand::Enroll(args) => enroll::run(*args, &connection.without_need_of_key()?, output),
         NodeCommand::Unlock(args) => genesis::unlock(args, output),
+        #[cfg(target_os = "linux")]
+        NodeCommand::Unseal(args) => unseal::run(&args, output),
         NodeCommand::Status { nodes, network } => {
             let gateway = connection.with_key()?;
             nodes.each(&gateway, output, |node, _| manage::status(node, network, &gateway, output))

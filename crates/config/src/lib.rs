@@ -41,6 +41,21 @@ pub struct Config {
     pub update: Update,
     #[serde(default)]
     pub time: Time,
+    #[serde(default)]
+    pub tpm: Tpm,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Tpm {
+    /// Whether a node seals its early state to a TPM. One that has done so goes on.
+    pub seal: bool,
+}
+
+impl Default for Tpm {
+    fn default() -> Self {
+        Self { seal: true }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -48,12 +63,16 @@ pub struct Config {
 pub struct Time {
     /// Names or IPv4 addresses of NTP servers, beside those of the DHCP lease.
     pub servers: Vec<String>,
+    /// Only these are asked, and by NTS.
+    #[serde(default)]
+    pub nts: bool,
 }
 
 /// Of four operators, none of whom smears leap seconds.
 impl Default for Time {
     fn default() -> Self {
         Self {
+            nts: false,
             servers: ["time.cloudflare.com", "time.nist.gov", "ptbtime1.ptb.de", "ntp.se"]
                 .map(String::from)
                 .into(),

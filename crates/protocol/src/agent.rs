@@ -64,6 +64,9 @@ pub struct Status {
     /// Whether the firmware checked the signatures of what it started.
     #[serde(default)]
     pub secure_boot: bool,
+    /// Whether the machine has a TPM and the early state is sealed to it, for a person.
+    #[serde(default)]
+    pub tpm: String,
     /// How the clock compared with the time servers when they were last asked, for a person.
     #[serde(default)]
     pub clock: String,

@@ -7,7 +7,7 @@ use orama_keyshare::VolumeKey;
 
 use crate::{
     EarlyState, EarlyStateError, GrowError, Held, HeldError, LeaveError, MacKey, RandomError, RunError,
-    SealedRecord,
+    SealedRecord, TpmError,
 };
 
 /// The node's data volume. Every call blocks; a call is never made from an async thread.
@@ -44,6 +44,11 @@ pub trait DataVolume: Send + Sync {
 
     /// Replaces the record in the header; when it returns, the record is on the disk. A crash leaves old or new.
     fn write_early_state(&self, state: &EarlyState, mac_key: &MacKey) -> Result<(), WriteStateError>;
+
+    /// Whether the record is stored in the clear, and writing it again would seal it to a TPM.
+    fn can_seal(&self, _state: &EarlyState) -> bool {
+        false
+    }
 
     /// What the header holds for others, believed only as far as giving it out needs until it is verified. `None`: it
     /// holds nothing.
@@ -98,6 +103,8 @@ pub enum Damage {
     PayloadEncoding(#[source] base64::DecodeError),
     #[error("the token's mac is not 64 lowercase hex digits")]
     MacEncoding,
+    #[error("the token's payload does not decrypt")]
+    Ciphertext,
     #[error("the early state in the token is not usable")]
     State(#[source] EarlyStateError),
     #[error("the token belongs to volume {token}, the header is of volume {header}")]
@@ -118,6 +125,8 @@ pub enum ProbeError {
         #[source]
         source: RunError,
     },
+    #[error("cannot unseal the early state (undo the change, or see `orama node unseal --help`)")]
+    Sealed(#[source] TpmError),
     /// Neither blank nor enrolled: a person has to look at it.
     #[error("the header of {device} is damaged")]
     Damaged {
@@ -251,6 +260,8 @@ pub enum CloseError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum WriteStateError {
+    #[error("cannot encrypt the early state")]
+    Random(#[source] RandomError),
     #[error("the early state is not fit to be written")]
     State(#[source] EarlyStateError),
     #[error("the record is for volume {state}, {device} is volume {header}")]
@@ -279,4 +290,14 @@ pub enum WriteStateError {
     },
     #[error("the header of {device} differs from what was just written to it")]
     NotStored { device: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum UnsealError {
+    #[error(transparent)]
+    Probe(#[from] ProbeError),
+    #[error("{device} holds no early state that is sealed to a TPM")]
+    NotSealed { device: String },
+    #[error(transparent)]
+    Write(#[from] WriteStateError),
 }

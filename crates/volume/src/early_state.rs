@@ -53,6 +53,8 @@ pub struct EarlyState {
     pub cluster: Option<String>,
     /// Machines that this owner dismissed, the latest last: never peers again.
     pub dismissed: Vec<Dismissed>,
+    /// [`crate::state_key`], sealed to the owner's wallet. Without this way back, nothing is sealed to a TPM.
+    pub state_key: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +174,7 @@ impl EarlyState {
             first: self.first,
             cluster: self.cluster.as_deref(),
             dismissed: &self.dismissed,
+            state_key: self.state_key.as_deref(),
         };
         serde_json::to_writer(&mut *bytes, &record).map_err(EarlyStateError::Syntax)?;
         if bytes.len() > PAYLOAD_LIMIT_BYTES {
@@ -205,6 +208,7 @@ impl EarlyState {
             return Err(EarlyStateError::ListenPort);
         }
         self.check_custody()?;
+        self.state_key.iter().try_for_each(|key| length("state_key", key, MAX_SEALED_KEY_BYTES))?;
         count("wireguard.peers", self.wireguard.peers.len())?;
         let allowed_ips = self.wireguard.peers.iter().map(|peer| peer.allowed_ips.len()).sum();
         count("wireguard.peers[..].allowed_ips", allowed_ips)?;
@@ -274,6 +278,7 @@ fn decode_current(payload: &[u8]) -> Result<EarlyState, EarlyStateError> {
         first: record.first,
         cluster: record.cluster,
         dismissed: record.dismissed,
+        state_key: record.state_key,
     })
 }
 
@@ -319,6 +324,8 @@ struct RecordOut<'a> {
     cluster: Option<&'a str>,
     #[serde(skip_serializing_if = "<[Dismissed]>::is_empty")]
     dismissed: &'a [Dismissed],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state_key: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -356,6 +363,7 @@ struct RecordIn {
     cluster: Option<String>,
     #[serde(default)]
     dismissed: Vec<Dismissed>,
+    state_key: Option<String>,
 }
 
 #[derive(Deserialize)]

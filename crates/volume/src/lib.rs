@@ -4,6 +4,7 @@
 
 #![deny(unsafe_code)]
 
+mod binding;
 mod commands;
 mod data_volume;
 #[cfg(feature = "stand-in")]
@@ -19,13 +20,15 @@ mod mapper;
 mod mounting;
 mod program;
 mod seal;
+mod tpm;
 mod uuid;
 pub mod vault;
 
+pub use binding::state_key;
 pub use commands::Programs;
 pub use data_volume::{
     CloseError, Damage, DataVolume, FilesystemError, FormatError, MountError, OpenError, Probe, ProbeError,
-    WriteStateError,
+    UnsealError, WriteStateError,
 };
 #[cfg(feature = "stand-in")]
 pub use directory::{CrashPoint, DirectoryVolume};
@@ -40,4 +43,5 @@ pub use leaving::LeaveError;
 pub use luks::{DEFAULT_MAPPER_NAME, LuksVolume};
 pub use program::RunError;
 pub use seal::{MacKey, MacMismatch, RandomError, SealedRecord};
+pub use tpm::TpmError;
 pub use uuid::uuid_text;

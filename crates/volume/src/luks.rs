@@ -8,13 +8,14 @@ use std::sync::{Mutex, PoisonError};
 
 use orama_keyshare::VolumeKey;
 
+use crate::binding::Binding;
 use crate::commands::{
     CRYPTSETUP_TIMEOUT, DUMP_LIMIT_BYTES, EXIT_WRONG_KEY, LOCK_DIRECTORY, MKFS_TIMEOUT, Programs,
     luks_format, make_lock_directory, mkfs_ext4,
 };
 use crate::header::{self, HELD_SLOT, Leftover, NODE_SLOT};
 use crate::program::{Finished, Run};
-use crate::seal::{HELD_TOKEN_TYPE, TOKEN_LIMIT_BYTES, TOKEN_TYPE};
+use crate::seal::{HELD_TOKEN_TYPE, TOKEN_LIMIT_BYTES};
 use crate::uuid::{uuid_text, version_4};
 use crate::{
     CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Growth, Held, LeaveError,
@@ -22,6 +23,7 @@ use crate::{
     grow_data_partition, leaving, mapper, mounting,
 };
 
+mod bound;
 mod tokens;
 
 /// Name of the opened volume under /dev/mapper.
@@ -37,6 +39,9 @@ pub struct LuksVolume {
     grows: Option<(PathBuf, u32)>,
     /// Held by whoever writes the header: a write that is under way must not undo an erasure.
     writing: Mutex<()>,
+    binding: Mutex<Binding>,
+    /// Apart from it, as status must not wait for a slow TPM.
+    tpm_use: Mutex<String>,
 }
 
 impl LuksVolume {
@@ -49,6 +54,8 @@ impl LuksVolume {
             programs: Programs::default(),
             grows: None,
             writing: Mutex::new(()),
+            binding: Mutex::default(),
+            tpm_use: Mutex::default(),
         }
     }
 
@@ -137,13 +144,14 @@ impl LuksVolume {
         })
     }
 
-    fn key_checked(&self, finished: Result<Finished, RunError>) -> Result<(), OpenError> {
+    fn key_checked(&self, key: &VolumeKey, finished: Result<Finished, RunError>) -> Result<(), OpenError> {
         let run = |source| OpenError::Run { device: self.device_name(), source };
         let finished = finished.map_err(run)?;
         if finished.code == EXIT_WRONG_KEY {
             return Err(OpenError::WrongKey { device: self.device_name() });
         }
         finished.success(&self.programs.cryptsetup).map_err(run)?;
+        self.binding().learn(key);
         Ok(())
     }
 
@@ -204,7 +212,7 @@ impl DataVolume for LuksVolume {
                 export.stdout
             }
         };
-        let (state, sealed) = SealedRecord::from_token_json(&token).map_err(|source| self.damaged(source))?;
+        let (state, sealed) = self.read_record(&token)?;
         // Read again: cryptsetup has by now repaired a first copy that was broken.
         let header_uuid = self.read_header().map_err(read)?.and_then(|found| found.uuid);
         if header_uuid != Some(state.volume_uuid) {
@@ -245,6 +253,7 @@ impl DataVolume for LuksVolume {
             .and_then(|finished| finished.success(&self.programs.cryptsetup))
             .map_err(|source| FormatError::Run { device: device.clone(), source })?;
         self.sync_device().map_err(write)?;
+        self.binding().learn(key);
         Ok(uuid)
     }
 
@@ -252,7 +261,7 @@ impl DataVolume for LuksVolume {
         let device = self.device_name();
         let arguments =
             ["open", "--test-passphrase", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device];
-        self.key_checked(self.cryptsetup(&arguments, key.expose(), 4096))
+        self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
     }
 
     fn open(&self, key: &VolumeKey) -> Result<(), OpenError> {
@@ -271,7 +280,7 @@ impl DataVolume for LuksVolume {
             .map_err(|source| OpenError::LockDirectory { path: LOCK_DIRECTORY.to_owned(), source })?;
         let name = &self.mapper_name;
         let arguments = ["open", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device, name];
-        self.key_checked(self.cryptsetup(&arguments, key.expose(), 4096))
+        self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
     }
 
     fn make_filesystem(&self) -> Result<(), FilesystemError> {
@@ -335,7 +344,11 @@ impl DataVolume for LuksVolume {
 
     fn write_early_state(&self, state: &EarlyState, mac_key: &MacKey) -> Result<(), WriteStateError> {
         let sealed = SealedRecord::seal(state, mac_key).map_err(WriteStateError::State)?;
-        self.import_token(NODE_SLOT, state.volume_uuid, &sealed.token_json(TOKEN_TYPE))
+        self.write_record(state, sealed)
+    }
+
+    fn can_seal(&self, state: &EarlyState) -> bool {
+        self.tpm_use() != bound::SEALED && self.binding().seal(state).is_ok()
     }
 
     fn read_held(&self) -> Result<Option<(Held, SealedRecord)>, ProbeError> {

@@ -16,8 +16,9 @@ use crate::{Damage, EarlyState, EarlyStateError, Held};
 pub(crate) const TOKEN_TYPE: &str = "orama-node";
 /// And of what is held for others.
 pub(crate) const HELD_TOKEN_TYPE: &str = "orama-held";
-/// Version of the token object.
+/// Versions of the token object: without a TPM, and with one.
 const TOKEN_VERSION: u32 = 1;
+const TPM_TOKEN_VERSION: u32 = 2;
 /// Longest token of held shares in bytes: the base64 of its payload, and the object around it.
 pub(crate) const HELD_TOKEN_LIMIT_BYTES: usize = crate::HELD_LIMIT_BYTES.div_ceil(3) * 4 + 256;
 /// Longest token in bytes: the JSON area of a 1 MiB metadata area.
@@ -58,9 +59,18 @@ impl MacKey {
     }
 }
 
+/// Who gives the key of a payload that is encrypted.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Locks {
+    /// Base64 of what the TPM unseals.
+    pub tpm: String,
+    /// The early state's `state_key`.
+    pub owner: String,
+}
+
 /// The exact payload bytes that a header carried, with their MAC.
 pub struct SealedRecord {
-    payload: Zeroizing<Vec<u8>>,
+    pub(crate) payload: Zeroizing<Vec<u8>>,
     mac: [u8; 32],
 }
 
@@ -85,24 +95,33 @@ impl SealedRecord {
 
     /// The token as it is imported; cryptsetup keeps member order and spacing.
     pub(crate) fn token_json(&self, kind: &str) -> Zeroizing<Vec<u8>> {
+        self.token_json_as(kind, None)
+    }
+
+    pub(crate) fn token_json_as(&self, kind: &str, key: Option<Locks>) -> Zeroizing<Vec<u8>> {
+        let version = if key.is_some() { TPM_TOKEN_VERSION } else { TOKEN_VERSION };
         let payload = Zeroizing::new(STANDARD.encode(&*self.payload));
         let mut json = Zeroizing::new(Vec::with_capacity(payload.len() + 256));
-        let token =
-            TokenOut { kind, keyslots: [], version: TOKEN_VERSION, payload: &payload, mac: hex(&self.mac) };
+        let token = TokenOut { kind, keyslots: [], version, payload: &payload, mac: hex(&self.mac), key };
         serde_json::to_writer(&mut *json, &token).expect("text and numbers always have a JSON form");
         json
     }
 
+    /// With its payload as it is stored.
+    pub(crate) fn stored(json: &[u8]) -> Result<(Self, Option<Locks>), Damage> {
+        Self::parse(json, TOKEN_TYPE, TOKEN_LIMIT_BYTES, |what| Damage::UnexpectedToken { what })
+    }
+
+    #[cfg(feature = "stand-in")]
     pub(crate) fn from_token_json(json: &[u8]) -> Result<(EarlyState, Self), Damage> {
-        let unexpected = |what| Damage::UnexpectedToken { what };
-        let sealed = Self::parse(json, TOKEN_TYPE, TOKEN_LIMIT_BYTES, unexpected)?;
+        let (sealed, _) = Self::stored(json)?;
         let state = EarlyState::decode(&sealed.payload).map_err(Damage::State)?;
         Ok((state, sealed))
     }
 
     pub(crate) fn held_from_token_json(json: &[u8]) -> Result<(Held, Self), Damage> {
         let unexpected = |what| Damage::NotHeld { what };
-        let sealed = Self::parse(json, HELD_TOKEN_TYPE, HELD_TOKEN_LIMIT_BYTES, unexpected)?;
+        let (sealed, _) = Self::parse(json, HELD_TOKEN_TYPE, HELD_TOKEN_LIMIT_BYTES, unexpected)?;
         let held = Held::decode(&sealed.payload).map_err(Damage::Held)?;
         Ok((held, sealed))
     }
@@ -112,7 +131,7 @@ impl SealedRecord {
         kind: &str,
         limit: usize,
         unexpected: impl Fn(String) -> Damage,
-    ) -> Result<Self, Damage> {
+    ) -> Result<(Self, Option<Locks>), Damage> {
         if json.len() > limit {
             return Err(Damage::TokenTooLong { limit });
         }
@@ -121,14 +140,15 @@ impl SealedRecord {
             let found: String = head.kind.chars().take(64).collect();
             return Err(unexpected(format!("a token of type {found:?}")));
         }
-        match head.version {
-            Some(version) if version == u64::from(TOKEN_VERSION) => {}
-            found => return Err(Damage::TokenVersion { found: found.unwrap_or(0), known: TOKEN_VERSION }),
+        let known = if kind == TOKEN_TYPE { TPM_TOKEN_VERSION } else { TOKEN_VERSION };
+        let found = head.version.unwrap_or(0);
+        if !(1..=u64::from(known)).contains(&found) {
+            return Err(Damage::TokenVersion { found, known });
         }
         let token: TokenIn = serde_json::from_slice(json).map_err(Damage::TokenSyntax)?;
         let payload = Zeroizing::new(STANDARD.decode(token.payload).map_err(Damage::PayloadEncoding)?);
         let mac = parse_hex(token.mac).ok_or(Damage::MacEncoding)?;
-        Ok(Self { payload, mac })
+        Ok((Self { payload, mac }, token.key))
     }
 }
 
@@ -140,6 +160,8 @@ struct TokenOut<'a> {
     version: u32,
     payload: &'a str,
     mac: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<Locks>,
 }
 
 /// What is read first, so that a newer version is named instead of its unknown members.
@@ -162,6 +184,7 @@ struct TokenIn<'a> {
     /// Borrowed: base64 needs no JSON escapes, and a borrowed text leaves no copy of the private key.
     payload: &'a str,
     mac: &'a str,
+    key: Option<Locks>,
 }
 
 #[cfg(test)]
@@ -207,6 +230,7 @@ mod tests {
             peers_revision: 7,
             gone: Vec::new(),
             dismissed: Vec::new(),
+            state_key: None,
             custody: Custody::shared(
                 ShareSet::new(1, Threshold::for_guardians(3).unwrap(), [1, 2, 3].map(holder).into()).unwrap(),
             ),

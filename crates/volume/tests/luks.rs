@@ -196,8 +196,8 @@ fn tokens_that_are_not_ours_are_damage() {
     check(&|token| token["type"] = "clevis".into(), |damage| {
         matches!(damage, Damage::UnexpectedToken { .. })
     });
-    check(&|token| token["version"] = 2.into(), |damage| {
-        matches!(damage, Damage::TokenVersion { found: 2, .. })
+    check(&|token| token["version"] = 3.into(), |damage| {
+        matches!(damage, Damage::TokenVersion { found: 3, .. })
     });
     check(&|token| token["extra"] = "x".repeat(300_000).into(), |damage| {
         matches!(damage, Damage::TokenSyntax(_))
@@ -480,4 +480,23 @@ fn a_record_that_is_cut_off_while_it_is_replaced_is_old_or_new() {
     file.volume.test_key(&volume_key(1)).unwrap();
     assert!(killed > 0, "no round killed cryptsetup before its end: the delays are all too long");
     println!("killed in {killed} of 40 rounds, old record kept in {kept}");
+}
+
+/// `/dev/null` is a TPM that answers nothing; a real one is in `tpm.rs` and in the scenario `secure_boot`.
+#[test]
+fn without_a_way_back_or_a_working_tpm_the_early_state_stays_readable_and_status_says_why() {
+    let (file, uuid) = FileVolume::enrolled();
+    for (tpm, wanted, state_key, says) in [
+        ("/nowhere", true, Some("ab"), "none"),
+        ("/dev/null", false, Some("ab"), "agent.toml"),
+        ("/dev/null", true, None, "without the owner's wallet"),
+        ("/dev/null", true, Some("ab"), "malformed"),
+    ] {
+        let volume = orama_volume::LuksVolume::new(file.device(), "/nowhere").with_tpm(tpm, wanted);
+        let state = orama_volume::EarlyState { state_key: state_key.map(String::from), ..state(uuid, 5) };
+        volume.test_key(&volume_key(1)).unwrap();
+        volume.write_early_state(&state, &mac_key(1)).unwrap();
+        assert!(volume.tpm_use().contains(says), "{}", volume.tpm_use());
+        assert_eq!(enrolled(&file).0.state_key, state.state_key);
+    }
 }

@@ -20,6 +20,9 @@ pub fn render(status: &Status) -> String {
     let slot = printable(&status.slot, 16);
     line(&mut shown, "image", &format!("{} in slot {slot}", printable(&status.version, WORDS)));
     line(&mut shown, "boot", if status.secure_boot { "Secure Boot is on" } else { "Secure Boot is off" });
+    if !status.tpm.is_empty() {
+        line(&mut shown, "TPM", &printable(&status.tpm, WORDS));
+    }
     line(&mut shown, "clock", &printable(&status.clock, WORDS));
     let agent = &status.agent;
     let root = match agent.root_processes {
@@ -192,6 +195,7 @@ mod tests {
             uptime_seconds: 75,
             slot: "a".into(),
             secure_boot: false,
+            tpm: String::new(),
             clock: String::new(),
             firewall: vec![],
             wireguard: None,

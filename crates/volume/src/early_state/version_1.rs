@@ -56,6 +56,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<EarlyState, EarlyStateError> {
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        state_key: None,
         custody: Custody::shared(record.shares),
         sealed_key: None,
         first: None,

@@ -1,0 +1,30 @@
+//! `orama node unseal`: frees a node's header from a TPM that no longer opens it. On a file, as such a node cannot join the mesh.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use orama_volume::LuksVolume;
+
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
+
+#[derive(Args)]
+pub struct UnsealArgs {
+    /// The node's data partition, or a copy of its first 4 MiB; it is changed in place.
+    header: PathBuf,
+    #[command(flatten)]
+    wallet: WalletArgs,
+}
+
+pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
+    let failed = |error| Failure::because(Exit::Failed, &error);
+    let volume = LuksVolume::new(&args.header, PathBuf::new());
+    let sealed = volume.state_key_for_owner().map_err(failed)?;
+    // It becomes an argument of the wallet's program, and comes from a disk that others could write.
+    orama_wallet::sealed_from_text(&sealed).map_err(|error| Failure::because(Exit::Failed, &error))?;
+    let node_id = volume.unseal(Wallet::find(&args.wallet)?.open_key(&sealed)?).map_err(failed)?;
+    let json = serde_json::json!({ "status": "unsealed", "node_id": node_id });
+    output.answer(&json, &format!("{node_id} boots from {} without its former TPM", args.header.display()));
+    Ok(())
+}
