@@ -1,1 +1,23 @@
+# Our packages come from commits of the repository that this tree is in, so that
+# Buildroot vendors their dependencies when it downloads. No file can hold the
+# hash of its own commit; Cargo.lock and go.sum hold those of all the rest.
+ORAMA_REPOSITORY := $(abspath $(BR2_EXTERNAL_ORAMA_PATH)/..)
+
+# The last commit that changed the paths $(1).
+orama-commit = $(or \
+	$(shell git -C $(ORAMA_REPOSITORY) rev-list -1 HEAD -- $(1)), \
+	$(error cannot find a commit in $(ORAMA_REPOSITORY): build from a git clone))
+
+orama-install-service = $(INSTALL) -D -m 0755 -t $(TARGET_DIR)/opt/orama/bin $(1)
+
+# Without a proxy in the environment, Buildroot clones each module.
+ORAMA_GO_ENV = $(if $(GOPROXY),GOPROXY="$(GOPROXY)")
+
 include $(sort $(wildcard $(BR2_EXTERNAL_ORAMA_PATH)/package/*/*.mk))
+
+# For the image's bill of materials.
+define ORAMA_LIST_PACKAGES
+	printf '%s %s\n' $(foreach p,$(sort $(filter-out host-%,$(PACKAGES))), \
+		$(addprefix $(p) ,$($(call UPPERCASE,$(p))_VERSION))) > $(BINARIES_DIR)/packages.txt
+endef
+TARGET_FINALIZE_HOOKS += ORAMA_LIST_PACKAGES

@@ -22,7 +22,7 @@ pub enum Image {
     Twins,
     /// The product with rqlite and the gateway with its registry as its only services.
     Small,
-    /// The small one as a release is compiled: for how much memory the agent takes, and which keys are left in it.
+    /// The small one as a release is compiled, and by the recipes for Buildroot: for how much memory the agent takes, and which keys are left in it.
     Shipped,
     /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
@@ -40,6 +40,8 @@ pub enum Image {
     Metal,
     /// What comes after that, signed with the same key.
     SignedNext,
+    /// No services, for a disk with sectors of 4096 bytes.
+    LargeSectors,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +59,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 12] = [
+    pub const ALL: [Image; 13] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -70,6 +72,7 @@ impl Image {
         Image::Abuse,
         Image::Metal,
         Image::SignedNext,
+        Image::LargeSectors,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -83,7 +86,7 @@ impl Image {
             | Image::BadPolicy
             | Image::Next
             | Image::Broken => 320,
-            Image::Cluster | Image::Abuse | Image::Metal | Image::SignedNext => 512,
+            Image::Cluster | Image::Abuse | Image::Metal | Image::SignedNext | Image::LargeSectors => 512,
         }
     }
 }
@@ -120,6 +123,7 @@ impl Artifacts {
             Image::Abuse => "abuse.img",
             Image::Metal => "metal.img",
             Image::SignedNext => "signed-next.img",
+            Image::LargeSectors => "large-sectors.img",
         })
     }
 

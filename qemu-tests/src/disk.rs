@@ -118,7 +118,8 @@ impl Header {
 
     /// Puts the header back where it came from.
     pub fn put_back(&self, disk: &Path) -> Result<(), DiskError> {
-        copy(&self.path, 0, disk, self.extent.offset, self.extent.length)
+        let length = self.path.metadata().map_or(self.extent.length, |file| file.len());
+        copy(&self.path, 0, disk, self.extent.offset, length)
     }
 
     pub fn is_luks(&self) -> Result<bool, DiskError> {

@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, ClusterError, Plan};
 use crate::net::Namespace;
 use crate::node;
 use crate::operator::{Operator, OperatorError};
+use crate::outcome::OrFail;
 use crate::segment::SegmentError;
 use crate::vm::{Machine, MachineError};
 
@@ -124,4 +125,11 @@ impl Scenario {
     pub fn enrollment_is_closed(&self) -> bool {
         node::is_closed(self.network(), node::enrollment())
     }
+}
+
+/// Switched off, in a network where nobody else is.
+pub fn machine_alone(name: &str, image: Image) -> Machine {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let folder = artifacts.run_folder(name).or_fail();
+    Machine::new(Namespace::create().or_fail().into(), &folder, &artifacts.image(image).or_fail()).or_fail()
 }

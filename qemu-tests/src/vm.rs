@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 pub use console::{Console, ConsoleError, PANIC, uptime_seconds};
 use nix::sys::signal::Signal;
 use orama_wallet::statement::UtcSeconds;
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 
 use crate::net::Namespace;
 use crate::process::{Process, ProcessError};
@@ -50,7 +50,8 @@ impl Start {
         // On a busy host the kernel takes the timer for broken, and panics. With KVM it does not look either. What protects
         // from flaws of real processors costs an emulated one a tenth of each boot.
         command_line.push_str(" no_timer_check mitigations=off");
-        Ok(Self::Kernel { kernel: beside("kernel"), initrd: beside("initrd"), command_line })
+        let kernel = Some(beside("kernel.unpacked")).filter(|path| path.exists()).unwrap_or(beside("kernel"));
+        Ok(Self::Kernel { kernel, initrd: beside("initrd"), command_line })
     }
 }
 
@@ -95,6 +96,10 @@ pub struct Machine {
     disk_stalls: bool,
     uplink: Uplink,
     qemu: Option<Process>,
+    /// The folder of its TPM's state.
+    tpm: Option<PathBuf>,
+    /// With the folder of its socket, whose path must be short.
+    swtpm: Option<(Process, TempDir)>,
     console: Console,
     /// The machine's memory, when somebody is to look into it.
     memory: Option<NamedTempFile>,
@@ -123,6 +128,8 @@ pub enum MachineError {
     Off,
     #[error("QEMU")]
     Qemu(#[source] ProcessError),
+    #[error("cannot make a folder for the TPM")]
+    Tpm(#[source] std::io::Error),
     #[error("cannot make a file for the machine's memory")]
     Memory(#[source] std::io::Error),
     #[error("nobody asked for the machine's memory to be in a file")]
@@ -144,11 +151,13 @@ impl Machine {
             disk_stalls: false,
             uplink: Uplink::Own,
             qemu: None,
+            tpm: None,
+            swtpm: None,
             console: Console::new(folder.join("serial.log")),
             memory: None,
         };
         copy(image, &machine.disk())?;
-        copy(Path::new(FIRMWARE_VARIABLES), &machine.variables())?;
+        machine.reset_firmware()?;
         Ok(machine)
     }
 
@@ -160,6 +169,11 @@ impl Machine {
     /// From the next power-on.
     pub fn set_devices(&mut self, devices: Devices) {
         self.devices = devices;
+    }
+
+    /// From the next power-on it has the TPM of this name, or none.
+    pub fn set_tpm(&mut self, name: Option<&str>) {
+        self.tpm = name.map(|name| self.folder.join(name));
     }
 
     /// From the next power-on its clock is wrong by this.
@@ -218,7 +232,12 @@ impl Machine {
         self.folder.join("disk.img")
     }
 
-    fn variables(&self) -> PathBuf {
+    /// As from the factory: without keys for Secure Boot.
+    pub fn reset_firmware(&self) -> Result<(), MachineError> {
+        copy(Path::new(FIRMWARE_VARIABLES), &self.variables())
+    }
+
+    pub fn variables(&self) -> PathBuf {
         self.folder.join("firmware-variables.fd")
     }
 
@@ -235,7 +254,10 @@ impl Machine {
         if self.qemu.is_some() {
             return Err(MachineError::On);
         }
-        let command = self.command();
+        let mut command = self.command();
+        // The last one holds a lock on the state.
+        self.swtpm = None;
+        self.swtpm = self.tpm.as_deref().map(|state| attach_tpm(state, &mut command)).transpose()?;
         let log = self.folder.join("qemu.log");
         self.console.to_end()?;
         self.qemu = Some(Process::start("qemu", command, &log).map_err(MachineError::Qemu)?);
@@ -334,6 +356,21 @@ impl Machine {
         }
         command
     }
+}
+
+fn attach_tpm(state: &Path, qemu: &mut Command) -> Result<(Process, TempDir), MachineError> {
+    let folder = std::fs::create_dir_all(state).and_then(|()| TempDir::new()).map_err(MachineError::Tpm)?;
+    let socket = folder.path().join("socket");
+    let mut swtpm = Command::new("swtpm");
+    swtpm.args(["socket", "--tpm2", "--tpmstate", &format!("dir={}", state.display())]);
+    swtpm.args(["--ctrl", &format!("type=unixio,path={}", socket.display())]);
+    let mut swtpm = Process::start("swtpm", swtpm, &state.join("log")).map_err(MachineError::Qemu)?;
+    swtpm
+        .wait_until("its socket", Duration::from_secs(30), || socket.exists())
+        .map_err(MachineError::Qemu)?;
+    qemu.args(["-chardev", &format!("socket,id=swtpm,path={}", socket.display())]);
+    qemu.args(["-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]);
+    Ok((swtpm, folder))
 }
 
 /// A sparse copy: images are mostly holes.

@@ -1,15 +1,13 @@
 //! A damaged disk: with a flipped bit in the root file system the kernel stops, with one that does not answer the machine is
 //! reset, and there is never a running node.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::artifacts::Image;
 use qemu_tests::disk;
-use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::scenario::BOOT_LIMIT;
-use qemu_tests::vm::{Machine, PANIC, Start};
+use qemu_tests::scenario::{BOOT_LIMIT, machine_alone};
+use qemu_tests::vm::{PANIC, Start};
 
 #[test]
 fn one_flipped_bit_in_the_first_block_is_a_panic() {
@@ -24,10 +22,7 @@ fn flipped_bits_all_over_the_root_are_a_panic() {
 
 #[test]
 fn the_next_boot_tells_why_the_last_one_panicked() {
-    let artifacts = Artifacts::from_environment().or_fail();
-    let folder = artifacts.run_folder("verity-last-panic").or_fail();
-    let network = Arc::new(Namespace::create().or_fail());
-    let mut machine = Machine::new(network, &folder, &artifacts.image(Image::Small).or_fail()).or_fail();
+    let mut machine = machine_alone("verity-last-panic", Image::Small);
     // The kernel leaves its last words in the firmware's variables.
     machine.start_from(Start::Firmware);
     let rootfs = disk::partition(&machine.disk(), "orama-rootfs-a").or_fail();
@@ -46,20 +41,14 @@ fn the_next_boot_tells_why_the_last_one_panicked() {
 /// Else a release that hangs would hold the node until somebody comes: nothing counts a boot that does not end.
 #[test]
 fn a_boot_that_stands_still_is_reset() {
-    let artifacts = Artifacts::from_environment().or_fail();
-    let folder = artifacts.run_folder("verity-stalled").or_fail();
-    let network = Arc::new(Namespace::create().or_fail());
-    let mut machine = Machine::new(network, &folder, &artifacts.image(Image::Small).or_fail()).or_fail();
+    let mut machine = machine_alone("verity-stalled", Image::Small);
     machine.stall_disk();
     machine.power_on().or_fail();
     machine.wait_for("Initiating system reboot", BOOT_LIMIT).or_fail();
 }
 
 fn boots_into_a_panic(name: &str, every_bytes: u64) {
-    let artifacts = Artifacts::from_environment().or_fail();
-    let folder = artifacts.run_folder(name).or_fail();
-    let network = Arc::new(Namespace::create().or_fail());
-    let mut machine = Machine::new(network, &folder, &artifacts.image(Image::Small).or_fail()).or_fail();
+    let mut machine = machine_alone(name, Image::Small);
     let rootfs = disk::partition(&machine.disk(), "orama-rootfs-a").or_fail();
     let mut offset = 0;
     while offset < rootfs.length {

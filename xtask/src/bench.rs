@@ -4,6 +4,7 @@
 
 mod actors;
 mod cluster;
+mod debian;
 mod samples;
 mod spawn;
 mod unlock;
@@ -38,11 +39,14 @@ pub struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum What {
-    /// Agent start to all services spawned, against the whole boot and the floor.
+    /// Agent start to all services spawned, against the whole boot and the floor; an answering agent against Debian's sshd.
     Boot {
         /// How often each kind of boot is measured.
         #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=50))]
         runs: u32,
+        /// Only set these disk images against Debian, such as one out of Buildroot.
+        #[arg(long, value_name = "FILE")]
+        image: Vec<PathBuf>,
     },
     /// Starts in the sandbox against a bare process and other sandboxes; throughput of services inside and outside.
     Spawn(spawn::Arguments),
@@ -108,6 +112,12 @@ pub enum BenchError {
         #[source]
         source: std::io::Error,
     },
+    #[error("cannot make a Debian to compare with; that needs root")]
+    Debian(#[from] image::BackportsError),
+    #[error(transparent)]
+    Network(#[from] qemu_tests::net::NamespaceError),
+    #[error("the machine does not answer: see {0}")]
+    Silent(PathBuf),
     #[error("no time on the console line {0:?}")]
     NoTime(String),
     #[error("no rootfs_bytes_without_services in {0}")]
@@ -126,7 +136,8 @@ struct Boot {
 
 pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
     match &arguments.what {
-        What::Boot { runs } => boot(*runs),
+        What::Boot { runs, image } if image.is_empty() => boot(*runs),
+        What::Boot { runs, image } => debian::compare(image, *runs),
         What::Spawn(arguments) => Ok(spawn::run(arguments)?),
         What::Unlock(arguments) => Ok(unlock::run(arguments)?),
         What::Update(arguments) => Ok(update::run(arguments)?),
@@ -148,7 +159,8 @@ fn boot(runs: u32) -> Result<(), BenchError> {
     let floor = floor(&mut scenario, &built, &node)?;
     measure(&mut scenario, &node, &built, &floor, runs)?;
     println!("rootfs without services: {}", rootfs(&built)?);
-    Ok(())
+    drop(scenario);
+    debian::compare(&[built.image.disk], runs)
 }
 
 fn enroll(scenario: &mut Scenario) -> Result<Enrolled, BenchError> {
@@ -172,7 +184,7 @@ fn rootfs(built: &Built) -> Result<String, BenchError> {
     let text = std::fs::read(&path).map_err(|source| BenchError::File { path: path.clone(), source })?;
     let manifest: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
     let bytes = manifest["rootfs_bytes_without_services"].as_u64().ok_or(BenchError::Manifest(path))?;
-    Ok(limit(bytes, 16 << 20))
+    Ok(limit(bytes, image::ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES))
 }
 
 fn limit(bytes: u64, limit: u64) -> String {

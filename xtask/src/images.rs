@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use qemu_tests::artifacts::{Artifacts, Image as Kind};
 use qemu_tests::pki::PkiError;
 
-use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Signer};
+use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Sectors, Signer};
 use crate::workspace::{TestTarget, Workspace};
 
 /// How a machine in the private network finds its gateway: slirp shows the host at 10.0.2.2.
@@ -108,7 +108,15 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind]) -> Result<PathBuf, Imag
         let mut parts = None;
         for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind) && purpose_of(*kind) == purpose)
         {
-            build(workspace, &artifacts, kind, &mut parts)?;
+            let (image, options) = build(workspace, &artifacts, kind, &mut parts)?;
+            if kind == Kind::Shipped {
+                println!("the same by the recipes for Buildroot");
+                let output = artifacts.folder().join("buildroot");
+                image::buildroot::build(&options, &output)?;
+                let disk = output.join("images/oramaos").join(image.disk.file_name().unwrap_or_default());
+                unpack_kernel(&disk.with_file_name("kernel"))?;
+                place(&disk, &artifacts.image_path(kind))?;
+            }
         }
     }
     Ok(artifacts.folder().to_owned())
@@ -144,12 +152,12 @@ fn build(
 }
 
 /// QEMU starts a kernel that need not unpack itself two seconds sooner, for every boot of every scenario. One that is not
-/// packed with zstd stays as it is.
+/// packed with zstd gets no such copy.
 fn unpack_kernel(path: &Path) -> Result<(), ImagesError> {
     let failed = |source| ImagesError::File { path: path.to_owned(), source };
     let packed = fs::read(path).map_err(failed)?;
     match payload(&packed).map(zstd::decode_all) {
-        Some(Ok(kernel)) => fs::write(path, kernel).map_err(failed),
+        Some(Ok(kernel)) => fs::write(path.with_extension("unpacked"), kernel).map_err(failed),
         Some(Err(_)) | None => Ok(()),
     }
 }
@@ -172,6 +180,7 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::Next
         | Kind::Broken
         | Kind::Abuse
+        | Kind::LargeSectors
         | Kind::Metal
         | Kind::SignedNext => Purpose::Test,
     }
@@ -185,7 +194,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let services = match kind {
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
-        Kind::Metal | Kind::SignedNext => Some(&[][..]),
+        Kind::Metal | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
         Kind::Cluster => Some(&CLUSTER[..]),
         Kind::Small | Kind::Shipped | Kind::BadPolicy | Kind::Next | Kind::Broken | Kind::Abuse => {
             Some(&SMALL[..])
@@ -203,6 +212,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Keeper
         | Kind::Next
         | Kind::Broken
+        | Kind::LargeSectors
         | Kind::Metal
         | Kind::SignedNext => {}
     }
@@ -215,7 +225,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Cluster => &[TEST_OWNER],
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
-        Kind::Node | Kind::Twins | Kind::Abuse => &[AGENT_TOML],
+        Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
     };
     write(&agent_toml, &(parts.concat() + NO_INTERNET))?;
     let is_metal = matches!(kind, Kind::Metal | Kind::SignedNext);
@@ -228,6 +238,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         purpose: purpose_of(kind),
         flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
         secure_boot: is_metal.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
+        sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
         agent_fails: kind == Kind::Broken,
         version: match kind {
             Kind::Next => NEXT.into(),

@@ -32,7 +32,7 @@ enum Command {
     /// Run the tests of one tier, or of all (the default).
     Test(test::Arguments),
     /// Build the disk image of a node.
-    Image(image::ImageArguments),
+    Image(Box<image::ImageArguments>),
     /// Name and install the Debian packages that the other commands need.
     Setup(setup::Arguments),
     /// Measure.
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let outcome: Result<bool, Box<dyn std::error::Error>> = match Arguments::parse().command {
         Command::Demo(arguments) => demo::run(&arguments).map_err(Into::into),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
-        Command::Image(arguments) => build_image(arguments).map(|()| true),
+        Command::Image(arguments) => build_image(*arguments).map(|()| true),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),
         Command::Bench(arguments) => bench::run(&arguments).map(|()| true).map_err(Into::into),
     };
@@ -58,7 +58,10 @@ fn main() -> ExitCode {
 }
 
 fn build_image(arguments: image::ImageArguments) -> Result<(), Box<dyn std::error::Error>> {
-    setup::ensure(setup::For::Image)?;
+    // Another build system brings its own tools, and need not run on Debian.
+    if arguments.prebuilt.system_root.is_none() {
+        setup::ensure(setup::For::Image)?;
+    }
     let workspace = workspace::Workspace::find()?;
     Ok(image::run(&arguments.options(&workspace.root, &workspace.target))?)
 }

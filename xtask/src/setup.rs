@@ -66,12 +66,19 @@ const PACKAGES: [(For, &[&str]); 4] = [
     (
         For::Test,
         &[
+            "bison",        // the kernel's Kconfig
+            "flex",         // the same
+            "make",         // the same, and the recipes for Buildroot
+            "swtpm",        // a TPM
             "pebble",       // a certificate authority that speaks ACME
             "python3-venv", // other wallets, which crates/wallet is tested against
         ],
     ),
-    // What ours is measured against: sandboxes, of which the last brings the newest systemd with it, and updates.
-    (For::Bench, &["bubblewrap", "casync", "crun", "ostree", "runc", "systemd-container", "zchunk"]),
+    // What ours is measured against: sandboxes, of which the last brings the newest systemd with it, updates, and a Debian.
+    (
+        For::Bench,
+        &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "systemd-container", "zchunk"],
+    ),
 ];
 
 #[derive(Debug, thiserror::Error)]

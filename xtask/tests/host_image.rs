@@ -87,7 +87,7 @@ fn lists_nothing_unexpected(rootfs: &Path) {
     assert_eq!(
         programs,
         [
-            "/lib64/ld-linux-x86-64.so.2",
+            "/lib/ld-linux-x86-64.so.2",
             "/opt/orama/bin/coredns",
             "/opt/orama/bin/ipfs",
             "/opt/orama/bin/ipfs-cluster-service",

@@ -4,36 +4,57 @@
 #
 ################################################################################
 
-ORAMA_AGENT_VERSION = 0.1.0
-ORAMA_AGENT_SITE = $(BR2_EXTERNAL_ORAMA_PATH)/..
-ORAMA_AGENT_SITE_METHOD = local
+ORAMA_AGENT_VERSION := $(call orama-commit,. ':!buildroot-external' ':!*.md')
+ORAMA_AGENT_SITE = $(ORAMA_REPOSITORY)
+ORAMA_AGENT_SITE_METHOD = git
 ORAMA_AGENT_LICENSE = AGPL-3.0-or-later
-ORAMA_AGENT_DEPENDENCIES = cryptsetup e2fsprogs
-ORAMA_AGENT_CARGO_BUILD_OPTS = --package orama-agent --package orama-init --package orama-gateway --package vault-guardian
+ORAMA_AGENT_INSTALL_IMAGES = YES
 
-# The initramfs packs this binary as /init; see board/oramaos.
-define ORAMA_AGENT_INSTALL_IMAGES_CMDS
-	$(INSTALL) -D -m 0755 $(@D)/target/$(RUSTC_TARGET_NAME)/release/orama-init \
-		$(BINARIES_DIR)/orama-init
+# Gateway and guardian share most of their code with the agent: they are
+# compiled here, and installed by their own packages.
+ORAMA_AGENT_PROGRAMS = \
+	orama-agent \
+	orama-init \
+	$(if $(BR2_PACKAGE_ORAMA_GATEWAY),orama-gateway) \
+	$(if $(BR2_PACKAGE_VAULT_GUARDIAN),vault-guardian)
+ORAMA_AGENT_BUILT = $(ORAMA_AGENT_DIR)/target/$(RUSTC_TARGET_NAME)/image
+
+# Static: neither the initramfs nor a sandbox has a loader.
+define ORAMA_AGENT_BUILD_CMDS
+	cd $(@D) && $(TARGET_MAKE_ENV) $(TARGET_CONFIGURE_OPTS) $(PKG_CARGO_ENV) \
+		RUSTFLAGS="-Ctarget-feature=+crt-static --remap-path-prefix=$(@D)=." \
+		cargo build --offline --locked --profile image \
+		$(addprefix --package ,$(ORAMA_AGENT_PROGRAMS))
 endef
 
 define ORAMA_AGENT_INSTALL_TARGET_CMDS
-	$(INSTALL) -D -m 0755 $(@D)/target/$(RUSTC_TARGET_NAME)/release/orama-agent \
-		$(TARGET_DIR)/sbin/orama-agent
-	$(INSTALL) -D -m 0755 $(@D)/target/$(RUSTC_TARGET_NAME)/release/orama-gateway \
-		$(TARGET_DIR)/opt/orama/bin/orama-gateway
-	$(INSTALL) -D -m 0755 $(@D)/target/$(RUSTC_TARGET_NAME)/release/vault-guardian \
-		$(TARGET_DIR)/opt/orama/bin/vault-guardian
-	$(INSTALL) -D -m 0644 $(@D)/image/coredns/Corefile $(TARGET_DIR)/etc/orama/coredns/Corefile
-	$(INSTALL) -D -m 0644 $(@D)/image/coredns/orama.internal $(TARGET_DIR)/etc/orama/coredns/orama.internal
-	ln -sf /run/orama/names/hosts $(TARGET_DIR)/etc/hosts
-	ln -sf /run/orama/names/resolv.conf $(TARGET_DIR)/etc/resolv.conf
-	$(INSTALL) -D -m 0644 $(@D)/image/olric/olric.yaml $(TARGET_DIR)/etc/orama/olric/olric.yaml
-	mkdir -p $(TARGET_DIR)/etc/orama/policies/sets
-	$(INSTALL) -m 0644 $(@D)/policies/*.toml $(TARGET_DIR)/etc/orama/policies/
-	$(INSTALL) -m 0644 $(@D)/policies/sets/*.toml $(TARGET_DIR)/etc/orama/policies/sets/
+	$(INSTALL) -D -m 0755 $(ORAMA_AGENT_BUILT)/orama-agent $(TARGET_DIR)/sbin/orama-agent
 endef
 
-ORAMA_AGENT_INSTALL_IMAGES = YES
+define ORAMA_AGENT_INSTALL_IMAGES_CMDS
+	$(INSTALL) -D -m 0755 $(ORAMA_AGENT_BUILT)/orama-init $(BINARIES_DIR)/orama-init
+endef
+
+# The image builder, and what it runs. It reads profiles and fixed files from
+# the folder that it was compiled in.
+HOST_ORAMA_AGENT_DEPENDENCIES = \
+	host-cryptsetup \
+	host-dosfstools \
+	host-mtools \
+	host-squashfs \
+	host-util-linux \
+	host-zstd
+
+define HOST_ORAMA_AGENT_BUILD_CMDS
+	cd $(@D) && $(HOST_MAKE_ENV) $(HOST_CONFIGURE_OPTS) $(HOST_PKG_CARGO_ENV) \
+		cargo build --offline --locked --package xtask
+endef
+
+define HOST_ORAMA_AGENT_INSTALL_CMDS
+	$(INSTALL) -D -m 0755 $(@D)/target/debug/xtask $(HOST_DIR)/bin/orama-xtask
+	mkdir -p $(HOST_DIR)/share
+	ln -sfn $(@D) $(HOST_DIR)/share/orama
+endef
 
 $(eval $(cargo-package))
+$(eval $(host-cargo-package))

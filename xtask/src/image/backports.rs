@@ -63,7 +63,7 @@ impl Backports {
 }
 
 /// Where this machine gets Debian itself from.
-fn mirror() -> Result<String, BackportsError> {
+pub fn mirror() -> Result<String, BackportsError> {
     let text = run(tool("apt-get").args(["indextargets", "--format", "$(RELEASE) $(REPO_URI)"]).args([
         "Created-By: Packages",
         "Origin: Debian",

@@ -4,7 +4,6 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk, PARTITION_NAMES};
 use sha2::{Digest, Sha256};
@@ -14,7 +13,7 @@ use super::manifest::{hex, sha256};
 use super::secure_boot::Signer;
 use super::tool::{ToolError, run, tool};
 
-const BOOT_LOADER: &str = "/usr/lib/systemd/boot/efi/systemd-bootx64.efi";
+const BOOT_LOADER: &str = "systemd-bootx64.efi";
 const LOADER_CONF: &str = include_str!("../../../image/loader.conf");
 
 /// In MiB. A disk keeps these for ever, as the data volume begins right behind. A root file system has 200 MiB today,
@@ -25,10 +24,28 @@ const SLOT_MIB: u64 = 512;
 /// Room for the backup partition table.
 const LAST_MIB: u64 = 1;
 
-const SECTORS_PER_MIB: u64 = 2048;
+/// Logical sectors: a partition table and a FAT are made for one size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Sectors {
+    #[value(name = "512")]
+    Small = 512,
+    #[value(name = "4096")]
+    Large = 4096,
+}
 
-/// 2 KiB: with the next larger clusters there would be fewer than the 65525 that make a FAT32.
-const SECTORS_PER_CLUSTER: &str = "4";
+impl Sectors {
+    fn per_mib(self) -> u64 {
+        (1 << 20) / self as u64
+    }
+
+    /// MiB of the ESP and sectors of a cluster, so that there are the 65525 clusters that make a FAT32.
+    fn esp(self) -> (u64, &'static str) {
+        match self {
+            Self::Small => (ESP_MIB, "4"),
+            Self::Large => (ESP_MIB + 4, "1"),
+        }
+    }
+}
 
 /// UEFI and the Discoverable Partitions Specification.
 const TYPE_ESP: &str = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B";
@@ -61,6 +78,9 @@ pub struct Contents<'a> {
     pub rootfs: &'a Path,
     pub uki: &'a Path,
     pub data_mib: u32,
+    pub sectors: Sectors,
+    /// Its folder.
+    pub boot_loader: &'a Path,
     /// Who signs the boot loader, and a folder for that.
     pub secure_boot: Option<(&'a Signer, &'a Path)>,
 }
@@ -84,14 +104,15 @@ pub fn make(contents: &Contents<'_>, to: &Path) -> Result<(), DiskError> {
     let fresh = to.with_extension("img.new");
     let seed = seed(contents)?;
     let data_mib = u64::from(contents.data_mib);
-    let total_mib = FIRST_MIB + ESP_MIB + 2 * SLOT_MIB + data_mib + LAST_MIB;
+    let slot_at_mib = FIRST_MIB + contents.sectors.esp().0;
+    let total_mib = slot_at_mib + 2 * SLOT_MIB + data_mib + LAST_MIB;
     let written = |source| DiskError::Write { path: fresh.clone(), source };
     let file = File::create(&fresh).map_err(written)?;
     file.set_len(total_mib << 20).map_err(written)?;
     drop(file);
-    write_table(&fresh, &partition_script(&seed, data_mib))?;
+    write_table(&fresh, contents.sectors, &partition_script(&seed, data_mib, contents.sectors))?;
     write_esp(contents, &fresh, &seed)?;
-    write_slot(contents.rootfs, &fresh)?;
+    write_slot(contents.rootfs, &fresh, slot_at_mib)?;
     fs::rename(&fresh, to).map_err(|source| DiskError::Write { path: to.into(), source })
 }
 
@@ -144,20 +165,19 @@ fn seed(contents: &Contents<'_>) -> Result<String, DiskError> {
     Ok(hex(&hash.finalize()))
 }
 
-fn partition_script(seed: &str, data_mib: u64) -> String {
-    let mut script = format!(
-        "label: gpt\nlabel-id: {}\nunit: sectors\nfirst-lba: {SECTORS_PER_MIB}\n",
-        uuid_from("disk", seed)
-    );
+fn partition_script(seed: &str, data_mib: u64, sectors: Sectors) -> String {
+    let per_mib = sectors.per_mib();
+    let mut script =
+        format!("label: gpt\nlabel-id: {}\nunit: sectors\nfirst-lba: {per_mib}\n", uuid_from("disk", seed));
     let mut start_mib = FIRST_MIB;
     let kinds = [
-        (TYPE_ESP, ESP_MIB),
+        (TYPE_ESP, sectors.esp().0),
         (TYPE_ROOT_X86_64, SLOT_MIB),
         (TYPE_ROOT_X86_64, SLOT_MIB),
         (TYPE_LUKS, data_mib),
     ];
     for (name, (kind, mib)) in PARTITION_NAMES.into_iter().zip(kinds) {
-        let (start, size) = (start_mib * SECTORS_PER_MIB, mib * SECTORS_PER_MIB);
+        let (start, size) = (start_mib * per_mib, mib * per_mib);
         let uuid = uuid_from(name, seed);
         script.push_str(&format!("start={start}, size={size}, type={kind}, uuid={uuid}, name=\"{name}\"\n"));
         start_mib += mib;
@@ -165,16 +185,23 @@ fn partition_script(seed: &str, data_mib: u64) -> String {
     script
 }
 
-fn write_table(disk: &Path, script: &str) -> Result<(), DiskError> {
-    let path = disk.with_extension("sfdisk");
-    fs::write(&path, script).map_err(|source| DiskError::Write { path: path.clone(), source })?;
-    let input = File::open(&path).map_err(|source| DiskError::Read { path: path.clone(), source })?;
-    run(tool("sfdisk")
-        .args(["--quiet", "--no-tell-kernel", "--no-reread"])
+/// With fdisk's commands to read a script and to write, as Debian's sfdisk takes no sector size.
+fn write_table(disk: &Path, sectors: Sectors, script: &str) -> Result<(), DiskError> {
+    let failed = |source| DiskError::Write { path: disk.into(), source };
+    let folder = tempfile::tempdir().map_err(failed)?;
+    let [table, commands] = ["table", "commands"].map(|name| folder.path().join(name));
+    fs::write(&table, script)
+        .and_then(|()| fs::write(&commands, format!("I\n{}\nw\n", table.display())))
+        .map_err(failed)?;
+    let mut fdisk = tool("fdisk");
+    fdisk
+        .arg(format!("--sector-size={}", sectors as u64))
         .arg(disk)
-        .stdin(Stdio::from(input)))
-    .map_err(DiskError::Table)?;
-    fs::remove_file(&path).map_err(|source| DiskError::Write { path, source })
+        .stdin(File::open(commands).map_err(failed)?);
+    match run(&mut fdisk).map_err(DiskError::Table)? {
+        said if said.contains("Script successfully applied") => Ok(()),
+        said => Err(failed(io::Error::other(said))),
+    }
 }
 
 fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), DiskError> {
@@ -194,18 +221,19 @@ fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), Dis
         run(command.env("SOURCE_DATE_EPOCH", BUILD_TIME.to_string())).map(|_| ()).map_err(DiskError::Esp)
     };
     let volume_id = &uuid_from("fat", seed)[..8];
-    let offset = FIRST_MIB * SECTORS_PER_MIB;
-    let blocks = (ESP_MIB * 1024).to_string();
+    let offset = FIRST_MIB * contents.sectors.per_mib();
+    let (mib, per_cluster) = contents.sectors.esp();
+    let blocks = (mib * 1024).to_string();
     esp(tool("mkfs.vfat")
-        .args(["-F", "32", "-s", SECTORS_PER_CLUSTER, "-n", "ORAMA-ESP", "-i", volume_id, "--invariant"])
-        .arg(format!("--offset={offset}"))
+        .args(["-F", "32", "-s", per_cluster, "-n", "ORAMA-ESP", "-i", volume_id, "--invariant"])
+        .args([format!("-S{}", contents.sectors as u64), format!("--offset={offset}")])
         .args([disk.as_os_str(), blocks.as_ref()]))?;
     let inside = format!("{}@@{FIRST_MIB}M", disk.display());
     esp(tool("mmd").args(["-i", &inside, "::EFI", "::EFI/BOOT", "::EFI/Linux", "::loader"]))?;
-    let mut loader = PathBuf::from(BOOT_LOADER);
+    let mut loader = contents.boot_loader.join(BOOT_LOADER);
     if let Some((signer, work)) = contents.secure_boot {
         loader = work.join("signed-loader");
-        signer.sign(Path::new(BOOT_LOADER), &loader).map_err(DiskError::Esp)?;
+        signer.sign(&contents.boot_loader.join(BOOT_LOADER), &loader).map_err(DiskError::Esp)?;
         let variables = signer.variables(work).map_err(DiskError::Esp)?;
         esp(tool("mmd").args(["-i", &inside, "::loader/keys", "::loader/keys/auto"]))?;
         esp(tool("mcopy").args(["-i", &inside]).args(variables).arg("::loader/keys/auto"))?;
@@ -222,7 +250,7 @@ fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), Dis
     fs::remove_file(&loader_conf).map_err(|source| DiskError::Write { path: loader_conf, source })
 }
 
-fn write_slot(rootfs: &Path, disk: &Path) -> Result<(), DiskError> {
+fn write_slot(rootfs: &Path, disk: &Path, at_mib: u64) -> Result<(), DiskError> {
     let read = |source| DiskError::Read { path: rootfs.into(), source };
     let mut contents = File::open(rootfs).map_err(read)?;
     let bytes = contents.metadata().map_err(read)?.len();
@@ -231,7 +259,7 @@ fn write_slot(rootfs: &Path, disk: &Path) -> Result<(), DiskError> {
     }
     let written = |source| DiskError::Write { path: disk.into(), source };
     let mut file = OpenOptions::new().write(true).open(disk).map_err(written)?;
-    file.seek(SeekFrom::Start((FIRST_MIB + ESP_MIB) << 20)).map_err(written)?;
+    file.seek(SeekFrom::Start(at_mib << 20)).map_err(written)?;
     io::copy(&mut contents, &mut file).map(drop).map_err(written)
 }
 
@@ -270,7 +298,7 @@ mod tests {
 
     #[test]
     fn partitions_follow_each_other_without_a_gap() {
-        let script = partition_script("seed", 256);
+        let script = partition_script("seed", 256, Sectors::Small);
         assert!(script.contains("start=2048, size=524288"), "{script}");
         assert!(script.contains("start=526336, size=1048576"), "{script}");
         assert!(script.contains("start=1574912, size=1048576"), "{script}");

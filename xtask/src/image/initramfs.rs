@@ -54,9 +54,8 @@ pub fn make(
         let inside = format!("lib/modules/{name}");
         if added.insert(&module.path) {
             let file = read(&module.path)?;
-            // Under Secure Boot the kernel loads no other.
-            let signed = purpose == Purpose::Release || secure_boot;
-            archive.add(&inside, FILE, if signed { &file } else { without_signature(&file) });
+            // Under Secure Boot the kernel loads no other. Without, whoever can change a module can change the kernel beside it.
+            archive.add(&inside, FILE, if secure_boot { &file } else { without_signature(&file) });
         }
         list.push_str(&match module.need {
             Need::Required => format!("/{inside}\n"),

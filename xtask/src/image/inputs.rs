@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::agent_toml;
-use super::disk::Format;
+use super::disk::{Format, Sectors};
 use super::kernel::Flavour;
 use super::programs::Purpose;
 use super::secure_boot::Signer;
@@ -46,6 +46,38 @@ pub struct ImageArguments {
     /// Its certificate (PEM), which a machine in setup mode enrolls at its first boot
     #[arg(long, value_name = "FILE", requires = "secure_boot_key")]
     pub secure_boot_certificate: Option<PathBuf>,
+    /// Logical sector size of the disks that it is written to; releases are the same for both
+    #[arg(long, value_enum, default_value = "512")]
+    pub sector_bytes: Sectors,
+    #[command(flatten)]
+    pub prebuilt: Prebuilt,
+}
+
+/// Parts that another build system made. What is not given is compiled here, or Debian's.
+#[derive(Args, Debug, Clone, Default)]
+#[command(next_help_heading = "Parts from another build system")]
+pub struct Prebuilt {
+    /// Take agent, services, cryptsetup, mkfs.ext4, their libraries and certificates from this root, and nothing else of it
+    #[arg(long, value_name = "FOLDER", requires = "init")]
+    pub system_root: Option<PathBuf>,
+    /// A static orama-init
+    #[arg(long, value_name = "FILE", requires = "system_root")]
+    pub init: Option<PathBuf>,
+    /// A bzImage; its modules, if it has any, are in lib/modules of the system root
+    #[arg(long, value_name = "FILE")]
+    pub kernel: Option<PathBuf>,
+    /// Where systemd-bootx64.efi and linuxx64.efi.stub are
+    #[arg(long, value_name = "FOLDER")]
+    pub boot_loader: Option<PathBuf>,
+    /// What these are made of, for the bill of materials: name and version on each line
+    #[arg(long, value_name = "FILE")]
+    pub packages: Option<PathBuf>,
+}
+
+impl Prebuilt {
+    pub(super) fn boot_loader_folder(&self) -> &Path {
+        self.boot_loader.as_deref().unwrap_or(Path::new("/usr/lib/systemd/boot/efi"))
+    }
 }
 
 /// Everything that decides an image.
@@ -65,6 +97,8 @@ pub struct ImageOptions {
     pub formats: Vec<Format>,
     pub flavour: Flavour,
     pub secure_boot: Option<Signer>,
+    pub sectors: Sectors,
+    pub prebuilt: Prebuilt,
     pub purpose: Purpose,
     /// A program that takes the place of the service's program with its name.
     pub instead: Option<PathBuf>,
@@ -101,6 +135,8 @@ impl ImageArguments {
             data_mib: self.data_mib,
             formats: self.format,
             flavour: self.flavour,
+            sectors: self.sector_bytes,
+            prebuilt: self.prebuilt,
             secure_boot: self
                 .secure_boot_key
                 .zip(self.secure_boot_certificate)
@@ -126,6 +162,8 @@ impl ImageOptions {
             formats: vec![],
             flavour: Flavour::Cloud,
             secure_boot: None,
+            sectors: Sectors::Small,
+            prebuilt: Prebuilt::default(),
             purpose: Purpose::Release,
             instead: None,
             agent_fails: false,
@@ -162,7 +200,10 @@ impl ImageOptions {
             return Err(InputsError::DataSize { mib: self.data_mib });
         }
         let signer = self.secure_boot.iter().flat_map(|signer| [&signer.key, &signer.certificate]);
-        for path in [&self.agent_toml, &self.gateway_ca].into_iter().flatten().chain(signer) {
+        let Prebuilt { system_root, init, kernel, boot_loader, packages } = &self.prebuilt;
+        for path in
+            [&self.agent_toml, &self.gateway_ca, init, kernel, packages].into_iter().flatten().chain(signer)
+        {
             if !path.is_file() {
                 return Err(InputsError::NotAFile { path: path.clone() });
             }
@@ -170,9 +211,9 @@ impl ImageOptions {
         if !self.agent_fails {
             agent_toml::check(&self.agent_toml_file(), self.gateway_ca.is_some())?;
         }
-        match &self.policies {
-            Some(path) if !path.is_dir() => Err(InputsError::NotAFolder { path: path.clone() }),
-            _ => Ok(()),
+        match [&self.policies, system_root, boot_loader].into_iter().flatten().find(|path| !path.is_dir()) {
+            Some(path) => Err(InputsError::NotAFolder { path: path.clone() }),
+            None => Ok(()),
         }
     }
 }

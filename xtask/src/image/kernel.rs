@@ -1,4 +1,4 @@
-//! The kernel of an image: one of Debian's, fetched as a package and unpacked, never installed here,
+//! The kernel of an image: the builder's own, or one of Debian's, fetched as a package and unpacked, never installed here,
 //! and the modules that a node needs, in the order in which they load. It comes from backports because Landlock,
 //! which confines services, knows ports only since Linux 6.7 and scopes since 6.12.
 
@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 pub use self::modules::{Module, Need};
 use super::backports::{Backports, BackportsError};
+use super::inputs::ImageOptions;
 use super::manifest::hex;
 use super::tool::{ToolError, run, tool};
 
@@ -59,6 +60,8 @@ pub enum KernelError {
     Incomplete { what: &'static str },
     #[error("{} does not hold exactly one name", folder.display())]
     NotOne { folder: PathBuf },
+    #[error("{} is no bzImage that UEFI can start", path.display())]
+    NoKernel { path: PathBuf },
     #[error("kernel has no module {name}")]
     NoModule { name: String },
 }
@@ -69,15 +72,48 @@ pub struct Kernel {
     /// What `uname -r` will say.
     pub release: String,
     /// Debian's name and version of the package.
-    pub package: (String, String),
+    pub package: Option<(String, String)>,
     /// In load order.
     pub modules: Vec<Module>,
     /// What a builder should know.
     pub notes: Vec<String>,
 }
 
-/// Fetches and unpacks the kernel unless the cache has it, and resolves the modules.
-pub fn prepare(cache: &Path, flavour: Flavour) -> Result<Kernel, KernelError> {
+pub fn prepare(options: &ImageOptions) -> Result<Kernel, KernelError> {
+    let Some(path) = options.prebuilt.kernel.clone() else {
+        return of_debian(&options.cache_folder(), options.flavour);
+    };
+    let bytes = fs::read(&path).map_err(|source| KernelError::File { path: path.clone(), source })?;
+    let Some(release) = release_of(&bytes) else { return Err(KernelError::NoKernel { path }) };
+    let folder = options.prebuilt.system_root.as_ref().map(|root| root.join("lib/modules").join(release));
+    let (modules, notes) = match folder.filter(|folder| folder.is_dir()) {
+        Some(folder) => (modules_in(&folder, options.flavour)?, Vec::new()),
+        None => (
+            Vec::new(),
+            vec![format!("kernel {release} comes without modules: it has the drivers that are built in")],
+        ),
+    };
+    Ok(Kernel { vmlinuz: path, release: release.into(), package: None, modules, notes })
+}
+
+/// Documentation/arch/x86/boot.rst: `header` and `kernel_version`. With an EFI stub the file is a PE program too.
+fn release_of(kernel: &[u8]) -> Option<&str> {
+    let header = kernel.strip_prefix(b"MZ")?.get(0x200..)?.strip_prefix(b"HdrS")?;
+    let at = 0x200 + usize::from(u16::from_le_bytes(*header.get(8..)?.first_chunk()?));
+    str::from_utf8(kernel.get(at..)?.split(|byte| !byte.is_ascii_graphic()).next()?).ok()
+}
+
+fn modules_in(folder: &Path, flavour: Flavour) -> Result<Vec<Module>, KernelError> {
+    let read = |name: &str| {
+        let path = folder.join(name);
+        fs::read_to_string(&path).map_err(|source| KernelError::File { path, source })
+    };
+    let modules = modules::of(flavour, &read("modules.dep")?, &read("modules.builtin")?)?;
+    Ok(modules.into_iter().map(|module| Module { path: folder.join(module.path), ..module }).collect())
+}
+
+/// Fetches and unpacks the kernel unless the cache has it.
+fn of_debian(cache: &Path, flavour: Flavour) -> Result<Kernel, KernelError> {
     let folder = cache.join("kernel");
     create(&folder)?;
     let (package, notes) = fetch(&folder, flavour)?;
@@ -88,17 +124,10 @@ pub fn prepare(cache: &Path, flavour: Flavour) -> Result<Kernel, KernelError> {
     if !vmlinuz.is_file() {
         return Err(KernelError::Incomplete { what: "boot/vmlinuz" });
     }
-    let read = |name: &str| {
-        let path = modules_folder.join(name);
-        fs::read_to_string(&path).map_err(|source| KernelError::File { path, source })
-    };
-    let modules = modules::of(flavour, &read("modules.dep")?, &read("modules.builtin")?)?
-        .into_iter()
-        .map(|module| Module { path: modules_folder.join(module.path), ..module })
-        .collect();
+    let modules = modules_in(&modules_folder, flavour)?;
     let stem = package.file_stem().unwrap_or_default().to_string_lossy();
     let (name, version) = stem.trim_end_matches("_amd64").split_once('_').unwrap_or((&stem, ""));
-    Ok(Kernel { vmlinuz, release, package: (name.into(), version.into()), modules, notes })
+    Ok(Kernel { vmlinuz, release, package: Some((name.into(), version.into())), modules, notes })
 }
 
 fn create(path: &Path) -> Result<(), KernelError> {

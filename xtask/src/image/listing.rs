@@ -17,8 +17,6 @@ pub const FOLDERS: &[&str] = &[
     "etc/ssl",
     "etc/ssl/certs",
     "lib",
-    "lib/x86_64-linux-gnu",
-    "lib64",
     "opt",
     "opt/orama",
     "opt/orama/.orama",
@@ -34,7 +32,7 @@ pub const FOLDERS: &[&str] = &[
 
 /// Programs and the loader, all 0755.
 pub const PROGRAMS: &[&str] = &[
-    "lib64/ld-linux-x86-64.so.2",
+    LOADER,
     "opt/orama/bin/coredns",
     "opt/orama/bin/ipfs",
     "opt/orama/bin/ipfs-cluster-service",
@@ -79,14 +77,28 @@ pub const LIBRARIES: &[&str] = &[
     "libselinux.so.1",
     "libudev.so.1",
     "libuuid.so.1",
+    // As Buildroot builds them.
+    "libatomic.so.1",
+    "libdevmapper.so.1.02",
+    "libssl.so.3",
+    "libz.so.1",
+    // Of glibc before 2.34.
+    "libdl.so.2",
+    "libpthread.so.0",
+    "librt.so.1",
 ];
 
-/// Where the libraries lie.
-pub const LIBRARY_FOLDER: &str = "lib/x86_64-linux-gnu";
+pub const LOADER: &str = "lib/ld-linux-x86-64.so.2";
+
+/// Where the libraries lie. Debian's loader looks there, and others in lib64, which leads there.
+pub const LIBRARY_FOLDER: &str = "lib";
 
 /// Links and their targets.
-pub const LINKS: &[(&str, &str)] =
-    &[("etc/hosts", "/run/orama/names/hosts"), ("etc/resolv.conf", "/run/orama/names/resolv.conf")];
+pub const LINKS: &[(&str, &str)] = &[
+    ("etc/hosts", "/run/orama/names/hosts"),
+    ("etc/resolv.conf", "/run/orama/names/resolv.conf"),
+    ("lib64", "lib"),
+];
 
 /// Folders whose `*.toml` files are policies, all 0644.
 const POLICY_FOLDERS: [&str; 2] = ["etc/orama/policies", "etc/orama/policies/sets"];
@@ -204,7 +216,7 @@ drwxr-xr-x 0/0                40 2026-01-01 00:00 squashfs-root/etc
 -rw-r--r-- 0/0               120 2026-01-01 00:00 squashfs-root/etc/os-release
 -rw-r--r-- 0/0               120 2026-01-01 00:00 squashfs-root/etc/orama/policies/ipfs-cluster.toml
 lrwxrwxrwx 0/0                28 2026-01-01 00:00 squashfs-root/etc/resolv.conf -> /run/orama/names/resolv.conf
--rw-r--r-- 0/0               120 2026-01-01 00:00 squashfs-root/lib/x86_64-linux-gnu/libc.so.6
+-rw-r--r-- 0/0               120 2026-01-01 00:00 squashfs-root/lib/libc.so.6
 -rwxr-xr-x 0/0          10000000 2026-01-01 00:00 squashfs-root/sbin/orama-agent
 -rwxr-xr-x 0/0            225720 2026-01-01 00:00 squashfs-root/usr/sbin/cryptsetup
 -rwxr-xr-x 0/0            141904 2026-01-01 00:00 squashfs-root/usr/sbin/mkfs.ext4
@@ -226,8 +238,8 @@ lrwxrwxrwx 0/0                28 2026-01-01 00:00 squashfs-root/etc/resolv.conf 
             "bin/busybox",
             "usr/bin/python3",
             "usr/sbin/cryptsetup.old",
-            "lib/x86_64-linux-gnu/libevil.so",
-            "lib/x86_64-linux-gnu/sub/libc.so.6",
+            "lib/libevil.so",
+            "lib/sub/libc.so.6",
             "etc/orama/policies/.toml",
             "etc/orama/policies/a b.toml",
             "etc/orama/policies/deep/er.toml",

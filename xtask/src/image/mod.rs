@@ -4,6 +4,7 @@
 
 mod agent_toml;
 mod backports;
+pub mod buildroot;
 mod disk;
 mod elf;
 mod initramfs;
@@ -17,7 +18,7 @@ mod rootfs;
 mod sbom;
 mod secure_boot;
 mod services;
-mod tool;
+pub mod tool;
 mod uki;
 
 use std::fs;
@@ -27,6 +28,8 @@ use std::time::Instant;
 
 use orama_slots::disk::BootDisk;
 
+pub use backports::{BackportsError, mirror};
+pub use disk::Sectors;
 pub use inputs::{ImageArguments, ImageOptions};
 pub use kernel::Flavour;
 pub use manifest::Artifact;
@@ -38,7 +41,7 @@ pub use tool::patient;
 const BUILD_TIME: u64 = 1_767_225_600;
 
 /// The agent, the tools it runs and their libraries: what every node carries before any service.
-const ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES: u64 = 16 << 20;
+pub const ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES: u64 = 12_000_000;
 
 /// A finished image and the parts it was made of.
 #[derive(Debug, Clone)]
@@ -70,7 +73,7 @@ pub struct Image {
 pub enum ImageError {
     #[error(transparent)]
     Inputs(#[from] inputs::InputsError),
-    #[error("cannot build the programs of the image")]
+    #[error("cannot get the programs of the image")]
     Programs(#[from] programs::ProgramsError),
     #[error("cannot tell which programs the profiles name")]
     Profiles(#[from] profiles::ProfilesError),
@@ -98,6 +101,8 @@ pub enum ImageError {
     Sbom(#[from] sbom::SbomError),
     #[error("cannot write the manifest")]
     Manifest(#[from] manifest::ManifestError),
+    #[error("cannot build with the recipes of buildroot-external")]
+    Recipes(#[source] tool::ToolError),
     #[error("cannot prepare {}", path.display())]
     Folder { path: PathBuf, source: io::Error },
 }
@@ -146,14 +151,23 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     let work = out.join("work");
     prepare(&out, &work)?;
     let mut steps = Steps::start();
-    let kernel = &kernel::prepare(&options.cache_folder(), options.flavour)?;
+    let kernel = &kernel::prepare(options)?;
     steps.done("kernel");
 
     let wanted = profiles::programs(&options.policies_folder())?;
-    let mut binaries = programs.service_binaries();
+    let mut binaries = programs.services.clone();
     binaries.retain(|path| wanted.contains(&profiles::program_name(path)));
     let mut services = Vec::new();
-    if options.with_services {
+    if let Some(root) = &options.prebuilt.system_root {
+        for name in &wanted {
+            let is_ours = programs::Programs::IN_IMAGE.contains(&name.as_str());
+            if is_ours || options.with_services {
+                let program = programs::checked(root.join("opt/orama/bin").join(name))?;
+                services.extend((!is_ours).then(|| program.clone()));
+                binaries.push(program);
+            }
+        }
+    } else if options.with_services {
         services = services::build(&options.workspace, &options.cache_folder(), &wanted)?;
         if let Some(program) = &options.instead {
             services
@@ -168,7 +182,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     let tree = rootfs::Tree { options, agent: &programs.agent, binaries: &binaries };
     let rootfs = out.join("rootfs.squashfs");
     let verified = rootfs::make(&tree, &work, &rootfs)?;
-    match wanted.contains(programs::ABUSER) {
+    match options.purpose == Purpose::Test && wanted.contains(programs::ABUSER) {
         true => listing::check_with(&rootfs, programs::ABUSER)?,
         false => listing::check(&rootfs)?,
     }
@@ -183,10 +197,11 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     initramfs::make(&programs.init, kernel, None, options.purpose, options.secure_boot.is_some(), &initrd)?;
     let cmdline = uki::command_line(&verified);
     let parts = uki::Parts {
-        os_release: &rootfs::os_release(&options.version),
+        os_release: &rootfs::os_release(options),
         cmdline: &cmdline,
         kernel,
         initrd: &initrd,
+        boot_loader: options.prebuilt.boot_loader_folder(),
     };
     let uki = out.join(format!("oramaos-{}.efi", options.version));
     uki::make(&parts, &work, &uki)?;
@@ -205,6 +220,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         rootfs: &rootfs,
         uki: &uki,
         data_mib: options.data_mib,
+        sectors: options.sectors,
+        boot_loader: options.prebuilt.boot_loader_folder(),
         secure_boot: options.secure_boot.as_ref().map(|signer| (signer, &*work)),
     };
     disk::make(&contents, &disk)?;
@@ -230,7 +247,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         initrd,
         uki,
         cmdline,
-        host_programs: programs.host_programs(),
+        host_programs: programs.for_hosts.clone(),
         artifacts: Vec::new(),
         notes,
     };
@@ -242,7 +259,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
             packages: &programs::Programs::IN_IMAGE,
             services: &services,
             root: &work.join("rootfs"),
-            kernel: &kernel.package,
+            kernel: kernel.package.as_ref(),
+            prebuilt: &options.prebuilt,
         };
         sbom::write(&contents, &image.folder)?;
     }
@@ -277,7 +295,7 @@ pub fn service_for_bench(workspace: &Path, target: &Path, binary: &str) -> Resul
 /// node with. Boots with the kernel and command line of the image.
 pub fn floor_initrd(options: &ImageOptions, key: &Path, to: &Path) -> Result<(), ImageError> {
     let init = programs::build_floor_init(options)?;
-    let kernel = kernel::prepare(&options.cache_folder(), options.flavour)?;
+    let kernel = kernel::prepare(options)?;
     initramfs::make(&init, &kernel, Some(key), options.purpose, false, to)?;
     Ok(())
 }

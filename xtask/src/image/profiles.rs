@@ -1,7 +1,7 @@
-//! Which programs an image needs: those that its profiles name, and no others. Looks at one field of each file;
+//! Which programs and users an image needs: those that its profiles name, and no others. Looks at two fields of each file;
 //! whether a profile is good is decided by who loads it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,22 +17,45 @@ pub enum ProfilesError {
 #[derive(Deserialize)]
 struct Profile {
     binary: PathBuf,
+    user: Option<User>,
 }
 
-/// File names of the programs that the profiles in `folder` start. A profile that is no TOML names none: its
-/// service stays down on the node, and says why.
+#[derive(Deserialize)]
+struct User {
+    uid: u32,
+    gid: Option<u32>,
+}
+
+/// File names of the programs that the profiles in `folder` start.
 pub fn programs(folder: &Path) -> Result<BTreeSet<String>, ProfilesError> {
+    Ok(read(folder)?.values().map(|profile| program_name(&profile.binary)).collect())
+}
+
+/// /etc/passwd and /etc/group.
+pub fn accounts(folder: &Path) -> Result<(String, String), ProfilesError> {
+    let (mut passwd, mut group) = ("root:x:0:0:root:/:/\n".to_owned(), "root:x:0:\n".to_owned());
+    for (name, profile) in read(folder)? {
+        let Some(User { uid, gid }) = profile.user else { continue };
+        let gid = gid.unwrap_or(uid);
+        passwd += &format!("{name}:x:{uid}:{gid}:{name}:/:/\n");
+        group += &format!("{name}:x:{gid}:\n");
+    }
+    Ok((passwd, group))
+}
+
+/// By name. A profile that is no TOML is left out: its service stays down on the node, and says why.
+fn read(folder: &Path) -> Result<BTreeMap<String, Profile>, ProfilesError> {
     let failed = |source| ProfilesError::Read { path: folder.into(), source };
-    let mut names = BTreeSet::new();
+    let mut profiles = BTreeMap::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
-        if path.extension().is_some_and(|extension| extension == "toml") {
+        if let Some(name) = program_name(&path).strip_suffix(".toml") {
             let text = fs::read(&path).map_err(|source| ProfilesError::Read { path, source })?;
-            let profile = toml::from_str::<Profile>(&String::from_utf8_lossy(&text));
-            names.extend(profile.ok().map(|profile| program_name(&profile.binary)));
+            let profile = toml::from_str(&String::from_utf8_lossy(&text));
+            profiles.extend(profile.ok().map(|profile| (name.to_owned(), profile)));
         }
     }
-    Ok(names)
+    Ok(profiles)
 }
 
 /// The last part of a path.
@@ -60,5 +83,6 @@ mod tests {
     fn the_profiles_we_ship_name_seven_programs() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies");
         assert_eq!(programs(&folder).unwrap().len(), 7);
+        assert!(accounts(&folder).unwrap().0.contains("\nregistry:x:1008:1008:"));
     }
 }

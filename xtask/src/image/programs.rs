@@ -27,7 +27,7 @@ pub enum ProgramsError {
     Cargo { packages: Vec<&'static str>, source: ToolError },
     #[error("cannot strip {}", path.display())]
     Strip { path: PathBuf, source: ToolError },
-    #[error("cargo built no {}", path.display())]
+    #[error("there is no program {}", path.display())]
     NotThere { path: PathBuf },
     #[error("{} is not a static program: {what}", path.display())]
     NotStatic { path: PathBuf, what: &'static str },
@@ -47,29 +47,23 @@ pub enum Purpose {
 pub struct Programs {
     pub agent: PathBuf,
     pub init: PathBuf,
-    abuser: Option<PathBuf>,
-    gateway: PathBuf,
-    guardian: PathBuf,
-    operator: PathBuf,
+    /// Those that run as services.
+    pub services: Vec<PathBuf>,
+    /// Those that a cluster around nodes needs on its hosts.
+    pub for_hosts: Vec<PathBuf>,
 }
 
 impl Programs {
     /// Packages whose programs are in an image.
     pub const IN_IMAGE: [&str; 4] = ["orama-agent", "orama-gateway", "vault-guardian", "orama-init"];
-
-    /// Those that run as services.
-    pub fn service_binaries(&self) -> Vec<PathBuf> {
-        [&self.gateway, &self.guardian].into_iter().chain(&self.abuser).cloned().collect()
-    }
-
-    /// Those that a cluster around nodes needs on its hosts.
-    pub fn host_programs(&self) -> Vec<PathBuf> {
-        vec![self.operator.clone(), self.gateway.clone(), self.guardian.clone()]
-    }
 }
 
 /// Builds all of them; quick when nothing changed.
 pub fn build(options: &ImageOptions) -> Result<Programs, ProgramsError> {
+    if let (Some(root), Some(init)) = (&options.prebuilt.system_root, &options.prebuilt.init) {
+        let (agent, init) = (checked(root.join("sbin/orama-agent"))?, checked(init.clone())?);
+        return Ok(Programs { agent, init, services: Vec::new(), for_hosts: Vec::new() });
+    }
     let mut packages = PACKAGES.to_vec();
     let built = match options.purpose {
         Purpose::Release => release(options, "programs", &packages, &[])?,
@@ -85,14 +79,10 @@ pub fn build(options: &ImageOptions) -> Result<Programs, ProgramsError> {
         let path = checked(built.join(name))?;
         if options.purpose == Purpose::Test { stripped(&path, options) } else { Ok(path) }
     };
-    Ok(Programs {
-        agent: program("orama-agent")?,
-        init: program("orama-init")?,
-        gateway: program("orama-gateway")?,
-        guardian: program("vault-guardian")?,
-        operator: program("orama")?,
-        abuser: packages.contains(&ABUSER).then(|| program(ABUSER)).transpose()?,
-    })
+    let mut services = vec![program("orama-gateway")?, program("vault-guardian")?];
+    let for_hosts = [&services[..], &[program("orama")?]].concat();
+    services.extend(packages.contains(&ABUSER).then(|| program(ABUSER)).transpose()?);
+    Ok(Programs { agent: program("orama-agent")?, init: program("orama-init")?, services, for_hosts })
 }
 
 /// The benchmark's init. Its own target folder: the same package with other features would replace the
@@ -118,17 +108,20 @@ fn release(
     packages: &[&'static str],
     more: &[&str],
 ) -> Result<PathBuf, ProgramsError> {
-    // Paths of this machine must not end up in a binary: they would make it differ between builders. Cargo names sources
-    // of the workspace from its root, so that nothing here says where that is, and clones share what they compiled.
-    let home = std::env::var("CARGO_HOME")
-        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-    let flags = [STATIC.to_owned(), format!("--remap-path-prefix={home}=/cargo")];
     let target = options.cache_folder().join(folder);
     let mut command = cargo();
     command.args(["build", "--profile", RELEASE_PROFILE]).args(more);
-    command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).env("CARGO_TARGET_DIR", &target);
+    command.env("CARGO_ENCODED_RUSTFLAGS", release_flags()).env("CARGO_TARGET_DIR", &target);
     run_cargo(&mut command, options, packages)?;
     Ok(target.join(TARGET).join(RELEASE_PROFILE))
+}
+
+/// Paths of this machine must not end up in a binary: they would make it differ between builders. Cargo names sources
+/// of the workspace from its root, so that nothing here says where that is, and clones share what they compiled.
+pub fn release_flags() -> String {
+    let home = std::env::var("CARGO_HOME")
+        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
+    format!("{STATIC}\x1f--remap-path-prefix={home}=/cargo")
 }
 
 fn run_cargo(
@@ -150,7 +143,7 @@ fn stripped(program: &Path, options: &ImageOptions) -> Result<PathBuf, ProgramsE
 }
 
 /// A program that needs a loader would find none in the initramfs, and a wrong one in the image.
-fn checked(path: PathBuf) -> Result<PathBuf, ProgramsError> {
+pub(super) fn checked(path: PathBuf) -> Result<PathBuf, ProgramsError> {
     if !path.is_file() {
         return Err(ProgramsError::NotThere { path });
     }

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use super::BUILD_TIME;
 use super::elf::{self, ElfError};
 use super::inputs::ImageOptions;
-use super::listing::{FOLDERS, LIBRARY_FOLDER, LINKS};
+use super::listing::{FOLDERS, LIBRARY_FOLDER, LINKS, LOADER};
 use super::manifest::{hex, sha256};
+use super::profiles::{self, ProfilesError};
 use super::programs::Purpose;
 use super::tool::{ToolError, run, tool};
 
@@ -21,9 +22,9 @@ const BLOCK_BYTES: u64 = 4096;
 /// a whole, to two thirds of what a compressed file system takes.
 const STORED: [&str; 5] = ["-noI", "-noD", "-noF", "-noX", "-no-fragments"];
 
-/// Programs of the build machine that an image carries, and where.
-const DEBIAN_PROGRAMS: [(&str, &str); 2] =
-    [("/usr/sbin/cryptsetup", "usr/sbin/cryptsetup"), ("/usr/sbin/mke2fs", "usr/sbin/mkfs.ext4")];
+/// Programs of the system root that an image carries, and where.
+const SYSTEM_PROGRAMS: [(&str, &str); 2] =
+    [("cryptsetup", "usr/sbin/cryptsetup"), ("mke2fs", "usr/sbin/mkfs.ext4")];
 
 /// Loaded by name at run time, so no program lists it as needed.
 const LOADED_BY_NAME: [&str; 1] = ["libgcc_s.so.1"];
@@ -31,9 +32,11 @@ const LOADED_BY_NAME: [&str; 1] = ["libgcc_s.so.1"];
 /// Configuration that is the same on every node, below image/ and below /etc/orama/.
 const SERVICE_FILES: [&str; 3] = ["coredns/Corefile", "coredns/orama.internal", "olric/olric.yaml"];
 
-const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
 
-const HOST_LIBRARY_FOLDERS: [&str; 2] = ["/lib/x86_64-linux-gnu", "/usr/lib/x86_64-linux-gnu"];
+/// Where Debian and Buildroot keep programs and libraries.
+const SYSTEM_FOLDERS: [&str; 8] =
+    ["usr/sbin", "sbin", "usr/lib/x86_64-linux-gnu", "usr/lib64", "lib64", "usr/lib", "lib", "etc/ssl/certs"];
 
 const OS_RELEASE: &str = include_str!("../../../image/os-release");
 
@@ -47,8 +50,12 @@ pub enum RootfsError {
     Read { path: PathBuf, source: io::Error },
     #[error("{} is no program we can ship", path.display())]
     Program { path: PathBuf, source: ElfError },
-    #[error("no library {name} on this machine")]
-    NoLibrary { name: String },
+    #[error("the system root {} has no {name}", root.display())]
+    Missing { root: PathBuf, name: String },
+    #[error("cannot tell which users the profiles name")]
+    Users(#[from] ProfilesError),
+    #[error("the image's own programs cannot format a volume")]
+    CannotFormat(#[source] ToolError),
     #[error("cannot pack the tree")]
     Pack(#[source] ToolError),
     #[error("cannot make the hash tree")]
@@ -74,8 +81,19 @@ pub struct Verified {
 }
 
 /// The text of /etc/os-release and of the UKI's .osrel section. systemd-boot sorts by IMAGE_VERSION.
-pub fn os_release(version: &str) -> String {
-    OS_RELEASE.replace("@VERSION@", version)
+pub fn os_release(options: &ImageOptions) -> String {
+    OS_RELEASE
+        .replace("@VERSION@", &options.version)
+        .replace("@DATE@", &source_date(&options.workspace).to_string())
+}
+
+/// No node sets its clock before this, so a date in the future is not taken.
+fn source_date(workspace: &Path) -> u64 {
+    let commit = || run(tool("git").current_dir(workspace).args(["log", "-1", "--format=%ct"])).ok();
+    let date =
+        std::env::var("SOURCE_DATE_EPOCH").ok().or_else(commit).and_then(|text| text.trim().parse().ok());
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    date.filter(|date| (BUILD_TIME..=now).contains(date)).unwrap_or(BUILD_TIME)
 }
 
 /// Packs the tree into `to` with its hash tree behind.
@@ -86,9 +104,36 @@ pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<Verified, RootfsE
     if tree.options.purpose == Purpose::Test {
         return Ok(verified);
     }
+    try_formatting(&root, &work.join("volume"))?;
     let bare = work.join("without-services.squashfs");
     pack(&root, &bare, &["-comp", "zstd", "-e", "opt/orama/bin"])?;
     Ok(Verified { bytes_without_services: Some(size(&bare)?), ..verified })
+}
+
+/// With the image's loader and libraries: what fails here would fail on a node, when it is enrolled.
+fn try_formatting(root: &Path, volume: &Path) -> Result<(), RootfsError> {
+    let failed = |source| RootfsError::Write { path: volume.into(), source };
+    let luks = "luksFormat -q --disable-locks --pbkdf=pbkdf2 --pbkdf-force-iterations=1000 --key-file=/dev/zero --keyfile-size=32";
+    for ((_, program), arguments) in SYSTEM_PROGRAMS.into_iter().zip([luks, "-q -t ext4 -O quota"]) {
+        fs::File::create(volume).and_then(|file| file.set_len(32 << 20)).map_err(failed)?;
+        let mut loader = tool(root.join(LOADER));
+        loader.arg("--library-path").args([LIBRARY_FOLDER, program].map(|path| root.join(path)));
+        loader
+            .env("OPENSSL_CONF", "/dev/null")
+            .env("OPENSSL_MODULES", root)
+            .env("MKE2FS_CONFIG", root.join("none"));
+        run(loader.args(arguments.split(' ')).arg(volume)).map_err(RootfsError::CannotFormat)?;
+    }
+    fs::remove_file(volume).map_err(failed)
+}
+
+/// A file of the system root. A link that leads out of it would bring in a file of the build machine.
+fn find(options: &ImageOptions, name: &str) -> Result<PathBuf, RootfsError> {
+    let root = options.prebuilt.system_root.as_deref().unwrap_or(Path::new("/"));
+    let root = root.canonicalize().map_err(|source| RootfsError::Read { path: root.into(), source })?;
+    let mut paths = SYSTEM_FOLDERS.iter().flat_map(|folder| root.join(folder).join(name).canonicalize());
+    let found = paths.find(|path| path.starts_with(&root) && path.is_file());
+    found.ok_or(RootfsError::Missing { root, name: name.into() })
 }
 
 /// Packs a tree as it is.
@@ -124,24 +169,21 @@ impl Tree<'_> {
             )?;
         }
         let mut wanted: BTreeSet<String> = LOADED_BY_NAME.map(String::from).into();
-        for (from, to) in DEBIAN_PROGRAMS {
-            let elf = install_program(from.as_ref(), &root.join(to))?;
-            wanted.extend(elf.needed);
-            if let Some(loader) = elf.interpreter {
-                install(loader.as_ref(), &root.join(loader.trim_start_matches('/')), 0o755)?;
-            }
+        for (name, to) in SYSTEM_PROGRAMS {
+            wanted.extend(install_program(&find(self.options, name)?, &root.join(to))?.needed);
         }
-        install_libraries(wanted, &root.join(LIBRARY_FOLDER))
+        install(&find(self.options, "ld-linux-x86-64.so.2")?, &root.join(LOADER), 0o755)?;
+        install_libraries(self.options, wanted, &root.join(LIBRARY_FOLDER))
     }
 
     fn configuration(&self, root: &Path) -> Result<(), RootfsError> {
         let fixed = self.options.workspace.join("image");
-        for name in ["passwd", "group"] {
-            install(&fixed.join(name), &root.join("etc").join(name), 0o644)?;
-        }
-        install(CERTIFICATES.as_ref(), &root.join(CERTIFICATES.trim_start_matches('/')), 0o644)?;
+        let (passwd, group) = profiles::accounts(&self.options.policies_folder())?;
+        write(&root.join("etc/passwd"), &passwd)?;
+        write(&root.join("etc/group"), &group)?;
+        install(&find(self.options, "ca-certificates.crt")?, &root.join(CERTIFICATES), 0o644)?;
         let os_release_path = root.join("etc/os-release");
-        write(&os_release_path, &os_release(&self.options.version))?;
+        write(&os_release_path, &os_release(self.options))?;
         let orama = root.join("etc/orama");
         install(&self.options.agent_toml_file(), &orama.join("agent.toml"), 0o644)?;
         if let Some(authority) = &self.options.gateway_ca {
@@ -176,19 +218,17 @@ fn install_program(from: &Path, to: &Path) -> Result<elf::Elf, RootfsError> {
 }
 
 /// The libraries and, in turn, theirs. The loader itself is listed as a library by some of them.
-fn install_libraries(mut wanted: BTreeSet<String>, folder: &Path) -> Result<(), RootfsError> {
+fn install_libraries(
+    options: &ImageOptions,
+    mut wanted: BTreeSet<String>,
+    folder: &Path,
+) -> Result<(), RootfsError> {
     let mut done = BTreeSet::new();
     while let Some(name) = wanted.pop_first() {
         if name.starts_with("ld-linux") || !done.insert(name.clone()) {
             continue;
         }
-        let found = HOST_LIBRARY_FOLDERS
-            .iter()
-            .map(|folder| Path::new(folder).join(&name))
-            .find(|path| path.is_file());
-        let Some(path) = found else {
-            return Err(RootfsError::NoLibrary { name });
-        };
+        let path = find(options, &name)?;
         install(&path, &folder.join(&name), 0o644)?;
         wanted.extend(elf::read(&path).map_err(|source| RootfsError::Program { path, source })?.needed);
     }
@@ -244,5 +284,21 @@ fn append_hash_tree(path: &Path, blocks: u64) -> Result<(String, String), Rootfs
     match hash {
         Some(hash) if hash.len() == 64 => Ok((hash.to_owned(), salt)),
         _ => Err(RootfsError::NoRootHash),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_of_the_build_machine_stands_in_for_what_a_system_root_lacks() {
+        let root = tempfile::tempdir().unwrap();
+        let mut options = ImageOptions::new(root.path(), root.path());
+        let ours = find(&options, "cryptsetup").unwrap();
+        options.prebuilt.system_root = Some(root.path().into());
+        fs::create_dir(root.path().join("sbin")).unwrap();
+        symlink(ours, root.path().join("sbin/cryptsetup")).unwrap();
+        assert!(find(&options, "cryptsetup").unwrap_err().to_string().ends_with("has no cryptsetup"));
     }
 }

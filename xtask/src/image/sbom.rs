@@ -1,5 +1,5 @@
 //! sbom.cdx.json beside a release's image: what is in it, as CycloneDX has it. Asked from who knows: cargo for our programs,
-//! the Go toolchain's own notes inside each service, Debian's package database for the rest. The same bytes for the same
+//! the Go toolchain's own notes inside each service, Debian's package database or the other build system for the rest. The same bytes for the same
 //! inputs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::inputs::Prebuilt;
 use super::tool::{ToolError, run, tool};
 use crate::workspace::cargo;
 
@@ -47,7 +48,8 @@ pub struct Contents<'a> {
     /// The laid out root file system.
     pub root: &'a Path,
     /// Debian's name and version of the kernel's package.
-    pub kernel: &'a (String, String),
+    pub kernel: Option<&'a (String, String)>,
+    pub prebuilt: &'a Prebuilt,
 }
 
 /// Writes the file into the image's folder.
@@ -56,9 +58,20 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
     for service in contents.services {
         all.extend(modules(&run(tool("go").args(["version", "-m"]).arg(service))?));
     }
-    all.extend(debian(contents.root)?);
-    let (name, version) = contents.kernel;
-    all.insert(debian_package(name, version));
+    if contents.prebuilt.system_root.is_none() {
+        all.extend(debian(contents.root)?);
+    }
+    all.extend(contents.kernel.map(|(name, version)| debian_package(name, version)));
+    if let Some(path) = &contents.prebuilt.packages {
+        let text =
+            fs::read_to_string(path).map_err(|source| SbomError::Read { path: path.clone(), source })?;
+        all.extend(text.lines().filter_map(|line| line.split_once(' ')).map(|(name, version)| Component {
+            purl: format!("pkg:generic/{name}@{version}"),
+            name: name.into(),
+            version: version.into(),
+            license: None,
+        }));
+    }
     let path = folder.join(FILE);
     let text = format!("{:#}\n", document(contents.version, &all));
     fs::write(&path, text).map_err(|source| SbomError::Write { path, source })

@@ -70,20 +70,29 @@ fn build(text: &str) -> Built {
     let kernel = Kernel {
         vmlinuz: at("vmlinuz"),
         release: "6.1.0".into(),
-        package: ("linux-image".into(), "1".into()),
+        package: None,
         modules: vec![Module { path: at("a.ko"), need: Need::Required }],
         notes: Vec::new(),
     };
     initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, false, &at("initrd")).unwrap();
     let cmdline = format!("orama.verity={}", verified.root_hash);
-    let parts =
-        uki::Parts { os_release: "ID=oramaos\n", cmdline: &cmdline, kernel: &kernel, initrd: &at("initrd") };
+    let prebuilt = super::inputs::Prebuilt::default();
+    let boot_loader = prebuilt.boot_loader_folder();
+    let parts = uki::Parts {
+        os_release: "ID=oramaos\n",
+        cmdline: &cmdline,
+        kernel: &kernel,
+        initrd: &at("initrd"),
+        boot_loader,
+    };
     uki::make(&parts, folder.path(), &at("uki.efi")).unwrap();
     let contents = disk::Contents {
         version: "1.0",
         rootfs: &squashfs,
         uki: &at("uki.efi"),
         data_mib: 32,
+        sectors: disk::Sectors::Small,
+        boot_loader,
         secure_boot: None,
     };
     disk::make(&contents, &at("disk.img")).unwrap();

@@ -9,7 +9,7 @@ use super::kernel::Kernel;
 use super::rootfs::Verified;
 use super::tool::{ToolError, run, tool};
 
-const STUB: &str = "/usr/lib/systemd/boot/efi/linuxx64.efi.stub";
+const STUB: &str = "linuxx64.efi.stub";
 
 /// Sections start on page boundaries behind the stub's own.
 const SECTION_ALIGNMENT_BYTES: u64 = 4096;
@@ -37,6 +37,8 @@ pub struct Parts<'a> {
     pub cmdline: &'a str,
     pub kernel: &'a Kernel,
     pub initrd: &'a Path,
+    /// Folder of the stub.
+    pub boot_loader: &'a Path,
 }
 
 /// Names no slot: the same image starts from both.
@@ -61,7 +63,9 @@ pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
         (".linux", parts.kernel.vmlinuz.clone()),
         (".initrd", parts.initrd.to_path_buf()),
     ];
-    let mut address = end_of_sections(&run(tool("objdump").args(["-h", STUB]))?).ok_or(UkiError::Sections)?;
+    let stub = parts.boot_loader.join(STUB);
+    let mut address =
+        end_of_sections(&run(tool("objdump").arg("-h").arg(&stub))?).ok_or(UkiError::Sections)?;
     let mut objcopy = tool("objcopy");
     for (name, path) in &sections {
         address = address.next_multiple_of(SECTION_ALIGNMENT_BYTES);
@@ -71,7 +75,7 @@ pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
         address += metadata.len();
     }
     // Keeping the date of the stub keeps the time in its PE header too; otherwise that is the time of the build.
-    run(objcopy.arg("--preserve-dates").arg(STUB).arg(to))?;
+    run(objcopy.arg("--preserve-dates").arg(stub).arg(to))?;
     Ok(())
 }
 

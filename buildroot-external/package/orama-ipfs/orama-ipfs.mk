@@ -1,0 +1,23 @@
+################################################################################
+#
+# orama-ipfs
+#
+################################################################################
+
+ORAMA_IPFS_VERSION := $(call orama-commit,services/ipfs)
+ORAMA_IPFS_SITE = $(ORAMA_REPOSITORY)
+ORAMA_IPFS_SITE_METHOD = git
+ORAMA_IPFS_SUBDIR = services/ipfs
+ORAMA_IPFS_LICENSE = MIT or Apache-2.0
+
+ORAMA_IPFS_GOMOD = github.com/ipfs/kubo
+ORAMA_IPFS_BUILD_TARGETS = cmd/ipfs
+ORAMA_IPFS_GO_ENV = $(ORAMA_GO_ENV) CGO_ENABLED=0
+ORAMA_IPFS_TAGS = osusergo netgo nofuse
+ORAMA_IPFS_LDFLAGS = -s -w -buildid=
+
+define ORAMA_IPFS_INSTALL_TARGET_CMDS
+	$(call orama-install-service,$(@D)/bin/ipfs)
+endef
+
+$(eval $(golang-package))

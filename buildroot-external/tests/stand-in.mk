@@ -1,0 +1,86 @@
+# As much of Buildroot as our recipes use, for `cargo xtask test` (xtask/src/image/buildroot.rs). Recipes run with this machine's
+# compilers and caches on the working tree; what Buildroot's own packages would install is Debian's. Nothing is vendored.
+
+.DEFAULT_GOAL = image
+.NOTPARALLEL:
+BR2_EXTERNAL_ORAMA_PATH = $(CURDIR)
+include configs/oramaos_x86_64_defconfig
+
+export TARGET_DIR = $(OUT)/target
+export HOST_DIR = $(OUT)/host
+export BINARIES_DIR = $(OUT)/images
+CACHE = $(TARGET)/image/cache
+HOSTAR = ar
+INSTALL = install
+TAR = tar
+XZCAT = xzcat
+RUSTC_TARGET_NAME = x86_64-unknown-linux-gnu
+UPPERCASE = $(shell echo $(1) | tr a-z- A-Z_)
+# The working tree needs no commit.
+override orama-commit = working-tree
+
+# The flags and packages of `cargo xtask image`, so that nothing is compiled twice.
+PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(CACHE)/programs \
+	CARGO_BUILD_TARGET=$(RUSTC_TARGET_NAME) CARGO_ENCODED_RUSTFLAGS="$$RELEASE_FLAGS"
+HOST_PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(TARGET)
+
+# $(1): name, $(2): prefix of its variables, $(3): prefix of what its kind of package adds.
+define package
+PACKAGES += $(1)
+$(2)_DIR = $(OUT)/build/$(1)
+image: $(OUT)/build/$(1)/built
+$(OUT)/build/$(1)/built: skeleton $$(patsubst %,$(OUT)/build/%/built,$$(filter orama-%,$$($(2)_DEPENDENCIES)))
+	test "$$(BR2_PACKAGE_$(2:HOST_%=%))" = y && grep -q /$(1:host-%=%)/Config.in Config.in
+	mkdir -p $$(@D)
+	$$(call $(3)_SOURCES,$(2))
+	$$($(2)_EXTRACT_CMDS)
+	$$(foreach hook,$$($(2)_POST_PATCH_HOOKS),$$($$(hook)))
+	$$(or $$($(2)_BUILD_CMDS),$$(call $(3)_BUILD,$(2)))
+	$$($(2)_INSTALL_CMDS)
+	$$($(2)_INSTALL_TARGET_CMDS)
+	$$(if $$($(2)_INSTALL_IMAGES),$$($(2)_INSTALL_IMAGES_CMDS))
+endef
+name = $(basename $(notdir $(lastword $(MAKEFILE_LIST))))
+generic-package = $(call package,$(name),$(call UPPERCASE,$(name)),GENERIC)
+golang-package = $(call package,$(name),$(call UPPERCASE,$(name)),GO)
+cargo-package = $(call package,$(name),$(call UPPERCASE,$(name)),RUST)
+host-cargo-package = $(call package,host-$(name),HOST_$(call UPPERCASE,$(name)),HOST_RUST)
+
+RUST_SOURCES = ln -s $(CACHE)/programs $(@D)/target
+HOST_RUST_SOURCES = ln -s $(TARGET) $(@D)/target && \
+	ln -s $(filter-out %/target,$(wildcard $(ORAMA_REPOSITORY)/*)) $(@D)
+
+program = $(or $($(1)_BIN_NAME),$(notdir $($(1)_BUILD_TARGETS)))
+# A module that is patched is vendored anew, in the folder for which Go has compiled its C code.
+define GO_SOURCES
+	mkdir $(@D)/services
+	ln -s $(if $($(1)_POST_PATCH_HOOKS),$(CACHE)/services/$(program).source,$(ORAMA_REPOSITORY)/$($(1)_SUBDIR)) $(@D)/$($(1)_SUBDIR)
+	$(if $($(1)_POST_PATCH_HOOKS),cd -P $(@D)/$($(1)_SUBDIR) && go mod vendor)
+endef
+# A service must come out as the very bytes that all other tests run.
+define GO_BUILD
+	cd -P $(@D)/$($(1)_SUBDIR) && GOFLAGS= $($(1)_GO_ENV) go build -ldflags "$($(1)_LDFLAGS)" -tags "$($(1)_TAGS)" \
+		-trimpath -buildvcs=false -o $(@D)/bin/$(program) $($(1)_GOMOD)/$(or $($(1)_BUILD_TARGETS),.)
+	cmp $(@D)/bin/$(program) $(CACHE)/services/$(program)
+endef
+
+include external.mk
+ORAMA_AGENT_PROGRAMS += orama
+ORAMA_BOOT_LOADER_DL_DIR = $(OUT)
+
+# With a shell, which must not reach the image.
+.PHONY: skeleton
+skeleton:
+	rm -rf $(OUT)
+	install -D -t $(TARGET_DIR)/usr/sbin /usr/sbin/cryptsetup
+	install -D -t $(TARGET_DIR)/sbin /usr/sbin/mke2fs /bin/sh
+	install -D -t $(TARGET_DIR)/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt
+	install -D -t $(TARGET_DIR)/lib /lib64/ld-linux-x86-64.so.2 /lib/x86_64-linux-gnu/libgcc_s.so.1
+	install -D -t $(TARGET_DIR)/usr/lib $$(ldd /usr/sbin/cryptsetup /usr/sbin/mke2fs | awk '/=>/ { print $$3 }' | sort -u)
+	install -D $(KERNEL) $(BINARIES_DIR)/bzImage
+	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
+	cd $(OUT) && tar -cJf data.tar.xz -C / usr/lib/systemd/boot/efi && ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
+
+image:
+	$(foreach hook,$(TARGET_FINALIZE_HOOKS),$($(hook)))
+	$(BR2_ROOTFS_POST_IMAGE_SCRIPT) $(BINARIES_DIR) $(ARGUMENTS)
