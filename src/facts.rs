@@ -1,5 +1,5 @@
-//! Facts about the running machine for status: memory of the agent, processes with uid 0.
-//! Read from /proc at each call; nothing is cached.
+//! Facts about the running machine for status: memory of the agent, processes with uid 0, disk space.
+//! Read at each call; nothing is cached.
 
 use std::fs;
 use std::path::Path;
@@ -13,6 +13,13 @@ pub fn rss_bytes() -> u64 {
     let pages: u64 = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
     let page_bytes = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).ok().flatten().unwrap_or(4096);
     pages * page_bytes as u64
+}
+
+/// How full the file system is for services, as df counts.
+pub fn disk_percent(path: &Path) -> Option<u8> {
+    let size = nix::sys::statvfs::statvfs(path).ok()?;
+    let used = size.blocks().saturating_sub(size.blocks_free());
+    u8::try_from((100 * used).div_ceil((used + size.blocks_available()).max(1))).ok()
 }
 
 /// How many processes below `proc_root` run with a real, effective, saved or file-system uid of 0.

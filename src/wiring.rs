@@ -45,7 +45,7 @@ use crate::slots::DiskSlots;
 use crate::{names, roster, trial};
 
 /// Where the data volume is mounted.
-const VOLUME_ROOT: &str = "/opt/orama/.orama";
+pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
 /// Below [`VOLUME_ROOT`].
 const SERVICE_LOGS: &str = "/opt/orama/.orama/logs";
 /// Where the logs of what runs before the volume is open go, in memory.

@@ -103,7 +103,12 @@ fn write_a_row(scenario: &Scenario, enrolled: &Enrolled) {
 }
 
 fn reboot(scenario: &mut Scenario, enrolled: &Enrolled) {
-    scenario.operator.command(&enrolled.node_id, "reboot", None).or_fail();
+    scenario.operator.show(&["node", "label", &enrolled.node_id, "--add", "eu"]).or_fail();
+    scenario.operator.show(&["node", "reboot", "--rolling", "--label", "eu"]).or_fail();
+    let (_, metrics) = scenario.operator.get("/v1/fleet/metrics").or_fail();
+    for (name, value) in [("healthy", "1"), ("disk_used_ratio", "0."), ("spare_guardians", "2")] {
+        assert!(metrics.contains(&format!("_{name}{{node=\"{}\"}} {value}", enrolled.node_id)), "{metrics}");
+    }
     scenario.machine.wait_for("orama: rebooting", Duration::from_secs(60)).or_fail();
     second_boot(scenario);
 }

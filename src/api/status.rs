@@ -12,6 +12,7 @@ use orama_protocol::update::UpdateStatus;
 use super::{Node, unavailable};
 use crate::console::uptime_seconds;
 use crate::facts;
+use crate::wiring::VOLUME_ROOT;
 
 pub async fn status(node: web::Data<Node>) -> HttpResponse {
     match node.registry.boot.ask(GetStatus).await {
@@ -49,6 +50,13 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         slot: node.slot.into(),
         secure_boot: node.secure_boot,
         tpm: (node.tpm_use)(),
+        disk_percent: node
+            .registry
+            .facts
+            .node()
+            .volume_ready
+            .then(|| facts::disk_percent(Path::new(VOLUME_ROOT)))
+            .flatten(),
         clock: node.clock.borrow().clone(),
         firewall: node.firewall.rules(),
         wireguard: state.wireguard,

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Subcommand, ValueEnum};
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{
-    ALARM_TARGETS_PATH, AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList,
+    ACKNOWLEDGE_PATH, ALARM_TARGETS_PATH, AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget,
+    TargetList,
 };
 
 use crate::bounded::read_secret_or_stdin;
@@ -31,6 +32,8 @@ pub enum AlarmsCommand {
         #[arg(long, value_enum, default_value = "json")]
         form: Form,
     },
+    /// Stops the hourly repeats of all that was sent so far; new alarms still come.
+    Ack,
     /// Lists where alarms go.
     List,
     /// Sends a test everywhere, and says what became of it.
@@ -80,6 +83,14 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
             let host = printable(&shown.host, 100);
             output
                 .pass(&body, || format!("alarms go to {host} from now on; try it with `orama alarms test`"));
+        }
+        AlarmsCommand::Ack => {
+            let body = gateway
+                .post(ACKNOWLEDGE_PATH, &serde_json::json!({}))
+                .map_err(|error| error.into_failure("cannot acknowledge the alarms"))?;
+            output.pass(&body, || {
+                "the alarms sent so far are not repeated; `orama status` shows them while they last".into()
+            });
         }
         AlarmsCommand::List => {
             let failed = |error: CallError| error.into_failure("cannot list the alarm targets");

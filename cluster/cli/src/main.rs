@@ -81,6 +81,16 @@ enum Command {
     /// Makes, signs and checks releases of OramaOS; needs no node.
     #[command(subcommand)]
     Release(release::ReleaseCommand),
+    /// Prints the completion script for a shell: `source <(orama completion bash)`.
+    Completion {
+        /// Your shell.
+        shell: clap_complete::Shell,
+    },
+    /// Writes a manual page for each command.
+    Man {
+        /// Such as ~/.local/share/man/man1.
+        folder: std::path::PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
@@ -152,6 +162,18 @@ fn run(cli: Cli, output: &Output) -> Result<ExitCode, Failure> {
         Command::Certificate(args) => certificate::run(&args, &cli.connection.with_key()?, output)?,
         Command::Secret { name } => secret::run(&name, &cli.connection.with_key()?, output)?,
         Command::Login(args) => login::run(&args, &cli.connection, output)?,
+        Command::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut command(), "orama", &mut script);
+            output.pass(&script, || String::from_utf8_lossy(&script).into());
+        }
+        Command::Man { folder } => {
+            let written =
+                std::fs::create_dir_all(&folder).and_then(|()| clap_mangen::generate_to(command(), &folder));
+            written.map_err(|error| {
+                Failure::new(Exit::Usage, format!("cannot write to {}: {error}", folder.display()))
+            })?;
+        }
         Command::Logout => login::end(output)?,
         Command::Operator(command) => operator::run(command, &cli.connection.with_key()?, output)?,
         Command::Mesh(command) => mesh::run(command, output)?,

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use orama_protocol::ENROLL_PORT;
 use orama_protocol::agent::{Action, CommandRequest};
+use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use crate::connection::Connection;
 use crate::consent::Consent;
@@ -26,9 +27,11 @@ pub mod file;
 mod follow;
 mod genesis;
 mod invite;
+mod label;
 mod leave;
 mod logs;
 mod manage;
+mod reboot;
 mod recovery;
 mod refusals;
 mod several;
@@ -95,10 +98,14 @@ pub enum NodeCommand {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Restarts one service of a node; the same as `command restart`.
+    /// Reboots a node, or several one after another, and waits until each is healthy again.
+    Reboot(reboot::RebootArgs),
+    /// Shows and changes labels, by which `--label` chooses nodes.
+    Label(label::LabelArgs),
+    /// Restarts one service, on one node or on several without a pause.
     Restart {
         #[command(flatten)]
-        node: Node,
+        nodes: several::Nodes,
         /// The service.
         #[arg(long, value_name = "NAME", value_parser = service_name)]
         service: String,
@@ -162,6 +169,15 @@ impl Node {
     fn id(&self) -> Option<&str> {
         let named = self.node.as_deref().filter(|name| name.parse::<Ipv4Addr>().is_err());
         self.node_id.as_deref().or(named)
+    }
+
+    fn find<'a>(&self, report: &'a FleetReport) -> Result<&'a NodeReport, Failure> {
+        let name =
+            self.id().map(String::from).or(self.address().map(|ip| ip.to_string())).unwrap_or_default();
+        crate::fleet::nodes(report).find(|node| node.node_id == name || node.wg_ip == name).ok_or_else(|| {
+            Failure::new(Exit::NotFound, format!("the gateway does not know {self}"))
+                .next("see `orama status`")
+        })
     }
 
     /// As a query; both values were checked to need no escaping.
@@ -276,14 +292,17 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
                 output,
             )
         }
-        NodeCommand::Restart { node, service } => {
-            let order = CommandRequest {
+        NodeCommand::Reboot(args) => reboot::run(&args, &connection.with_key()?, output),
+        NodeCommand::Label(args) => label::run(&args, &connection.with_key()?, output),
+        NodeCommand::Restart { nodes, service } => {
+            let order = || CommandRequest {
                 action: Action::Restart,
-                service: Some(service),
+                service: Some(service.clone()),
                 force: false,
                 dismissal: None,
             };
-            manage::command(&node, order, &connection.with_key()?, output)
+            let gateway = connection.with_key()?;
+            nodes.each(&gateway, output, |node, _| manage::command(node, order(), &gateway, output))
         }
         NodeCommand::Adopt(args) if connection.names_gateway()? => {
             adopt::run(&args, &connection.with_key()?, output)

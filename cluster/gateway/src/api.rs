@@ -10,8 +10,10 @@ mod dismissal;
 mod enroll;
 pub(crate) mod fleet;
 mod invite;
+mod label;
 mod leave;
 mod local;
+mod metrics;
 mod node;
 mod operator;
 mod request;
@@ -28,8 +30,8 @@ use actix_web::{HttpResponse, ResponseError, web};
 use orama_protocol::ErrorBody;
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, PLACE_PATH};
 use orama_protocol::gateway::{
-    ACME_PATH, ALARM_TARGETS_PATH, CERTIFICATE_PATH, CLUSTER_PATH, KEYS_PATH, OperatorRole,
-    PUBLIC_CERTIFICATE_PATH, SECRET_PATH, WALLETS_PATH,
+    ACKNOWLEDGE_PATH, ACME_PATH, ALARM_TARGETS_PATH, CERTIFICATE_PATH, CLUSTER_PATH, KEYS_PATH, LABEL_PATH,
+    OperatorRole, PUBLIC_CERTIFICATE_PATH, SECRET_PATH, WALLETS_PATH,
 };
 use orama_protocol::recovery::RECOVERY_PATH;
 
@@ -52,7 +54,7 @@ const OWN: Access = Access::Key(OperatorRole::Own);
 
 /// Everything that the public listener serves. The application is built from this table, so a route that is not
 /// in it does not exist, and the tests that walk it miss none.
-pub const PUBLIC_ROUTES: [Route; 37] = [
+pub const PUBLIC_ROUTES: [Route; 40] = [
     Route { method: "POST", path: "/v1/node/invite", access: OWN },
     Route { method: "GET", path: "/v1/node/invite", access: READ },
     Route { method: "POST", path: "/v1/node/invite/withdraw", access: OWN },
@@ -88,6 +90,9 @@ pub const PUBLIC_ROUTES: [Route; 37] = [
     Route { method: "GET", path: ALARM_TARGETS_PATH, access: READ },
     Route { method: "POST", path: "/v1/alarms/target/remove", access: OWN },
     Route { method: "POST", path: "/v1/alarms/target/test", access: OPERATE },
+    Route { method: "POST", path: ACKNOWLEDGE_PATH, access: OPERATE },
+    Route { method: "POST", path: LABEL_PATH, access: OPERATE },
+    Route { method: "GET", path: "/v1/fleet/metrics", access: READ },
     Route { method: "GET", path: "/v1/fleet/report", access: READ },
     Route { method: "POST", path: "/v1/fleet/update", access: OPERATE },
 ];
@@ -217,6 +222,9 @@ fn handler(row: &Route) -> actix_web::Route {
         ("GET", ALARM_TARGETS_PATH) => web::get().to(alarm_targets::list),
         ("POST", "/v1/alarms/target/remove") => web::post().to(alarm_targets::remove),
         ("POST", "/v1/alarms/target/test") => web::post().to(alarm_targets::test),
+        ("POST", ACKNOWLEDGE_PATH) => web::post().to(alarm_targets::acknowledge),
+        ("POST", LABEL_PATH) => web::post().to(label::set),
+        ("GET", "/v1/fleet/metrics") => web::get().to(metrics::of_fleet),
         ("GET", "/v1/fleet/report") => web::get().to(fleet::report),
         ("POST", "/v1/fleet/update") => web::post().to(update::rollout),
         // A row without a handler would be a hole in the table: the first request of any test finds it.

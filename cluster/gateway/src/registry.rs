@@ -5,6 +5,7 @@ mod admissions;
 mod alarms;
 mod beginning;
 mod invites;
+mod labels;
 mod membership;
 mod nodes;
 mod operators;

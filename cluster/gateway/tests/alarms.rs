@@ -248,6 +248,10 @@ async fn an_alarm_reaches_every_target_once_whichever_gateway_leads() {
             .await;
     }
     assert_eq!(hook.heard().len(), 2, "the first has heard it before");
+    let told_at = || gateway.registry().told_troubles("json").unwrap().pop_first().unwrap().1;
+    let before = told_at();
+    assert_eq!(gateway.post("/v1/alarms/acknowledge", json!({})).await.0, 200);
+    assert!(told_at() > 2 * before, "it would be repeated");
     let alarm = gateway.report().await.alarms.remove(0);
     let from_elsewhere = Alarm { address: Some("192.0.2.66".into()), ..alarm.clone() };
     assert_ne!(of_alarm(&alarm), of_alarm(&from_elsewhere), "that would be news");
@@ -262,5 +266,27 @@ async fn an_alarm_reaches_every_target_once_whichever_gateway_leads() {
     for status in [200, 404] {
         assert_eq!(gateway.post(&format!("{PATH}/remove"), json!({ "name": "ntfy" })).await.0, status);
     }
+    gateway.stop().await;
+}
+
+#[actix_web::test]
+async fn labels_are_in_the_report_and_leave_with_their_node() {
+    let (mut gateway, _guardians) = settled_cluster().await;
+    let node_id = format!("node-{}", gateway.overlay(4));
+    for (node_id, labels, status) in [
+        (&*node_id, vec!["old"], 200),
+        (&node_id, vec!["eu", "rack-1"], 200),
+        (&node_id, vec!["two words"], 400),
+        (&node_id, vec!["a"; 9], 400),
+        ("nobody", vec![], 404),
+    ] {
+        assert_eq!(
+            gateway.post("/v1/node/label", json!({ "node_id": node_id, "labels": labels })).await.0,
+            status
+        );
+    }
+    assert_eq!(gateway.report_of(&node_id).await.unwrap().labels, ["eu", "rack-1"]);
+    gateway.post("/v1/node/leave", json!({ "node_id": node_id, "force": true })).await;
+    assert!(gateway.registry().labels().unwrap().is_empty());
     gateway.stop().await;
 }

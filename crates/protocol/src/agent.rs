@@ -67,6 +67,9 @@ pub struct Status {
     /// Whether the machine has a TPM and the early state is sealed to it, for a person.
     #[serde(default)]
     pub tpm: String,
+    /// How full the data volume is; null while it is closed.
+    #[serde(default)]
+    pub disk_percent: Option<u8>,
     /// How the clock compared with the time servers when they were last asked, for a person.
     #[serde(default)]
     pub clock: String,

@@ -412,7 +412,17 @@ pub struct RolloutRelease {
     pub stopped_at: Option<String>,
 }
 
+pub const LABEL_PATH: &str = "/v1/node/label";
+pub const ACKNOWLEDGE_PATH: &str = "/v1/alarms/acknowledge";
+
+/// All labels of a node; each is a word like the name of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeLabels {
+    pub node_id: String,
+    pub labels: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeReport {
     pub node_id: String,
     pub wg_ip: String,
@@ -429,6 +439,11 @@ pub struct NodeReport {
     pub unhealthy_services: Vec<String>,
     /// Last provisioning step or failure reported by the node.
     pub detail: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
+    /// How full its data volume is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_percent: Option<u8>,
     /// It is on its way out of the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::gateway::{Alarm, CustodyReport, FleetReport, Need, NodeReport};
 
+/// Below the 80 % at which a single service can write no more.
+const NEARLY_FULL_PERCENT: u8 = 75;
+
 /// The most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -15,13 +18,21 @@ pub enum Kind {
     Unwell,
     /// One guardian fewer, and it does not open after a reboot.
     Scarce,
+    Disk,
     /// That of the public name ends soon.
     Certificate,
 }
 
 impl Kind {
-    pub const ALL: [Self; 6] =
-        [Self::Key, Self::UpdateStopped, Self::Locked, Self::Unwell, Self::Scarce, Self::Certificate];
+    pub const ALL: [Self; 7] = [
+        Self::Key,
+        Self::UpdateStopped,
+        Self::Locked,
+        Self::Unwell,
+        Self::Scarce,
+        Self::Disk,
+        Self::Certificate,
+    ];
 
     /// Whether it stands among a report's alarms, and cannot wait.
     pub const fn is_alarm(self) -> bool {
@@ -35,6 +46,7 @@ impl Kind {
             Self::Locked => "locked",
             Self::Unwell => "unwell",
             Self::Scarce => "scarce",
+            Self::Disk => "disk",
             Self::Certificate => "certificate",
         }
     }
@@ -57,6 +69,10 @@ impl Kind {
             Self::Unwell => {
                 (format!("{of} {is} not healthy"), "see `orama node status --node-id ID` for the reason")
             }
+            Self::Disk => (
+                format!("the disk of {of} is nearly full"),
+                "delete data, or enroll a larger machine and then `orama node leave ID`",
+            ),
             Self::Certificate => (
                 format!("the certificate for {of} has expired or is about to"),
                 "run `orama certificate` again; with --acme it says why the renewal fails",
@@ -97,7 +113,9 @@ pub fn of(report: &FleetReport) -> Troubles {
     };
     let keys = report.nodes.iter().filter_map(|node| Some((of_key(node.custody.as_ref()?)?, &node.node_id)));
     let name = report.expiring_certificate.iter().map(|name| (Kind::Certificate, name));
-    let others = unwell.chain(keys).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
+    let full = report.nodes.iter().filter(|node| node.disk_percent >= Some(NEARLY_FULL_PERCENT));
+    let full = full.map(|node| (Kind::Disk, &node.node_id));
+    let others = unwell.chain(keys).chain(full).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
     report.alarms.iter().map(of_alarm).chain(others).collect()
 }
 

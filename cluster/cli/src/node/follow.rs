@@ -124,12 +124,9 @@ mod tests {
             healthy,
             phase: phase.into(),
             version: "1.0.0".into(),
-            uptime_seconds: None,
             unhealthy_services: if healthy { vec![] } else { vec!["rqlite".into()] },
             detail: detail.into(),
-            leaving: false,
-            custody: None,
-            os_update: None,
+            ..NodeReport::default()
         })
     }
 

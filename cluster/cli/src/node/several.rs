@@ -1,8 +1,10 @@
-//! Commands for several nodes at once: by their names, or all there are.
+//! Commands for several nodes at once: by their names or labels, or all there are.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use clap::Args;
+use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
@@ -24,6 +26,9 @@ pub struct Nodes {
     /// A node's mesh address, for example 10.0.0.4.
     #[arg(long, value_name = "IP")]
     wg_ip: Vec<Ipv4Addr>,
+    /// The nodes with this label; given twice, those with both.
+    #[arg(long, value_name = "LABEL", conflicts_with_all = ["nodes", "node_id", "wg_ip", "all"])]
+    label: Vec<String>,
     /// All nodes of the cluster.
     #[arg(long, conflicts_with_all = ["nodes", "node_id", "wg_ip"])]
     all: bool,
@@ -31,18 +36,32 @@ pub struct Nodes {
 
 impl Nodes {
     pub fn chosen(&self, gateway: &Gateway) -> Result<Vec<Node>, Failure> {
-        if self.all {
-            let (_, report) =
-                monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
-            let all: Vec<Node> = fleet::nodes(&report).map(|node| Node::named(&node.node_id)).collect();
-            return if all.is_empty() {
-                Err(Failure::new(Exit::NotFound, fleet::verdict(&report)))
-            } else {
-                Ok(all)
+        if self.all || !self.label.is_empty() {
+            let report = list(gateway)?;
+            let labelled = fleet::nodes(&report)
+                .filter(|node| self.label.iter().all(|label| node.labels.contains(label)));
+            let all: Vec<Node> = labelled.map(|node| Node::named(&node.node_id)).collect();
+            return match all.is_empty() {
+                false => Ok(all),
+                true if self.all => Err(Failure::new(Exit::NotFound, fleet::verdict(&report))),
+                true => Err(Failure::new(
+                    Exit::NotFound,
+                    format!("no node has the label {}", self.label.join(" and ")),
+                )
+                .next("see `orama node label --all`")),
             };
         }
         let by_name = self.nodes.iter().chain(&self.node_id).map(|name| Node::named(name));
         Ok(by_name.chain(self.wg_ip.iter().map(|ip| Node::at(*ip))).collect())
+    }
+
+    /// What is known of each, once: a mistyped name is found before anything is done.
+    pub fn reports(&self, gateway: &Gateway) -> Result<Vec<NodeReport>, Failure> {
+        let report = list(gateway)?;
+        let found = self.chosen(gateway)?.into_iter().map(|node| node.find(&report).cloned());
+        let (mut found, mut seen) = (found.collect::<Result<Vec<_>, _>>()?, BTreeSet::new());
+        found.retain(|node| seen.insert(node.node_id.clone()));
+        Ok(found)
     }
 
     /// Does it for one after the other, also when one fails, and ends with what failed. `work` hears whether there are several.
@@ -69,4 +88,8 @@ impl Nodes {
         let what = format!("{} of {} nodes: {}", failed.len(), chosen.len(), failed.join(", "));
         Err(Failure::new(Exit::Failed, what).next("see above what each of them said"))
     }
+}
+
+fn list(gateway: &Gateway) -> Result<FleetReport, Failure> {
+    Ok(monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?.1)
 }

@@ -24,6 +24,9 @@ pub fn render(status: &Status) -> String {
         line(&mut shown, "TPM", &printable(&status.tpm, WORDS));
     }
     line(&mut shown, "clock", &printable(&status.clock, WORDS));
+    if let Some(percent) = status.disk_percent {
+        line(&mut shown, "disk", &format!("{percent} % full"));
+    }
     let agent = &status.agent;
     let root = match agent.root_processes {
         1 => "it is the only root process".to_owned(),
@@ -196,6 +199,7 @@ mod tests {
             slot: "a".into(),
             secure_boot: false,
             tpm: String::new(),
+            disk_percent: None,
             clock: String::new(),
             firewall: vec![],
             wireguard: None,

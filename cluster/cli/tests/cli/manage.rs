@@ -474,3 +474,59 @@ fn a_key_is_made_for_somebody_printed_alone_and_withdrawn() {
     let sent: Vec<_> = gateway.requests().into_iter().map(|request| request.body).collect();
     assert_eq!(sent, [r#"{"name":"grafana","role":"read"}"#, "", r#"{"name":"grafana"}"#]);
 }
+
+/// Nodes 4 and 5, labelled `eu`, and 6. After its order a node seems untouched once, then nobody answers, then it is back, unless it is `lost`.
+fn rebooting(lost: &'static str) -> FakeGateway {
+    let looks = std::sync::Mutex::new(std::collections::BTreeMap::<String, u32>::new());
+    FakeGateway::start(move |request, _| {
+        let mut looks = looks.lock().unwrap();
+        if let Some(id) = request.line.strip_prefix("POST /v1/node/command?node_id=node-") {
+            assert!(looks.values().all(|since| *since > 2), "the one before is not back");
+            looks.insert(id.into(), 0);
+            return ok(r#"{"status":"rebooting"}"#);
+        }
+        looks.values_mut().for_each(|since| *since += 1);
+        if looks.values().any(|since| *since == 2) {
+            return error(503, "no leader");
+        }
+        let nodes = [("10.0.0.4", "eu"), ("10.0.0.5", "eu"), ("10.0.0.6", "us")].map(|(ip, label)| {
+            let uptime = if looks.get(ip) > Some(&2) { 0 } else { 3700 };
+            let node =
+                GOOD.replace("10.0.0.4", ip).replace("3700", &format!(r#"{uptime},"labels":["{label}"]"#));
+            if uptime == 0 && ip == lost {
+                node.replace("\"healthy\":true", "\"healthy\":false")
+            } else {
+                node
+            }
+        });
+        report(&nodes.join(","))
+    })
+}
+
+#[test]
+fn a_rolling_reboot_waits_for_each_node_and_stops_at_one_that_stays_sick() {
+    let run = |gateway: &FakeGateway, line: &str| {
+        let ran = Orama::new().at(gateway, &format!("node reboot {line}").split(' ').collect::<Vec<_>>());
+        (ran.code, gateway.requests().iter().filter(|request| request.line.starts_with("POST")).count())
+    };
+    let gateway = rebooting("");
+    assert_eq!(run(&gateway, "--all"), (2, 0));
+    assert_eq!(run(&gateway, "--rolling --label ue"), (5, 0));
+    assert_eq!(run(&gateway, "--rolling 10.0.0.4 10.0.0.55"), (5, 0));
+    assert_eq!(run(&gateway, "--rolling --label eu"), (0, 2));
+    let gateway = rebooting("10.0.0.4");
+    assert_eq!(run(&gateway, "--rolling --all --wait 4s"), (6, 1));
+    assert_eq!(run(&gateway, "10.0.0.5 --wait 1s"), (6, 1), "two of three would be down");
+}
+
+#[test]
+fn completion_and_manual_know_the_commands() {
+    let orama = Orama::new();
+    assert!(orama.run(&["completion", "bash"], "").out.contains("--rolling"));
+    assert_eq!(orama.run(&["man", "pages"], "").code, 0);
+    assert!(
+        std::fs::read_to_string(orama.folder.path().join("pages/orama-node-reboot.1"))
+            .unwrap()
+            .contains("rolling")
+    );
+}

@@ -1,4 +1,4 @@
-//! Tells people outside what needs them, at the addresses that an operator gave: once when it is there, each day while it lasts, and when it is
+//! Tells people outside what needs them, at the addresses that an operator gave: once when it is there, each hour until it is acknowledged, and when it is
 //! over. Of all gateways only the one that has the turn does so, and what was told is in the registry, so that the next one goes on.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::state::{State, now};
 const LOOK: Duration = Duration::from_secs(20);
 /// A reboot is over by then, and an update's as well.
 const PATIENCE: Duration = Duration::from_secs(300);
-const AGAIN_SECONDS: i64 = 24 * 3600;
+const AGAIN_SECONDS: i64 = 3600;
 /// Longest reason of a failure, characters.
 const WORDS: usize = 200;
 
@@ -126,7 +126,13 @@ impl Message {
             "" => what.clone(),
             next => format!("{what}\n{next}"),
         });
-        needs.chain(self.over.iter().map(|what| format!("over: {what}"))).collect::<Vec<_>>().join("\n\n")
+        let again = (!self.needs.is_empty())
+            .then(|| "alarms come again each hour until `orama alarms ack`".to_owned());
+        needs
+            .chain(self.over.iter().map(|what| format!("over: {what}")))
+            .chain(again)
+            .collect::<Vec<_>>()
+            .join("\n\n")
     }
 }
 
@@ -161,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_told_at_once_a_reboot_never_and_what_lasts_each_day() {
+    fn a_key_is_told_at_once_a_reboot_never_and_what_lasts_each_hour() {
         let [key, unwell] = [Kind::Key, Kind::Unwell].map(|kind| (kind, "node-10.0.0.2".to_owned()));
         let (mut seen, mut told, start) = (Seen::default(), BTreeMap::new(), Instant::now());
         let mut look = |there: &[&(Kind, String)], at: u32| {
@@ -177,6 +183,6 @@ mod tests {
         assert_eq!(look(&[&key, &unwell], 400), ["", ""]);
         assert_eq!(look(&[&unwell], 700), ["unwell", ""]);
         assert_eq!(look(&[&unwell], 720), ["", "key"]);
-        assert_eq!(look(&[&unwell], 700 + 24 * 3600), ["unwell", ""]);
+        assert_eq!(look(&[&unwell], 700 + 3600), ["unwell", ""]);
     }
 }

@@ -69,6 +69,16 @@ pub async fn test(
     Ok(HttpResponse::Ok().json(AlarmTest { answers }))
 }
 
+pub async fn acknowledge(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
+    store(&state, |state| state.registry.acknowledge_troubles()).await?;
+    Ok(HttpResponse::Ok().json(serde_json::json!({ "status": "acknowledged" })))
+}
+
 fn host(url: &str) -> Option<String> {
     let uri = url.parse::<Uri>().ok().filter(|_| url.len() <= URL_LIMIT_CHARS)?;
     let is_web = matches!(uri.scheme_str(), Some("https" | "http"));

@@ -1,6 +1,6 @@
 //! `GET /v1/fleet/report`: every node at a glance, asked in parallel.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ pub async fn report(
 }
 
 pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetReport, ApiError> {
-    let Read { nodes, failures, leaving, last } = store(state, Read::all).await?;
+    let Read { nodes, failures, leaving, last, labels } = store(state, Read::all).await?;
 
     let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
     let asked = nodes.iter().cloned().map(|node| async move {
@@ -66,6 +66,7 @@ pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetRep
     };
     let complete = |(answer, node): (Answer, &Node)| NodeReport {
         leaving: leaving.contains(&node.node_id),
+        labels: labels.get(&node.node_id).cloned().unwrap_or_default(),
         custody: match (&answer.custody, last.get(&node.node_id)) {
             (Some(fresh), _) => Some(custody::report(fresh, None, &hosts)),
             (None, Some((at, last))) => Some(custody::report(last, Some(*at), &hosts)),
@@ -97,6 +98,7 @@ struct Read {
     failures: Vec<Failure>,
     leaving: BTreeSet<String>,
     last: Custodies,
+    labels: BTreeMap<String, Vec<String>>,
 }
 
 impl Read {
@@ -106,6 +108,7 @@ impl Read {
             failures: state.registry.failures()?,
             leaving: state.registry.leaving()?.into_keys().collect(),
             last: state.registry.custody_seen()?,
+            labels: state.registry.labels()?,
         })
     }
 }
@@ -140,6 +143,7 @@ async fn ask_agent(state: &State, agents: &Agents, node: Node) -> Answer {
             report.reachable = true;
             report.healthy = status.healthy;
             report.version = status.version;
+            report.disk_percent = status.disk_percent;
             report.os_update = status.os_update;
             report.uptime_seconds = Some(status.uptime_seconds);
             let unhealthy = status.services.into_iter().filter(|(_, service)| !service.healthy);
@@ -171,16 +175,9 @@ fn blank(node: &Node, role: &str) -> NodeReport {
         wg_ip: node.wg_ip.to_string(),
         public_ip: node.public_ip.to_string(),
         role: role.into(),
-        reachable: false,
-        healthy: false,
         phase: node.phase.clone(),
-        version: String::new(),
-        uptime_seconds: None,
-        unhealthy_services: vec![],
         detail: node.detail.clone(),
-        leaving: false,
-        custody: None,
-        os_update: None,
+        ..NodeReport::default()
     }
 }
 
@@ -190,16 +187,9 @@ fn failed(failure: &Failure) -> NodeReport {
         wg_ip: failure.wg_ip.clone(),
         public_ip: failure.public_ip.clone(),
         role: "agent".into(),
-        reachable: false,
-        healthy: false,
         phase: "failed".into(),
-        version: String::new(),
-        uptime_seconds: None,
-        unhealthy_services: vec![],
         detail: format!("{}: {}", rfc3339(failure.failed_at), failure.reason),
-        leaving: false,
-        custody: None,
-        os_update: None,
+        ..NodeReport::default()
     }
 }
 
@@ -207,8 +197,6 @@ fn failed(failure: &Failure) -> NodeReport {
 fn heard_of(report: &HealthReport) -> NodeReport {
     NodeReport {
         node_id: report.node_id.clone(),
-        wg_ip: String::new(),
-        public_ip: String::new(),
         role: "agent".into(),
         reachable: true,
         healthy: report.healthy,
@@ -222,8 +210,6 @@ fn heard_of(report: &HealthReport) -> NodeReport {
             .map(|(name, _)| name.clone())
             .collect(),
         detail: format!("reported at {}", report.timestamp),
-        leaving: false,
-        custody: None,
-        os_update: None,
+        ..NodeReport::default()
     }
 }

@@ -11,6 +11,8 @@ use crate::store::{SqlError, Statement};
 
 /// More would be a mistake, and each costs time.
 const TARGETS_MAX: i64 = 10;
+/// As the time at which a trouble was told: it is never due again, for older releases too.
+const ACKNOWLEDGED: i64 = 1 << 40;
 
 #[derive(Clone, Debug)]
 pub struct AlarmTarget {
@@ -68,6 +70,11 @@ impl Registry {
             Ok(kind.map(|kind| ((kind, subject), at)))
         });
         told.filter_map(Result::transpose).collect()
+    }
+
+    /// Only what was told: nobody has seen the rest.
+    pub fn acknowledge_troubles(&self) -> Result<(), SqlError> {
+        self.execute("UPDATE alarms_told SET told_at = ?", vec![ACKNOWLEDGED.into()]).map(drop)
     }
 
     pub fn tell_troubles(

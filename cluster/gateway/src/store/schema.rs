@@ -161,6 +161,10 @@ pub const ADDITIONS: &[&str] = &[
         target TEXT NOT NULL, kind TEXT NOT NULL, subject TEXT NOT NULL, told_at INTEGER NOT NULL, PRIMARY KEY (target, kind, subject))",
     "CREATE TRIGGER IF NOT EXISTS alarm_target_removed AFTER DELETE ON alarm_targets
      BEGIN DELETE FROM alarms_told WHERE target = old.name; END",
+    // Separated by spaces. The next node with this id does not inherit them.
+    "CREATE TABLE IF NOT EXISTS node_labels (node_id TEXT PRIMARY KEY, labels TEXT NOT NULL)",
+    "CREATE TRIGGER IF NOT EXISTS labelled_node_removed AFTER DELETE ON wireguard_peers
+     BEGIN DELETE FROM node_labels WHERE node_id = old.node_id; END",
     // The last enrolled node of each id that left: it can still be revoked.
     "CREATE TABLE IF NOT EXISTS former_nodes (
         node_id TEXT PRIMARY KEY, wg_ip TEXT NOT NULL, public_key TEXT NOT NULL)",

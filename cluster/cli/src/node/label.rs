@@ -1,0 +1,45 @@
+//! `orama node label`: words on nodes, kept by the gateways.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use orama_protocol::gateway::{LABEL_PATH, NodeLabels};
+
+use super::several::Nodes;
+use crate::failure::Failure;
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::text::{printable, table};
+
+#[derive(Args)]
+pub struct LabelArgs {
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Labels to put on them, such as eu,rack-1.
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    add: Vec<String>,
+    /// Labels to take off.
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    remove: Vec<String>,
+}
+
+pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let mut all = Vec::new();
+    for node in args.nodes.reports(gateway)? {
+        let kept = node.labels.iter().filter(|label| !args.remove.contains(label));
+        let labels = kept.chain(&args.add).cloned().collect::<BTreeSet<_>>();
+        let now = NodeLabels { node_id: node.node_id, labels: labels.into_iter().collect() };
+        if !(args.add.is_empty() && args.remove.is_empty()) {
+            gateway
+                .post(LABEL_PATH, &now)
+                .map_err(|error| error.into_failure(&format!("cannot label {}", now.node_id)))?;
+        }
+        all.push(now);
+    }
+    let rows: Vec<_> = all
+        .iter()
+        .map(|node| vec![printable(&node.node_id, 64), printable(&node.labels.join(" "), 300)])
+        .collect();
+    output.answer(&serde_json::json!({ "nodes": all }), &table(&["NODE", "LABELS"], &rows));
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! `GET /v1/fleet/metrics`: the report of the fleet in Prometheus's text format.
+
+use actix_web::{HttpResponse, web};
+use orama_protocol::gateway::{FleetReport, NodeReport};
+use orama_protocol::troubles::{self, Kind};
+
+use super::request::NoQuery;
+use super::{ApiError, fleet};
+use crate::agent::Agents;
+use crate::state::State;
+
+/// Name, help, and the value where it is known.
+type Gauge = (&'static str, &'static str, fn(&NodeReport) -> Option<f64>);
+
+const OF_NODES: [Gauge; 6] = [
+    ("node_reachable", "Whether its agent answers.", |node| Some(node.reachable.into())),
+    ("node_healthy", "Whether it runs all its services.", |node| Some(node.healthy.into())),
+    ("node_uptime_seconds", "Since its boot.", |node| Some(node.uptime_seconds? as f64)),
+    ("node_unhealthy_services", "Services that are down.", |node| {
+        node.reachable.then_some(node.unhealthy_services.len() as f64)
+    }),
+    ("node_disk_used_ratio", "Of its data volume.", |node| Some(f64::from(node.disk_percent?) / 100.0)),
+    ("node_spare_guardians", "Guardians that answer beyond those that its key needs.", |node| {
+        let key = node.custody.as_ref().filter(|key| key.keeper == "guardians")?;
+        Some(f64::from(key.reachable) - f64::from(key.k))
+    }),
+];
+
+pub async fn of_fleet(
+    _: NoQuery,
+    state: web::Data<State>,
+    agents: web::Data<Agents>,
+) -> Result<HttpResponse, ApiError> {
+    let report = fleet::read(&state.into_inner(), &agents).await?;
+    Ok(HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(render(&report)))
+}
+
+fn render(report: &FleetReport) -> String {
+    let nodes = || report.nodes.iter().filter(|node| node.role == "agent" && node.phase != "failed");
+    let of_nodes = OF_NODES.map(|(name, help, value)| {
+        family(name, help, "node", nodes().filter_map(|node| Some((&*node.node_id, value(node)?))))
+    });
+    let there = troubles::of(report);
+    let counts =
+        Kind::ALL.map(|kind| (kind.name(), there.iter().filter(|(of, _)| *of == kind).count() as f64));
+    of_nodes.concat() + &family("troubles", "What needs a person.", "kind", counts)
+}
+
+fn family<'a>(
+    name: &str,
+    help: &str,
+    label: &str,
+    samples: impl IntoIterator<Item = (&'a str, f64)>,
+) -> String {
+    let head = format!("# HELP orama_fleet_{name} {help}\n# TYPE orama_fleet_{name} gauge\n");
+    samples.into_iter().fold(head, |text, (of, value)| {
+        let of = of.replace(['\\', '"', '\n'], "_");
+        text + &format!("orama_fleet_{name}{{{label}=\"{of}\"}} {value}\n")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_nearly_full_disk_is_a_trouble_and_the_dashboard_asks_for_what_there_is() {
+        let nodes = [("a", Some(74)), ("b\"", Some(75)), ("c", None)].map(|(id, disk_percent)| NodeReport {
+            node_id: id.into(),
+            role: "agent".into(),
+            disk_percent,
+            ..NodeReport::default()
+        });
+        let text = render(&serde_json::from_value(json!({ "at": "", "nodes": nodes })).unwrap());
+        assert!(
+            text.contains("_ratio{node=\"b_\"} 0.75\n# ") && text.contains("{kind=\"disk\"} 1\n"),
+            "{text}"
+        );
+        let dashboard: Value = serde_json::from_str(include_str!("../../../../docs/grafana.json")).unwrap();
+        let asked: Vec<_> = dashboard["panels"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|panel| &panel["targets"][0]["expr"])
+            .collect();
+        let served: Vec<_> =
+            text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" gauge")).collect();
+        assert_eq!(asked, served);
+    }
+}
