@@ -19,9 +19,11 @@ ORAMA_AGENT_PROGRAMS = \
 	$(if $(BR2_PACKAGE_VAULT_GUARDIAN),vault-guardian)
 ORAMA_AGENT_BUILT = $(ORAMA_AGENT_DIR)/target/$(RUSTC_TARGET_NAME)/image
 
-# Static: neither the initramfs nor a sandbox has a loader.
+# Static: neither the initramfs nor a sandbox has a loader. For size, whatever
+# BR2_OPTIMIZE says: the agent's memory is mostly its own code.
 define ORAMA_AGENT_BUILD_CMDS
 	cd $(@D) && $(TARGET_MAKE_ENV) $(TARGET_CONFIGURE_OPTS) $(PKG_CARGO_ENV) \
+		CARGO_PROFILE_RELEASE_OPT_LEVEL=s \
 		RUSTFLAGS="-Ctarget-feature=+crt-static --remap-path-prefix=$(@D)=." \
 		cargo build --offline --locked --profile image \
 		$(addprefix --package ,$(ORAMA_AGENT_PROGRAMS))
