@@ -56,6 +56,8 @@ pub enum RootfsError {
     Users(#[from] ProfilesError),
     #[error("the image's own programs cannot format a volume")]
     CannotFormat(#[source] ToolError),
+    #[error("cannot run the image's agent")]
+    Agent(#[source] ToolError),
     #[error("cannot pack the tree")]
     Pack(#[source] ToolError),
     #[error("cannot make the hash tree")]
@@ -103,6 +105,11 @@ pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<Verified, RootfsE
     let verified = pack_and_hash(&root, to)?;
     if tree.options.purpose == Purpose::Test {
         return Ok(verified);
+    }
+    // Anywhere but on a node it says so, and fails. A toolchain that cannot link statically makes it crash.
+    match run(&mut tool(tree.agent)) {
+        Err(ToolError::Failed { status, .. }) if status.code() == Some(1) => {}
+        other => drop(other.map_err(RootfsError::Agent)?),
     }
     try_formatting(&root, &work.join("volume"))?;
     let bare = work.join("without-services.squashfs");
