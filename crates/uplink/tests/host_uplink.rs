@@ -100,6 +100,11 @@ async fn wait_for(
     }
 }
 
+async fn plug_in(handle: &Handle) {
+    let far_end = LinkMessageBuilder::<LinkUnspec>::new().index(index(handle, "far0").await);
+    handle.link().set(far_end.up().build()).execute().await.unwrap();
+}
+
 fn fixed(address: &str, gateway: Option<&str>, dns: &[&str]) -> UplinkConfig {
     let mode = Mode::Static(StaticConfig {
         address: address.parse().unwrap(),
@@ -115,6 +120,7 @@ fn a_static_address_is_applied_and_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let resolv_conf = folder.path().join("orama/resolv.conf");
         handle.link().add(LinkVeth::new("up0", "far0").build()).execute().await.unwrap();
+        plug_in(&handle).await;
         assert!(!is_up(&handle, "lo").await);
         let (task, mut status) = bring_up(
             fixed("192.0.2.10/24", Some("192.0.2.1"), &["192.0.2.53", "9.9.9.9"]),
@@ -155,6 +161,8 @@ fn what_is_missing_is_reported_and_tried_again() {
         let retrying = wait_for(&mut status, |status| matches!(status, UplinkStatus::Retrying { .. })).await;
         assert_eq!(retrying.to_string(), "there is no interface up0 after 1 try, next in 1 s");
         handle.link().add(LinkVeth::new("up0", "far0").build()).execute().await.unwrap();
+        wait_for(&mut status, |status| status.to_string().starts_with("no link on up0")).await;
+        plug_in(&handle).await;
         wait_for(&mut status, |status| matches!(status, UplinkStatus::Up(_))).await;
         assert_eq!(addresses(&handle, "up0").await, ["192.0.2.10/24"]);
     });
