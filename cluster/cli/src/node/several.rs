@@ -36,8 +36,13 @@ pub struct Nodes {
 
 impl Nodes {
     pub fn chosen(&self, gateway: &Gateway) -> Result<Vec<Node>, Failure> {
+        self.among(|| list(gateway))
+    }
+
+    /// Names need no report.
+    fn among(&self, report: impl FnOnce() -> Result<FleetReport, Failure>) -> Result<Vec<Node>, Failure> {
         if self.all || !self.label.is_empty() {
-            let report = list(gateway)?;
+            let report = report()?;
             let labelled = fleet::nodes(&report)
                 .filter(|node| self.label.iter().all(|label| node.labels.contains(label)));
             let all: Vec<Node> = labelled.map(|node| Node::named(&node.node_id)).collect();
@@ -58,7 +63,7 @@ impl Nodes {
     /// What is known of each, once: a mistyped name is found before anything is done.
     pub fn reports(&self, gateway: &Gateway) -> Result<Vec<NodeReport>, Failure> {
         let report = list(gateway)?;
-        let found = self.chosen(gateway)?.into_iter().map(|node| node.find(&report).cloned());
+        let found = self.among(|| Ok(report.clone()))?.into_iter().map(|node| node.find(&report).cloned());
         let (mut found, mut seen) = (found.collect::<Result<Vec<_>, _>>()?, BTreeSet::new());
         found.retain(|node| seen.insert(node.node_id.clone()));
         Ok(found)
