@@ -1,6 +1,7 @@
 //! The agent's API: plain HTTP on the node's WireGuard address, bearer token on every request.
 //! Owns routes, bounds and the translation between wire types and messages; decides nothing.
 
+mod audit;
 pub mod auth;
 mod command;
 mod genesis;
@@ -13,6 +14,7 @@ mod update;
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,11 +29,14 @@ use orama_actors::registry::Registry;
 use orama_actors::service::departures::CommonServices;
 use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
-use orama_protocol::agent::LOG_SERVICES;
+use orama_protocol::agent::{LOG_SERVICES, NEEDS_OWNER};
+use orama_protocol::audit::WITNESS_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
 use orama_protocol::peers::DISMISSAL_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
+use orama_wallet::Address;
+use orama_wallet::statement::{Deed, Order};
 
 use crate::agent_log::AgentLog;
 use crate::firewall::Firewall;
@@ -62,6 +67,26 @@ pub struct Node {
     pub clock: tokio::sync::watch::Receiver<String>,
     pub secure_boot: bool,
     pub tpm_use: Arc<dyn Fn() -> String + Send + Sync>,
+    /// The wallet that the image names.
+    pub owner: Option<Address>,
+    pub boot_id: String,
+    /// The kernel's uptime when this node began.
+    pub booted_seconds: f64,
+    pub volume_root: PathBuf,
+}
+
+impl Node {
+    /// The refusal of an order that is for the owner to give, unless he signed it for this boot of this node.
+    fn refuse_unsigned(&self, deed: Deed<'_>, signature: Option<&str>) -> Option<HttpResponse> {
+        let owner = self.owner?;
+        let node = self.registry.facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
+        let order = Order { node: &node, boot: &self.boot_id, deed };
+        if signature.is_some_and(|signature| order.is_signed(signature, &owner)) {
+            return None;
+        }
+        tracing::warn!("rejected an order to {deed} that the owner did not sign");
+        Some(refuse(403, format!("the order to {deed} {NEEDS_OWNER}, {owner}, for this boot of {node}")))
+    }
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.
@@ -94,6 +119,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node) {
     config
         .app_data(web::Data::new(node))
         .app_data(web::Data::new(gate))
+        .app_data(web::Data::new(status::Last::default()))
         .app_data(
             web::JsonConfig::default()
                 .limit(BODY_LIMIT_BYTES)
@@ -112,6 +138,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node) {
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))
         .service(resource("/v1/agent/cluster-secret", Method::GET, peers::cluster_secret))
+        .service(resource(WITNESS_PATH, Method::POST, audit::witness))
         .service(resource("/v1/agent/logs", Method::GET, logs::logs))
         .service(resource("/v1/agent/refusals", Method::GET, refusals::refusals))
         .service(resource("/v1/agent/metrics", Method::GET, metrics::metrics))
@@ -167,7 +194,13 @@ async fn check_token(
                 connections.protect(peer, PROTECTED);
             }
             request.extensions_mut().insert(scope);
-            next.call(request).await
+            let outdated = request
+                .app_data::<web::Data<status::Last>>()
+                .filter(|_| request.method() != Method::GET)
+                .cloned();
+            let answer = next.call(request).await;
+            outdated.inspect(|last| last.outdate());
+            answer
         }
         Err(refusal) => Ok(request.into_response(refusal.answer())),
     }

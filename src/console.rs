@@ -34,11 +34,12 @@ pub struct Terminal {
 impl Terminal {
     /// Opens the terminals that exist and starts the writer.
     pub fn open() -> std::io::Result<Self> {
+        Self::on(TERMINALS.iter().filter_map(|path| OpenOptions::new().write(true).open(path).ok()).collect())
+    }
+
+    /// The same on these.
+    pub fn on(terminals: Vec<File>) -> std::io::Result<Self> {
         let (queue, orders) = sync_channel(QUEUE_LINES);
-        let terminals = TERMINALS
-            .iter()
-            .filter_map(|path| OpenOptions::new().write(true).open(path).ok())
-            .collect::<Vec<File>>();
         std::thread::Builder::new().name("console".into()).spawn(move || write_lines(&orders, terminals))?;
         Ok(Self { queue, dropped: AtomicU64::new(0) })
     }

@@ -2,21 +2,6 @@
 //! console, kernel settings, configuration, actors, and at the end the machine's end. If anything before the
 //! actors fails, the process ends, the kernel panics and reboots, and boot counting does the rest.
 
-mod agent_log;
-mod api;
-mod clock;
-mod console;
-mod facts;
-mod firewall;
-mod image;
-mod names;
-mod pid1;
-mod ports;
-mod roster;
-mod slots;
-mod trial;
-mod wiring;
-
 use std::convert::Infallible;
 use std::path::Path;
 use std::process::ExitCode;
@@ -26,13 +11,14 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use agent_log::{AgentLog, LogLayer};
-use console::Terminal;
 use orama_actors::ports::Console;
+use orama_agent::agent_log::{self, AgentLog, LogLayer};
+use orama_agent::console::Terminal;
+use orama_agent::pid1::{self, panic};
+use orama_agent::ports::Screen;
+use orama_agent::{image, wiring};
 use orama_slots::disk::BootDisk;
 use orama_slots::record::Record;
-use pid1::panic;
-use ports::Screen;
 
 type Failure = Box<dyn std::error::Error>;
 

@@ -1,38 +1,31 @@
 //! The composition root: the only place where actors are started and given what they need. Ends when the boot actor
 //! (or a supervisor that gave up) has decided how the machine ends.
 
+mod actors;
+
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use orama_actors::boot::ShutDown;
 use orama_actors::boot::machine::Exit;
-use orama_actors::boot::{BootActor, ShutDown};
-use orama_actors::custody::{CustodyActor, CustodySettings, Record, newcomers};
-use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings};
+use orama_actors::custody::{Record, newcomers};
+use orama_actors::enroll::{EnrollMode, EnrollSettings};
 use orama_actors::health::{HealthActor, REPORT_URL};
-use orama_actors::held::HeldShares;
 use orama_actors::ports::{Console, Mesh, Power};
 use orama_actors::registry::Registry;
 use orama_actors::service::SandboxLauncher;
-use orama_actors::service::departures::{self, CommonServices};
-use orama_actors::service::launch::LaunchThread;
-use orama_actors::service::log::Logs;
-use orama_actors::services::{EARLY_SERVICE, RestartService, Roster, ServicesActor, supervise_services};
+use orama_actors::services::{EARLY_SERVICE, Roster};
 use orama_actors::socket::AgentSocket;
-use orama_actors::supervise::{GaveUp, INTENSITY, Link, supervise};
-use orama_actors::unlock::{UnlockActor, UnlockSettings};
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
-use orama_actors::wg::WgActor;
 use orama_config::{Config, EnrollmentMode, Gateway};
-use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
 use orama_uplink::UplinkStatus;
-use orama_volume::vault::AGENT_DIRECTORY;
-use orama_volume::{DataVolume, LuksVolume};
+use orama_volume::LuksVolume;
 use tokio::sync::watch;
 
-use crate::agent_log::kept;
+pub use self::actors::Actors;
 use crate::api::{self, Node};
 use crate::clock::Clock;
 use crate::firewall::Firewall;
@@ -42,16 +35,12 @@ use crate::pid1::power::End;
 use crate::pid1::watchdog::{FEED_EVERY, Watchdog};
 use crate::ports::{KernelMesh, PowerSwitch, Screen};
 use crate::slots::DiskSlots;
-use crate::{names, roster, trial};
+use crate::{names, roster, shipping, trial};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
-/// Below [`VOLUME_ROOT`].
-const SERVICE_LOGS: &str = "/opt/orama/.orama/logs";
-/// Where the logs of what runs before the volume is open go, in memory.
-const EARLY_LOGS: &str = "/run/orama/early-logs";
-/// Where the guardian of this node asks for what it keeps; its profile names the same.
-const GUARDIAN_SOCKET: &str = "/run/orama/guardian/agent.sock";
+/// In memory.
+pub const RUN: &str = "/run/orama";
 /// The service that may change WireGuard peers, and where; its profile names the same.
 const GATEWAY_SERVICE: &str = "gateway";
 const GATEWAY_SOCKET: &str = "/run/orama/gateway/agent.sock";
@@ -67,12 +56,6 @@ const RESOLV_CONF: &str = "/run/orama/names/resolv.conf";
 const HOSTS: &str = "/run/orama/names/hosts";
 /// Pause before the API is bound again: its address appears a moment after the interface.
 const BIND_AGAIN: Duration = Duration::from_millis(500);
-
-/// The data volume, and the one writer of its header while it is open.
-struct Header {
-    volume: Arc<dyn DataVolume>,
-    record: Record,
-}
 
 type Failure = Box<dyn std::error::Error>;
 
@@ -98,35 +81,43 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
         state,
     };
     actix_rt::spawn(keeper.keep(uplink.clone(), registry.facts.clone(), Arc::clone(&console)));
-    let escalate = {
-        let power = Arc::clone(&power);
-        move |gave_up: GaveUp| power.reboot(&gave_up.to_string())
-    };
     let luks = LuksVolume::new(&disk.data, VOLUME_ROOT).growing(&disk.disk, DATA_PARTITION);
     let luks = Arc::new(luks.with_tpm(TPM, config.tpm.seal));
-    let volume: Arc<dyn DataVolume> = luks.clone();
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
-    let header = Header { record: Record::new(Arc::clone(&volume), owner), volume: Arc::clone(&volume) };
-    let common = start_services(&registry, policies, &roster, &console, escalate.clone())?;
-    let roster = Arc::new(roster);
+    let actors = Actors {
+        registry: registry.clone(),
+        record: Record::new(luks.clone(), owner),
+        volume: luks.clone(),
+        mesh,
+        console,
+        power,
+        run: RUN.into(),
+    };
+    let logs = actors.logs();
+    if let Some(config) = config.logs.clone() {
+        shipping::start(config, &logs, screen.log.clone(), registry.facts.clone());
+    }
+    let launcher = SandboxLauncher::new(policies.clone(), registry.facts.clone(), VOLUME_ROOT.into())?;
+    let common = actors.start_services(Arc::new(launcher), logs, &policies, &roster)?;
+    tracing::info!("{} services have a policy, {} were refused", roster.plans.len(), roster.refused.len());
     let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     actix_rt::spawn(names::keep(Path::new(HOSTS), &registry.facts, services)?);
-    serve_guardian(&registry, &roster, &header, &console);
-    let mesh: Arc<dyn Mesh> = mesh;
-    serve_gateway(&registry, &roster, (Arc::clone(&mesh), header.record.clone()));
-    start_workers(&registry, &config, &image, (header, mesh), &console, uplink, escalate.clone())?;
-    {
-        let (version, reporting) = (Arc::clone(&image.version), registry.clone());
-        start(&registry, "health", &registry.health, escalate.clone(), move |_| {
-            HealthActor::new(reporting.clone(), REPORT_URL, &*version, started)
-        });
-        tracing::info!(
-            "{} services have a policy, {} were refused",
-            roster.plans.len(),
-            roster.refused.len()
-        );
+    if let Some(guardian) = roster.plans.iter().find(|plan| plan.name == EARLY_SERVICE) {
+        actors.serve_guardian(guardian.uid);
     }
-    let node = Node {
+    serve_gateway(&registry, &roster, (Arc::clone(&actors.mesh), actors.record.clone()));
+    actors.start_workers(
+        enroll_settings(&config, &image, uplink)?,
+        orama_mesh::MESH_NETWORK,
+        config.guardian.port,
+    );
+    let version = Arc::clone(&image.version);
+    actors.start("health", &registry.health, move |it| {
+        HealthActor::new(it.registry, REPORT_URL, &*version, started)
+    });
+
+    let boot_id = std::fs::read_to_string(BOOT_ID)?.trim().to_owned();
+    actix_rt::spawn(serve_api(Node {
         registry: registry.clone(),
         log: screen.log.clone(),
         version: Arc::clone(&image.version),
@@ -136,79 +127,27 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
         clock,
         secure_boot: image.secure_boot,
         tpm_use: Arc::new(move || luks.tpm_use()),
-    };
-    actix_rt::spawn(serve_api(node));
-    start_updates(&registry, &config, &image, &disk, &console, escalate.clone())?;
-    let kept =
-        kept::keep(screen.log.clone(), registry.facts.clone(), Path::new(VOLUME_ROOT).join(AGENT_DIRECTORY));
-    actix_rt::spawn(kept);
+        owner,
+        boot_id: boot_id.clone(),
+        booted_seconds: 0.0,
+        volume_root: VOLUME_ROOT.into(),
+    }));
+    start_updates(&actors, &config, &image, &disk, boot_id)?;
+    actors.boot(screen.log.clone());
 
-    // Last, because its first act needs all the others.
-    let boot = registry.clone();
-    start(&registry, "boot", &registry.boot, escalate, move |_| {
-        BootActor::new(boot.clone(), Arc::clone(&volume), Arc::clone(&console), Arc::clone(&power))
-    });
     let end = ended.wait_for(Option::is_some).await?;
     end.ok_or_else(|| "the end of the machine was not decided".into())
 }
 
-fn start<A, F>(registry: &Registry, name: &str, link: &Link<A>, escalate: impl Fn(GaveUp) + 'static, make: F)
-where
-    A: actix::Actor<Context = actix::Context<A>>,
-    F: Fn(u32) -> A + 'static,
-{
-    // The supervisor's task lives as long as the System; nobody waits for it.
-    drop(supervise(name, link, &registry.restarts, INTENSITY, escalate, make));
-}
-
-/// The actors that do the work of enrollment, mesh and volume.
-fn start_workers(
-    registry: &Registry,
-    config: &Config,
-    image: &Image,
-    (header, mesh): (Header, Arc<dyn Mesh>),
-    console: &Arc<dyn Console>,
-    uplink: watch::Receiver<UplinkStatus>,
-    escalate: impl Fn(GaveUp) + Clone + 'static,
-) -> Result<(), Failure> {
-    let Header { volume, record } = header;
-    let screen = Arc::clone(console);
-    start(registry, "wg", &registry.wg, escalate.clone(), move |_| {
-        WgActor::new(Arc::clone(&mesh), Arc::clone(&screen))
-    });
-
-    let settings = UnlockSettings {
-        guardian_port: config.guardian.port,
-        owner: config.owner.as_ref().map(|owner| owner.wallet),
-    };
-    let (unlocking, of_volume, screen) = (registry.clone(), volume, Arc::clone(console));
-    start(registry, "unlock", &registry.unlock, escalate.clone(), move |_| {
-        UnlockActor::new(unlocking.clone(), Arc::clone(&of_volume), Arc::clone(&screen), settings)
-    });
-
-    let settings = CustodySettings::new(config.guardian.port);
-    let (keeping, screen) = (registry.clone(), Arc::clone(console));
-    start(registry, "custody", &registry.custody, escalate.clone(), move |_| {
-        CustodyActor::new(keeping.clone(), record.clone(), Arc::clone(&screen), settings)
-    });
-
-    let settings = Arc::new(enroll_settings(config, image, uplink)?);
-    let (enrolling, screen) = (registry.clone(), Arc::clone(console));
-    start(registry, "enroll", &registry.enroll, escalate.clone(), move |_| {
-        EnrollActor::new(enrolling.clone(), Arc::clone(&settings), Arc::clone(&screen))
-    });
-    Ok(())
-}
-
 /// Keeps the operating system new, and tells the others what this node has of it.
 fn start_updates(
-    registry: &Registry,
+    actors: &Actors,
     config: &Config,
     image: &Image,
     disk: &BootDisk,
-    console: &Arc<dyn Console>,
-    escalate: impl Fn(GaveUp) + Clone + 'static,
+    boot_id: String,
 ) -> Result<(), Failure> {
+    let registry = &actors.registry;
     let root = orama_slots::cmdline::read()?;
     let settings = Arc::new(UpdateSettings {
         url: config.update.url.clone(),
@@ -216,16 +155,15 @@ fn start_updates(
         arch: ARCH.into(),
         version: image.version.to_string(),
         root_hash: root.root_hash.clone(),
-        boot_id: std::fs::read_to_string(BOOT_ID)?.trim().to_owned(),
+        boot_id,
         volume_root: VOLUME_ROOT.into(),
         slots: Arc::new(DiskSlots::new(disk.clone(), image.slot, root)),
         check_every: CHECK_EVERY,
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });
-    let (updating, screen) = (registry.clone(), Arc::clone(console));
-    start(registry, "update", &registry.update, escalate, move |_| {
-        UpdateActor::new(updating.clone(), Arc::clone(&settings), Arc::clone(&screen))
+    actors.start("update", &registry.update, move |it| {
+        UpdateActor::new(it.registry, Arc::clone(&settings), it.console)
     });
     actix_rt::spawn(serve_releases(registry.clone()));
     actix_rt::spawn(newcomers::ask(registry.clone(), newcomers::ASK_EVERY));
@@ -280,58 +218,6 @@ fn enroll_settings(
     })
 }
 
-/// Services that have a policy get an actor each; refused ones stay visible with their reason.
-fn start_services(
-    registry: &Registry,
-    policies: Vec<Arc<Policy>>,
-    roster: &Roster,
-    console: &Arc<dyn Console>,
-    escalate: impl Fn(GaveUp) + Clone + 'static,
-) -> Result<CommonServices, Failure> {
-    let launcher = SandboxLauncher::new(policies.clone(), registry.facts.clone(), VOLUME_ROOT.into())?;
-    let launcher = Arc::new(launcher);
-    let services = registry.services.clone();
-    let restart = async move |name: &str| {
-        if let Ok(Err(error)) = services.ask(RestartService { name: name.to_owned() }).await {
-            tracing::error!("{error}");
-        }
-    };
-    let common = CommonServices::new(registry.facts.clone(), &policies, VOLUME_ROOT.into());
-    actix_rt::spawn(departures::follow(common.clone(), None, restart));
-    let facts = registry.facts.clone();
-    let ready = move || facts.node().volume_ready;
-    let logs = Logs::with_early(Path::new(SERVICE_LOGS), Path::new(EARLY_LOGS), ready);
-    let launch = LaunchThread::start_with(launcher, logs)?;
-    registry.facts.refusals().open(&policies, launch.logs().clone());
-    let links =
-        supervise_services(&registry.restarts, registry.clone(), roster, &launch, console, escalate.clone());
-    let (shared, starting) =
-        (Arc::new(Roster { plans: roster.plans.clone(), refused: roster.refused.clone() }), registry.clone());
-    start(registry, "services", &registry.services, escalate, move |_| {
-        ServicesActor::new(starting.clone(), Arc::clone(&shared), launch.clone(), Arc::clone(&links))
-    });
-    Ok(common)
-}
-
-/// What this node's guardian keeps, and the socket at which it asks for it; an image without a guardian has none.
-fn serve_guardian(registry: &Registry, roster: &Roster, header: &Header, console: &Arc<dyn Console>) {
-    let Some(guardian) = roster.plans.iter().find(|plan| plan.name == EARLY_SERVICE) else { return };
-    let held = HeldShares::new(
-        Arc::clone(&header.volume),
-        header.record.clone(),
-        registry.clone(),
-        Arc::clone(console),
-    );
-    actix_rt::spawn(held.clone().follow_volume());
-    let limit = orama_protocol::guardian_store::LINE_LIMIT_BYTES;
-    match AgentSocket::bind(Path::new(GUARDIAN_SOCKET), guardian.uid) {
-        Ok(socket) => {
-            drop(actix_rt::spawn(socket.serve(limit, async move |line| held.answer_line(line).await)));
-        }
-        Err(error) => registry.facts.raise_alarm(&orama_actors::describe(&error)),
-    }
-}
-
 /// Where this node's gateway, if it has one, asks for WireGuard peers.
 fn serve_gateway(registry: &Registry, roster: &Roster, (mesh, record): (Arc<dyn Mesh>, Record)) {
     let Some(gateway) = roster.plans.iter().find(|plan| plan.name == GATEWAY_SERVICE) else { return };
@@ -362,7 +248,7 @@ fn bring_up_network(config: &Config, console: &Arc<dyn Console>) -> watch::Recei
 }
 
 /// Listens once the node has a WireGuard address and a token, and not before.
-async fn serve_api(node: Node) {
+pub async fn serve_api(node: Node) {
     let mut facts = node.registry.facts.watch();
     let ready = facts.wait_for(|facts| facts.identity.is_some() && facts.api_token.is_some()).await;
     let Some(identity) = ready.ok().and_then(|facts| facts.identity.clone()) else { return };

@@ -53,6 +53,8 @@ enum Layer {
     Cluster,
     /// qemu-tests and xtask: they look at the product from outside.
     Tools,
+    /// Agent and cluster in one program. Nothing depends on it, so no image has its stand-ins.
+    Dev,
 }
 
 /// What the actors' tests run in their own process; never a dependency of the actors themselves.
@@ -100,6 +102,7 @@ fn packages() -> Vec<Package> {
         let folder = root().join(&member);
         let layer = match member.as_str() {
             "." => Layer::Agent,
+            "dev" => Layer::Dev,
             "actors" => Layer::Actors,
             "qemu-tests" | "qemu-tests/abuser" | "xtask" => Layer::Tools,
             other if other.starts_with("crates/") => Layer::Crates,
@@ -116,9 +119,10 @@ fn packages() -> Vec<Package> {
 /// Every Rust file of the repository, by path from the root.
 fn sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
-    let mut folders: Vec<PathBuf> = ["src", "tests", "actors", "crates", "cluster", "qemu-tests", "xtask"]
-        .map(|name| root().join(name))
-        .into();
+    let mut folders: Vec<PathBuf> =
+        ["src", "tests", "actors", "crates", "cluster", "dev", "qemu-tests", "xtask"]
+            .map(|name| root().join(name))
+            .into();
     while let Some(folder) = folders.pop() {
         for entry in
             std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()))
@@ -190,6 +194,7 @@ fn dependencies_point_downwards() {
                 Layer::Agent => matches!(below, Layer::Actors | Layer::Crates),
                 Layer::Actors | Layer::Crates => below == Layer::Crates,
                 Layer::Cluster => FOR_CLUSTER.contains(&dependency.as_str()),
+                Layer::Dev => below != Layer::Tools,
                 Layer::Tools => matches!(below, Layer::Crates | Layer::Tools),
             };
             assert!(

@@ -31,6 +31,7 @@ mod record;
 mod set_peers;
 mod signs;
 mod withdraw;
+mod witness;
 
 use ask::Asker;
 use hand::{Hand, Owner};
@@ -42,6 +43,7 @@ pub use signs::AnnounceReboot;
 use signs::Signs;
 use withdraw::Withdrawal;
 pub(crate) use withdraw::{MAY_BE_LEFT, OPEN_LIMIT, UntilOpen, WITHDRAW_LIMIT, WithdrawShares};
+pub use witness::{Witness, WitnessProblem};
 
 /// Pause before a record that could not be read is read again.
 const READ_AGAIN: Duration = Duration::from_secs(5);

@@ -143,6 +143,11 @@ impl Facts {
         self.0.node.borrow().clone()
     }
 
+    /// For each request, so without a copy of the rest.
+    pub fn api_token(&self) -> Option<ApiToken> {
+        self.0.node.borrow().api_token.clone()
+    }
+
     /// Written by the boot actor.
     pub(crate) fn set_phase(&self, phase: Phase, reason: &str) {
         self.0.node.send_modify(|node| {

@@ -119,6 +119,7 @@ pub struct ReloadService {
 pub struct TailLog {
     pub name: String,
     pub lines: usize,
+    pub timestamps: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -426,7 +427,7 @@ impl Handler<TailLog> for ServicesActor {
             if !ready && message.name != EARLY_SERVICE {
                 return Err(TailError::Locked);
             }
-            let read = tokio::task::spawn_blocking(move || log::tail(&path, lines)).await;
+            let read = tokio::task::spawn_blocking(move || log::tail(&path, lines, message.timestamps)).await;
             read.unwrap_or_else(|_| Err(std::io::Error::other("the reader panicked")))
                 .map_err(|source| TailError::Read { name: message.name, source })
         };

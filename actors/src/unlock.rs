@@ -30,6 +30,8 @@ mod owner;
 mod provision;
 mod recovery;
 
+#[cfg(feature = "loopback")]
+pub use ahead::CALLS_FROM;
 pub(crate) use dealt::{Encoded, SplitFor, deal};
 pub(crate) use gather::ask_all;
 pub use guardian_client::{GUARDIAN_TIMEOUT, GuardianClient};

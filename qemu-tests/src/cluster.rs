@@ -57,7 +57,7 @@ impl Plan {
 
 pub struct Cluster {
     network: Arc<Namespace>,
-    folder: PathBuf,
+    pub folder: PathBuf,
     pki: Pki,
     guardians: Vec<Guardian>,
     api_key: PathBuf,

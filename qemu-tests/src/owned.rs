@@ -45,15 +45,7 @@ impl OwnedCluster {
         machines: u8,
     ) -> Result<Self, ScenarioError> {
         let fleet = Fleet::prepare(artifacts, name, Plan::NODES_ONLY, image, machines)?;
-        let folder = fleet.folder();
-        let failed = |source| ScenarioError::Folder { path: folder.to_owned(), source };
-        for (name, key) in [("owner", OWNER), ("other", OTHER)] {
-            let key = SecretKey::from_bytes(&key).map_err(|error| failed(std::io::Error::other(error)))?;
-            let keystore = Keystore::write(&key, PASSWORD.as_bytes(), Cost::Cheap);
-            let keystore = keystore.map_err(|error| failed(std::io::Error::other(error)))?;
-            std::fs::write(folder.join(name), keystore).map_err(failed)?;
-        }
-        std::fs::write(folder.join("password"), PASSWORD).map_err(failed)?;
+        write_wallets(fleet.folder())?;
         Ok(Self { program: artifacts.program("orama")?, fleet, started: Instant::now(), access: Vec::new() })
     }
 
@@ -186,4 +178,16 @@ impl OwnedCluster {
         let file = self.file_of(node_id).unwrap_or_else(|| Path::new(node_id).to_owned());
         Overlay::join(Arc::clone(self.fleet.cluster.network()), &self.program, &file)
     }
+}
+
+/// The files `owner`, `other` and `password`.
+pub fn write_wallets(folder: &Path) -> Result<(), ScenarioError> {
+    let failed = |source| ScenarioError::Folder { path: folder.to_owned(), source };
+    for (name, key) in [("owner", OWNER), ("other", OTHER)] {
+        let key = SecretKey::from_bytes(&key).map_err(|error| failed(std::io::Error::other(error)))?;
+        let keystore = Keystore::write(&key, PASSWORD.as_bytes(), Cost::Cheap);
+        let keystore = keystore.map_err(|error| failed(std::io::Error::other(error)))?;
+        std::fs::write(folder.join(name), keystore).map_err(failed)?;
+    }
+    std::fs::write(folder.join("password"), PASSWORD).map_err(failed)
 }

@@ -45,6 +45,7 @@ fn three_machines_and_a_wallet_are_a_cluster() {
         cluster.joins(machine);
     }
     cluster.every_gateway_leads();
+    cluster.orders_are_on_record();
     cluster.the_wallet_alone_leads();
     cluster.a_stranger_stays_out();
     cluster.the_first_dies();
@@ -80,6 +81,15 @@ impl Cluster {
             self.owned.orama::<Value>(&[&["alarms"], order].concat()).or_fail();
         }
         assert!(heard.join().expect("a request").contains("this is a test"));
+        // Nobody takes mail there, and the gateway lives to say so.
+        std::fs::write(&file, format!("smtp://{HOST_NAME}:8099?from=a@example.com&to=b@example.com"))
+            .or_fail();
+        self.owned
+            .orama::<Value>(&["alarms", "add", "mail", "--form", "mail", "--url-file", &file])
+            .or_fail();
+        let refused = self.owned.orama::<Value>(&["alarms", "test"]).expect_err("no mail server");
+        assert!(refused.message().contains("did not take it"), "{refused}");
+        self.owned.orama::<Value>(&["alarms", "remove", "mail", "--yes"]).or_fail();
     }
 
     fn joins(&self, machine: usize) {
@@ -98,6 +108,27 @@ impl Cluster {
             "the host's gateway was asked"
         );
         self.owned.told("every node's gateway leads all three");
+    }
+
+    /// Through a gateway that passes connections on.
+    fn orders_are_on_record(&mut self) {
+        self.owned.lead_through([if self.has_the_turn("node-10.0.0.3") { 1 } else { 2 }]);
+        let file = self.owned.fleet.folder().join("backup").display().to_string();
+        self.owned.with_wallet(&["cluster", "backup", "--output", &file]).or_fail();
+        let refused =
+            self.owned.with_wallet(&["cluster", "restore", &file, "--yes"]).expect_err("it is in use");
+        assert!(refused.message().contains("this registry knows nodes"), "{refused}");
+        let log = self.owned.orama::<Value>(&["audit", "log", "--lines", "2"]).or_fail();
+        assert!(log.to_string().contains(" through 10.0.0."), "{log}");
+        let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+        self.owned.orama::<Value>(&["audit", "verify", "--owner", &owner]).or_fail();
+        // What only a browser brings about, in the sandbox.
+        let address = format!("{}:443", self.owned.fleet.public_address(0));
+        let mut browser = self.owned.fleet.network().command("openssl");
+        let shown =
+            browser.args(["s_client", "-sigalgs", "ECDSA+SHA256", "-connect", &address]).output().or_fail();
+        assert!(shown.status.success(), "{shown:?}");
+        self.owned.told("the nodes vouch for the audit log, and the wallet opens a backup");
     }
 
     /// The files that the first enrollment wrote are lost. Any node tells who its owner is, and lets in nobody else.

@@ -50,7 +50,7 @@ impl Gate {
 
     /// The scope of `request`, or the answer that refuses it.
     pub fn admit(&self, request: &HttpRequest) -> Result<Scope, Rejection> {
-        admit(request, self.facts.node().api_token)
+        admit(request, self.facts.api_token())
     }
     /// As [`Gate::admit`], and refuses a token that the open volume has not vouched for yet.
     pub fn admit_change(&self, request: &HttpRequest) -> Result<(), Rejection> {

@@ -11,6 +11,7 @@ use orama_actors::describe;
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
 use orama_actors::supervise::Unavailable;
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse};
+use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
 use super::{Node, refuse, status, unavailable};
@@ -24,11 +25,12 @@ pub async fn command(
     request: HttpRequest,
     gate: web::Data<Gate>,
     node: web::Data<Node>,
+    last: web::Data<status::Last>,
     body: web::Json<CommandRequest>,
 ) -> HttpResponse {
-    let CommandRequest { action, service, force: _, dismissal } = body.into_inner();
+    let CommandRequest { action, service, force: _, dismissal, signature } = body.into_inner();
     if action == Action::Status {
-        return status::status(node).await;
+        return status::status(node, last).await;
     }
     // A locked node can be switched off as by its power button: the header's token is good enough for that.
     if !matches!(action, Action::Reboot | Action::Poweroff)
@@ -60,9 +62,12 @@ pub async fn command(
             }
         }
         (Action::Reboot, None) => shut_down(&node, Exit::Reboot, "rebooting").await,
-        (Action::Poweroff, None) => shut_down(&node, Exit::PowerOff, "powering off").await,
+        (Action::Poweroff, None) => match node.refuse_unsigned(Deed::PowerOff, signature.as_deref()) {
+            Some(refusal) => refusal,
+            None => shut_down(&node, Exit::PowerOff, "powering off").await,
+        },
         (Action::Leave, None) => leave(&node, dismissal).await,
-        (Action::Status, _) => status::status(node).await,
+        (Action::Status, _) => status::status(node, last).await,
         (Action::Start, None) => start_all(&node).await,
         (Action::Restart | Action::Reload, None) => refuse(400, format!("{action} needs a service")),
         (Action::Reboot | Action::Poweroff | Action::Leave, Some(_)) => {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use actix_web::{HttpResponse, web};
 use orama_actors::boot::{GetStatus, NodeStatus};
@@ -12,16 +14,39 @@ use orama_protocol::update::UpdateStatus;
 use super::{Node, unavailable};
 use crate::console::uptime_seconds;
 use crate::facts;
-use crate::wiring::VOLUME_ROOT;
 
-pub async fn status(node: web::Data<Node>) -> HttpResponse {
-    match node.registry.boot.ask(GetStatus).await {
-        Ok(state) => {
-            let update = node.registry.update.ask(GetUpdate).await.ok();
-            HttpResponse::Ok().json(to_wire(&node, state, update))
-        }
-        Err(error) => unavailable(error),
+/// A status takes a walk through /proc and a word with WireGuard: however many ask, PID 1 does that no more often.
+const FRESH: Duration = Duration::from_millis(100);
+
+/// The last status, as it was sent.
+#[derive(Default)]
+pub struct Last {
+    made: tokio::sync::Mutex<Option<(Instant, web::Bytes)>>,
+    outdated: AtomicBool,
+}
+
+impl Last {
+    /// Who gave an order sees what it did.
+    pub fn outdate(&self) {
+        self.outdated.store(true, Ordering::Relaxed);
     }
+}
+
+pub async fn status(node: web::Data<Node>, last: web::Data<Last>) -> HttpResponse {
+    let mut made = last.made.lock().await;
+    let outdated = last.outdated.swap(false, Ordering::Relaxed);
+    let fresh = match made.take().filter(|(at, _)| !outdated && at.elapsed() < FRESH) {
+        Some(fresh) => fresh,
+        None => match node.registry.boot.ask(GetStatus).await {
+            Ok(state) => {
+                let update = node.registry.update.ask(GetUpdate).await.ok();
+                let body = serde_json::to_vec(&to_wire(&node, state, update)).expect("wire types are JSON");
+                (Instant::now(), body.into())
+            }
+            Err(error) => return unavailable(error),
+        },
+    };
+    HttpResponse::Ok().content_type("application/json").body(made.insert(fresh).1.clone())
 }
 
 pub async fn health(node: web::Data<Node>) -> HttpResponse {
@@ -46,7 +71,8 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         phase: state.phase.name().into(),
         reason: state.reason,
         healthy: state.healthy,
-        uptime_seconds: uptime_seconds() as u64,
+        uptime_seconds: (uptime_seconds() - node.booted_seconds) as u64,
+        boot_id: node.boot_id.clone(),
         slot: node.slot.into(),
         secure_boot: node.secure_boot,
         tpm: (node.tpm_use)(),
@@ -55,7 +81,7 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
             .facts
             .node()
             .volume_ready
-            .then(|| facts::disk_percent(Path::new(VOLUME_ROOT)))
+            .then(|| facts::disk_percent(&node.volume_root))
             .flatten(),
         clock: node.clock.borrow().clone(),
         firewall: node.firewall.rules(),

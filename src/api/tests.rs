@@ -16,7 +16,8 @@ const TOKEN: &str = "0123456789abcdef";
 /// One character more than a service name may have.
 const NAME_OVER: usize = 65;
 
-const ROUTES: [(&str, &str); 12] = [
+const ROUTES: [(&str, &str); 13] = [
+    ("POST", WITNESS_PATH),
     ("GET", "/v1/agent/status"),
     ("GET", "/v1/agent/health"),
     ("POST", "/v1/agent/command"),
@@ -43,6 +44,10 @@ fn node() -> Node {
         clock: tokio::sync::watch::channel(String::new()).1,
         secure_boot: false,
         tpm_use: std::sync::Arc::new(String::new),
+        owner: None,
+        boot_id: "this boot".into(),
+        booted_seconds: 0.0,
+        volume_root: PathBuf::new(),
     }
 }
 
@@ -305,4 +310,28 @@ async fn a_locked_node_takes_endpoints_and_nothing_else_of_its_peers() {
     }
     let many = vec![good; 251].join(",");
     check(&node, "PUT", path, &format!(r#"{{"endpoints":[{many}]}}"#), 400, "at most 250").await;
+}
+
+#[actix_web::test]
+async fn the_owner_alone_powers_off_and_forces_a_release_and_for_one_boot() {
+    let [owner, other] = [1, 2].map(|byte| orama_wallet::SecretKey::from_bytes(&[byte; 32]).unwrap());
+    let node = Node { owner: Some(owner.public_key().address()), ..node_with_token(Scope::Full) };
+    for (path, fields, deed) in [
+        ("/v1/agent/command", r#""action":"poweroff""#, Deed::PowerOff),
+        ("/v1/agent/update", r#""order":"check","version":"2""#, Deed::Install("2")),
+    ] {
+        check(&node, "POST", path, &format!("{{{fields}}}"), 403, NEEDS_OWNER).await;
+        let right = Order { node: "", boot: "this boot", deed };
+        for (wallet, order, status) in [
+            (&other, right.clone(), 403),
+            (&owner, Order { boot: "the last", ..right }, 403),
+            (&owner, Order { node: "another", ..right }, 403),
+            (&owner, Order { deed: Deed::Install("3"), ..right }, 403),
+            // As far as the actor, which is not there in this test.
+            (&owner, right, 503),
+        ] {
+            let body = format!(r#"{{{fields},"signature":"{}"}}"#, wallet.sign(&order.to_string()));
+            check(&node, "POST", path, &body, status, "").await;
+        }
+    }
 }

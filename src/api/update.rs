@@ -3,7 +3,8 @@
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::update::{GetUpdate, Order, OrderRefused};
 use orama_protocol::agent::CommandResponse;
-use orama_protocol::update::UpdateRequest;
+use orama_protocol::update::{UpdateOrder, UpdateRequest};
+use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
 use super::{Node, refuse, unavailable};
@@ -20,11 +21,16 @@ pub async fn update(
     if let Err(refusal) = gate.admit_change(&request) {
         return refusal.answer();
     }
-    let UpdateRequest { order, version } = body.into_inner();
+    let UpdateRequest { order, version, signature } = body.into_inner();
     let plain =
         |text: &String| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".~^-+".contains(&byte));
     if version.as_ref().is_some_and(|version| version.len() > VERSION_LIMIT || !plain(version)) {
         return refuse(400, "a version has at most 64 letters, digits and the signs . ~ ^ - +");
+    }
+    if let (UpdateOrder::Check, Some(version)) = (order, &version)
+        && let Some(refusal) = node.refuse_unsigned(Deed::Install(version), signature.as_deref())
+    {
+        return refusal;
     }
     tracing::info!(%order, version, "order for updates from the gateway");
     match node.registry.update.ask(Order { order, version }).await {

@@ -5,6 +5,7 @@
 mod actors;
 mod cluster;
 mod debian;
+mod fleet;
 mod samples;
 mod spawn;
 mod unlock;
@@ -60,6 +61,8 @@ enum What {
         #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         leaders: u32,
     },
+    /// Status through the gateway, from the agent and from a bare handler; 250 nodes; an operator under load. Fails when an aim is missed.
+    Fleet,
     /// Memory of idle ServiceActors; exit code 1 when one takes more than 30 kB.
     Actors {
         /// How many.
@@ -84,6 +87,8 @@ pub enum BenchError {
     Actors(#[from] actors::ActorsError),
     #[error(transparent)]
     Cluster(#[from] cluster::ClusterError),
+    #[error("an aim is missed, or the measurement failed: see above")]
+    Fleet,
     #[error("cannot prepare the image")]
     Images(#[from] ImagesError),
     #[error("cannot prepare the floor")]
@@ -142,6 +147,7 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Unlock(arguments) => Ok(unlock::run(arguments)?),
         What::Update(arguments) => Ok(update::run(arguments)?),
         What::Cluster { leaders } => Ok(cluster::run(&Workspace::find()?, *leaders)?),
+        What::Fleet => fleet::run(&Workspace::find()?),
         What::Actors { count } => Ok(actors::run(&Workspace::find()?, *count)?),
     }
 }
@@ -223,7 +229,20 @@ fn share_seal(early_state: &serde_json::Value) -> Option<ShareSeal> {
 }
 
 fn switch_off(scenario: &mut Scenario, node: &Enrolled) -> Result<(), BenchError> {
-    scenario.operator.command(&node.node_id, "poweroff", None)?;
+    let folder = &scenario.cluster.folder;
+    qemu_tests::owned::write_wallets(folder)?;
+    let [keystore, password] = ["owner", "password"].map(|name| folder.join(name).display().to_string());
+    scenario.operator.run(&[
+        "node",
+        "command",
+        "poweroff",
+        &node.node_id,
+        "--yes",
+        "--keystore",
+        &keystore,
+        "--password-file",
+        &password,
+    ])?;
     scenario.machine.wait_off(Duration::from_secs(120))?;
     Ok(())
 }

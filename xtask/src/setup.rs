@@ -66,18 +66,32 @@ const PACKAGES: [(For, &[&str]); 4] = [
     (
         For::Test,
         &[
-            "bison",        // the kernel's Kconfig
-            "flex",         // the same
-            "make",         // the same, and the recipes for Buildroot
-            "swtpm",        // a TPM
-            "pebble",       // a certificate authority that speaks ACME
-            "python3-venv", // other wallets, which crates/wallet is tested against
+            "bison",            // the kernel's Kconfig
+            "flex",             // the same
+            "make",             // the same, and the recipes for Buildroot
+            "swtpm",            // a TPM
+            "chromium-driver",  // the fleet page in a browser
+            "python3-selenium", // the same
+            "python3-aiosmtpd", // a mail server for alarms
+            "rsyslog-openssl",  // a receiver of logs
+            "pebble",           // a certificate authority that speaks ACME
+            "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),
     // What ours is measured against: sandboxes, of which the last brings the newest systemd with it, updates, and a Debian.
     (
         For::Bench,
-        &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "systemd-container", "zchunk"],
+        &[
+            "bubblewrap",
+            "casync",
+            "crun",
+            "mmdebstrap",
+            "ostree",
+            "runc",
+            "systemd-container",
+            "wrk",
+            "zchunk",
+        ],
     ),
 ];
 

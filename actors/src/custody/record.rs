@@ -88,6 +88,15 @@ impl Record {
         .await
     }
 
+    /// Looks at the record and at the files in the volume, while nobody else does.
+    pub(super) async fn with_state<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn DataVolume, &EarlyState) -> T + Send + 'static,
+    ) -> Result<T, RecordProblem> {
+        let volume = Arc::clone(&self.volume);
+        self.look(move |state| work(&*volume, state)).await
+    }
+
     /// Looks at the record.
     pub(super) async fn look<T: Send + 'static>(
         &self,

@@ -102,8 +102,8 @@ fn html(shown: &RegistrationCode) -> String {
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\">\
          <title>OramaOS enrollment</title>\
-         <style>body{{font:1.2rem system-ui,sans-serif;margin:15vh auto;max-width:34rem;padding:0 1rem}}\
-         code{{font-size:3rem;letter-spacing:.2em}}</style>\
+         <style>:root{{color-scheme:light dark}}body{{font:1.2rem system-ui,sans-serif;margin:8vh 1rem;text-align:center}}\
+         code{{font:bold 17vw/1 ui-monospace,monospace}}</style>\
          <h1>This node waits to be enrolled</h1><p>Registration code:<p><code>{}</code><p>It is valid until {}. \
          On your machine: <br>orama node enroll --node-ip &lt;this address&gt; --token &lt;invite&gt; \
          --gateway &lt;url&gt;</html>\n",

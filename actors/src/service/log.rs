@@ -1,12 +1,12 @@
 //! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending, rotation and reading the
 //! last lines; knows no pipe. Names come from the roster, never from a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use crate::supervise::lock;
 
@@ -16,6 +16,15 @@ pub const ROTATE_BYTES: u64 = 1 << 20;
 pub const READ_BYTES: usize = 64 * 1024;
 /// Most text one answer carries, bytes: all services together must fit a 1 MiB answer.
 pub const TAIL_BYTES: usize = 96 * 1024;
+
+/// Before a time and a space, at the first line of each write; the lines behind it have the same time. One for each line would let a
+/// service that writes empty lines fill the disk 25 times as fast.
+const STAMP: char = '\x1e';
+/// `2026-01-01T00:00:00.000Z `
+const TIME_BYTES: usize = 25;
+
+/// Hears all that is written, with the service's name. Must not block.
+pub type Tap = Box<dyn Fn(&str, &[u8]) + Send + Sync>;
 
 /// `<logs>/<service>.log`.
 pub fn log_path(logs: &Path, service: &str) -> PathBuf {
@@ -36,19 +45,41 @@ struct Folder {
     /// Where logs go while `path` is not there yet, and whether it is.
     early: Option<(PathBuf, Ready)>,
     open: Mutex<BTreeMap<String, Weak<Mutex<LogFile>>>>,
+    tap: OnceLock<Tap>,
 }
 
 type Ready = Box<dyn Fn() -> bool + Send + Sync>;
 
 impl Logs {
     pub fn at(path: &Path) -> Self {
-        Self(Arc::new(Folder { path: path.to_owned(), early: None, open: Mutex::default() }))
+        Self(Arc::new(Folder {
+            path: path.to_owned(),
+            early: None,
+            open: Mutex::default(),
+            tap: OnceLock::new(),
+        }))
     }
 
     /// Logs go to `early` until `ready` says that `path` is there; what was written until then follows them.
     pub fn with_early(path: &Path, early: &Path, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let early = Some((early.to_owned(), Box::new(ready) as Ready));
-        Self(Arc::new(Folder { path: path.to_owned(), early, open: Mutex::default() }))
+        Self(Arc::new(Folder { path: path.to_owned(), early, open: Mutex::default(), tap: OnceLock::new() }))
+    }
+
+    /// Only the first one counts.
+    pub fn tap(&self, tap: Tap) {
+        self.0.tap.get_or_init(|| tap);
+    }
+
+    /// Appends what a service says now. Blocks.
+    pub fn write(&self, service: &str, file: &Mutex<LogFile>, bytes: &[u8]) -> io::Result<()> {
+        self.0.tap.get().inspect(|tap| tap(service, bytes));
+        let mut file = lock(file);
+        let unfinished = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|_| file.in_line);
+        let (rest, lines) = bytes.split_at(unfinished.map_or(0, <[u8]>::len));
+        let stamp =
+            if lines.is_empty() { String::new() } else { format!("{STAMP}{:.3} ", jiff::Timestamp::now()) };
+        file.append(&[rest, stamp.as_bytes(), lines].concat())
     }
 
     pub fn path_of(&self, service: &str) -> PathBuf {
@@ -101,7 +132,7 @@ impl Logs {
     /// A line of the agent's in the service's log. Blocks.
     pub fn note(&self, service: &str, text: &str) -> io::Result<()> {
         let line = format!("[agent] {text}\n");
-        lock(&*self.open(service)?).append(line.as_bytes())
+        self.write(service, &*self.open(service)?, line.as_bytes())
     }
 
     /// The same on a thread that may block. A line that cannot be written is dropped, as the service's own output is.
@@ -116,6 +147,8 @@ pub struct LogFile {
     path: PathBuf,
     file: File,
     size_bytes: u64,
+    /// The last line has no end yet.
+    in_line: bool,
 }
 
 impl LogFile {
@@ -126,7 +159,7 @@ impl LogFile {
         }
         let file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
         let size_bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), file, size_bytes })
+        Ok(Self { path: path.to_owned(), file, size_bytes, in_line: false })
     }
 
     /// Appends, rotating first when the file would grow beyond [`ROTATE_BYTES`].
@@ -136,6 +169,7 @@ impl LogFile {
             *self = Self::open(&self.path)?;
         }
         self.file.write_all(bytes)?;
+        self.in_line = !bytes.ends_with(b"\n");
         self.size_bytes += bytes.len() as u64;
         Ok(())
     }
@@ -143,26 +177,30 @@ impl LogFile {
 
 /// The last `lines` lines, the rotated file included, at most [`TAIL_BYTES`] of them. A log that does not exist is
 /// empty. Control characters other than tab and line feed are shown as `?`: a log is read on terminals.
-pub fn tail(path: &Path, lines: usize) -> io::Result<String> {
+/// `timestamps`: each line begins with when it was written, where that is known.
+pub fn tail(path: &Path, lines: usize, timestamps: bool) -> io::Result<String> {
     let mut bytes = last_bytes(path, TAIL_BYTES)?;
     if bytes.len() < TAIL_BYTES && count_lines(&bytes) < lines {
         let mut older = last_bytes(&rotated(path), TAIL_BYTES - bytes.len())?;
         older.append(&mut bytes);
         bytes = older;
     }
-    let mut start = 0;
-    let end = bytes.len() - usize::from(bytes.last() == Some(&b'\n'));
-    let mut seen = 0;
-    for (index, byte) in bytes[..end].iter().enumerate().rev() {
-        if *byte == b'\n' {
-            seen += 1;
-            if seen == lines {
-                start = index + 1;
-                break;
-            }
+    let text = String::from_utf8_lossy(&bytes);
+    let mut last = VecDeque::new();
+    for (index, written) in text.split(STAMP).enumerate() {
+        let stamped =
+            written.split_at_checked(TIME_BYTES).filter(|(time, _)| index > 0 && time.ends_with("Z "));
+        let (time, written) = stamped.unwrap_or(("", written));
+        for line in written.split_inclusive('\n') {
+            last.push_back([if timestamps { time } else { "" }, line]);
+            last.drain(..last.len().saturating_sub(lines));
         }
     }
-    let text = String::from_utf8_lossy(&bytes[if lines == 0 { bytes.len() } else { start }..]);
+    let mut size: usize = last.iter().flatten().map(|part| part.len()).sum();
+    while let Some([time, line]) = last.pop_front_if(|_| size > TAIL_BYTES) {
+        size -= time.len() + line.len();
+    }
+    let text: String = last.into_iter().flatten().collect();
     Ok(text.chars().map(|c| if c.is_control() && c != '\n' && c != '\t' { '?' } else { c }).collect())
 }
 

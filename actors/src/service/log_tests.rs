@@ -8,19 +8,19 @@ fn lines(from: usize, to: usize) -> String {
 fn the_last_lines_come_from_both_files() {
     let folder = tempfile::tempdir().unwrap();
     let path = log_path(&folder.path().join("logs"), "rqlite");
-    assert_eq!(tail(&path, 10).unwrap(), "", "a log that does not exist is empty");
+    assert_eq!(tail(&path, 10, false).unwrap(), "", "a log that does not exist is empty");
     let mut log = LogFile::open(&path).unwrap();
     log.append(lines(0, 5).as_bytes()).unwrap();
     fs::rename(&path, rotated(&path)).unwrap();
     let mut log = LogFile::open(&path).unwrap();
     log.append(lines(5, 8).as_bytes()).unwrap();
-    assert_eq!(tail(&path, 2).unwrap(), lines(6, 8));
-    assert_eq!(tail(&path, 5).unwrap(), lines(3, 8));
-    assert_eq!(tail(&path, 1000).unwrap(), lines(0, 8));
-    assert_eq!(tail(&path, 0).unwrap(), "");
+    assert_eq!(tail(&path, 2, false).unwrap(), lines(6, 8));
+    assert_eq!(tail(&path, 5, false).unwrap(), lines(3, 8));
+    assert_eq!(tail(&path, 1000, false).unwrap(), lines(0, 8));
+    assert_eq!(tail(&path, 0, false).unwrap(), "");
     log.append(b"no end yet").unwrap();
-    assert_eq!(tail(&path, 1).unwrap(), "no end yet");
-    assert_eq!(tail(&path, 2).unwrap(), "line 7\nno end yet");
+    assert_eq!(tail(&path, 1, false).unwrap(), "no end yet");
+    assert_eq!(tail(&path, 2, false).unwrap(), "line 7\nno end yet");
 }
 
 #[test]
@@ -47,10 +47,25 @@ fn an_answer_is_bounded_and_clean() {
     let path = log_path(folder.path(), "olric");
     let mut log = LogFile::open(&path).unwrap();
     log.append(b"\x1b[31mred\r\n\xff\ttab\n").unwrap();
-    assert_eq!(tail(&path, 10).unwrap(), "?[31mred?\n\u{fffd}\ttab\n");
+    assert_eq!(tail(&path, 10, false).unwrap(), "?[31mred?\n\u{fffd}\ttab\n");
     let line = "y".repeat(999) + "\n";
     log.append(line.repeat(200).as_bytes()).unwrap();
-    let text = tail(&path, 1000).unwrap();
+    let text = tail(&path, 1000, false).unwrap();
     assert!(text.len() <= TAIL_BYTES && text.len() > TAIL_BYTES - 2 * line.len());
     assert!(text.starts_with("yyy") && text.lines().all(|line| line.len() == 999), "whole lines only");
+}
+
+#[test]
+fn every_line_has_its_time_for_who_asks() {
+    let folder = tempfile::tempdir().unwrap();
+    let logs = Logs::at(folder.path());
+    let (file, path) = (logs.open("a").unwrap(), logs.path_of("a"));
+    for written in ["one\ntw", "o", "\nthree\n"] {
+        logs.write("a", &file, written.as_bytes()).unwrap();
+    }
+    assert_eq!(tail(&path, 9, false).unwrap(), "one\ntwo\nthree\n");
+    let text = tail(&path, 2, true).unwrap();
+    let lines = text.lines().map(|line| line.split_once(' ').unwrap());
+    let lines: Vec<_> = lines.map(|(time, line)| (time.parse::<jiff::Timestamp>().is_ok(), line)).collect();
+    assert_eq!(lines, [(true, "two"), (true, "three")]);
 }

@@ -87,7 +87,7 @@ pub(super) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
                 Some(file) => file,
                 None => logs.open(&service)?,
             };
-            lock(&file).append(&buffer)?;
+            logs.write(&service, &file, &buffer)?;
             Ok::<_, std::io::Error>(file)
         })
         .await;

@@ -68,8 +68,17 @@ impl Line {
     }
 }
 
+/// Guardians know a node by its address, and on loopback every call would come from 127.0.0.1.
+#[cfg(feature = "loopback")]
+pub static CALLS_FROM: std::sync::OnceLock<std::net::Ipv4Addr> = std::sync::OnceLock::new();
+
 async fn connect(guardian: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(guardian).await?;
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    #[cfg(feature = "loopback")]
+    if let Some(own) = CALLS_FROM.get() {
+        socket.bind((*own, 0).into())?;
+    }
+    let stream = socket.connect(guardian).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

@@ -20,7 +20,7 @@ const URL_LIMIT_BYTES: u64 = 4096;
 
 #[derive(Subcommand)]
 pub enum AlarmsCommand {
-    /// Sends alarms to a webhook; replaces the target of the same name.
+    /// Sends alarms to a webhook or by mail; replaces the target of the same name.
     Add {
         /// What you call it.
         #[arg(value_name = "NAME")]
@@ -56,6 +56,8 @@ pub enum Form {
     Slack,
     /// A topic of ntfy.sh, or of a server of your own.
     Ntfy,
+    /// The address is `smtps://USER:PASSWORD@HOST?from=A@B&to=C@D`; `smtp://` for STARTTLS, and `&tls=none` for a relay without.
+    Mail,
 }
 
 impl From<Form> for AlarmForm {
@@ -64,6 +66,7 @@ impl From<Form> for AlarmForm {
             Form::Json => Self::Json,
             Form::Slack => Self::Slack,
             Form::Ntfy => Self::Ntfy,
+            Form::Mail => Self::Mail,
         }
     }
 }

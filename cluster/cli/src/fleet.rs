@@ -1,47 +1,10 @@
 //! What a report of the fleet means: how many nodes may still fail, and what needs a person.
 
-use orama_protocol::gateway::{FleetReport, Need, NodeReport};
-use orama_protocol::peers::VOTERS;
+pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
+use orama_protocol::gateway::{FleetReport, Need};
 use orama_protocol::troubles;
 
 use crate::text::printable;
-
-/// Hosts without an agent have no health of their own to report.
-pub fn is_node(node: &NodeReport) -> bool {
-    node.role != "peer"
-}
-
-pub fn is_well(node: &NodeReport) -> bool {
-    node.reachable && node.healthy
-}
-
-/// Without those whose enrollment failed: there is no such node.
-pub fn nodes(report: &FleetReport) -> impl Iterator<Item = &NodeReport> {
-    report.nodes.iter().filter(|node| is_node(node) && node.phase != "failed")
-}
-
-/// `5 of 6 nodes healthy, any one may fail`
-pub fn verdict(report: &FleetReport) -> String {
-    let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
-    let may_fail = match may_fail(report) {
-        _ if all == 0 => return "no nodes yet; make an invite with `orama node invite`".into(),
-        0 => "none may fail".into(),
-        1 => "any one may fail".into(),
-        more => format!("any {more} may fail"),
-    };
-    format!("{well} of {all} nodes healthy, {may_fail}")
-}
-
-/// So many more can be lost, whichever they are, and the services go on and every key is still there.
-pub fn may_fail(report: &FleetReport) -> usize {
-    let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
-    let voters = all.min(VOTERS);
-    // Whoever is down may be one that decides.
-    let data = (voters + well).saturating_sub(all).saturating_sub(voters / 2 + 1);
-    let keys = nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == "guardians");
-    let keys = keys.map(|key| usize::from(key.reachable.saturating_sub(key.k)));
-    keys.fold(data, usize::min)
-}
 
 /// What needs a person, the most urgent first.
 pub fn needs(report: &FleetReport) -> Vec<Need> {

@@ -203,6 +203,18 @@ impl Gateway {
         self.get_as(path, self.key.as_ref())
     }
 
+    /// Gets and reads; `doing` is what cannot be done without.
+    pub fn read<T: DeserializeOwned>(&self, path: &str, doing: &str) -> Result<T, Failure> {
+        self.get(path).and_then(|body| decode(path, &body)).map_err(|error| error.into_failure(doing))
+    }
+
+    /// The same for all gateways of a cluster, as a file's name.
+    pub fn cluster_name(&self) -> String {
+        orama_protocol::hex(
+            &self.own.as_ref().map_or_else(|| Sha256::digest(&self.base).into(), |own| own.fingerprint),
+        )
+    }
+
     /// Gets with an invite token in place of the API key.
     pub fn get_with_invite(&self, path: &str, token: &Redacted) -> Result<Vec<u8>, CallError> {
         self.get_as(path, Some(token))

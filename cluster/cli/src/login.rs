@@ -98,7 +98,7 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
     };
     let operator = match args.owner {
         None => owner,
-        Some(expected) if expected == owner => wallet.address()?,
+        Some(expected) if expected == owner => wallet.public_key()?.address(),
         Some(expected) => {
             return Err(Failure::new(
                 Exit::Unauthorized,

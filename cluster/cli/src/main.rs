@@ -4,7 +4,11 @@
 #![forbid(unsafe_code)]
 
 mod alarms;
+mod archive;
+mod audit;
+mod backup;
 mod bounded;
+mod bundle;
 mod certificate;
 mod connection;
 mod consent;
@@ -25,6 +29,7 @@ mod text;
 mod tunnel;
 mod wallet;
 
+use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -52,9 +57,28 @@ enum Command {
     /// Invites, enrolls and manages nodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Sends alarms to webhooks: Slack, ntfy, or a program of yours.
+    /// Sends alarms by mail, or to webhooks: Slack, ntfy, or a program of yours.
     #[command(subcommand)]
     Alarms(alarms::AlarmsCommand),
+    /// Shows who ordered what, and checks with the nodes that nobody changed the record.
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
+    /// Collects status, logs and metrics of nodes into one file that only your wallet opens.
+    Bundle(bundle::BundleArgs),
+    /// Backs up what the gateways know, and restores it.
+    #[command(subcommand)]
+    Cluster(backup::ClusterCommand),
+    /// Opens a bundle or a backup with your wallet.
+    Unpack(archive::UnpackArgs),
+    /// Prints your wallet's address, for agent.toml, and its public key, for gateway.toml and `bundle --to`.
+    Wallet(wallet::WalletArgs),
+    /// Runs a cluster for development on this machine, without root or QEMU: `orama dev up`.
+    #[command(disable_help_flag = true)]
+    Dev {
+        /// See `orama dev up --help`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<std::ffi::OsString>,
+    },
     /// Gives the gateways a certificate for a public name: yours, or one that they get and renew by ACME.
     Certificate(certificate::CertificateArgs),
     /// Prints a secret of the cluster's services; `orama secret rqlite` is the password of rqlite's user `client`.
@@ -173,6 +197,21 @@ fn run(cli: Cli, output: &Output) -> Result<ExitCode, Failure> {
             written.map_err(|error| {
                 Failure::new(Exit::Usage, format!("cannot write to {}: {error}", folder.display()))
             })?;
+        }
+        Command::Audit(command) => audit::run(command, &cli.connection.with_key()?, output)?,
+        Command::Bundle(args) => bundle::run(&args, &cli.connection.with_key()?, output)?,
+        Command::Cluster(command) => backup::run(command, &cli.connection, output)?,
+        Command::Unpack(args) => archive::unpack(&args, output)?,
+        Command::Wallet(args) => wallet::show(&args, output)?,
+        Command::Dev { arguments } => {
+            let program = std::env::current_exe()
+                .unwrap_or_else(|_| "/usr/bin/orama".into())
+                .with_file_name("orama-dev");
+            let error = std::process::Command::new(&program).args(arguments).exec();
+            return Err(Failure::new(Exit::NotFound, format!("cannot start {}: {error}", program.display()))
+                .next(
+                    "no release has it: run `cargo build` in the sources, then target/debug/orama dev up",
+                ));
         }
         Command::Logout => login::end(output)?,
         Command::Operator(command) => operator::run(command, &cli.connection.with_key()?, output)?,

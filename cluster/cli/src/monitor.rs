@@ -35,16 +35,6 @@ pub fn report(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     }
 }
 
-/// Who keeps a node's key and how many of them answer, in a line.
-pub fn key(custody: &CustodyReport) -> String {
-    let mut said: Vec<String> = custody.warnings.iter().map(|warning| printable(warning, 200)).collect();
-    if custody.keeper == "guardians" {
-        let CustodyReport { reachable, n, k, .. } = custody;
-        said.insert(0, format!("{reachable} of {n} guardians answer, {k} are needed"));
-    }
-    said.join("; ")
-}
-
 fn render(report: &FleetReport) -> String {
     if report.nodes.is_empty() {
         return "the gateway knows no nodes; make an invite with `orama node invite`".to_owned();

@@ -29,12 +29,13 @@ mod genesis;
 mod invite;
 mod label;
 mod leave;
-mod logs;
+pub mod logs;
 mod manage;
 mod reboot;
 mod recovery;
 mod refusals;
-mod several;
+pub mod several;
+mod signed;
 mod status;
 #[cfg(target_os = "linux")]
 mod unseal;
@@ -97,18 +98,32 @@ pub enum NodeCommand {
         force: bool,
         #[command(flatten)]
         consent: Consent,
+        /// Where the image names an owner, his wallet signs that the node powers off.
+        #[command(flatten)]
+        wallet: WalletArgs,
+    },
+    /// Gives a node a name that other commands take in place of its id.
+    Name {
+        /// Its id, mesh address or name.
+        #[arg(value_parser = node_id)]
+        node: String,
+        /// Up to 32 of a-z 0-9 -; "" takes the name away.
+        name: String,
     },
     /// Reboots a node, or several one after another, and waits until each is healthy again.
     Reboot(reboot::RebootArgs),
     /// Shows and changes labels, by which `--label` chooses nodes.
     Label(label::LabelArgs),
-    /// Restarts one service, on one node or on several without a pause.
+    /// Restarts one service, on one node or on several.
     Restart {
         #[command(flatten)]
         nodes: several::Nodes,
         /// The service.
         #[arg(long, value_name = "NAME", value_parser = service_name)]
         service: String,
+        /// Wait so long for it to be healthy on each node before the next, and stop at the first where it is not.
+        #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "5m", value_parser = text::parse_span)]
+        wait: Option<u64>,
     },
     /// Lets a gateway take over the first node of a cluster, which its owner's wallet enrolled.
     Adopt(adopt::AdoptArgs),
@@ -140,7 +155,7 @@ pub enum NodeCommand {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub struct Node {
-    /// The node's id or its mesh address.
+    /// The node's id or mesh address; or its name, except to approve, revoke or leave.
     #[arg(value_name = "NODE", value_parser = node_id)]
     node: Option<String>,
     /// The node's id, for example node-10.0.0.4.
@@ -174,7 +189,7 @@ impl Node {
     fn find<'a>(&self, report: &'a FleetReport) -> Result<&'a NodeReport, Failure> {
         let name =
             self.id().map(String::from).or(self.address().map(|ip| ip.to_string())).unwrap_or_default();
-        crate::fleet::nodes(report).find(|node| node.node_id == name || node.wg_ip == name).ok_or_else(|| {
+        crate::fleet::nodes(report).find(|node| node.is_called(&name)).ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("the gateway does not know {self}"))
                 .next("see `orama status`")
         })
@@ -279,7 +294,12 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Command { action, service: None, .. } if action.needs_service() => {
             Err(Failure::new(Exit::Usage, format!("{action} needs a service")).next("give --service NAME"))
         }
-        NodeCommand::Command { action, node, service, force, consent } => {
+        NodeCommand::Command { action, node, service, force, consent, wallet } => {
+            if action == Action::Poweroff {
+                consent.ask(&format!(
+                    "{node} powers off, and only its provider's console switches it on again"
+                ))?;
+            }
             if action == Action::Stop && service.is_none() {
                 consent.ask(&format!(
                     "all services of {node} stop; `orama node command start` without a service brings them back"
@@ -287,22 +307,19 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
             }
             manage::command(
                 &node,
-                CommandRequest { action, service, force, dismissal: None },
+                CommandRequest { service, force, ..action.into() },
+                Some(&wallet),
                 &connection.with_key()?,
                 output,
             )
         }
         NodeCommand::Reboot(args) => reboot::run(&args, &connection.with_key()?, output),
         NodeCommand::Label(args) => label::run(&args, &connection.with_key()?, output),
-        NodeCommand::Restart { nodes, service } => {
-            let order = || CommandRequest {
-                action: Action::Restart,
-                service: Some(service.clone()),
-                force: false,
-                dismissal: None,
-            };
-            let gateway = connection.with_key()?;
-            nodes.each(&gateway, output, |node, _| manage::command(node, order(), &gateway, output))
+        NodeCommand::Name { node, name } => {
+            label::name(&Node::named(&node), name, &connection.with_key()?, output)
+        }
+        NodeCommand::Restart { nodes, service, wait } => {
+            manage::restart(&nodes, &service, wait, &connection.with_key()?, output)
         }
         NodeCommand::Adopt(args) if connection.names_gateway()? => {
             adopt::run(&args, &connection.with_key()?, output)

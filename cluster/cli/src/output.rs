@@ -1,7 +1,8 @@
 //! Where words go: answers to stdout, for people or as JSON; progress and errors to stderr,
 //! there as one JSON object a line under `--json`.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
 
@@ -50,6 +51,7 @@ impl Output {
 
     /// A step under way.
     pub fn progress(&self, step: &str) {
+        clear_bar();
         if self.json {
             eprintln!("{}", serde_json::json!({ "progress": step }));
         } else {
@@ -57,7 +59,18 @@ impl Output {
         }
     }
 
+    /// How much of long work is done, in a terminal, until the next words replace it.
+    pub fn bar(&self, done: usize, of: usize, what: &str) {
+        const WIDTH: usize = 30;
+        if !self.json && io::stderr().is_terminal() {
+            let filled = "#".repeat(WIDTH * done.min(of) / of.max(1));
+            eprint!("\r[{filled:-<WIDTH$}] {done} of {of} {what}\x1b[K");
+            BAR.store(true, Ordering::Relaxed);
+        }
+    }
+
     pub fn failure(&self, failure: &Failure) {
+        clear_bar();
         if self.json {
             eprintln!("{}", failure.to_json());
         } else {
@@ -66,8 +79,18 @@ impl Output {
     }
 }
 
+/// Whether one stands in the terminal's last line.
+static BAR: AtomicBool = AtomicBool::new(false);
+
+fn clear_bar() {
+    if BAR.swap(false, Ordering::Relaxed) {
+        eprint!("\r\x1b[K");
+    }
+}
+
 /// A reader that went away (`orama … | head`) is no failure of ours, and no reason to panic.
 fn print(text: &str) {
+    clear_bar();
     let mut stdout = io::stdout().lock();
     let _reader_gone = stdout
         .write_all(text.trim_end_matches('\n').as_bytes())

@@ -1,5 +1,7 @@
 //! Text for terminals: tables, spans of time, and foreign text made harmless.
 
+pub use orama_protocol::fleet::span;
+
 /// Foreign text on one line: control characters (terminal escapes among them) become spaces.
 pub fn printable(text: &str, limit_chars: usize) -> String {
     let mut shown: String =
@@ -22,17 +24,6 @@ pub fn printable_lines(text: &str) -> String {
         }
     }
     shown
-}
-
-/// `3d 4h`, `2h 5m`, `4m 10s`, `12s`.
-pub fn span(seconds: u64) -> String {
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds}s"),
-        (0, 0, minutes) => format!("{minutes}m {}s", seconds % 60),
-        (0, hours, minutes) => format!("{hours}h {minutes}m"),
-        (days, hours, _) => format!("{days}d {hours}h"),
-    }
 }
 
 /// `512 B`, `3.4 MiB`.

@@ -7,18 +7,21 @@ mod rw;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use orama_wallet::{Address, Keystore, SecretKey, Signature, keystore, open, opened_key, sealed_from_text};
+use orama_wallet::{
+    Address, Keystore, PublicKey, SecretKey, Signature, keystore, open, opened_key, sealed_from_text,
+};
 use zeroize::Zeroizing;
 
 use crate::bounded;
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 
 #[derive(Args)]
 pub struct WalletArgs {
-    /// Keystore file (Web3 Secret Storage version 3) of the owner's wallet, instead of the program rw.
+    /// Keystore file (Web3 Secret Storage version 3) of the owner's wallet, instead of the program rw [env: ORAMA_KEYSTORE].
     #[arg(long, value_name = "FILE", conflicts_with = "rw")]
     keystore: Option<PathBuf>,
-    /// File with the keystore's password, `-` for stdin; asked for on the terminal when absent.
+    /// File with the keystore's password, `-` for stdin; asked for on the terminal when absent [env: ORAMA_PASSWORD_FILE].
     #[arg(long, value_name = "FILE", requires = "keystore")]
     password_file: Option<PathBuf>,
     /// The wallet's program [default: rw from PATH].
@@ -34,6 +37,12 @@ pub enum Wallet {
 impl Wallet {
     /// Finds the wallet; a keystore is opened at once, so that a wrong password stops a command before it began.
     pub fn find(args: &WalletArgs) -> Result<Self, Failure> {
+        if args.keystore.is_none()
+            && args.rw.is_none()
+            && let Some(path) = variable("ORAMA_KEYSTORE")
+        {
+            return open_keystore(&path, variable("ORAMA_PASSWORD_FILE").as_deref()).map(Self::Keystore);
+        }
         match (&args.keystore, &args.rw) {
             (Some(path), _) => open_keystore(path, args.password_file.as_deref()).map(Self::Keystore),
             (None, Some(program)) => rw::find(program).map(Self::Program).ok_or_else(|| {
@@ -49,7 +58,10 @@ impl Wallet {
 
     /// Whether one is named, or would be found.
     pub fn is_there(args: &WalletArgs) -> bool {
-        args.keystore.is_some() || args.rw.is_some() || rw::find(Path::new("rw")).is_some()
+        args.keystore.is_some()
+            || args.rw.is_some()
+            || variable("ORAMA_KEYSTORE").is_some()
+            || rw::find(Path::new("rw")).is_some()
     }
 
     /// personal_sign over exactly this text.
@@ -61,11 +73,10 @@ impl Wallet {
     }
 
     /// A program tells it by a signature only.
-    pub fn address(&self) -> Result<Address, Failure> {
+    pub fn public_key(&self) -> Result<PublicKey, Failure> {
         const TEXT: &str =
             "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
-        let key = self.sign(TEXT)?.recover(TEXT).map_err(|error| Failure::because(Exit::Failed, &error))?;
-        Ok(key.address())
+        self.sign(TEXT)?.recover(TEXT).map_err(|error| Failure::because(Exit::Failed, &error))
     }
 
     /// Signs, if this is the wallet of the node's owner.
@@ -87,7 +98,7 @@ impl Wallet {
                 let failed = |error: &dyn std::error::Error| {
                     let cause = Failure::because(Exit::Failed, error);
                     Failure::new(Exit::Failed, format!("the sealed key does not open: {}", cause.what()))
-                        .next("use the wallet that enrolled this node")
+                        .next("use the wallet that it was sealed to")
                 };
                 let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
                 let opened = open(key, &sealed).map_err(|error| failed(&error))?;
@@ -95,6 +106,17 @@ impl Wallet {
             }
         }
     }
+}
+
+pub fn show(args: &WalletArgs, output: &Output) -> Result<(), Failure> {
+    let key = Wallet::find(args)?.public_key()?;
+    let json = serde_json::json!({ "address": key.address().to_string(), "public_key": key.to_string() });
+    output.answer(&json, &format!("address     {}\npublic key  {key}", key.address()));
+    Ok(())
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 fn open_keystore(path: &Path, password_file: Option<&Path>) -> Result<SecretKey, Failure> {

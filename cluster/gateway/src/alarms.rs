@@ -17,6 +17,7 @@ use crate::store::SqlError;
 
 mod board;
 mod guardians;
+pub mod mail;
 mod revoke;
 pub mod tell;
 

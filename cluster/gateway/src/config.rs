@@ -32,6 +32,10 @@ pub struct Config {
     pub agent: Agent,
     /// When nodes are rebooted into new releases.
     pub updates: Rules,
+    /// Whose wallet signs in and opens backups, whomever an adopted node names.
+    pub owner: Option<orama_wallet::PublicKey>,
+    /// As it was written, for backups.
+    pub text: String,
 }
 
 #[derive(Clone, Debug)]
@@ -94,6 +98,13 @@ struct FileForm {
     agent: AgentForm,
     #[serde(default)]
     updates: UpdatesForm,
+    owner: Option<OwnerForm>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OwnerForm {
+    public_key: String,
 }
 
 #[derive(Deserialize)]
@@ -237,7 +248,10 @@ impl Config {
             let why = format!("{} is not 1 to {AGENT_TIMEOUT_MAX_SECONDS}", form.agent.timeout_seconds);
             return Err(value("agent", "timeout_seconds", why));
         }
+        let owner = form.owner.map(|owner| owner.public_key.parse()).transpose();
         Ok(Self {
+            owner: owner.map_err(|error| value("owner", "public_key", format!("{error}")))?,
+            text: text.into(),
             public,
             local,
             store: absolute("store", "path", form.store.path)?,

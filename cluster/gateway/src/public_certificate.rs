@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{GivenCertificate, PublicCertificate};
@@ -58,6 +58,7 @@ struct Stored {
 /// Which certificate a caller is shown.
 pub struct Certificates {
     own: Arc<CertifiedKey>,
+    for_browsers: OnceLock<Option<Arc<CertifiedKey>>>,
     public: RwLock<Option<Public>>,
     proof: RwLock<Weak<CertifiedKey>>,
     /// Held from an order to its end, so that a renewal never replaces what an operator gave meanwhile.
@@ -82,6 +83,7 @@ impl Certificates {
         let seal = SecretKey::from_bytes(&hash.finalize().into()).ok()?;
         Some(Self {
             own: Arc::new(own),
+            for_browsers: OnceLock::new(),
             public: RwLock::default(),
             proof: RwLock::default(),
             changing: Default::default(),
@@ -184,8 +186,22 @@ impl ResolvesServerCert for Certificates {
         let public = self.public.read().unwrap_or_else(PoisonError::into_inner);
         let called = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
         let public = public.as_ref().filter(|public| called.as_ref() == Some(&public.name));
+        if public.is_none() && self.own.key.choose_scheme(hello.signature_schemes()).is_none() {
+            return self.for_browsers.get_or_init(for_browsers).clone();
+        }
         Some(Arc::clone(public.map_or(&self.own, |public| &public.key)))
     }
+}
+
+/// The nodes' own certificate is Ed25519, which no browser takes. Nobody vouches for this one but the gateway's log.
+fn for_browsers() -> Option<Arc<CertifiedKey>> {
+    let made = rcgen::generate_simple_self_signed(["page.orama.internal".to_owned()]).ok()?;
+    let certificate = made.cert.der().clone();
+    tracing::info!(sha256 = token::hex(&Sha256::digest(&certificate)), "made a certificate for browsers");
+    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    CertifiedKey::from_der(vec![certificate], key, &rustls::crypto::ring::default_provider())
+        .ok()
+        .map(Arc::new)
 }
 
 impl Public {

@@ -3,6 +3,8 @@
 
 mod admissions;
 mod alarms;
+mod audit;
+mod backup;
 mod beginning;
 mod invites;
 mod labels;
@@ -17,6 +19,7 @@ mod updates;
 
 pub use admissions::Admissions;
 pub use alarms::AlarmTarget;
+pub use backup::RestoreError;
 pub use membership::{Custodies, Leave, Leaving};
 pub use nodes::{Failure, Node, NodeKey, Role};
 pub use operators::{KeyRefused, Operator};

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use actix_web::http::StatusCode;
 use futures_util::future::join_all;
 use orama_keyshare::lifecycle::guard::Going;
 use orama_protocol::agent::Status;
@@ -19,6 +20,8 @@ use orama_protocol::gateway::{Alarm, RolloutReport};
 use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
 
 use crate::agent::{Agents, Ask, AskError};
+use crate::audit::Order;
+use crate::backup;
 use crate::guard::{self, Departures, Survey};
 use crate::registry::{Node, Outcome, Registry, Role};
 use crate::state::{State, now};
@@ -138,6 +141,7 @@ async fn round(state: &Arc<State>, agents: &Agents) -> Result<(), String> {
     }
     let survey = guard::survey(state, agents, None).await.map_err(|error| error.to_string())?;
     let taken = state.blocking(move |state| {
+        backup::before(state, &plan.candidates[0].1)?;
         let at = (now(), Instant::now());
         let (taken, waiting) = take(&state.registry, &state.departures, plan, revision, &survey, at)?;
         state.rollout.lock().waiting.extend(waiting);
@@ -264,10 +268,18 @@ async fn order(
     version: &str,
     taken_at: i64,
 ) -> Result<(), String> {
-    let request = UpdateRequest { order: UpdateOrder::Apply, version: Some(version.into()) };
+    let request = UpdateRequest { order: UpdateOrder::Apply, version: Some(version.into()), signature: None };
     let body = serde_json::to_vec(&request).map_err(|error| error.to_string())?.into();
     let node_id = node.node_id.clone();
-    match agents.ask(node, Ask::Post("/v1/agent/update", body), None).await {
+    let what = format!("/v1/node/update node_id={node_id} order=\"apply\" version={version:?}");
+    let Ok(noted) =
+        Order::begin(state, "the rollout".into(), state.config.overlay.address.to_string(), what).await
+    else {
+        return stays(state, node, Some(taken_at)).await;
+    };
+    let reply = agents.ask(node, Ask::Post("/v1/agent/update", body), None).await;
+    noted.end(reply.as_ref().map_or(StatusCode::BAD_GATEWAY, |reply| reply.status), None).await;
+    match reply {
         Ok(reply) if reply.status.is_success() => {
             tracing::info!(node_id, "the node reboots into its update");
             return Ok(());

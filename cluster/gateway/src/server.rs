@@ -14,7 +14,6 @@ use crate::acme;
 use crate::admin_key::{self, AdminKeyError};
 use crate::agent::Agents;
 use crate::alarms;
-use crate::api;
 use crate::config::Config;
 use crate::data_folder::{self, FileError};
 use crate::enrollment::place::Places;
@@ -30,6 +29,7 @@ use crate::store::sqlite::{OpenError, Sqlite};
 use crate::store::{Sql, SqlError};
 use crate::tls::{self, TlsError};
 use crate::turn;
+use crate::{api, audit, backup, counters};
 
 /// Connections at once: a whole cluster that waits for enrollment, and as many others. Whoever comes then still gets in, see
 /// [`Connections`]. Together they hold less than 100 MiB, of the 256 MiB that the service has on a node.
@@ -129,6 +129,7 @@ pub fn open_registry(config: &Config) -> Result<Registry, StartError> {
         }
     };
     let registry = Registry::new(sql)?;
+    backup::take_in(&registry, config.data_folder())?;
     // All gateways of nodes have the same certificate, and all nodes the database.
     let key = config.public.as_ref().and_then(|public| public.identity.as_ref()).map(|(_, key)| key);
     match key.filter(|_| config.takes_turns()) {
@@ -173,6 +174,9 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         watch: Default::default(),
         decided: Default::default(),
         alarmed: Default::default(),
+        auditing: Default::default(),
+        audited: Default::default(),
+        counters: Default::default(),
         finishing: Default::default(),
         config,
     });
@@ -202,6 +206,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         running.tasks.push(actix_web::rt::spawn(alarms::run(Arc::clone(&state))));
         let telling = alarms::tell::run(Arc::clone(&state), Agents::new(&state.config));
         running.tasks.push(actix_web::rt::spawn(telling));
+        running.tasks.push(actix_web::rt::spawn(audit::run(Arc::clone(&state), Agents::new(&state.config))));
         running
             .tasks
             .push(actix_web::rt::spawn(rollout::run(Arc::clone(&state), Agents::new(&state.config))));
@@ -241,6 +246,7 @@ fn serve_public(
         App::new()
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
+            .wrap(from_fn(counters::count))
             .app_data(web::Data::new(Agents::new(&state.config)))
             .configure(move |config| api::public(state, config))
     })

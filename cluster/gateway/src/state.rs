@@ -7,6 +7,7 @@ use orama_http::Connections;
 
 use crate::alarms;
 use crate::config::Config;
+use crate::counters::Counters;
 use crate::enrollment::place::Places;
 use crate::enrollment::waiting::WaitingNodes;
 use crate::failures::Failures;
@@ -17,6 +18,7 @@ use crate::peers::Visits;
 use crate::recovery::RecoveryDesk;
 use crate::registry::Registry;
 use crate::rollout;
+use crate::store::SqlError;
 use crate::tls::Shown;
 
 pub struct State {
@@ -45,6 +47,11 @@ pub struct State {
     pub decided: tokio::sync::Notify,
     /// Wakes whoever tells people of alarms.
     pub alarmed: tokio::sync::Notify,
+    /// Held while the audit log grows.
+    pub auditing: tokio::sync::Mutex<()>,
+    /// Wakes whoever tells the nodes that it has.
+    pub audited: tokio::sync::Notify,
+    pub counters: Counters,
     /// Held while a node is removed.
     pub finishing: tokio::sync::Mutex<()>,
 }
@@ -55,6 +62,11 @@ pub struct State {
 pub struct Lost;
 
 impl State {
+    /// The owner's wallet. Blocks.
+    pub fn owner(&self) -> Result<Option<orama_wallet::PublicKey>, SqlError> {
+        Ok(self.config.owner.or(self.registry.owner_public_key()?.and_then(|key| key.parse().ok())))
+    }
+
     /// Runs store and mesh calls where they may block.
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,

@@ -43,18 +43,22 @@ pub struct Identity {
     pub shown: Shown,
 }
 
-/// What everybody sees of it.
+/// What requests need of it.
 pub struct Shown {
     pub certificates: Arc<Certificates>,
     pub pem: String,
     pub sha256: [u8; 32],
+    /// Seals the cookies of the fleet page, at all gateways with this key.
+    pub cookie_key: Zeroizing<[u8; 32]>,
+}
+
+/// Certificate and key.
+pub fn files(config: &Config) -> Result<(PathBuf, PathBuf), TlsError> {
+    config.public.as_ref().and_then(|public| public.identity.clone()).map_or_else(|| self_signed(config), Ok)
 }
 
 pub fn identity(config: &Config) -> Result<Identity, TlsError> {
-    let (certificate, key) = match config.public.as_ref().and_then(|public| public.identity.clone()) {
-        Some(files) => files,
-        None => self_signed(config)?,
-    };
+    let (certificate, key) = files(config)?;
     let unreadable = |reason: String| TlsError::Certificate { path: certificate.clone(), reason };
     let chain: Vec<CertificateDer> = CertificateDer::pem_file_iter(&certificate)
         .and_then(Iterator::collect)
@@ -74,7 +78,8 @@ pub fn identity(config: &Config) -> Result<Identity, TlsError> {
         .with_no_client_auth()
         .with_cert_resolver(Arc::clone(&certificates) as Arc<_>);
     config.alpn_protocols = vec![ACME_PROTOCOL.to_vec()];
-    let shown = Shown { certificates, pem, sha256 };
+    let cookie_key = Sha256::new_with_prefix("orama page cookie 1").chain_update(key.secret_der()).finalize();
+    let shown = Shown { certificates, pem, sha256, cookie_key: Zeroizing::new(cookie_key.into()) };
     Ok(Identity { config, fingerprint: token::hex(&sha256), certificate, shown })
 }
 

@@ -2,11 +2,13 @@
 //! connections, tells nodes their peers and watches them. The others pass connections on to it, and take over when it is silent.
 //! So what it keeps in memory is right, whichever node is asked.
 
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncWriteExt as _, copy};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener as Listener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
@@ -23,6 +25,32 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// Connections that are passed on at once.
 const PASSED_MAX: usize = 256;
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// With a port behind it, from who has the turn: whose connection is passed on from there? No TLS record begins so.
+const WHO: [u8; 4] = *b"who ";
+const WHO_LIMIT: Duration = Duration::from_secs(3);
+
+thread_local! {
+    /// By the port from which each is passed on.
+    static CALLERS: RefCell<BTreeMap<u16, IpAddr>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Asked afterwards, and not told in front of the connection, which a gateway of an older release would not understand.
+pub async fn caller_behind(state: &State, peer: Option<SocketAddr>) -> Option<IpAddr> {
+    let (SocketAddr::V4(peer), mesh) = (peer?, state.config.overlay) else { return None };
+    if !state.config.takes_turns() || !mesh.network.has_host(*peer.ip()) {
+        return None;
+    }
+    let passer = SocketAddrV4::new(*peer.ip(), state.config.public.as_ref()?.listen.port());
+    let asked = async {
+        let (mut stream, mut answer) =
+            (mesh_client::connect(mesh.address, passer).await.ok()?, String::new());
+        stream.write_all(&[&WHO[..], &peer.port().to_be_bytes()].concat()).await.ok()?;
+        stream.take(64).read_to_string(&mut answer).await.ok()?;
+        answer.parse().ok()
+    };
+    tokio::time::timeout(WHO_LIMIT, asked).await.ok()?
+}
 
 /// What a look at the turn leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +171,17 @@ async fn pass_on(listener: Listener, own: Ipv4Addr, port: u16, leads: watch::Rec
 /// As it comes: TLS ends at the other gateway, which has the same certificate, and which alone says when a connection is over: a caller
 /// who says nothing more would keep his place for ever.
 async fn pass(mut caller: TcpStream, own: Ipv4Addr, leader: SocketAddrV4) -> std::io::Result<()> {
+    let (address, mut first) = (caller.peer_addr()?.ip(), [0; 6]);
+    if address == *leader.ip()
+        && tokio::time::timeout(CONNECT_LIMIT, caller.peek(&mut first)).await?? == first.len()
+        && first.starts_with(&WHO)
+    {
+        let (_who, port) = (caller.read_u32().await?, caller.read_u16().await?);
+        let known = CALLERS.with_borrow(|callers| callers.get(&port).map(IpAddr::to_string));
+        return caller.write_all(known.unwrap_or_default().as_bytes()).await;
+    }
     let mut leader = tokio::time::timeout(CONNECT_LIMIT, mesh_client::connect(own, leader)).await??;
+    let port = leader.local_addr()?.port();
     caller.set_nodelay(true)?;
     let ((mut from_caller, mut to_caller), (mut from_leader, mut to_leader)) =
         (caller.split(), leader.split());
@@ -152,10 +190,13 @@ async fn pass(mut caller: TcpStream, own: Ipv4Addr, leader: SocketAddrV4) -> std
         to_leader.shutdown().await?;
         std::future::pending().await
     };
-    tokio::select! {
+    CALLERS.with_borrow_mut(|callers| callers.insert(port, address));
+    let ended = tokio::select! {
         ended = asks => ended,
         answered = copy(&mut from_leader, &mut to_caller) => answered.map(drop),
-    }
+    };
+    CALLERS.with_borrow_mut(|callers| callers.remove(&port));
+    ended
 }
 
 #[cfg(test)]

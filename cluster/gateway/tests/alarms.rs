@@ -3,71 +3,13 @@
 mod harness;
 
 use harness::agent::FakeAgent;
-use harness::member::split;
-use harness::node::AGENT_TOKEN;
-use harness::{Gateway, eventually, public_key};
+use harness::held::{TOKEN, cluster, decisions, says, settled_cluster};
+use harness::{eventually, public_key};
+use orama_protocol::GUARDIAN_PORT;
 use orama_protocol::gateway::Alarm;
 use orama_protocol::mesh_control::MeshPeer;
 use orama_protocol::troubles::of_alarm;
-use orama_protocol::{GUARDIAN_PORT, Redacted};
-use serde_json::{Value, json};
-
-const TOKEN: &str = "a token of a guardian";
-
-/// A gateway with three guardians, two of which it may ask; the node's key is asked for from a new address.
-async fn cluster() -> (Gateway, [FakeAgent; 3]) {
-    let mut gateway = Gateway::start().await;
-    gateway.stop().await;
-    gateway.add_node(4, AGENT_TOKEN);
-    let mut guardians = vec![];
-    for last in [11, 12, 13] {
-        let node_id = format!("node-{}", gateway.overlay(last));
-        if last != 13 {
-            assert!(gateway.registry().set_guardian_token(&node_id, &Redacted::new(TOKEN.into())).unwrap());
-        }
-        let guardian = FakeAgent::start(gateway.overlay(last), GUARDIAN_PORT).await;
-        guardian.answers(200, says(&gateway, true).to_string());
-        guardians.push(guardian);
-    }
-    gateway.run().await;
-    (gateway, guardians.try_into().ok().unwrap())
-}
-
-/// The same, some time after the node told who keeps its key.
-async fn settled_cluster() -> (Gateway, [FakeAgent; 3]) {
-    let (mut gateway, guardians) = cluster().await;
-    gateway.stop().await;
-    let holders = [11, 12, 13].map(|last| gateway.overlay(last));
-    let node_id = format!("node-{}", gateway.overlay(4));
-    gateway.registry().see_custody(&node_id, &split(3, &holders), 1).unwrap();
-    gateway.run().await;
-    eventually("it is known who the node is", async || {
-        (!gateway.registry().owners().unwrap().is_empty()).then_some(())
-    })
-    .await;
-    (gateway, guardians)
-}
-
-/// One answer for all requests: what is held, and that a decision was carried out.
-fn says(gateway: &Gateway, durable: bool) -> Value {
-    let (owner, wg_ip) = ("a".repeat(64), gateway.overlay(4).to_string());
-    json!({
-        "holds": [{
-            "owner": owner, "wg_ip": wg_ip, "address": "198.51.100.7", "usual_wg_ip": wg_ip,
-            "usual_address": "203.0.113.4", "state": "held", "since": "2026-01-01T00:00:00Z",
-            "until": "2026-01-01T00:10:00Z", "reason": "", "requests": 2
-        }],
-        "old_headers": [],
-        "owners": [{ "owner": owner, "wg_ip": wg_ip, "present": false, "seen": null }],
-        "status": "done", "durable": durable
-    })
-}
-
-/// Decisions that a guardian heard since it was asked last, with their credentials.
-fn decisions(guardian: &FakeAgent) -> Vec<(String, Value)> {
-    let posts = guardian.heard().into_iter().filter(|[method, ..]| method == "POST");
-    posts.map(|[_, _, token, body]| (token, serde_json::from_str(&body).unwrap())).collect()
-}
+use serde_json::json;
 
 #[actix_web::test]
 async fn a_held_key_is_an_alarm_and_an_approval_goes_to_the_guardians() {
@@ -289,4 +231,31 @@ async fn labels_are_in_the_report_and_leave_with_their_node() {
     gateway.post("/v1/node/leave", json!({ "node_id": node_id, "force": true })).await;
     assert!(gateway.registry().labels().unwrap().is_empty());
     gateway.stop().await;
+}
+
+#[actix_web::test]
+async fn events_come_as_a_stream_until_the_key_is_withdrawn() {
+    use futures_util::StreamExt as _;
+    let (gateway, _guardians) = cluster().await;
+    let (_, made) = gateway.post("/v1/operator/key", json!({ "name": "watcher", "role": "read" })).await;
+    let request =
+        gateway.client.get(gateway.url("/v1/fleet/events")).bearer_auth(made["key"].as_str().unwrap());
+    let mut stream = request.insert_header(("Last-Event-ID", "0")).send().await.unwrap().take(20);
+    let mut text = String::new();
+    while !["event: verdict", r#""kind":"key""#, "id: 1\nevent: audit"].iter().all(|part| text.contains(part))
+    {
+        text += str::from_utf8(&stream.next().await.expect(&text).unwrap()).unwrap();
+    }
+    gateway.post("/v1/operator/key/withdraw", json!({ "name": "watcher" })).await;
+    assert!(stream.count().await < 3);
+}
+
+#[actix_web::test]
+async fn no_order_is_carried_out_that_the_audit_log_did_not_take() {
+    let (gateway, guardians) = cluster().await;
+    let full = "CREATE TRIGGER full BEFORE INSERT ON audit BEGIN SELECT RAISE(ABORT, 'full'); END";
+    rusqlite::Connection::open(&gateway.config.store).unwrap().execute_batch(full).unwrap();
+    let (status, _) =
+        gateway.post("/v1/node/approve", json!({ "node_id": format!("node-{}", gateway.overlay(4)) })).await;
+    assert!(status == 503 && decisions(&guardians[0]).is_empty(), "{status}");
 }

@@ -12,7 +12,10 @@ use orama_protocol::gateway::OperatorRole;
 use serde_json::{Value, json};
 
 fn is_error(body: &Value) -> bool {
-    body.as_object().is_some_and(|body| body.len() == 1 && body["error"].is_string())
+    body["error"].is_string()
+        && body["detail"] == body["error"]
+        && body["status"].is_u64()
+        && body["type"] == "about:blank"
 }
 
 #[actix_web::test]
@@ -80,7 +83,7 @@ async fn wrong_keys_are_limited_but_the_right_one_is_never_locked_out() {
 async fn unknown_paths_wrong_methods_and_bad_bodies() {
     let gateway = Gateway::start().await;
     for path in
-        ["/", "/v1", "/v1/node", "/v1/node/statusx", "/v1/node/status/", "/../etc/passwd", "/v1/node/health"]
+        ["/v1", "/v1/node", "/v1/node/statusx", "/v1/node/status/", "/../etc/passwd", "/v1/node/health"]
     {
         let (status, body) = gateway.get(path).await;
         assert!(status == 404 && is_error(&body), "{path}: {status} {body}");

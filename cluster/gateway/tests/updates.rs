@@ -6,6 +6,7 @@ use harness::member::{Member, split};
 use harness::node::AGENT_TOKEN;
 use harness::{Gateway, eventually};
 use orama_protocol::peers::CustodyStatus;
+use orama_protocol::troubles;
 use serde_json::{Value, json};
 
 #[actix_web::test]
@@ -49,7 +50,12 @@ async fn next(gateway: &Gateway, members: &[Member]) -> usize {
 
 #[actix_web::test]
 async fn nodes_are_updated_one_after_another_until_one_falls_back() {
-    let gateway = Gateway::start().await;
+    let mut gateway = Gateway::start().await;
+    gateway.stop().await;
+    gateway.config.owner = Some(orama_wallet::SecretKey::generate().unwrap().public_key());
+    gateway.run().await;
+    let backup = async || gateway.post("/v1/cluster/backup", json!({ "before_update": true })).await;
+    assert_eq!(backup().await.0, 409);
     let all = 5..=9;
     let mut members = vec![];
     for last in all.clone() {
@@ -66,6 +72,8 @@ async fn nodes_are_updated_one_after_another_until_one_falls_back() {
         members.push(member);
     }
     let first = next(&gateway, &members).await;
+    let before = std::fs::read_to_string(gateway.folder.path().join("data/before-update.backup")).unwrap();
+    assert!(gateway.get("/v1/audit").await.1.to_string().contains("the rollout"));
     let why = |last: usize| {
         let (gateway, id) = (&gateway, format!("node-{}", gateway.overlay(5 + last as u8)));
         async move { gateway.report_of(&id).await.unwrap().os_update.unwrap().why.unwrap_or_default() }
@@ -94,6 +102,10 @@ async fn nodes_are_updated_one_after_another_until_one_falls_back() {
     let (status, body) = gateway.post("/v1/fleet/update", resume(Some("1.1.0"))).await;
     assert_eq!((status.as_u16(), &body["releases"][0]["stopped"]), (200, &Value::Null), "{body}");
     assert_eq!((&body["releases"][0]["updated"], &body["releases"][0]["failed"]), (&json!(1), &json!(1)));
+    assert_eq!(backup().await.1["archive"], before, "it is from before the first node");
+    assert!(
+        troubles::of(&gateway.report().await).iter().any(|(kind, _)| *kind == troubles::Kind::RolledBack)
+    );
     assert!(![first, second, 4].contains(&next(&gateway, &members).await));
     let (_, body) = gateway.post("/v1/fleet/update", json!({ "order": "pause" })).await;
     assert_eq!(body["paused"], true);

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod logs;
 pub mod network;
 
 use std::fs;
@@ -43,6 +44,7 @@ pub struct Config {
     pub time: Time,
     #[serde(default)]
     pub tpm: Tpm,
+    pub logs: Option<logs::Logs>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -155,7 +155,7 @@ pub fn perform(tunnel: &mut dyn Tunnel, request: MeshRequest) -> Result<MeshResp
     }
 }
 
-fn show(status: &InterfaceStatus) -> MeshResponse {
+pub fn show(status: &InterfaceStatus) -> MeshResponse {
     MeshResponse::Interface {
         name: status.name.clone(),
         public_key: status.public_key.to_string(),

@@ -8,9 +8,6 @@ use crate::load::{read_bounded, toml_files};
 use crate::rules::{self, Rule};
 use crate::{SCHEMA_VERSION, raw};
 
-/// The files of policies/sets when this program was built: name and text.
-const BUILTIN: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/builtin_sets.rs"));
-
 /// All sets of a policies directory, by name.
 #[derive(Debug, Clone, Default)]
 pub struct Sets {
@@ -18,6 +15,9 @@ pub struct Sets {
 }
 
 impl Sets {
+    /// The files of policies/sets when this program was built: name and text.
+    pub const BUILTIN: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/builtin_sets.rs"));
+
     /// No sets: for policies that list every call themselves.
     pub fn none() -> Sets {
         Sets::default()
@@ -26,7 +26,7 @@ impl Sets {
     /// The sets that come with this program, as on a node of the same version.
     pub fn builtin() -> Sets {
         let mut sets = Sets::default();
-        for (name, text) in BUILTIN {
+        for (name, text) in Self::BUILTIN {
             sets.insert(name, &format!("sets/{name}.toml"), text);
         }
         sets

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::peers::CustodyStatus;
@@ -9,6 +10,8 @@ use crate::update::UpdateStatus;
 use crate::words::words;
 use crate::{Redacted, empty_is_absent};
 
+/// In the words with which an agent rejects an order that only its owner may give.
+pub const NEEDS_OWNER: &str = "needs the signature of the node's owner";
 /// Most log lines one request may ask for.
 pub const LOG_LINES_MAX: usize = 1000;
 /// Lines answered when the request names no number.
@@ -46,7 +49,7 @@ pub const LOG_SERVICES: [&str; 9] =
     ["rqlite", "registry", "olric", "ipfs", "ipfs-cluster", "gateway", "coredns", "vault-guardian", "agent"];
 
 /// `GET /v1/agent/status`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     pub node_id: Option<String>,
     /// Version of the OS image, from the verified rootfs.
@@ -59,6 +62,9 @@ pub struct Status {
     /// True when the phase is `running` and every service is healthy.
     pub healthy: bool,
     pub uptime_seconds: u64,
+    /// Another one after each boot. An order that the owner signs names it.
+    #[serde(default)]
+    pub boot_id: String,
     /// Active rootfs slot, `a` or `b`.
     pub slot: String,
     /// Whether the firmware checked the signatures of what it started.
@@ -104,7 +110,7 @@ impl Status {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FirewallRule {
     /// A service, or what the agent needs it for.
     pub of: String,
@@ -117,7 +123,7 @@ pub struct FirewallRule {
 }
 
 /// What the node's own guardian keeps.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldStatus {
     pub secrets: u64,
     /// Whose they are: how many identities.
@@ -126,7 +132,7 @@ pub struct HeldStatus {
     pub writable: bool,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AgentStatus {
     pub version: String,
     /// Resident set of the agent, bytes, from /proc/self/statm.
@@ -137,14 +143,14 @@ pub struct AgentStatus {
     pub actor_restarts: BTreeMap<String, u32>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WireguardStatus {
     pub address: String,
     pub public_key: String,
     pub peers: Vec<WireguardPeerStatus>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WireguardPeerStatus {
     pub public_key: String,
     pub endpoint: Option<String>,
@@ -156,7 +162,7 @@ pub struct WireguardPeerStatus {
 }
 
 /// How the last (or current) gathering of key shares goes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnlockStatus {
     pub generation: u64,
     pub needed: u8,
@@ -170,7 +176,7 @@ pub struct UnlockStatus {
     pub attempts: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardianStatus {
     pub node_id: String,
     pub wg_ip: String,
@@ -215,7 +221,7 @@ impl ServiceState {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceStatus {
     #[serde(deserialize_with = "ServiceState::or_unknown")]
     pub state: ServiceState,
@@ -277,7 +283,7 @@ impl Action {
 
 /// `POST /v1/agent/command`, and `POST /v1/node/command` at the gateway, which passes it on. Unknown fields are accepted:
 /// existing gateways may add some.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CommandRequest {
     pub action: Action,
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
@@ -288,10 +294,19 @@ pub struct CommandRequest {
     /// To leave: the owner's signature, where the owner admits the cluster's nodes.
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
+    /// To power off: the owner's signature over the statement `order`, where the image names an owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<String>,
+}
+
+impl From<Action> for CommandRequest {
+    fn from(action: Action) -> Self {
+        Self { action, service: None, force: false, dismissal: None, signature: None }
+    }
 }
 
 /// `{"status":"restarted"}` and its kind.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommandResponse {
     pub status: String,
 }

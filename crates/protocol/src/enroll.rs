@@ -1,6 +1,7 @@
 //! Enrollment: what the node shows on port 9999, what it and the gateway say over the WebSocket,
 //! and what `orama node enroll` posts. One WebSocket text frame carries one JSON object.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
@@ -48,14 +49,14 @@ pub struct GatewayIntroduction {
 /// Gives a [`PlaceAnswer`] for an invite: what the owner's wallet must sign before the node can be enrolled.
 pub const PLACE_PATH: &str = "/v1/node/enroll/place";
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlaceAnswer {
     /// None: this cluster takes nodes without their owner's word.
     pub place: Option<Place>,
 }
 
 /// Held for the invite for some minutes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Place {
     /// Which node the machine will be.
     pub node_id: String,
@@ -64,7 +65,7 @@ pub struct Place {
 }
 
 /// The owner's word that a node, which is known from elsewhere, belongs to a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Admission {
     /// WireGuard key of the cluster's first node.
     pub cluster: String,
@@ -180,7 +181,7 @@ pub struct EnrollRequest {
     pub admission: Option<Admission>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EnrollResponse {
     /// `enrolled`.
     pub status: String,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
@@ -9,16 +10,18 @@ use crate::peers::PeerList;
 use crate::update::{UpdateRequest, UpdateStatus};
 
 /// `POST /v1/node/invite`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct InviteRequest {
     /// Lifetime of the invite, seconds; 60 to 30 days.
+    #[schemars(range(min = 60, max = 2_592_000))]
     pub expiry_seconds: u64,
     /// Who asked, for the record; at most 64 characters.
     #[serde(default)]
+    #[schemars(pattern(r"^[^\x00-\x1f\x7f-\x9f]{0,64}$"))]
     pub created_by: String,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct InviteResponse {
     /// 32 random bytes in hex, shown once; the gateway keeps its SHA-256.
     pub token: Redacted,
@@ -27,12 +30,12 @@ pub struct InviteResponse {
 }
 
 /// `GET /v1/node/invite`: those that can still be used.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InviteList {
     pub invites: Vec<Invite>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Invite {
     /// The first [`INVITE_ID_CHARS`] hex digits of the token's SHA-256: names it, and admits nobody.
     pub id: String,
@@ -44,7 +47,7 @@ pub struct Invite {
 pub const INVITE_ID_CHARS: usize = 12;
 
 /// `POST /v1/node/invite/withdraw`, and its answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawnInvite {
     pub id: String,
 }
@@ -52,7 +55,7 @@ pub struct WithdrawnInvite {
 /// `GET`, for everybody: from this who has the owner's wallet and nothing else knows a gateway of the owner's cluster.
 pub const CLUSTER_PATH: &str = "/v1/cluster";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterIdentity {
     /// PEM text of what the gateway shows in TLS.
     pub certificate: String,
@@ -63,7 +66,7 @@ pub struct ClusterIdentity {
 /// `POST`: the owner's signature over the certificate of the gateway that is asked.
 pub const CERTIFICATE_PATH: &str = "/v1/cluster/certificate";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateSignature {
     pub signature: String,
 }
@@ -71,7 +74,7 @@ pub struct CertificateSignature {
 /// `POST`: what all gateways of the cluster show to who calls them by a public name.
 pub const PUBLIC_CERTIFICATE_PATH: &str = "/v1/cluster/public-certificate";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GivenCertificate {
     /// Such as `orama.example.com`.
     pub name: String,
@@ -84,7 +87,7 @@ pub struct GivenCertificate {
 /// `POST`: the same from a certificate authority that speaks ACME (RFC 8555), whose terms the caller accepts with it.
 pub const ACME_PATH: &str = "/v1/cluster/acme";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AcmeRequest {
     /// It must lead to port 443 of gateways.
     pub name: String,
@@ -96,7 +99,7 @@ pub struct AcmeRequest {
 }
 
 /// The answer to both.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublicCertificate {
     pub name: String,
     /// Of the first certificate, lowercase hex.
@@ -106,12 +109,13 @@ pub struct PublicCertificate {
 /// `POST`: `${secret}` of a service's profile, for clients that are no services themselves.
 pub const SECRET_PATH: &str = "/v1/cluster/secret";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SecretRequest {
+    #[schemars(pattern(WORD))]
     pub service: String,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceSecret {
     pub secret: Redacted,
 }
@@ -120,7 +124,7 @@ pub struct ServiceSecret {
 pub const ALARM_TARGETS_PATH: &str = "/v1/alarms/target";
 
 /// What is understood where alarms are told.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlarmForm {
     /// `{"text", "needs": [Need], "over": ["…"]}`
@@ -129,30 +133,34 @@ pub enum AlarmForm {
     Slack,
     /// Plain text, with the headers of ntfy.
     Ntfy,
+    /// By SMTP.
+    Mail,
 }
 
 impl AlarmForm {
-    pub const ALL: [Self; 3] = [Self::Json, Self::Slack, Self::Ntfy];
+    pub const ALL: [Self; 4] = [Self::Json, Self::Slack, Self::Ntfy, Self::Mail];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Json => "json",
             Self::Slack => "slack",
             Self::Ntfy => "ntfy",
+            Self::Mail => "mail",
         }
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewTarget {
     /// As that of a key.
+    #[schemars(pattern(WORD))]
     pub name: String,
     pub form: AlarmForm,
-    /// `https://` or `http://`, with whatever secret belongs to it.
+    /// `https://` or `http://`, with whatever secret belongs to it; for mail `smtp[s]://user:password@host?from=…&to=…`.
     pub url: Redacted,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShownTarget {
     pub name: String,
     pub form: AlarmForm,
@@ -160,23 +168,23 @@ pub struct ShownTarget {
     pub host: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TargetList {
     pub targets: Vec<ShownTarget>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NamedTarget {
     pub name: String,
 }
 
 /// What became of a test.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmTest {
     pub answers: Vec<AlarmAnswer>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmAnswer {
     pub name: String,
     pub done: bool,
@@ -188,7 +196,7 @@ pub struct AlarmAnswer {
 pub const KEYS_PATH: &str = "/v1/operator/key";
 
 /// What a key is good for. Each role has those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperatorRole {
     Read,
@@ -208,14 +216,15 @@ impl OperatorRole {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeyRequest {
     /// 1 to 32 characters of `A-Z a-z 0-9 . - _ @`.
+    #[schemars(pattern(WORD))]
     pub name: String,
     pub role: OperatorRole,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeyResponse {
     pub name: String,
     pub role: OperatorRole,
@@ -223,12 +232,12 @@ pub struct KeyResponse {
     pub key: Redacted,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyList {
     pub keys: Vec<OperatorKey>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorKey {
     /// `first`: the key that the gateway began with.
     pub name: String,
@@ -239,7 +248,7 @@ pub struct OperatorKey {
 }
 
 /// `POST /v1/operator/key/withdraw`, and its answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawnKey {
     pub name: String,
 }
@@ -248,27 +257,29 @@ pub struct WithdrawnKey {
 /// a [`WithdrawnWallet`].
 pub const WALLETS_PATH: &str = "/v1/operator/wallet";
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorWallet {
     /// `0x…`
+    #[schemars(pattern("^0x[0-9a-fA-F]{40}$"))]
     pub address: String,
     pub role: OperatorRole,
     /// The owner's, over the statement `operator`; empty in a list.
     pub signature: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WalletList {
     pub wallets: Vec<OperatorWallet>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawnWallet {
+    #[schemars(pattern("^0x[0-9a-fA-F]{40}$"))]
     pub address: String,
 }
 
 /// `POST /v1/node/adopt`: a node that its owner's wallet enrolled joins the cluster of this gateway.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptRequest {
     /// `node-<wg ip>`.
     pub node_id: String,
@@ -299,7 +310,7 @@ pub struct AdoptRequest {
     pub force: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptResponse {
     /// `adopted`.
     pub status: String,
@@ -308,8 +319,9 @@ pub struct AdoptResponse {
 }
 
 /// `POST /v1/node/leave`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveRequest {
+    #[schemars(pattern(NODE_ID_PATTERN))]
     pub node_id: String,
     /// Remove it at once, whoever still has shares there: for a node that is dead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -320,12 +332,12 @@ pub struct LeaveRequest {
 }
 
 /// `GET /v1/node/dismissal`: what the owner's wallet must sign before this node leaves or is revoked. Null: nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DismissalText {
     pub statement: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveResponse {
     /// `removed`.
     pub status: String,
@@ -333,7 +345,7 @@ pub struct LeaveResponse {
 }
 
 /// `GET /v1/node/leave`, and the answer 202 of the `POST` while others still move their shares.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveProgress {
     /// `leaving`, or `staying` when nobody asked the node to leave. One that has left is not known any more.
     pub status: String,
@@ -345,14 +357,14 @@ pub struct LeaveProgress {
 }
 
 /// A node that may still have a share of its key with the one that leaves.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveWait {
     pub node_id: String,
     pub why: String,
 }
 
 /// `POST /v1/node/update?node_id=…`: what the node is told, and a word for the gateway.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeUpdateRequest {
     #[serde(flatten)]
     pub request: UpdateRequest,
@@ -362,7 +374,7 @@ pub struct NodeUpdateRequest {
 }
 
 /// `GET /v1/fleet/report`: what `orama monitor report` prints.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FleetReport {
     /// RFC 3339, UTC.
     pub at: String,
@@ -379,7 +391,7 @@ pub struct FleetReport {
 }
 
 /// Something that does not mend itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Need {
     pub what: String,
     /// What to type or to do.
@@ -388,14 +400,14 @@ pub struct Need {
 
 /// How the gateway brings releases of the OS to the nodes. Also the answer of `POST /v1/fleet/update`, which takes an
 /// `UpdateRequest` with `pause` or `resume`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutReport {
     pub paused: bool,
     pub releases: Vec<RolloutRelease>,
 }
 
 /// Numbers of nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutRelease {
     pub version: String,
     /// SHA-256 of the manifest.
@@ -415,16 +427,46 @@ pub struct RolloutRelease {
 pub const LABEL_PATH: &str = "/v1/node/label";
 pub const ACKNOWLEDGE_PATH: &str = "/v1/alarms/acknowledge";
 
+pub const NAME_PATH: &str = "/v1/node/name";
+/// Of keys, alarm targets and labels.
+const WORD: &str = "^[A-Za-z0-9._@-]{1,32}$";
+const NODE_ID_PATTERN: &str = "^[A-Za-z0-9.-]{1,64}$";
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeName {
+    #[schemars(pattern(NODE_ID_PATTERN))]
+    pub node_id: String,
+    /// Null takes it away.
+    #[schemars(pattern("^[a-z][a-z0-9-]{0,31}$"))]
+    pub name: Option<String>,
+}
+
+/// The body of every failed request: problem details (RFC 9457).
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Problem {
+    /// `about:blank`: the status says what kind it is.
+    pub r#type: String,
+    pub title: String,
+    pub status: u16,
+    pub detail: String,
+    /// The same as `detail`.
+    pub error: String,
+}
+
 /// All labels of a node; each is a word like the name of a key.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeLabels {
     pub node_id: String,
+    #[schemars(length(max = 8), inner(pattern(WORD)))]
     pub labels: Vec<String>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeReport {
     pub node_id: String,
+    /// What operators call it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     pub wg_ip: String,
     pub public_ip: String,
     /// `agent` (an OramaOS node), or `peer` (a gateway or guardian host without an agent).
@@ -455,8 +497,14 @@ pub struct NodeReport {
     pub os_update: Option<UpdateStatus>,
 }
 
+impl NodeReport {
+    pub fn is_called(&self, name: &str) -> bool {
+        self.node_id == name || self.wg_ip == name || self.name.as_deref() == Some(name)
+    }
+}
+
 /// The custody of one node's key, as the whole cluster shows it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CustodyReport {
     /// `wallet` or `guardians`.
     pub keeper: String,
@@ -475,7 +523,7 @@ pub struct CustodyReport {
 }
 
 /// `GET /v1/node/alarms`: what the guardians hold down or found strange.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmList {
     /// RFC 3339, UTC.
     pub at: String,
@@ -483,7 +531,7 @@ pub struct AlarmList {
 }
 
 /// Somebody asks for the shares of a node's key from where it is not expected, or after it was absent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alarm {
     pub node_id: String,
     /// Overlay address that asks.
@@ -506,8 +554,9 @@ pub struct Alarm {
 }
 
 /// `POST /v1/node/approve` and `POST /v1/node/revoke`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DecisionRequest {
+    #[schemars(pattern(NODE_ID_PATTERN))]
     pub node_id: String,
     /// Approve: which public address; may be absent when only one asks.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
@@ -517,7 +566,7 @@ pub struct DecisionRequest {
     pub dismissal: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Decision {
     /// `approved` or `revoked`.
     pub status: String,
@@ -525,7 +574,7 @@ pub struct Decision {
     pub guardians: Vec<GuardianAnswer>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardianAnswer {
     pub node_id: String,
     /// Whether it did so, for good.

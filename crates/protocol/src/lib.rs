@@ -1,10 +1,13 @@
 //! Wire types shared by the agent, the gateway, the guardian and the `orama` command.
-//! Owns field names and bounds only: no I/O, no logic, no crypto. Never used as actix messages.
+//! Owns field names, bounds, and what both ends must read the same way; no I/O, no keys. Never used as actix messages.
 
 #![forbid(unsafe_code)]
 
 pub mod agent;
+pub mod audit;
+pub mod backup;
 pub mod enroll;
+pub mod fleet;
 pub mod gateway;
 pub mod genesis;
 pub mod guardian;
@@ -32,6 +35,15 @@ pub const GUARDIAN_PORT: u16 = 7500;
 pub const WIREGUARD_PORT: u16 = 51820;
 /// Largest request or response body that any of our HTTP endpoints takes, in bytes.
 pub const BODY_LIMIT_BYTES: usize = 1 << 20;
+
+/// Lowercase.
+pub fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    // All room at once: a text that grows leaves copies of a token behind.
+    let mut text = String::with_capacity(2 * bytes.len());
+    text.extend(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
+    text
+}
 
 /// A node is called after its address in the mesh: `node-10.0.0.2`.
 pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {

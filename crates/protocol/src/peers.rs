@@ -1,5 +1,6 @@
 //! The cluster as the gateway tells it to a node, and the custody of the node's key as the node tells it back.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::enroll::Admission;
@@ -10,7 +11,7 @@ pub const PEERS_MAX: usize = 250;
 pub const VOTERS: usize = 5;
 
 /// `PUT /v1/agent/peers`: everybody in the cluster but the node itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerList {
     /// Grows with every change; a node takes no older list than it has.
     pub revision: u64,
@@ -39,7 +40,7 @@ pub struct PeerList {
 pub const DISMISSAL_PATH: &str = "/v1/agent/dismissal";
 
 /// The owner's word that a machine is no node of his cluster any more.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Dismissal {
     pub node_id: String,
     /// Base64 of 32 bytes.
@@ -48,7 +49,7 @@ pub struct Dismissal {
     pub signature: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Peer {
     /// `node-<wg ip>`.
     pub node_id: String,
@@ -105,7 +106,7 @@ pub struct EndpointsTaken {
 }
 
 /// Who keeps the node's volume key; part of the agent's status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CustodyStatus {
     /// `wallet` or `guardians`.
     pub keeper: String,
@@ -127,7 +128,7 @@ pub struct CustodyStatus {
     pub stale: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CustodyHolder {
     pub node_id: String,
     pub wg_ip: String,

@@ -1,6 +1,7 @@
 //! The recovery key: a node's volume key, sealed to the owner's wallet at enrollment and kept by the operator and on no
 //! node. How it goes from the node to the operator, and the challenge under which it comes back.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
@@ -15,7 +16,7 @@ pub const RECOVERY_ANSWER_LIMIT_BYTES: usize = 8192;
 pub const RECOVERY_ANSWER_INFO: &[u8] = b"orama recovery answer v1";
 
 /// The owner's wish, on its way through the gateway to the node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecoveryRequest {
     /// The text that the wallet signed.
@@ -42,7 +43,7 @@ pub struct RecoveryAnswer {
 }
 
 /// How far the recovery key of an enrollment is, at the gateway.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryHandout {
     /// `none` (nothing was asked for with this invite), `waiting`, `there` or `failed`.
     pub state: String,

@@ -1,10 +1,11 @@
 //! A string that must not be printed: bearer tokens and keys on their way through a wire type.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 /// Text that is wiped on drop and prints as `[redacted]`. Call [`Redacted::expose`] to read it.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Redacted(String);
 

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Kinds kept per service; calls of further kinds are counted in [`Refusals::unlisted`] only.
 pub const REFUSAL_KINDS_MAX: usize = 64;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusals {
     /// By service, then in the order in which they were first seen.
     pub refusals: Vec<Refusal>,
@@ -21,7 +22,7 @@ pub struct Refusals {
 }
 
 /// Calls of one service that are one thing to its author: the same call with the same shape of arguments.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
     pub service: String,
     /// Its name, such as `socket`.

@@ -18,18 +18,20 @@ pub enum Kind {
     Unwell,
     /// One guardian fewer, and it does not open after a reboot.
     Scarce,
+    RolledBack,
     Disk,
     /// That of the public name ends soon.
     Certificate,
 }
 
 impl Kind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Key,
         Self::UpdateStopped,
         Self::Locked,
         Self::Unwell,
         Self::Scarce,
+        Self::RolledBack,
         Self::Disk,
         Self::Certificate,
     ];
@@ -46,6 +48,7 @@ impl Kind {
             Self::Locked => "locked",
             Self::Unwell => "unwell",
             Self::Scarce => "scarce",
+            Self::RolledBack => "rolled-back",
             Self::Disk => "disk",
             Self::Certificate => "certificate",
         }
@@ -69,6 +72,10 @@ impl Kind {
             Self::Unwell => {
                 (format!("{of} {is} not healthy"), "see `orama node status --node-id ID` for the reason")
             }
+            Self::RolledBack => (
+                format!("{of} fell back from the newest release"),
+                "`orama node update ID` says why; try again with --to VERSION, or give it up with --stop VERSION",
+            ),
             Self::Disk => (
                 format!("the disk of {of} is nearly full"),
                 "delete data, or enroll a larger machine and then `orama node leave ID`",
@@ -82,7 +89,11 @@ impl Kind {
                 "bring one back or add one: with one fewer the node does not open after a reboot",
             ),
         };
-        Need { what, next: next.into() }
+        match nodes {
+            // So that it can be pasted.
+            [only] => Need { what, next: next.replace("ID", only.split(' ').next().unwrap_or(only)) },
+            _ => Need { what, next: next.into() },
+        }
     }
 }
 
@@ -115,8 +126,24 @@ pub fn of(report: &FleetReport) -> Troubles {
     let name = report.expiring_certificate.iter().map(|name| (Kind::Certificate, name));
     let full = report.nodes.iter().filter(|node| node.disk_percent >= Some(NEARLY_FULL_PERCENT));
     let full = full.map(|node| (Kind::Disk, &node.node_id));
-    let others = unwell.chain(keys).chain(full).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
+    let fell = report
+        .nodes
+        .iter()
+        .filter(|node| fell_back(report, node))
+        .map(|node| (Kind::RolledBack, &node.node_id));
+    let others =
+        unwell.chain(fell).chain(keys).chain(full).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
     report.alarms.iter().map(of_alarm).chain(others).collect()
+}
+
+/// From a release that others still get: one that is stopped has an alarm of its own, or was given up by an operator.
+fn fell_back(report: &FleetReport, node: &NodeReport) -> bool {
+    let Some(update) = &node.os_update else { return false };
+    let Some(failed) = update.rolled_back.as_ref().map(|back| &back.release) else { return false };
+    let mut known = report.rollout.iter().flat_map(|rollout| &rollout.releases);
+    update.newest.as_ref() == Some(failed)
+        && node.version != failed.version
+        && !known.any(|release| release.sha256 == failed.sha256 && release.stopped.is_some())
 }
 
 pub fn needs(troubles: &Troubles) -> Vec<Need> {

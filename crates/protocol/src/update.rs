@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::words::words;
@@ -42,17 +43,20 @@ words! {
 }
 
 /// `POST /v1/agent/update`, and `POST /v1/node/update?node_id=…` at the gateway.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateRequest {
     pub order: UpdateOrder,
     /// With `check`: this release instead of the latest, also when it failed here before. With `apply`: only when this is
     /// the one that is ready. For all nodes together: `pause` stops this release, and `resume` goes on with it.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// With `check` and a version: the owner's signature over the statement `order`, where the image names an owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<String>,
 }
 
 /// `os_update` of a node's status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateStatus {
     #[serde(deserialize_with = "state_or_unknown")]
     pub state: UpdateState,
@@ -101,7 +105,7 @@ impl fmt::Display for UpdateStatus {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Release {
     pub version: String,
     /// Rises with each release; a node never goes back by itself.
@@ -110,7 +114,7 @@ pub struct Release {
     pub sha256: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Progress {
     /// Of the release's chunks of 1 MiB, in the standby slot.
     pub chunks_done: u64,
@@ -129,7 +133,7 @@ impl Progress {
 }
 
 /// Where pieces came from.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
     /// A node's id, or the update server's host.
     pub from: String,
@@ -138,14 +142,14 @@ pub struct Source {
     pub left_out: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolledBack {
     pub release: Release,
     /// What happened in each boot of it, first to last.
     pub boots: Vec<FailedBoot>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailedBoot {
     /// Phase of the node when it ended; `kernel` before the agent ran.
     pub phase: String,

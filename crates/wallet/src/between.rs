@@ -12,7 +12,7 @@ use crate::hex;
 use crate::secret_key::random;
 
 /// Longest text, bytes.
-const TEXT_LIMIT_BYTES: usize = 16 << 10;
+pub(crate) const TEXT_LIMIT_BYTES: usize = 16 << 10;
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+pub mod archive;
 mod between;
 mod ecies;
 mod hex;

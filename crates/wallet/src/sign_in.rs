@@ -53,7 +53,7 @@ impl SignIn {
     }
 
     /// What stands behind `Authorization: Bearer`. Secret.
-    pub fn credential(&self, signature: &Signature) -> String {
+    pub fn credential(&self, signature: &impl fmt::Display) -> String {
         let (nonce, issued) = (hex::encode(&self.nonce), self.issued.unix_seconds());
         format!("{PREFIX}{}.{nonce}.{issued}.{signature}", self.wallet)
     }

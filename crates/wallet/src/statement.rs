@@ -267,6 +267,43 @@ impl fmt::Display for Appointment {
     }
 }
 
+/// "This node shall do this, before it boots again": what a gateway cannot order by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order<'a> {
+    pub node: &'a str,
+    pub boot: &'a str,
+    pub deed: Deed<'a>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deed<'a> {
+    PowerOff,
+    /// This release, even if there is a newer one, or it failed here before.
+    Install(&'a str),
+}
+
+impl Order<'_> {
+    /// As [`Admission::is_signed`].
+    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+        is_word_of(owner, signature, self)
+    }
+}
+
+impl fmt::Display for Order<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OramaOS order 1\n{}\nnode {}\nboot {}", self.deed, self.node, self.boot)
+    }
+}
+
+impl fmt::Display for Deed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::PowerOff => f.write_str("power off"),
+            Self::Install(version) => write!(f, "install {version}"),
+        }
+    }
+}
+
 fn is_word_of(owner: &Address, signature: &str, statement: &impl fmt::Display) -> bool {
     signature
         .parse()

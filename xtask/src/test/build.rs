@@ -23,6 +23,10 @@ pub fn programs(workspace: &Workspace, unit: bool, separate: &[TestTarget]) -> R
     for target in separate {
         command.args(["--test", &target.name]);
     }
+    if separate.iter().any(|target| target.package == "orama-dev") {
+        // It runs `orama` and `vault-guardian`, and cargo builds a package's programs only for that package's tests.
+        command.args(["--test", "cli", "--test", "http"]);
+    }
     let output = command
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

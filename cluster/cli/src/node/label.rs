@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use orama_protocol::gateway::{LABEL_PATH, NodeLabels};
+use orama_protocol::gateway::{LABEL_PATH, NAME_PATH, NodeLabels, NodeName};
 
 use super::several::Nodes;
+use super::{Node, leave};
 use crate::failure::Failure;
 use crate::gateway::Gateway;
 use crate::output::Output;
@@ -41,5 +42,19 @@ pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         .map(|node| vec![printable(&node.node_id, 64), printable(&node.labels.join(" "), 300)])
         .collect();
     output.answer(&serde_json::json!({ "nodes": all }), &table(&["NODE", "LABELS"], &rows));
+    Ok(())
+}
+
+pub fn name(node: &Node, name: String, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let asked =
+        NodeName { node_id: leave::id(node, gateway)?, name: Some(name).filter(|name| !name.is_empty()) };
+    let body = gateway
+        .post(NAME_PATH, &asked)
+        .map_err(|error| error.into_failure(&format!("cannot name {node}")))?;
+    output.pass(&body, || {
+        asked
+            .name
+            .map_or_else(|| format!("{node} has no name now"), |name| format!("{node} is called {name} now"))
+    });
     Ok(())
 }

@@ -1,10 +1,12 @@
 //! `orama node logs`: the last lines of services, of one node or of many, and what they write from then on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
+use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use clap::Args;
+use jiff::Timestamp;
 use orama_protocol::agent::{LOG_LINES_DEFAULT, LOG_LINES_MAX};
 
 use super::manage::no_such_service;
@@ -24,10 +26,12 @@ pub struct LogsArgs {
     /// One service, or `agent`; all of them when absent.
     #[arg(long, value_name = "NAME", value_parser = service_name)]
     service: Option<String>,
-    /// How many lines of each, at most 1000.
-    #[arg(long, value_name = "N", default_value_t = LOG_LINES_DEFAULT as u16,
-        value_parser = clap::value_parser!(u16).range(1..=LOG_LINES_MAX as i64))]
-    lines: u16,
+    /// How many lines of each, at most 1000 [default: 100; 1000 with --since].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=LOG_LINES_MAX as i64))]
+    lines: Option<u16>,
+    /// Only those of the last 10m, 2h, …, or since a time such as 2026-01-31T08:00Z.
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    since: Option<Timestamp>,
     /// Only lines with this text in them.
     #[arg(long, value_name = "TEXT")]
     grep: Option<String>,
@@ -36,67 +40,100 @@ pub struct LogsArgs {
     follow: bool,
 }
 
-type Logs = BTreeMap<String, String>;
+pub type Logs = BTreeMap<String, String>;
 
-pub fn run(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let LogsArgs { nodes, service, lines, grep, follow } = args;
-    let fetch = |node: &Node, lines: u16| {
+fn since(text: &str) -> Result<Timestamp, String> {
+    let ago = || Timestamp::now().checked_sub(Duration::from_secs(text::parse_span(text).ok()?)).ok();
+    text.parse().ok().or_else(ago).ok_or_else(|| "it is neither like 10m nor like 2026-01-31T08:00Z".into())
+}
+
+/// When a line was written, if it says so.
+fn time(line: &str) -> Option<Timestamp> {
+    line.split(' ').next()?.parse().ok()
+}
+
+impl LogsArgs {
+    fn fetch(&self, node: &Node, lines: u16, several: bool, gateway: &Gateway) -> Result<Logs, Failure> {
         let failed = |error: CallError| no_such_service(error, &format!("cannot get the logs of {node}"));
-        let service = service.as_ref().map(|name| format!("&service={name}")).unwrap_or_default();
-        let path = format!("/v1/node/logs?{}{service}&lines={lines}", node.query());
-        let body = gateway.get(&path).map_err(failed)?;
-        let mut logs: Logs = gateway::decode(&path, &body).map_err(failed)?;
+        let service = self.service.as_ref().map(|name| format!("&service={name}")).unwrap_or_default();
+        let timestamps = if several || self.since.is_some() { "&timestamps=true" } else { "" };
+        let path = format!("/v1/node/logs?{}{service}&lines={lines}{timestamps}", node.query());
+        let mut logs: Logs = gateway::decode(&path, &gateway.get(&path).map_err(failed)?).map_err(failed)?;
+        let wanted =
+            |line: &&str| time(line) >= self.since && self.grep.iter().all(|text| line.contains(text));
         for lines in logs.values_mut() {
-            let wanted = |line: &&str| grep.as_ref().is_none_or(|text| line.contains(text.as_str()));
             *lines = lines.lines().filter(wanted).fold(String::new(), |all, line| all + line + "\n");
         }
-        Ok::<_, Failure>(logs)
-    };
-    if !follow {
-        return nodes.each(gateway, output, |node, several| {
-            let logs = fetch(node, *lines)?;
-            let json =
-                if several { serde_json::json!({ node.to_string(): logs }) } else { serde_json::json!(logs) };
-            output.answer(&json, &if several { prefixed(node, &logs) } else { render(&logs) });
-            Ok(())
-        });
+        Ok(logs)
     }
-    let chosen = nodes.chosen(gateway)?;
-    let mut known: Vec<Option<Logs>> = chosen.iter().map(|_| None).collect();
-    let mut is_first = true;
-    loop {
-        for (node, known) in chosen.iter().zip(&mut known) {
-            let now = match fetch(node, LOG_LINES_MAX as u16) {
-                Ok(now) => now,
-                Err(failure) if is_first && chosen.len() == 1 => return Err(failure),
-                // One that is down or reboots keeps nobody from the others' logs, and is back later.
-                Err(failure) => {
-                    if is_first {
-                        output.failure(&failure);
+}
+
+pub fn run(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let lines =
+        args.lines.unwrap_or(if args.since.is_some() { LOG_LINES_MAX } else { LOG_LINES_DEFAULT } as u16);
+    if args.follow {
+        return follow(args, lines, gateway, output);
+    }
+    let mut all = Vec::new();
+    let ended = args.nodes.each(gateway, output, |node, several| {
+        let logs = args.fetch(node, lines, several, gateway)?;
+        match several {
+            true => all.push((node.to_string(), logs)),
+            false => output.answer(&serde_json::json!(logs), &render(&logs)),
+        }
+        Ok(())
+    });
+    let _reader_gone = write(&interleaved(&all, output));
+    ended
+}
+
+fn follow(args: &LogsArgs, lines: u16, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let chosen = args.nodes.chosen(gateway)?;
+    let (several, mut known) = (chosen.len() > 1, BTreeMap::<String, Logs>::new());
+    let (tell, told) = sync_channel(chosen.len());
+    std::thread::scope(|scope| {
+        // Each at its own pace: one that is down keeps nobody from the others' logs, and is back later.
+        for node in &chosen {
+            let tell = tell.clone();
+            scope.spawn(move || {
+                while tell
+                    .send((node.to_string(), args.fetch(node, LOG_LINES_MAX as u16, several, gateway)))
+                    .is_ok()
+                {
+                    std::thread::sleep(LOOK_EVERY);
+                }
+            });
+        }
+        let (told, mut failing) = (told, BTreeSet::new());
+        loop {
+            std::thread::sleep(LOOK_EVERY / 4);
+            let mut all = Vec::new();
+            for (node, fetched) in told.try_iter() {
+                match fetched {
+                    Ok(now) => {
+                        let first = || {
+                            now.iter()
+                                .map(|(name, text)| (name.clone(), last(text, lines).to_owned()))
+                                .collect()
+                        };
+                        all.push((
+                            node.clone(),
+                            known.get(&node).map_or_else(first, |known| news(known, &now)),
+                        ));
+                        failing.remove(&node);
+                        known.insert(node, now);
                     }
-                    continue;
+                    Err(failure) if !several && known.is_empty() => return Err(failure),
+                    Err(failure) if failing.insert(node) => output.failure(&failure),
+                    Err(_) => {}
                 }
-            };
-            let new = match known {
-                None => {
-                    now.iter().map(|(name, text)| (name.clone(), last(text, *lines).to_owned())).collect()
-                }
-                Some(known) => news(known, &now),
-            };
-            *known = Some(now);
-            let text = match output.json() {
-                true if new.values().all(String::is_empty) => String::new(),
-                true => format!("{}\n", serde_json::json!({ node.to_string(): new })),
-                false => prefixed(node, &new),
-            };
+            }
             // Whoever read it has gone.
-            if write(&text).is_err() {
+            if write(&interleaved(&all, output)).is_err() {
                 return Ok(());
             }
         }
-        is_first = false;
-        std::thread::sleep(LOOK_EVERY);
-    }
+    })
 }
 
 fn write(text: &str) -> io::Result<()> {
@@ -138,16 +175,25 @@ fn render(logs: &Logs) -> String {
     shown
 }
 
-/// Each line with whose it is.
-fn prefixed(node: &Node, logs: &Logs) -> String {
-    let mut shown = String::new();
-    for (service, lines) in logs {
-        let service = text::printable(service, 64);
-        for line in text::printable_lines(lines).lines() {
-            shown.push_str(&format!("{node} {service}: {line}\n"));
+/// In the order of their times, each line with whose it is; as JSON, a line for each node.
+fn interleaved(all: &[(String, Logs)], output: &Output) -> String {
+    let mut shown = Vec::new();
+    for (node, logs) in all.iter().filter(|(_, logs)| !logs.values().all(String::is_empty)) {
+        if output.json() {
+            shown.push((None, format!("{}\n", serde_json::json!({ node: logs }))));
+            continue;
+        }
+        for (service, lines) in logs {
+            let (whose, mut at) = (text::printable(&format!("{node} {service}"), 128), None);
+            for line in text::printable_lines(lines).lines() {
+                // The lines of one service stay in their order, whatever its clock did.
+                at = at.max(time(line));
+                shown.push((at, format!("{whose}: {line}\n")));
+            }
         }
     }
-    shown
+    shown.sort_by_key(|(at, _)| *at);
+    shown.into_iter().map(|(_, line)| line).collect()
 }
 
 #[cfg(test)]

@@ -44,8 +44,8 @@ pub fn run(args: &RebootArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         .next(format!("use `orama node command reboot {node_id}`, then `orama node unlock`")));
     }
     let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
-    let watch = Watch { gateway, output, limit: Duration::from_secs(args.wait) };
     for (done, id) in ids.iter().enumerate() {
+        let watch = Watch { gateway, output, limit: Duration::from_secs(args.wait), done, of: ids.len() };
         watch.reboot(id).map_err(|failure| match ids[done + 1..].join(" ") {
             rest if rest.is_empty() => failure,
             rest => failure.next(format!(
@@ -62,12 +62,14 @@ struct Watch<'a> {
     gateway: &'a Gateway,
     output: &'a Output,
     limit: Duration,
+    done: usize,
+    of: usize,
 }
 
 impl Watch<'_> {
     fn reboot(&self, id: &str) -> Result<(), Failure> {
         let (node, mut ordered) = (Node::named(id), Instant::now());
-        let order = CommandRequest { action: Action::Reboot, service: None, force: false, dismissal: None };
+        let order = CommandRequest::from(Action::Reboot);
         self.until(|report| {
             if fleet::may_fail(report) == 0
                 && fleet::nodes(report).any(|other| other.node_id != id && !is_well(other))
@@ -118,6 +120,7 @@ impl Watch<'_> {
                 self.output.progress(&why);
                 said = why;
             }
+            self.output.bar(self.done, self.of, "nodes");
             std::thread::sleep(LOOK_EVERY);
         }
     }

@@ -17,7 +17,7 @@ use crate::output::Output;
 #[derive(Args)]
 #[group(required = true, multiple = true)]
 pub struct Nodes {
-    /// Ids or mesh addresses.
+    /// Ids, names or mesh addresses.
     #[arg(value_name = "NODE", value_parser = node_id)]
     nodes: Vec<String>,
     /// A node's id, for example node-10.0.0.4.
@@ -35,6 +35,10 @@ pub struct Nodes {
 }
 
 impl Nodes {
+    pub fn is_all(&self) -> bool {
+        self.all
+    }
+
     pub fn chosen(&self, gateway: &Gateway) -> Result<Vec<Node>, Failure> {
         self.among(|| list(gateway))
     }
@@ -74,7 +78,7 @@ impl Nodes {
         &self,
         gateway: &Gateway,
         output: &Output,
-        work: impl Fn(&Node, bool) -> Result<(), Failure>,
+        mut work: impl FnMut(&Node, bool) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let chosen = self.chosen(gateway)?;
         if let [only] = &chosen[..] {

@@ -7,27 +7,28 @@ use clap::Args;
 use orama_protocol::agent::{CommandResponse, Status};
 use orama_protocol::gateway::{FleetReport, NodeReport, NodeUpdateRequest, RolloutReport};
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
+use orama_wallet::statement::Deed;
 use serde_json::{Value, json};
 
 use super::Node;
+use super::several::Nodes;
+use super::signed::Signer;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
 use crate::text;
+use crate::wallet::WalletArgs;
 use follow::Follow;
 
 mod follow;
 pub mod words;
 
 #[derive(Args)]
+#[command(mut_group("Nodes", |group| group.required(false)))]
 pub struct UpdateArgs {
-    /// Ids or mesh addresses. Without one, and without an order, all nodes are shown.
-    #[arg(value_name = "NODE", value_parser = super::node_id)]
-    nodes: Vec<String>,
-    /// All nodes.
-    #[arg(long, conflicts_with = "nodes")]
-    all: bool,
+    #[command(flatten)]
+    nodes: Nodes,
     #[command(flatten)]
     order: Order,
     /// This release instead of the latest, also one that a node fell back from.
@@ -40,6 +41,9 @@ pub struct UpdateArgs {
     /// How long to follow with --watch and --now.
     #[arg(long, value_name = "TIME", default_value = "2h", value_parser = text::parse_span)]
     wait: u64,
+    /// Where the image names an owner, his wallet signs --to.
+    #[command(flatten)]
+    wallet: WalletArgs,
 }
 
 #[derive(Args)]
@@ -58,10 +62,10 @@ struct Order {
     #[arg(long)]
     resume: bool,
     /// Give up this release: no more nodes are rebooted into it. A newer one goes out as always.
-    #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with = "nodes")]
+    #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with_all = ["nodes", "node_id", "wg_ip", "label"])]
     stop: Option<String>,
     /// Go on with this release after it was stopped, by --stop or because nodes failed on it.
-    #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with = "nodes")]
+    #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with_all = ["nodes", "node_id", "wg_ip", "label"])]
     allow: Option<String>,
     /// Look, fetch, and reboot into the release as soon as it is ready, one node after another. This waits for no
     /// maintenance window, but for every key that needs the node.
@@ -86,21 +90,27 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         (_, true) => Some(UpdateOrder::Resume),
         _ => (check || now || args.to.is_some()).then_some(UpdateOrder::Check),
     };
-    if order.is_some() && args.nodes.is_empty() && !args.all {
+    let all = args.nodes.is_all();
+    let chosen = if all { vec![] } else { args.nodes.chosen(gateway)? };
+    let chosen: Vec<String> = chosen
+        .iter()
+        .map(|node| node.address().map_or_else(|| node.to_string(), |ip| ip.to_string()))
+        .collect();
+    if order.is_some() && chosen.is_empty() && !all {
         return Err(Failure::new(Exit::Usage, "no node is given").next("name the nodes, or give --all"));
     }
     if order.is_none() && !watch {
-        return show(&args.nodes, gateway, output);
+        return show(&chosen, gateway, output);
     }
-    if let (Some(order), true) = (order, args.all && (pause || resume)) {
+    if let (Some(order), true) = (order, all && (pause || resume)) {
         return rollout(order, None, gateway, output);
     }
-    let mut names = match args.nodes.as_slice() {
+    let mut names = match chosen.as_slice() {
         [] => Fleet::look(&[], gateway)?.nodes.into_iter().map(|node| node.node_id).collect(),
         named => named.to_vec(),
     };
     let since = Instant::now();
-    let failed = order.and_then(|order| give(order, &mut names, args.to.as_ref(), now, gateway, output));
+    let failed = order.and_then(|order| give(order, &mut names, args, gateway, output));
     let failed = failed.map_or(Ok(()), Err);
     if !(watch || now) || names.is_empty() {
         return failed;
@@ -118,23 +128,36 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
 fn give(
     order: UpdateOrder,
     names: &mut Vec<String>,
-    version: Option<&String>,
-    now: bool,
+    args: &UpdateArgs,
     gateway: &Gateway,
     output: &Output,
 ) -> Option<Failure> {
-    let mut last = None;
-    names.retain(|name| match tell(name, order, version.cloned(), false, gateway) {
+    let (mut last, mut signer, now) = (None, Signer::new(&args.wallet), args.order.now);
+    let mut told = |name: &str| {
+        let give = |signature| {
+            tell(name, UpdateRequest { order, version: args.to.clone(), signature }, false, gateway)
+        };
+        let answer = match &args.to {
+            Some(version) => {
+                signer.order(&Node::named(name), Deed::Install(version), gateway, output, give)?
+            }
+            None => give(None),
+        };
+        match answer {
+            // It is on trial, or paused: following it says so.
+            Err(CallError::Status { status: 409, error, .. }) if now => Ok(error),
+            answer => answer
+                .map_err(|error| error.into_failure(&format!("cannot give {name} the order to {order}"))),
+        }
+    };
+    names.retain(|name| match told(name) {
         Ok(said) => {
             if !now {
                 output.answer_line(&json!({ "node": name, "status": said }), &format!("{name}: {said}"));
             }
             true
         }
-        // It is on trial, or paused: following it says so.
-        Err(CallError::Status { status: 409, .. }) if now => true,
-        Err(error) => {
-            let failure = error.into_failure(&format!("cannot give {name} the order to {order}"));
+        Err(failure) => {
             last.replace(failure).iter().for_each(|failure| output.failure(failure));
             false
         }
@@ -157,29 +180,21 @@ fn rollout(
         Some(version) => format!("cannot {} release {version}", if resumes { "allow" } else { "stop" }),
     };
     let failed = |error: CallError| error.into_failure(&what);
-    let body = gateway.post(path, &UpdateRequest { order, version: version.cloned() }).map_err(failed)?;
+    let body = gateway
+        .post(path, &UpdateRequest { order, version: version.cloned(), signature: None })
+        .map_err(failed)?;
     let report: RolloutReport = gateway::decode(path, &body).map_err(failed)?;
     let head = if resumes && !report.paused { "updates are not paused\n" } else { "" };
     output.pass(&body, || format!("{head}{}", words::rollout(&report)));
     Ok(())
 }
 
-fn tell(
-    name: &str,
-    order: UpdateOrder,
-    version: Option<String>,
-    force: bool,
-    gateway: &Gateway,
-) -> Result<String, CallError> {
-    let path = format!("/v1/node/update?{}", named(name).query());
-    let request = NodeUpdateRequest { request: UpdateRequest { order, version }, force };
+fn tell(name: &str, request: UpdateRequest, force: bool, gateway: &Gateway) -> Result<String, CallError> {
+    let path = format!("/v1/node/update?{}", Node::named(name).query());
+    let request = NodeUpdateRequest { request, force };
     let body = gateway.post(&path, &request)?;
     let answer: CommandResponse = gateway::decode(&path, &body)?;
     Ok(text::printable(&answer.status, 200))
-}
-
-fn named(name: &str) -> Node {
-    Node { node: Some(name.to_owned()), node_id: None, wg_ip: None }
 }
 
 /// Nodes with an agent, of one look.
@@ -203,7 +218,7 @@ impl Fleet {
         let mut nodes = report.nodes;
         // An enrollment that failed is in the report as well, and no node.
         nodes.retain(|node| node.role == "agent" && node.phase != "failed");
-        let is = |node: &NodeReport, name: &String| node.node_id == *name || node.wg_ip == *name;
+        let is = |node: &NodeReport, name: &String| node.is_called(name);
         if let Some(name) = names.iter().find(|name| !nodes.iter().any(|node| is(node, name))) {
             return Err(Failure::new(Exit::NotFound, format!("no node {name}"))
                 .next("see `orama monitor report` for the nodes there are"));

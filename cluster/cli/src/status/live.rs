@@ -11,7 +11,7 @@ use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Block, Paragraph, Row, Table, TableState, Wrap};
 use ratatui::{DefaultTerminal, Frame};
 
-use super::{HEAD, row};
+use super::{COLUMNS, row};
 use crate::failure::{Exit, Failure};
 use crate::fleet::{is_well, needs, nodes, verdict};
 use crate::gateway::Gateway;
@@ -209,16 +209,16 @@ impl View {
         frame.render_widget(Paragraph::new(top).wrap(Wrap { trim: true }), head);
 
         let rows: Vec<([String; 6], bool)> = nodes(report).map(|node| (row(node), is_well(node))).collect();
-        let widths = (0..HEAD.len()).map(|column| {
+        let widths = (0..COLUMNS.len()).map(|column| {
             let cells = rows.iter().map(|(cells, _)| cells[column].chars().count());
-            Constraint::Length(cells.fold(HEAD[column].len(), usize::max).min(60) as u16)
+            Constraint::Length(cells.fold(COLUMNS[column].len(), usize::max).min(60) as u16)
         });
         let widths: Vec<Constraint> = widths.collect();
         let rows = rows.into_iter().map(|(cells, is_well)| {
             Row::new(cells).style(if is_well { Style::new() } else { Style::new().fg(Color::Red) })
         });
         let table = Table::new(rows, widths)
-            .header(Row::new(HEAD).style(bold))
+            .header(Row::new(COLUMNS).style(bold))
             .column_spacing(2)
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED));
         frame.render_stateful_widget(table, body, &mut self.table);

@@ -10,8 +10,10 @@ use orama_protocol::troubles::{self, Kind, Troubles};
 use serde_json::json;
 use ureq::tls::RootCerts;
 
+use super::mail::Mail;
 use crate::agent::Agents;
 use crate::api::fleet;
+use crate::counters::Counter;
 use crate::outside;
 use crate::registry::AlarmTarget;
 use crate::state::{State, now};
@@ -26,12 +28,20 @@ const WORDS: usize = 200;
 
 /// Runs as long as the gateway does, where there is a mesh.
 pub async fn run(state: Arc<State>, agents: Agents) {
+    tokio::join!(keep_telling(&state, None), keep_telling(&state, Some(&agents)));
+}
+
+/// Without `agents` the alarms that cannot wait for a look at the nodes; with them all else.
+async fn keep_telling(state: &Arc<State>, agents: Option<&Agents>) {
     let mut seen = BTreeMap::new();
     loop {
-        if let Err(why) = round(&state, &agents, &mut seen).await {
+        if let Err(why) = round(state, agents, &mut seen).await {
             tracing::warn!(why, "cannot send alarms");
         }
-        let _ = tokio::time::timeout(LOOK, state.alarmed.notified()).await;
+        tokio::select! {
+            () = tokio::time::sleep(LOOK) => {}
+            () = state.alarmed.notified(), if agents.is_none() => {}
+        }
     }
 }
 
@@ -66,24 +76,35 @@ impl Seen {
 }
 
 /// Each target by itself: one that fails is tried again in the next round, whatever the others took.
-async fn round(state: &Arc<State>, agents: &Agents, seen: &mut BTreeMap<String, Seen>) -> Result<(), String> {
+async fn round(
+    state: &Arc<State>,
+    agents: Option<&Agents>,
+    seen: &mut BTreeMap<String, Seen>,
+) -> Result<(), String> {
     let targets = blocking(state, |state| state.registry.alarm_targets()).await?;
     seen.retain(|name, _| targets.iter().any(|target| target.name == *name));
     if targets.is_empty() {
         return Ok(());
     }
-    let report = &fleet::read(state, agents).await.map_err(|error| error.to_string())?;
-    let (there, mut due) = (troubles::of(report), Vec::new());
+    let report = match agents {
+        Some(agents) => fleet::read(state, agents).await,
+        None => fleet::alarms_only(state).await,
+    };
+    let report = &report.map_err(|error| error.to_string())?;
+    let is_ours = |(kind, _): &(Kind, String)| kind.is_alarm() == agents.is_none();
+    let (there, mut due) = (troubles::of(report).into_iter().filter(is_ours).collect(), Vec::new());
     for target in targets {
         let name = target.name.clone();
         let seen = seen.entry(name.clone()).or_default();
-        let told = blocking(state, move |state| state.registry.told_troubles(&name)).await?;
+        let mut told = blocking(state, move |state| state.registry.told_troubles(&name)).await?;
+        told.retain(|trouble, _| is_ours(trouble));
         let (news, over) = seen.judge(&there, told, (Instant::now(), now()));
         if news.is_empty() && over.is_empty() {
             continue;
         }
         due.push(async move {
             let AlarmAnswer { name, done, answer } = send(target, Message::new(report, &news, &over)).await;
+            state.counters.add(Counter::Alarms, format!("arrived=\"{done}\""), 1.0);
             if !done {
                 return Err(format!("{name}: {answer}"));
             }
@@ -138,11 +159,19 @@ impl Message {
 
 pub async fn send(target: AlarmTarget, message: Message) -> AlarmAnswer {
     let name = target.name.clone();
-    let (done, answer) = match outside::call(move || deliver(&target, &message)).await {
+    let sent = match target.form {
+        AlarmForm::Mail => async { Mail::parse(target.url.expose())?.send(message.text()).await }.await,
+        AlarmForm::Json | AlarmForm::Slack | AlarmForm::Ntfy => {
+            outside::call(move || deliver(&target, &message)).await.map_err(|error| match error {
+                // Its words repeat the address, which is a secret.
+                ureq::Error::BadUri(_) => "the address is malformed".to_owned(),
+                error => error.to_string(),
+            })
+        }
+    };
+    let (done, answer) = match sent {
         Ok(()) => (true, "arrived".to_owned()),
-        // Its words repeat the address, which is a secret.
-        Err(ureq::Error::BadUri(_)) => (false, "the address is malformed".to_owned()),
-        Err(error) => (false, error.to_string().chars().take(WORDS).collect()),
+        Err(why) => (false, why.chars().take(WORDS).collect()),
     };
     AlarmAnswer { name, done, answer }
 }
@@ -154,7 +183,7 @@ fn deliver(target: &AlarmTarget, message: &Message) -> Result<(), ureq::Error> {
             post.send_json(json!({ "text": message.text(), "needs": message.needs, "over": message.over }))?
         }
         AlarmForm::Slack => post.send_json(json!({ "text": message.text() }))?,
-        AlarmForm::Ntfy => {
+        AlarmForm::Ntfy | AlarmForm::Mail => {
             let priority = if message.needs.is_empty() { "default" } else { "high" };
             post.header("Title", "OramaOS").header("Priority", priority).send(message.text())?
         }

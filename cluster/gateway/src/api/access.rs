@@ -10,10 +10,12 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::{HttpMessage as _, HttpRequest, web};
 use orama_protocol::Redacted;
+use orama_protocol::backup::RESTORE_PATH;
 use orama_protocol::gateway::OperatorRole;
 use orama_wallet::SignIn;
 
-use super::{ApiError, PUBLIC_ROUTES, Route, sign_in, store};
+use super::{ApiError, PUBLIC_ROUTES, Route, audit, sign_in, store};
+use crate::audit::Order;
 use crate::registry::Operator;
 use crate::state::State;
 use crate::token;
@@ -31,25 +33,55 @@ pub enum Access {
     Anyone,
 }
 
-/// Middleware of the operators' routes, each of which knows its `path`. Runs before the body is read.
+/// Middleware of the operators' routes, each of which knows its `path`. A stranger's body is never read.
 pub async fn require_key(
     path: &'static str,
-    request: ServiceRequest,
+    mut request: ServiceRequest,
     next: Next<impl MessageBody>,
 ) -> Result<ServiceResponse<impl MessageBody>, actix_web::Error> {
-    let operator = check(path, request.request()).await?;
-    if request.method() != Method::GET {
-        let (order, from) = (request.uri().to_string(), peer(request.request()));
-        tracing::info!(operator = operator.name, %from, order, "an order");
+    let operator = identify(request.request(), bearer(request.request())).await?;
+    let is_asked = |route: &&Route| route.method == request.method().as_str() && route.path == path;
+    // No row: the method is wrong, which any operator may hear.
+    let Some(Access::Key(needed)) = PUBLIC_ROUTES.iter().find(is_asked).map(|route| route.access) else {
+        return next.call(request).await;
+    };
+    request.extensions_mut().insert(operator.clone());
+    if request.method() == Method::GET {
+        permit(&operator, needed)?;
+        return next.call(request).await;
     }
-    request.extensions_mut().insert(operator);
-    next.call(request).await
+    // A whole registry is too long to be read here, and says nothing that belongs in the log.
+    let mut body = web::Bytes::new();
+    if path != RESTORE_PATH {
+        body = super::request::body(request.extract::<web::Payload>().await?).await?;
+        request.set_payload(body.clone().into());
+    }
+    let what = audit::summary(&audit::target(path, request.query_string()), &body);
+    let order = admit(request.request(), &operator, needed, what).await?;
+    let answer = next.call(request).await?;
+    order.end(answer.status(), answer.response().error().map(ToString::to_string)).await;
+    Ok(answer)
 }
 
-async fn check(path: &str, request: &HttpRequest) -> Result<Operator, ApiError> {
-    let Some(key) = bearer(request) else {
-        return Err(unauthorized("this call needs an operator's API key as bearer token"));
+/// No order is carried out before it is in the audit log. One that the role does not allow is noted, too.
+pub async fn admit(
+    request: &HttpRequest,
+    operator: &Operator,
+    needed: OperatorRole,
+    what: String,
+) -> Result<Order, ApiError> {
+    let Err(error) = permit(operator, needed) else {
+        return audit::begin(request, operator.name.clone(), what).await;
     };
+    // Or a key that may only read could fill the registry.
+    if !state(request)?.failures.record(peer(request), Instant::now()) {
+        audit::begin(request, operator.name.clone(), what).await?.end(error.status, None).await;
+    }
+    Err(error)
+}
+
+pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {
+    let key = key.ok_or_else(|| unauthorized("this call needs an operator's API key as bearer token"))?;
     let state = state(request)?;
     let operator = match SignIn::is_credential(key.expose()) {
         true => store(&state, move |state| sign_in::operator(state, &key)).await?,
@@ -61,20 +93,16 @@ async fn check(path: &str, request: &HttpRequest) -> Result<Operator, ApiError> 
     };
     let operator = operator.map_err(|why| wrong_credential(&state, request, unauthorized(why)))?;
     protect(&state, request);
-    let is_asked = |route: &&Route| route.method == request.method().as_str() && route.path == path;
-    // No row: the method is wrong, which any operator may hear.
-    match PUBLIC_ROUTES.iter().find(is_asked).map(|route| route.access) {
-        Some(Access::Key(needed)) if operator.role < needed => {
-            let what = format!(
-                "the key of {} may {}, and this takes one that may {}",
-                operator.name,
-                operator.role.name(),
-                needed.name()
-            );
-            Err(ApiError::new(StatusCode::FORBIDDEN, what))
-        }
-        _ => Ok(operator),
+    Ok(operator)
+}
+
+fn permit(Operator { name, role }: &Operator, needed: OperatorRole) -> Result<(), ApiError> {
+    if *role >= needed {
+        return Ok(());
     }
+    let what =
+        format!("the key of {name} may {}, and this takes one that may {}", role.name(), needed.name());
+    Err(ApiError::new(StatusCode::FORBIDDEN, what))
 }
 
 /// Whose key the request came with.

@@ -2,11 +2,12 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::gateway::{AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList};
+use orama_protocol::gateway::{AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList};
 use ureq::http::Uri;
 
 use super::operator::check_name;
 use super::{ApiError, request, store};
+use crate::alarms::mail::Mail;
 use crate::alarms::tell::{self, Message};
 use crate::registry::AlarmTarget;
 use crate::state::State;
@@ -21,11 +22,7 @@ pub async fn put(
     let NewTarget { name, form, url } = request::json(&request::body(payload).await?)?;
     check_name(&name)?;
     // The text itself may be a secret, and is not repeated.
-    let host = host(url.expose()).ok_or_else(|| {
-        ApiError::bad_request(format!(
-            "url is not an https:// or http:// address of at most {URL_LIMIT_CHARS} characters"
-        ))
-    })?;
+    let host = host(form, url.expose()).map_err(ApiError::bad_request)?;
     let target = AlarmTarget { name: name.clone(), form, url };
     if !store(&state, move |state| state.registry.put_alarm_target(&target)).await? {
         return Err(ApiError::new(StatusCode::CONFLICT, "there are ten alarm targets already: remove one"));
@@ -37,7 +34,7 @@ pub async fn put(
 pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
     let targets = store(&state, |state| state.registry.alarm_targets()).await?;
     let shown = |target: AlarmTarget| ShownTarget {
-        host: host(target.url.expose()).unwrap_or_default(),
+        host: host(target.form, target.url.expose()).unwrap_or_default(),
         name: target.name,
         form: target.form,
     };
@@ -79,8 +76,14 @@ pub async fn acknowledge(
     Ok(HttpResponse::Ok().json(serde_json::json!({ "status": "acknowledged" })))
 }
 
-fn host(url: &str) -> Option<String> {
-    let uri = url.parse::<Uri>().ok().filter(|_| url.len() <= URL_LIMIT_CHARS)?;
-    let is_web = matches!(uri.scheme_str(), Some("https" | "http"));
-    uri.host().filter(|host| is_web && !host.is_empty()).map(str::to_owned)
+fn host(form: AlarmForm, url: &str) -> Result<String, String> {
+    if url.len() > URL_LIMIT_CHARS {
+        return Err(format!("url has more than {URL_LIMIT_CHARS} characters"));
+    }
+    if form == AlarmForm::Mail {
+        return Ok(Mail::parse(url)?.host);
+    }
+    let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")));
+    let host = uri.as_ref().and_then(Uri::host).filter(|host| !host.is_empty());
+    Ok(host.ok_or("url is not an https:// or http:// address")?.into())
 }

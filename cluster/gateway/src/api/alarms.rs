@@ -27,8 +27,11 @@ pub async fn approve(
     state: web::Data<State>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let asked: DecisionRequest = request::json(&request::body(payload).await?)?;
-    let node = node::find(&state, Some(asked.node_id), None).await?;
+    Ok(HttpResponse::Ok().json(approved(state, request::json(&request::body(payload).await?)?).await?))
+}
+
+pub async fn approved(state: web::Data<State>, asked: DecisionRequest) -> Result<Decision, ApiError> {
+    let node = node::find_agent(&state, Some(asked.node_id), None).await?;
     let state = state.into_inner();
     let guardians = alarms::approve(&state, &node, asked.address).await.map_err(refused)?;
     if !guardians.iter().any(|answer| answer.done) {
@@ -38,7 +41,7 @@ pub async fn approve(
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, message));
     }
     tracing::warn!(node_id = node.node_id, "an operator approved that it gets its key");
-    Ok(HttpResponse::Ok().json(Decision { status: "approved".into(), node_id: node.node_id, guardians }))
+    Ok(Decision { status: "approved".into(), node_id: node.node_id, guardians })
 }
 
 pub async fn revoke(
@@ -46,7 +49,10 @@ pub async fn revoke(
     state: web::Data<State>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let asked: DecisionRequest = request::json(&request::body(payload).await?)?;
+    Ok(HttpResponse::Ok().json(revoked(state, request::json(&request::body(payload).await?)?).await?))
+}
+
+pub async fn revoked(state: web::Data<State>, asked: DecisionRequest) -> Result<Decision, ApiError> {
     let node = node::find_former(&state, asked.node_id).await?;
     let state = state.into_inner();
     dismissal::take(&state, &node, asked.dismissal).await?;
@@ -67,7 +73,7 @@ pub async fn revoke(
             }
             DecisionError::Failed(_) => ApiError::internal(&error),
         })?;
-    Ok(HttpResponse::Ok().json(Decision { status: "revoked".into(), node_id, guardians }))
+    Ok(Decision { status: "revoked".into(), node_id, guardians })
 }
 
 fn refused(error: DecisionError) -> ApiError {

@@ -50,7 +50,7 @@ pub async fn take(state: &Arc<State>, node: &Node, signature: Option<String>) ->
 }
 
 /// What the wallet signs, and whose it is. None: the gateway's word is enough.
-fn statement(registry: &Registry, node: &Node) -> Result<Option<(Dismissal, Option<Address>)>, SqlError> {
+pub fn statement(registry: &Registry, node: &Node) -> Result<Option<(Dismissal, Option<Address>)>, SqlError> {
     let Some(cluster) = registry.admissions()?.cluster.filter(|_| node.role == Role::Agent) else {
         return Ok(None);
     };

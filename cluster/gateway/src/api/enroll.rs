@@ -7,12 +7,13 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::enroll::{Admission, EnrollResponse, PlaceAnswer};
+use orama_protocol::gateway::INVITE_ID_CHARS;
 use orama_protocol::recovery::{RecoveryHandout, RecoveryRequest};
 use orama_protocol::{Redacted, empty_is_absent};
 use serde::Deserialize;
 use subtle::ConstantTimeEq;
 
-use super::{ApiError, access, request, store};
+use super::{ApiError, access, audit, request, store};
 use crate::enrollment::attempt::{self, AttemptError};
 use crate::enrollment::code::well_formed_code;
 use crate::enrollment::socket as enrollment_socket;
@@ -24,8 +25,9 @@ use crate::token;
 const OPERATOR_LIMIT: Duration = Duration::from_secs(45);
 
 /// `orama_protocol::enroll::EnrollRequest` without its token, which may also come in the header alone.
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "EnrollRequest", description = "Which node, by its code and its public address.")]
+pub struct Body {
     code: String,
     node_ip: String,
     #[serde(default, deserialize_with = "empty_is_absent")]
@@ -58,7 +60,18 @@ pub async fn enroll(
         return Err(unusable(&state, &request, why));
     }
 
-    let mut body: Body = request::json(&bytes)?;
+    let who = format!("invite {digest:.INVITE_ID_CHARS$}");
+    let order = audit::begin(&request, who, audit::summary(request.path(), &bytes)).await?;
+    order.ends_in(carry_out(state, &request, digest, &bytes).await).await
+}
+
+async fn carry_out(
+    state: Arc<State>,
+    request: &HttpRequest,
+    digest: String,
+    bytes: &[u8],
+) -> Result<HttpResponse, ApiError> {
+    let mut body: Body = request::json(bytes)?;
     // People type it.
     body.code.make_ascii_uppercase();
     let node_ip = node_ip(&body.node_ip)?;
@@ -81,7 +94,7 @@ pub async fn enroll(
         Ok(Err(error)) => return Err(ApiError::internal(&error)),
         Err(_) => return Err(refuse(&AttemptError::TooSlow)),
     };
-    tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %access::peer(&request), "registered");
+    tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %access::peer(request), "registered");
     Ok(HttpResponse::Ok().json(EnrollResponse {
         status: "enrolled".into(),
         node_id: enrolled.node_id,

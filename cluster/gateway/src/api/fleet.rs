@@ -35,7 +35,7 @@ pub async fn report(
 }
 
 pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetReport, ApiError> {
-    let Read { nodes, failures, leaving, last, labels } = store(state, Read::all).await?;
+    let Read { nodes, failures, leaving, last, labels, names } = store(state, Read::all).await?;
 
     let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
     let asked = nodes.iter().cloned().map(|node| async move {
@@ -66,6 +66,7 @@ pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetRep
     };
     let complete = |(answer, node): (Answer, &Node)| NodeReport {
         leaving: leaving.contains(&node.node_id),
+        name: names.get(&node.node_id).cloned(),
         labels: labels.get(&node.node_id).cloned().unwrap_or_default(),
         custody: match (&answer.custody, last.get(&node.node_id)) {
             (Some(fresh), _) => Some(custody::report(fresh, None, &hosts)),
@@ -92,6 +93,12 @@ pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetRep
     Ok(FleetReport { at: rfc3339(now()), nodes: reports, alarms, rollout, expiring_certificate })
 }
 
+/// Without the nodes, of which a stolen one would take its time to answer.
+pub(crate) async fn alarms_only(state: &Arc<State>) -> Result<FleetReport, ApiError> {
+    let alarms = alarms::all(state, &store(state, |state| state.registry.nodes()).await?);
+    Ok(FleetReport { at: rfc3339(now()), nodes: vec![], alarms, rollout: None, expiring_certificate: None })
+}
+
 /// What the store knows, in one go.
 struct Read {
     nodes: Vec<Node>,
@@ -99,6 +106,7 @@ struct Read {
     leaving: BTreeSet<String>,
     last: Custodies,
     labels: BTreeMap<String, Vec<String>>,
+    names: BTreeMap<String, String>,
 }
 
 impl Read {
@@ -109,6 +117,7 @@ impl Read {
             leaving: state.registry.leaving()?.into_keys().collect(),
             last: state.registry.custody_seen()?,
             labels: state.registry.labels()?,
+            names: state.registry.names()?,
         })
     }
 }

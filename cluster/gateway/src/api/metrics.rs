@@ -31,8 +31,10 @@ pub async fn of_fleet(
     state: web::Data<State>,
     agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
-    let report = fleet::read(&state.into_inner(), &agents).await?;
-    Ok(HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(render(&report)))
+    let report = fleet::read(&state, &agents).await?;
+    Ok(HttpResponse::Ok()
+        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .body(render(&report) + &state.counters.render()))
 }
 
 fn render(report: &FleetReport) -> String {
@@ -83,10 +85,17 @@ mod tests {
             .as_array()
             .unwrap()
             .iter()
-            .map(|panel| &panel["targets"][0]["expr"])
+            .map(|panel| {
+                panel["targets"][0]["expr"]
+                    .as_str()
+                    .unwrap()
+                    .trim_start_matches("rate(")
+                    .trim_end_matches("[5m])")
+            })
             .collect();
+        let text = text + &crate::counters::Counters::default().render();
         let served: Vec<_> =
-            text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" gauge")).collect();
+            text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
         assert_eq!(asked, served);
     }
 }

@@ -4,8 +4,9 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_keyshare::lifecycle::guard::Going;
 use orama_protocol::agent::{Action, CommandRequest, LogLines};
-use orama_protocol::empty_is_absent;
 use orama_protocol::update::Release;
+use orama_protocol::{ErrorBody, empty_is_absent};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{ApiError, request, store};
@@ -20,37 +21,49 @@ const SERVICE_LIMIT_CHARS: usize = 32;
 /// Longest node id.
 const NODE_ID_LIMIT_CHARS: usize = 64;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeQuery {
+    /// Exactly one of this and `wg_ip`.
+    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     pub node_id: Option<String>,
     #[serde(default, deserialize_with = "empty_is_absent")]
     pub wg_ip: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct RefusalsQuery {
+pub(super) struct RefusalsQuery {
+    /// Exactly one of this and `wg_ip`.
+    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     node_id: Option<String>,
     #[serde(default, deserialize_with = "empty_is_absent")]
     wg_ip: Option<String>,
+    #[schemars(pattern("^[a-z0-9-]{0,32}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     service: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct LogsQuery {
+pub(super) struct LogsQuery {
+    /// Exactly one of this and `wg_ip`.
+    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     node_id: Option<String>,
     #[serde(default, deserialize_with = "empty_is_absent")]
     wg_ip: Option<String>,
+    #[schemars(pattern("^[a-z0-9-]{0,32}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     service: Option<String>,
     #[serde(default, deserialize_with = "empty_is_absent")]
+    #[schemars(with = "Option<u32>", range(min = 1))]
     lines: Option<LogLines>,
+    /// Each line begins with when it was written.
+    #[serde(default)]
+    timestamps: bool,
 }
 
 pub async fn status(
@@ -139,7 +152,8 @@ pub async fn logs(
     let lines = asked.lines.unwrap_or_default().get();
     let node = find(&state, asked.node_id, asked.wg_ip).await?;
     // A name of harmless characters and a number: nothing else of the caller's text goes into the path.
-    let path = format!("/v1/agent/logs?service={service}&lines={lines}");
+    let timestamps = if asked.timestamps { "&timestamps=true" } else { "" };
+    let path = format!("/v1/agent/logs?service={service}&lines={lines}{timestamps}");
     pass(agents.ask(&node, Ask::Get(&path), None).await)
 }
 
@@ -176,8 +190,21 @@ fn service_name(asked: Option<&str>) -> Result<&str, ApiError> {
     )))
 }
 
-/// The enrolled node that the caller names, by id or by address.
+/// The enrolled node that the caller names, by id, name or address.
 pub(super) async fn find(
+    state: &web::Data<State>,
+    node_id: Option<String>,
+    wg_ip: Option<String>,
+) -> Result<Node, ApiError> {
+    let name = node_id.clone().filter(|name| super::label::is_node_name(name));
+    let Some(name) = name else { return find_agent(state, node_id, wg_ip).await };
+    let names = store(state, |state| state.registry.names()).await?;
+    let named = names.into_iter().find(|(_, known)| *known == name).map(|(id, _)| id);
+    find_agent(state, named.or(node_id), wg_ip).await
+}
+
+/// Not by name, which somebody may have given to another node: for what cannot be undone.
+pub(super) async fn find_agent(
     state: &web::Data<State>,
     node_id: Option<String>,
     wg_ip: Option<String>,
@@ -198,7 +225,7 @@ pub(super) async fn find_former(state: &web::Data<State>, node_id: String) -> Re
     let former = store(state, move |state| state.registry.former_node(&id)).await?;
     match former {
         Some(former) => Ok(former),
-        None => find(state, Some(node_id), None).await,
+        None => find_agent(state, Some(node_id), None).await,
     }
 }
 
@@ -237,6 +264,11 @@ pub(super) fn pass(reply: Result<Reply, AskError>) -> Result<HttpResponse, ApiEr
         let message =
             "the agent does not accept this gateway's token: is this still the node that was enrolled?";
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, message));
+    }
+    if reply.status.as_u16() >= 400
+        && let Ok(ErrorBody { error }) = serde_json::from_slice(&reply.body)
+    {
+        return Err(ApiError::new(reply.status, error));
     }
     let mut response = HttpResponse::build(reply.status);
     if let Some(content_type) = reply.content_type {

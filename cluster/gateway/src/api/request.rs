@@ -17,20 +17,24 @@ const BODY_LIMIT_BYTES: usize = 16 * 1024;
 const BODY_LIMIT: Duration = Duration::from_secs(10);
 
 pub async fn body(payload: web::Payload) -> Result<web::Bytes, ApiError> {
+    body_of_at_most(BODY_LIMIT_BYTES, payload).await
+}
+
+pub async fn body_of_at_most(limit_bytes: usize, payload: web::Payload) -> Result<web::Bytes, ApiError> {
     let late = || {
         let message = format!("the body took longer than {} s", BODY_LIMIT.as_secs());
         ApiError::new(StatusCode::REQUEST_TIMEOUT, message)
     };
-    tokio::time::timeout(BODY_LIMIT, read(payload)).await.map_err(|_| late())?
+    tokio::time::timeout(BODY_LIMIT, read(limit_bytes, payload)).await.map_err(|_| late())?
 }
 
-async fn read(mut payload: web::Payload) -> Result<web::Bytes, ApiError> {
+async fn read(limit_bytes: usize, mut payload: web::Payload) -> Result<web::Bytes, ApiError> {
     let mut body = web::BytesMut::new();
     while let Some(chunk) = payload.next().await {
         let chunk =
             chunk.map_err(|error| ApiError::bad_request(format!("the body is cut short: {error}")))?;
-        if body.len() + chunk.len() > BODY_LIMIT_BYTES {
-            let message = format!("the body is larger than {BODY_LIMIT_BYTES} bytes");
+        if body.len() + chunk.len() > limit_bytes {
+            let message = format!("the body is larger than {limit_bytes} bytes");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
         body.extend_from_slice(&chunk);
@@ -39,6 +43,10 @@ async fn read(mut payload: web::Payload) -> Result<web::Bytes, ApiError> {
 }
 
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    // serde would take the fields from an array, too, where the audit log does not see them.
+    if body.trim_ascii_start().starts_with(b"[") {
+        return Err(ApiError::bad_request("the body is not understood: expected an object"));
+    }
     serde_json::from_slice(body)
         .map_err(|error| ApiError::bad_request(format!("the body is not understood: {error}")))
 }

@@ -7,7 +7,7 @@ use orama_protocol::gateway::{
     CertificateSignature, ClusterIdentity, OperatorRole, OperatorWallet, WalletList, WithdrawnWallet,
 };
 use orama_wallet::statement::{Appointment, Certificate, UtcSeconds};
-use orama_wallet::{Address, PublicKey, SignIn, SignInError};
+use orama_wallet::{Address, SignIn, SignInError};
 
 use super::{ApiError, request, store};
 use crate::registry::Operator;
@@ -131,6 +131,5 @@ fn unsigned() -> ApiError {
 }
 
 fn owner(state: &State) -> Result<Option<Address>, SqlError> {
-    let key = state.registry.owner_public_key()?;
-    Ok(key.and_then(|key| key.parse::<PublicKey>().ok()).map(|key| key.address()))
+    Ok(state.owner()?.map(|key| key.address()))
 }

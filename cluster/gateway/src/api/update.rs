@@ -12,7 +12,7 @@ use super::{ApiError, request, store};
 use crate::agent::{Agents, Ask};
 use crate::registry::Node;
 use crate::state::State;
-use crate::{look, rollout};
+use crate::{backup, look, rollout};
 
 /// How long a node may take to say what it has ready.
 const LOOK_LIMIT: Duration = Duration::from_secs(3);
@@ -34,6 +34,12 @@ pub async fn order(
         UpdateOrder::Apply => {
             let release = ready(&state, &agents, &node, force).await?;
             request.version = request.version.or_else(|| Some(release.as_ref()?.version.clone()));
+            if let Some(release) = release.clone() {
+                // Force is the way out when the update is what mends the backup.
+                store(&state, move |state| backup::before(state, &release))
+                    .await
+                    .or_else(|error| force.then_some(()).ok_or(error))?;
+            }
             go_down(&state, &agents, &node, ask(&request)?, force, release).await?
         }
         UpdateOrder::Check | UpdateOrder::Pause | UpdateOrder::Resume => {
@@ -85,7 +91,7 @@ pub async fn rollout(
     state: web::Data<State>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let UpdateRequest { order, version } = request::json(&request::body(payload).await?)?;
+    let UpdateRequest { order, version, .. } = request::json(&request::body(payload).await?)?;
     let paused = match order {
         UpdateOrder::Pause => true,
         UpdateOrder::Resume => false,

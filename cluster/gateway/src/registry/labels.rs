@@ -2,12 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use orama_protocol::gateway::NodeLabels;
+use orama_protocol::gateway::{NodeLabels, NodeName};
 
 use super::{Cells, Registry};
-use crate::store::SqlError;
+use crate::store::{SqlError, Value};
 
 impl Registry {
+    /// By node id.
+    pub fn names(&self) -> Result<BTreeMap<String, String>, SqlError> {
+        let rows = self.query("SELECT node_id, name FROM node_names WHERE name IS NOT NULL", vec![])?;
+        rows.into_iter().map(Cells::new).map(|mut cells| Ok((cells.text()?, cells.text()?))).collect()
+    }
+
+    /// False when another node has this name.
+    pub fn set_name(&self, NodeName { node_id, name }: &NodeName) -> Result<bool, SqlError> {
+        let sql = "INSERT INTO node_names SELECT node_id, ? FROM wireguard_peers WHERE node_id = ?
+                   ON CONFLICT (node_id) DO UPDATE SET name = excluded.name";
+        match self
+            .execute(sql, vec![name.as_deref().map_or(Value::Null, Value::from), node_id.as_str().into()])
+        {
+            Err(SqlError::Constraint(_)) => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+
     pub fn labels(&self) -> Result<BTreeMap<String, Vec<String>>, SqlError> {
         let of_node = |row| {
             let mut cells = Cells::new(row);

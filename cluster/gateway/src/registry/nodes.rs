@@ -104,11 +104,13 @@ impl Registry {
     }
 
     pub fn node(&self, key: &NodeKey) -> Result<Option<Node>, SqlError> {
-        let found = self.nodes()?.into_iter().find(|node| match key {
-            NodeKey::Id(id) => node.node_id == *id,
-            NodeKey::Address(address) => node.wg_ip == *address,
-        });
-        Ok(found)
+        let (id, address) = match key {
+            NodeKey::Id(id) => (id.as_str().into(), Value::Null),
+            NodeKey::Address(address) => (Value::Null, Value::Text(address.to_string())),
+        };
+        let sql = "SELECT node_id, wg_ip, public_key, public_ip, wg_port, agent_token, confirmed_at, guardian, role,
+                          phase, detail FROM wireguard_peers WHERE node_id = ? OR wg_ip = ?";
+        self.query(sql, vec![id, address])?.pop().map(|row| self.read_node(row)).transpose()
     }
 
     /// An enrolled node that has left, unless somebody has its id or key again. Of the rest nothing is remembered.

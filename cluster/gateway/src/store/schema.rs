@@ -165,6 +165,16 @@ pub const ADDITIONS: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS node_labels (node_id TEXT PRIMARY KEY, labels TEXT NOT NULL)",
     "CREATE TRIGGER IF NOT EXISTS labelled_node_removed AFTER DELETE ON wireguard_peers
      BEGIN DELETE FROM node_labels WHERE node_id = old.node_id; END",
+    "CREATE TABLE IF NOT EXISTS node_names (node_id TEXT PRIMARY KEY, name TEXT UNIQUE)",
+    "CREATE TRIGGER IF NOT EXISTS named_node_removed AFTER DELETE ON wireguard_peers
+     BEGIN DELETE FROM node_names WHERE node_id = old.node_id; END",
+    // As `orama_protocol::audit::Entry`.
+    "CREATE TABLE IF NOT EXISTS audit (
+        number INTEGER PRIMARY KEY, answers INTEGER NOT NULL, at TEXT NOT NULL, who TEXT NOT NULL, origin TEXT NOT NULL,
+        what TEXT NOT NULL, hash TEXT NOT NULL)",
+    // From before the first node was sent into this release.
+    "CREATE TABLE IF NOT EXISTS update_backup (
+        row INTEGER PRIMARY KEY CHECK (row = 1), release TEXT NOT NULL, at TEXT NOT NULL, archive TEXT NOT NULL)",
     // The last enrolled node of each id that left: it can still be revoked.
     "CREATE TABLE IF NOT EXISTS former_nodes (
         node_id TEXT PRIMARY KEY, wg_ip TEXT NOT NULL, public_key TEXT NOT NULL)",

@@ -4,6 +4,7 @@
 #![allow(dead_code)]
 
 pub mod agent;
+pub mod held;
 pub mod member;
 pub mod mesh;
 pub mod node;

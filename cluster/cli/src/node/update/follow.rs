@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::{FleetReport, NodeReport, RolloutReport};
-use orama_protocol::update::{UpdateOrder, UpdateState, UpdateStatus};
+use orama_protocol::update::{UpdateOrder, UpdateRequest, UpdateState, UpdateStatus};
 use orama_release::version::compare;
 use serde_json::json;
 
@@ -84,7 +84,7 @@ impl Follow {
     }
 
     pub fn run(mut self, wait: Duration, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-        let end = Instant::now() + wait;
+        let (end, all) = (Instant::now() + wait, self.nodes.len());
         loop {
             match monitor::fetch(gateway) {
                 Ok((_, report)) => self.step(report, gateway, output)?,
@@ -109,6 +109,7 @@ impl Follow {
                 let what = format!("not updated after {}: {}", text::span(wait.as_secs()), open.join(", "));
                 return Err(Failure::new(Exit::Unfinished, what).next("nothing is lost; look again later"));
             }
+            output.bar(all - self.nodes.len(), all, "nodes");
             thread::sleep(PAUSE);
         }
     }
@@ -139,7 +140,7 @@ impl Follow {
                     open.push(node);
                 }
                 Some(end) => {
-                    self.nodes.retain(|name| *name != node.node_id && *name != node.wg_ip);
+                    self.nodes.retain(|name| !node.is_called(name));
                     if let Some(apply) = &mut self.apply {
                         apply.on_its_way.take_if(|(other, _)| *other == node.node_id);
                     }
@@ -193,7 +194,12 @@ impl Apply {
         let Some(id) = next.filter(|id| asked(id).is_none_or(|at| at.elapsed() >= GUARD_PAUSE)) else {
             return Ok(());
         };
-        match tell(id, UpdateOrder::Apply, to.cloned(), self.force, gateway) {
+        match tell(
+            id,
+            UpdateRequest { order: UpdateOrder::Apply, version: to.cloned(), signature: None },
+            self.force,
+            gateway,
+        ) {
             // The guard: its turn comes when the others are back.
             Err(CallError::Status { status: 409, error, .. }) => {
                 let why = format!("{} must wait: {error}", text::printable(id, 64));

@@ -1,0 +1,71 @@
+//! The node as a witness of the gateways' audit log: it keeps the head in its volume, and vouches for it with its WireGuard key, which no
+//! gateway has.
+
+use std::io;
+
+use actix::{Handler, Message, ResponseFuture};
+use orama_mesh::PrivateKey;
+use orama_protocol::audit::{Advance, SEAL_INFO, Testimony, Witnessed};
+use orama_volume::vault::{AGENT_DIRECTORY, write_atomically};
+use orama_volume::{DataVolume, EarlyState};
+
+use super::CustodyActor;
+
+const FILE: &str = "audit-head";
+
+#[derive(Message)]
+#[rtype(result = "Result<Testimony, WitnessProblem>")]
+pub struct Witness(pub Advance);
+
+#[derive(Debug, thiserror::Error)]
+pub enum WitnessProblem {
+    #[error("the volume is not open")]
+    NotOpen,
+    #[error("a hash or the challenge is malformed, or there are too many hashes")]
+    Malformed,
+    #[error("cannot keep the head of the audit log")]
+    Keep(#[from] io::Error),
+}
+
+impl Handler<Witness> for CustodyActor {
+    type Result = ResponseFuture<Result<Testimony, WitnessProblem>>;
+
+    fn handle(&mut self, Witness(advance): Witness, _: &mut Self::Context) -> Self::Result {
+        let record = self.open.as_ref().map(|open| open.record.clone());
+        Box::pin(async move {
+            let record = record.ok_or(WitnessProblem::NotOpen)?;
+            record
+                .with_state(move |volume, state| testify(volume, state, &advance))
+                .await
+                .map_err(io::Error::other)?
+        })
+    }
+}
+
+fn testify(
+    volume: &dyn DataVolume,
+    state: &EarlyState,
+    advance: &Advance,
+) -> Result<Testimony, WitnessProblem> {
+    let folder = volume.root().join(AGENT_DIRECTORY);
+    let kept = match std::fs::read(folder.join(FILE)) {
+        // Without the folder the volume was closed meanwhile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && folder.exists() => Witnessed::default(),
+        read => serde_json::from_slice(&read?).map_err(io::Error::from)?,
+    };
+    let now = kept.advanced(advance).ok_or(WitnessProblem::Malformed)?;
+    let text = serde_json::to_vec(&now).map_err(io::Error::from)?;
+    if now != kept {
+        write_atomically(&folder.join(FILE), &text, 0o600).map_err(io::Error::other)?;
+    }
+    if now.rewrites > kept.rewrites {
+        tracing::warn!("the gateway's audit log no longer has entry {} as it was", kept.head.number);
+    }
+    let seal = |challenge: &String| {
+        let own = PrivateKey::from_base64(state.wireguard.private_key.expose()).ok()?;
+        let shared = own.agree(&challenge.parse().ok()?)?;
+        orama_wallet::seal_between(&shared, SEAL_INFO, &text).ok()
+    };
+    let sealed = advance.challenge.as_ref().map(|challenge| seal(challenge).ok_or(WitnessProblem::Malformed));
+    Ok(Testimony { head: now.head, sealed: sealed.transpose()? })
+}

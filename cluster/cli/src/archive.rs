@@ -1,0 +1,69 @@
+//! Sealed archives on the operator's disk: written, opened, and unpacked by `orama unpack`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use orama_wallet::PublicKey;
+use orama_wallet::archive::{self, Files};
+
+use crate::bounded;
+use crate::failure::{Exit, Failure};
+use crate::node::file::write_private;
+use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
+
+/// All logs of 250 nodes, in hex.
+const LIMIT_BYTES: u64 = 1 << 30;
+
+#[derive(Args)]
+pub struct UnpackArgs {
+    /// Of `orama bundle` or `orama cluster backup`.
+    file: PathBuf,
+    /// A new folder.
+    #[arg(long, value_name = "DIR")]
+    into: PathBuf,
+    #[command(flatten)]
+    wallet: WalletArgs,
+}
+
+pub fn unpack(UnpackArgs { file, into, wallet }: &UnpackArgs, output: &Output) -> Result<(), Failure> {
+    let files = open(&read(file)?, &Wallet::find(wallet)?)?;
+    write_all(&files, into)?;
+    output.answer(
+        &serde_json::json!({ "files": files.keys().collect::<Vec<_>>() }),
+        &format!("{} files are in {}", files.len(), into.display()),
+    );
+    Ok(())
+}
+
+/// What was asked for, or a name with the time in it. Never a file that is there.
+pub fn new_path(asked: Option<&PathBuf>, kind: &str) -> Result<PathBuf, Failure> {
+    let path = asked.cloned().unwrap_or_else(|| {
+        format!("orama-{}.{kind}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S")).into()
+    });
+    if path.exists() {
+        return Err(Failure::new(Exit::Usage, format!("{} exists", path.display())).next("name a new one"));
+    }
+    Ok(path)
+}
+
+pub fn seal(to: &PublicKey, files: &Files) -> Result<String, Failure> {
+    archive::seal(to, files).map_err(|error| Failure::because(Exit::Failed, &error))
+}
+
+pub fn read(path: &Path) -> Result<String, Failure> {
+    let text = path.metadata().and_then(|file| bounded::read_text(path, file.len().min(LIMIT_BYTES)));
+    text.map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display())))
+}
+
+pub fn open(text: &str, wallet: &Wallet) -> Result<Files, Failure> {
+    let failed = |error| {
+        Failure::new(Exit::Failed, format!("cannot open the archive: {error}")).next("try another copy")
+    };
+    archive::open(text, &*wallet.open_key(archive::sealed_key(text).map_err(failed)?)?).map_err(failed)
+}
+
+pub fn write_all(files: &Files, into: &PathBuf) -> Result<(), Failure> {
+    let folder = new_path(Some(into), "")?;
+    files.iter().try_for_each(|(path, text)| write_private(&folder.join(path), text.as_bytes()))
+}

@@ -1,0 +1,83 @@
+//! `orama audit`: who ordered what, from where, and what became of it.
+
+mod verify;
+
+use clap::Subcommand;
+use orama_protocol::audit::{AUDIT_PATH, AuditPage, Entry, PAGE_MAX};
+use serde_json::json;
+
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::text::{printable, table};
+
+const READING: &str = "cannot read the audit log";
+/// Two million entries: a gateway cannot keep the command reading for ever.
+const PAGES_MAX: usize = 8000;
+
+#[derive(Subcommand)]
+pub enum AuditCommand {
+    /// Prints the last orders, each with its outcome.
+    Log {
+        /// How many; `export` has all.
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=100))]
+        lines: u8,
+    },
+    /// Checks the hash chain, and asks the nodes whether it is the one that they have followed; exits with 1 if not.
+    Verify(verify::VerifyArgs),
+    /// Prints every entry with its hash, one JSON object a line.
+    Export,
+}
+
+pub fn run(command: AuditCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    match command {
+        AuditCommand::Verify(args) => verify::run(&args, gateway, output)?,
+        AuditCommand::Export => {
+            let text = export(gateway, output)?;
+            output.pass(text.as_bytes(), || text.clone());
+        }
+        AuditCommand::Log { lines } => {
+            let AuditPage { entries } = gateway.read(AUDIT_PATH, READING)?;
+            let orders: Vec<&Entry> = entries.iter().filter(|entry| entry.answers == 0).collect();
+            let shown = |Entry { number, at, who, from, what, .. }: &&Entry| {
+                let outcome = entries.iter().find(|entry| entry.answers == *number).map(|entry| &*entry.what);
+                let order = format!(
+                    "{} -> {}",
+                    what.trim_start_matches("/v1/"),
+                    outcome.unwrap_or("no outcome is known")
+                );
+                let cells = [&number.to_string(), at, who, from, &order].map(|cell| printable(cell, 3000));
+                (
+                    json!({ "number": number, "at": at, "who": who, "from": from, "what": what, "outcome": outcome }),
+                    Vec::from(cells),
+                )
+            };
+            let (json, rows): (Vec<_>, Vec<_>) =
+                orders[orders.len().saturating_sub(lines.into())..].iter().map(shown).unzip();
+            output.answer(
+                &json!({ "orders": json }),
+                &table(&["ENTRY", "TIME", "WHO", "FROM", "ORDER"], &rows),
+            );
+        }
+    }
+    Ok(())
+}
+
+pub fn export(gateway: &Gateway, output: &Output) -> Result<String, Failure> {
+    Ok(all(gateway, output)?.iter().map(|entry| format!("{}\n", json!(entry))).collect())
+}
+
+fn all(gateway: &Gateway, output: &Output) -> Result<Vec<Entry>, Failure> {
+    let last = |entries: &[Entry]| entries.last().map_or(0, |entry| entry.number);
+    let (mut all, end) = (Vec::new(), last(&gateway.read::<AuditPage>(AUDIT_PATH, READING)?.entries));
+    for _ in 0..PAGES_MAX {
+        output.bar(all.len(), end as usize, "entries");
+        let AuditPage { entries } = gateway.read(&format!("{AUDIT_PATH}?after={}", last(&all)), READING)?;
+        let is_last = entries.len() < PAGE_MAX;
+        all.extend(entries);
+        if is_last {
+            return Ok(all);
+        }
+    }
+    Err(Failure::new(Exit::Failed, format!("{READING}: it does not end")))
+}

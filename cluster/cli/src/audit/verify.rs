@@ -1,0 +1,163 @@
+//! `orama audit verify` believes nothing that the gateway says. Each node vouches with its WireGuard key, for this run only; whose keys
+//! count, the owner's admissions say, and what this machine saw the last time.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use orama_mesh::PrivateKey;
+use orama_protocol::audit::{Entry, Head, SEAL_INFO, WITNESSES_PATH, Witness, Witnessed, Witnesses};
+use orama_wallet::statement::Admission;
+use orama_wallet::{Address, open_between};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::archive;
+use crate::connection::config_folder;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::node::file::write_private;
+use crate::output::Output;
+use crate::text::printable;
+
+#[derive(Args)]
+pub struct VerifyArgs {
+    /// Count only nodes that this wallet admitted. Without it, the first run on this machine takes their keys from the gateway.
+    #[arg(long, value_name = "ADDRESS")]
+    owner: Option<Address>,
+    /// You restored a backup, or replaced most nodes: check against the present state from now on.
+    #[arg(long)]
+    accept: bool,
+}
+
+/// Of the last run that found nothing wrong.
+#[derive(Default, Serialize, Deserialize)]
+struct Known {
+    head: Head,
+    /// By WireGuard key.
+    rewrites: BTreeMap<String, u64>,
+    /// The keys of the first run. Later ones would let a gateway add witnesses of its own until they are the most.
+    pinned: Vec<String>,
+}
+
+/// By WireGuard key: the node's id, and what it says.
+type Words = BTreeMap<String, (String, Witnessed)>;
+
+pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let challenge = PrivateKey::generate();
+    let path = format!("{WITNESSES_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
+    // First, so that no node is ahead of the entries.
+    let Witnesses { nodes } = gateway.read(&path, "cannot ask the nodes")?;
+    let entries = super::all(gateway, output)?;
+    let mut words = Words::new();
+    for node in &nodes {
+        let id = printable(&node.node_id, 64);
+        match word(node, &challenge, args.owner) {
+            Ok(word) => drop(words.insert(node.public_key.clone(), (id, word))),
+            Err(why) => output.progress(&format!("{id} does not count: {why}")),
+        }
+    }
+    let file = config_folder()?.join("audit").join(gateway.cluster_name());
+    let rewrites = || words.iter().map(|(key, (_, word))| (key.clone(), word.rewrites)).collect();
+    let mut known = if file.exists() && !args.accept {
+        serde_json::from_str(&archive::read(&file)?)
+            .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display())))?
+    } else {
+        if args.owner.is_none() {
+            output.progress(
+                "taking the nodes' keys from the gateway; later runs on this machine check against them",
+            );
+        }
+        let pinned = nodes.iter().map(|node| node.public_key.clone()).collect();
+        Known {
+            rewrites: if args.accept { rewrites() } else { BTreeMap::new() },
+            pinned,
+            head: Head::default(),
+        }
+    };
+    let vouched = judge(&entries, &words, &known).map_err(|why| {
+        Failure::new(Exit::Failed, format!("cannot trust the audit log: {why}"))
+            .next("if nodes are down, try again later; after a restore, give --accept; otherwise treat the gateway as taken over")
+    })?;
+    known.head = entries.last().map(Entry::head).unwrap_or_default();
+    write_private(&file, json!(known).to_string().as_bytes())?;
+    let json = json!({ "head": known.head, "vouched_up_to": vouched, "witnesses": words.len(), "nodes": nodes.len() });
+    let said = format!(
+        "the chain of {} entries is whole; {} of {} nodes vouch for it up to entry {vouched}",
+        entries.len(),
+        words.len(),
+        nodes.len()
+    );
+    output.answer(&json, &said);
+    Ok(())
+}
+
+fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Result<Witnessed, &'static str> {
+    let is_admitted = |owner| {
+        let admission = node.admission.as_ref()?;
+        let statement = Admission {
+            node: node.node_id.parse().ok()?,
+            wireguard: node.public_key.parse().ok()?,
+            cluster: admission.cluster.parse().ok()?,
+        };
+        statement.is_signed(&admission.signature, &owner).then_some(())
+    };
+    owner.map_or(Some(()), is_admitted).ok_or("the owner did not admit it")?;
+    let sealed = node.sealed.as_ref().ok_or("it is down or locked")?;
+    let opened = || {
+        serde_json::from_slice(
+            &open_between(&*challenge.agree(&node.public_key.parse().ok()?)?, SEAL_INFO, sealed).ok()?,
+        )
+        .ok()
+    };
+    opened().ok_or("its answer is forged or replayed")
+}
+
+/// Gives the last entry that all who answered vouch for.
+fn judge(entries: &[Entry], words: &Words, known: &Known) -> Result<u64, String> {
+    let mut heads = vec![Head::default()];
+    for (before, entry) in entries.iter().enumerate() {
+        heads.push(heads[before].next(&entry.digest()));
+        if heads[before + 1] != entry.head() {
+            return Err(format!("entry {} was changed or removed", before + 1));
+        }
+    }
+    let has = |head: &Head| heads.get(head.number as usize) == Some(head);
+    if !has(&known.head) {
+        return Err(format!("up to entry {} it is not what this machine saw before", known.head.number));
+    }
+    for (key, (id, word)) in words {
+        if !has(&word.head) || word.rewrites > known.rewrites.get(key).copied().unwrap_or(0) {
+            return Err(format!("{id} has seen another history"));
+        }
+    }
+    // One that was off could have been told anything.
+    let answer = known.pinned.iter().filter(|key| words.contains_key(*key)).count();
+    if 2 * answer <= known.pinned.len() {
+        return Err(format!(
+            "only {answer} of the {} nodes that this machine knows vouch for it",
+            known.pinned.len()
+        ));
+    }
+    Ok(words.values().map(|(_, word)| word.head.number).min().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_neither_replays_nor_invents_witnesses() {
+        let [node, then, now] = [(); 3].map(|()| PrivateKey::generate());
+        let text = json!(Witnessed::default()).to_string();
+        let sealed =
+            orama_wallet::seal_between(&node.agree(&then.public()).unwrap(), SEAL_INFO, text.as_bytes()).ok();
+        let witness =
+            Witness { node_id: "n".into(), public_key: node.public().to_string(), admission: None, sealed };
+        let owner = orama_wallet::SecretKey::generate().unwrap().public_key().address();
+        assert!(word(&witness, &then, None).is_ok());
+        assert!(word(&witness, &now, None).is_err() && word(&witness, &then, Some(owner)).is_err());
+        let known = Known { pinned: ["a", "b", "c"].map(String::from).into(), ..Known::default() };
+        let words = |keys: &str| keys.split(' ').map(|key| (key.into(), Default::default())).collect();
+        assert!(judge(&[], &words("a b"), &known).is_ok() && judge(&[], &words("a x y z"), &known).is_err());
+    }
+}

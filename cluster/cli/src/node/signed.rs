@@ -1,0 +1,54 @@
+//! Orders that a node takes only from its owner. The wallet is asked once the node has said so, and signs what the operator typed.
+
+use orama_protocol::agent::{NEEDS_OWNER, Status};
+use orama_wallet::statement::{Deed, Order};
+
+use super::{Node, node_id};
+use crate::failure::{Exit, Failure};
+use crate::gateway::{CallError, Gateway};
+use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
+
+pub struct Signer<'a> {
+    args: &'a WalletArgs,
+    /// A password is asked for once.
+    opened: Option<Wallet>,
+}
+
+impl<'a> Signer<'a> {
+    pub fn new(args: &'a WalletArgs) -> Self {
+        Self { args, opened: None }
+    }
+
+    pub fn order<T>(
+        &mut self,
+        node: &Node,
+        deed: Deed<'_>,
+        gateway: &Gateway,
+        output: &Output,
+        give: impl Fn(Option<String>) -> Result<T, CallError>,
+    ) -> Result<Result<T, CallError>, Failure> {
+        match give(None) {
+            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {}
+            answer => return Ok(answer),
+        }
+        // Which node has a name, only the gateway says.
+        let id = node.address().map_or_else(|| node.to_string(), orama_protocol::node_id);
+        let status: Status = gateway.read(
+            &format!("/v1/node/status?{}", node.query()),
+            &format!("cannot get the status of {node}"),
+        )?;
+        if status.node_id.as_ref() != Some(&id) || node_id(&id).and(node_id(&status.boot_id)).is_err() {
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("the owner signs for a node's id, and {node} is none"),
+            )
+            .next("give the id that `orama status` shows"));
+        }
+        output.progress(&format!("signing: {id} shall {deed}"));
+        let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
+        let signature =
+            self.opened.insert(wallet).sign(&Order { node: &id, boot: &status.boot_id, deed }.to_string())?;
+        Ok(give(Some(signature.to_string())))
+    }
+}

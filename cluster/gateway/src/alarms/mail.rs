@@ -1,0 +1,66 @@
+//! An alarm as a mail, through the operator's SMTP server.
+
+use std::time::Duration;
+
+use lettre::message::header::ContentType;
+use lettre::message::{Mailbox, MessageBuilder};
+use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
+use url::Url;
+
+use crate::token;
+
+/// For the whole conversation.
+const LIMIT: Duration = Duration::from_secs(20);
+const FORM: &str = "url is not like smtps://USER:PASSWORD@HOST?from=ADDRESS&to=ADDRESS";
+
+pub struct Mail {
+    pub host: String,
+    server: AsyncSmtpTransport<Tokio1Executor>,
+    from: Mailbox,
+    message: MessageBuilder,
+}
+
+impl Mail {
+    /// `smtps://` is TLS, `smtp://` insists on STARTTLS unless it says `tls=none`. No error repeats the text.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut url = Url::parse(text).map_err(|_| FORM)?;
+        let (mut from, mut to, mut plain) = (None::<Mailbox>, Vec::new(), false);
+        // A plus belongs to an address, and is no space.
+        let query = url.query().unwrap_or_default().replace('+', "%2B");
+        for (name, value) in url::form_urlencoded::parse(query.as_bytes()) {
+            match (&*name, &*value) {
+                ("from", address) => from = address.parse().ok(),
+                ("to", address) => to.push(address.parse().map_err(|_| FORM)?),
+                ("tls", "none") => plain = true,
+                _ => return Err(FORM.into()),
+            }
+        }
+        if plain && url.password().is_some() {
+            return Err("a password is not sent with tls=none".into());
+        }
+        url.set_query((!plain).then_some("tls=required"));
+        Ok(Self {
+            host: url.host_str().ok_or(FORM)?.into(),
+            server: AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str()).map_err(|_| FORM)?.build(),
+            from: from.filter(|_| !to.is_empty()).ok_or(FORM)?,
+            message: to.into_iter().fold(MessageBuilder::new(), MessageBuilder::to),
+        })
+    }
+
+    pub async fn send(self, text: String) -> Result<(), String> {
+        let unique = token::generate().map_err(|error| error.to_string())?;
+        let id = format!("<{:.32}@{}>", unique.expose(), self.from.email.domain());
+        let subject = format!("OramaOS: {:.100}", text.lines().next().unwrap_or_default());
+        let message = self
+            .message
+            .from(self.from)
+            .message_id(Some(id))
+            .subject(subject)
+            .header(ContentType::TEXT_PLAIN);
+        let message = message.body(text).map_err(|error| error.to_string())?;
+        let sent = tokio::time::timeout(LIMIT, self.server.send(message)).await;
+        sent.map_err(|_| format!("{} did not answer in time", self.host))?
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+}

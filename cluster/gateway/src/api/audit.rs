@@ -1,0 +1,126 @@
+//! What of a request goes into the audit log, and how the log is read.
+
+use std::collections::BTreeMap;
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use futures_util::future::join_all;
+use orama_protocol::audit::{AuditPage, PAGE_MAX, Witness, Witnesses};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::{ApiError, access, request, store};
+use crate::agent::Agents;
+use crate::audit::{self, Order};
+use crate::registry::Node;
+use crate::state::State;
+use crate::turn;
+
+/// Only these: others are secrets, or may become one.
+const FIELDS: [&str; 16] = [
+    "action",
+    "order",
+    "force",
+    "node_id",
+    "wg_ip",
+    "node_ip",
+    "service",
+    "version",
+    "address",
+    "name",
+    "role",
+    "id",
+    "form",
+    "labels",
+    "expiry_seconds",
+    "before_update",
+];
+/// Of each, so that a long one hides no other.
+const FIELD_CHARS: usize = 100;
+
+/// The path with the node that a query names, however that is spelt.
+pub fn target(path: &str, query: &str) -> String {
+    let pairs = url::form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| FIELDS.contains(&&**name));
+    pairs.take(2).fold(path.to_owned(), |text, (name, value)| format!("{text} {name}={value:.FIELD_CHARS$}"))
+}
+
+/// `/v1/node/command node_id=node-10.0.0.2 action="restart" service="rqlite"`
+pub fn summary(target: &str, body: &[u8]) -> String {
+    // Field by field, as handlers read it: one that they skip must not make the rest unreadable here.
+    let text = String::from_utf8_lossy(body);
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(&text).unwrap_or_default();
+    let shown = FIELDS.iter().filter_map(|name| {
+        let value: Value = serde_json::from_str(fields.get(*name)?.get()).ok()?;
+        Some(format!(" {name}={:.FIELD_CHARS$}", value.to_string()))
+    });
+    shown.fold(target.to_owned(), |text, field| text + &field)
+}
+
+pub async fn begin(request: &HttpRequest, who: String, what: String) -> Result<Order, ApiError> {
+    let (state, peer) = (access::state(request)?, access::peer(request));
+    let from = match turn::caller_behind(&state, request.peer_addr()).await {
+        Some(caller) => format!("{caller} through {peer}"),
+        None => peer.to_string(),
+    };
+    Order::begin(&state, who, from, what).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PageQuery {
+    /// The entries behind this number; without it the last ones.
+    #[schemars(range(max = u32::MAX))]
+    after: Option<u32>,
+}
+
+pub async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
+    let PageQuery { after } = request::query(&request)?;
+    let entries = store(&state, move |State { registry, .. }| match after {
+        Some(after) => registry.audit_after(after.into()),
+        None => registry.audit_after(registry.audit_head()?.number.saturating_sub(PAGE_MAX as u64)),
+    });
+    Ok(HttpResponse::Ok().json(AuditPage { entries: entries.await? }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Challenge {
+    /// A fresh X25519 public key.
+    #[schemars(pattern("^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$"))]
+    challenge: String,
+}
+
+pub async fn witnesses(
+    state: web::Data<State>,
+    agents: web::Data<Agents>,
+    request: HttpRequest,
+) -> Result<HttpResponse, ApiError> {
+    let Challenge { challenge } = request::query(&request)?;
+    challenge
+        .parse::<orama_mesh::PublicKey>()
+        .map_err(|error| ApiError::bad_request(format!("challenge: {error}")))?;
+    let (nodes, admissions) =
+        store(&state, |state| Ok((audit::witnesses(state)?, state.registry.admissions()?))).await?;
+    let ask = async |node: Node| Witness {
+        sealed: audit::tell(&state, &agents, &node, Some(challenge.clone()))
+            .await
+            .and_then(|said| said.sealed),
+        admission: admissions.of(&node.public_key),
+        node_id: node.node_id,
+        public_key: node.public_key,
+    };
+    Ok(HttpResponse::Ok().json(Witnesses { nodes: join_all(nodes.into_iter().map(ask)).await }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_spelling_hides_an_order_and_no_secret_is_noted() {
+        let target = target("/x", &format!("{}%6eode_id=n", "&".repeat(2000)));
+        let body = [br#"{"x":1e999,"\u0061ction":"stop","url":"s3cret"#, &b"\xff\"}"[..]].concat();
+        assert_eq!(summary(&target, &body), r#"/x node_id=n action="stop""#);
+    }
+}

@@ -1,0 +1,119 @@
+//! Server-sent events: what changes in the fleet, for programs and for the fleet page. However many watch, the nodes are asked once.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, HttpResponse, web};
+use futures_util::{StreamExt as _, stream};
+use orama_protocol::Redacted;
+use orama_protocol::fleet::{may_fail, verdict};
+use orama_protocol::gateway::FleetReport;
+use orama_protocol::troubles::{self, Troubles};
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, Semaphore};
+
+use super::request::NoQuery;
+use super::{ApiError, access, fleet, store};
+use crate::agent::Agents;
+use crate::registry::Operator;
+use crate::state::State;
+
+const LOOK_EVERY: Duration = Duration::from_secs(3);
+/// An eighth of the connections: watchers never keep out who gives an order.
+const WATCHERS_MAX: usize = 64;
+
+pub struct Watchers {
+    last: Mutex<Option<(Instant, Arc<FleetReport>)>>,
+    places: Arc<Semaphore>,
+}
+
+impl Default for Watchers {
+    fn default() -> Self {
+        Self { last: Mutex::default(), places: Arc::new(Semaphore::new(WATCHERS_MAX)) }
+    }
+}
+
+impl Watchers {
+    async fn report(&self, state: &Arc<State>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
+        let mut last = self.last.lock().await;
+        if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY) {
+            return Ok(Arc::clone(report));
+        }
+        let report = Arc::new(fleet::read(state, agents).await?);
+        *last = Some((Instant::now(), Arc::clone(&report)));
+        Ok(report)
+    }
+}
+
+pub fn event(name: &str, data: &Value) -> String {
+    format!("event: {name}\ndata: {data}\n\n")
+}
+
+/// What `tell` makes of each look, for as long as the request's credential holds.
+pub fn follow(
+    request: HttpRequest,
+    credential: fn(&HttpRequest) -> Option<Redacted>,
+    tell: impl AsyncFnMut(&Operator, &FleetReport) -> Option<String> + 'static,
+) -> Result<HttpResponse, ApiError> {
+    let place = request
+        .app_data::<web::Data<Watchers>>()
+        .and_then(|all| Arc::clone(&all.places).try_acquire_owned().ok());
+    let place = place.ok_or_else(|| {
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("{WATCHERS_MAX} streams are open already"))
+    })?;
+    let looks = stream::unfold(
+        (request, tell, place, Duration::ZERO),
+        move |(request, mut tell, place, pause)| async move {
+            tokio::time::sleep(pause).await;
+            let operator = access::identify(&request, credential(&request)).await.ok()?;
+            let (watchers, agents) =
+                (request.app_data::<web::Data<Watchers>>()?, request.app_data::<web::Data<Agents>>()?);
+            let report = watchers.report(&access::state(&request).ok()?, agents).await.ok()?;
+            // A comment when nothing happened: both ends see that the other is there.
+            let text = tell(&operator, &report).await? + ":\n\n";
+            Some((text, (request, tell, place, LOOK_EVERY)))
+        },
+    );
+    let events = looks.map(|text| Ok::<_, Infallible>(web::Bytes::from(text)));
+    Ok(HttpResponse::Ok().content_type("text/event-stream").streaming(events))
+}
+
+/// Begins with the verdict and the troubles that there are; `Last-Event-ID` brings the entries of the audit log that were missed.
+pub async fn of_fleet(
+    _: NoQuery,
+    state: web::Data<State>,
+    request: HttpRequest,
+) -> Result<HttpResponse, ApiError> {
+    let head = store(&state, |state| state.registry.audit_head()).await?.number;
+    let last = request.headers().get("Last-Event-ID").and_then(|id| id.to_str().ok()?.parse().ok());
+    let (mut after, mut said, mut known) = (last.unwrap_or(head).min(head), String::new(), Troubles::new());
+    follow(request, access::bearer, async move |_, report| {
+        let (mut text, there) = (String::new(), troubles::of(report));
+        if said != verdict(report) {
+            said = verdict(report);
+            text += &format!(
+                "id: {after}\n{}",
+                event("verdict", &json!({ "verdict": said, "may_fail": may_fail(report) }))
+            );
+        }
+        let changes = there
+            .difference(&known)
+            .map(|it| ("trouble", it))
+            .chain(known.difference(&there).map(|it| ("over", it)));
+        for (name, trouble) in changes {
+            let need = troubles::needs(&[trouble.clone()].into()).pop()?;
+            text += &event(
+                name,
+                &json!({ "kind": trouble.0.name(), "subject": trouble.1, "what": need.what, "next": need.next }),
+            );
+        }
+        known = there;
+        for entry in store(&state, move |state| state.registry.audit_after(after)).await.ok()? {
+            after = entry.number;
+            text += &format!("id: {after}\n{}", event("audit", &json!(entry)));
+        }
+        Some(text)
+    })
+}

@@ -1,0 +1,153 @@
+//! The audit log: a hash chain of orders and their outcomes at the gateways, whose head every node follows. A node only ever
+//! extends its own head, so nobody makes it vouch for another past unnoticed. Byte for byte in docs/formats.md.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::enroll::Admission;
+use crate::hex;
+
+pub const AUDIT_PATH: &str = "/v1/audit";
+pub const WITNESSES_PATH: &str = "/v1/audit/witnesses";
+/// `POST` at an agent: [`Advance`] in, [`Testimony`] out.
+pub const WITNESS_PATH: &str = "/v1/agent/audit";
+/// Most entries in an answer, and digests in an [`Advance`].
+pub const PAGE_MAX: usize = 250;
+/// What a [`Witnessed`] is sealed under.
+pub const SEAL_INFO: &[u8] = b"orama audit witness 1";
+
+/// An order before it is carried out, or what became of one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Entry {
+    /// From 1, without gaps.
+    pub number: u64,
+    /// RFC 3339, UTC.
+    pub at: String,
+    pub who: String,
+    pub from: String,
+    /// Path and fields of the order, or status and words of its answer.
+    pub what: String,
+    /// The number of the order whose outcome this is; 0 in an order.
+    pub answers: u64,
+    /// Of the log up to and with this entry.
+    pub hash: String,
+}
+
+impl Entry {
+    /// Of all but `hash`.
+    pub fn digest(&self) -> String {
+        let Self { number, at, who, from, what, answers, hash: _ } = self;
+        let fields = [&number.to_string(), at, who, from, what, &answers.to_string()];
+        hex(&Sha256::digest(fields.map(|field| format!("{}:{field},", field.len())).concat()))
+    }
+
+    pub fn head(&self) -> Head {
+        Head { number: self.number, hash: self.hash.clone() }
+    }
+}
+
+/// The end of a log; 0 and an empty hash before its first entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Head {
+    pub number: u64,
+    pub hash: String,
+}
+
+impl Head {
+    #[must_use]
+    pub fn next(&self, digest: &str) -> Self {
+        let hash = hex(&Sha256::digest(format!("{}\n{digest}", self.hash)));
+        Self { number: self.number.saturating_add(1), hash }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AuditPage {
+    pub entries: Vec<Entry>,
+}
+
+/// Empty, it only asks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Advance {
+    /// The head that the node is thought to have. With another one it changes nothing.
+    pub after: Head,
+    /// Of the entries behind it.
+    pub digests: Vec<String>,
+    /// In place of the node's head, which is not in the gateway's log, or which it has not got yet.
+    pub anew: Option<Head>,
+    /// A fresh X25519 key of whoever verifies, base64.
+    pub challenge: Option<String>,
+}
+
+/// What a node keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Witnessed {
+    pub head: Head,
+    /// How often it was given a log that does not continue the one before.
+    pub rewrites: u64,
+}
+
+impl Witnessed {
+    /// None: what should be hashes are none, or too many.
+    pub fn advanced(&self, Advance { after, digests, anew, .. }: &Advance) -> Option<Self> {
+        let is_hash = |text: &String| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_head = |head: &Head| head.number > 0 && is_hash(&head.hash);
+        if digests.len() > PAGE_MAX || !digests.iter().all(is_hash) || !anew.iter().all(is_head) {
+            return None;
+        }
+        if *after != self.head {
+            return Some(self.clone());
+        }
+        let head =
+            digests.iter().fold(anew.as_ref().unwrap_or(after).clone(), |head, digest| head.next(digest));
+        Some(Self { head, rewrites: self.rewrites + u64::from(anew.is_some() && after.number > 0) })
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Testimony {
+    pub head: Head,
+    /// [`Witnessed`], sealed between the node's WireGuard key and the challenge: no gateway can make or replay it.
+    pub sealed: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Witnesses {
+    pub nodes: Vec<Witness>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Witness {
+    pub node_id: String,
+    /// Of WireGuard.
+    pub public_key: String,
+    /// The owner's word that this key is this node's.
+    pub admission: Option<Admission>,
+    /// Null: it does not answer.
+    pub sealed: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_head_is_extended_or_counted_as_rewritten() {
+        let (digest, none) = ("a".repeat(64), Head::default());
+        let (one, other) = (none.next(&digest), none.next("b"));
+        let advance = |after: &Head, anew: Option<&Head>| Advance {
+            after: after.clone(),
+            digests: vec![digest.clone()],
+            anew: anew.cloned(),
+            challenge: None,
+        };
+        let kept = Witnessed::default().advanced(&advance(&none, Some(&one))).unwrap();
+        assert_eq!(kept, Witnessed { head: one.next(&digest), rewrites: 0 });
+        assert_eq!(kept.advanced(&advance(&one, None)).unwrap(), kept, "sent twice");
+        assert_eq!(kept.advanced(&advance(&none, Some(&other))).unwrap(), kept, "it is no new node");
+        assert_eq!(kept.advanced(&advance(&kept.head, Some(&other))).unwrap().rewrites, 1);
+        assert_eq!(kept.advanced(&advance(&kept.head, Some(&none))), None);
+    }
+}

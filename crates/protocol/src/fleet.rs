@@ -1,0 +1,86 @@
+//! What a report of the fleet means, for the command and the fleet page alike: who is well, and how many may still fail.
+
+use crate::gateway::{CustodyReport, FleetReport, NodeReport};
+use crate::peers::VOTERS;
+
+/// Hosts without an agent have no health of their own to report.
+pub fn is_node(node: &NodeReport) -> bool {
+    node.role != "peer"
+}
+
+pub fn is_well(node: &NodeReport) -> bool {
+    node.reachable && node.healthy
+}
+
+/// Without those whose enrollment failed: there is no such node.
+pub fn nodes(report: &FleetReport) -> impl Iterator<Item = &NodeReport> {
+    report.nodes.iter().filter(|node| is_node(node) && node.phase != "failed")
+}
+
+/// `5 of 6 nodes healthy, any one may fail`
+pub fn verdict(report: &FleetReport) -> String {
+    let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
+    let may_fail = match may_fail(report) {
+        _ if all == 0 => return "no nodes yet; make an invite with `orama node invite`".into(),
+        0 => "none may fail".into(),
+        1 => "any one may fail".into(),
+        more => format!("any {more} may fail"),
+    };
+    format!("{well} of {all} nodes healthy, {may_fail}")
+}
+
+/// So many more can be lost, whichever they are, and the services go on and every key is still there.
+pub fn may_fail(report: &FleetReport) -> usize {
+    let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
+    let voters = all.min(VOTERS);
+    // Whoever is down may be one that decides.
+    let data = (voters + well).saturating_sub(all).saturating_sub(voters / 2 + 1);
+    let keys = nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == "guardians");
+    let keys = keys.map(|key| usize::from(key.reachable.saturating_sub(key.k)));
+    keys.fold(data, usize::min)
+}
+
+pub const COLUMNS: [&str; 6] = ["NODE", "STATE", "UP", "VERSION", "KEY", "SERVICES"];
+
+/// With what the node says as it says it: whoever shows it makes it harmless.
+pub fn row(node: &NodeReport) -> [String; 6] {
+    let name = node.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    let state = match node {
+        _ if !node.reachable => "SILENT",
+        _ if node.leaving => "leaving",
+        _ if is_well(node) => "well",
+        _ => &node.phase,
+    };
+    let services = match node.unhealthy_services.as_slice() {
+        _ if !node.reachable => "-".into(),
+        [] => "all healthy".into(),
+        down => format!("down: {}", down.join(", ")),
+    };
+    let key = match &node.custody {
+        None => "-".into(),
+        Some(custody) if custody.keeper == "guardians" && custody.warnings.is_empty() => {
+            format!("{} of {}, {} needed", custody.reachable, custody.n, custody.k)
+        }
+        Some(custody) => key(custody),
+    };
+    let up = node.uptime_seconds.map_or_else(|| "-".into(), span);
+    [format!("{}{name}", node.node_id), state.into(), up, node.version.clone(), key, services]
+}
+
+/// Who keeps a node's key and how many of them answer, in a line.
+pub fn key(CustodyReport { reachable, n, k, keeper, warnings, .. }: &CustodyReport) -> String {
+    let answer =
+        (keeper == "guardians").then(|| format!("{reachable} of {n} guardians answer, {k} are needed"));
+    answer.into_iter().chain(warnings.iter().cloned()).collect::<Vec<_>>().join("; ")
+}
+
+/// `3d 4h`, `2h 5m`, `4m 10s`, `12s`.
+pub fn span(seconds: u64) -> String {
+    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{seconds}s"),
+        (0, 0, minutes) => format!("{minutes}m {}s", seconds % 60),
+        (0, hours, minutes) => format!("{hours}h {minutes}m"),
+        (days, hours, _) => format!("{days}d {hours}h"),
+    }
+}

@@ -1,0 +1,147 @@
+//! Starts a service as its profile says, but as a plain process: a node's paths lead into its folder, and its programs lie beside this one.
+
+use std::io::{self, PipeReader};
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::{Arc, OnceLock};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use orama_actors::facts::Facts;
+use orama_actors::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
+use orama_agent::wiring::{RUN, VOLUME_ROOT};
+use orama_policy::{Common, Policy};
+use orama_volume::vault::Vault;
+
+use crate::{Failure, beside};
+
+pub struct Unconfined {
+    pub policies: Vec<Arc<Policy>>,
+    pub facts: Facts,
+    pub volume: PathBuf,
+    pub run: PathBuf,
+}
+
+impl Unconfined {
+    fn here(&self, text: impl AsRef<Path>) -> String {
+        let text = text.as_ref().to_string_lossy().replace(RUN, &self.run.to_string_lossy());
+        text.replace(VOLUME_ROOT, &self.volume.to_string_lossy())
+    }
+
+    /// The service itself, or one of its steps if that is due.
+    fn start(
+        &self,
+        service: &str,
+        step: Option<usize>,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Option<Box<dyn Child>>, Failure> {
+        let policy = self.policies.iter().find(|policy| policy.name == service).ok_or("it has no policy")?;
+        let variables = self.facts.variables().ok_or("the node has no name yet")?;
+        let expand = |template| policy.expand(template, &variables);
+        policy.filesystem.writable.iter().try_for_each(|path| std::fs::create_dir_all(self.here(path)))?;
+        let arguments = match step.and_then(|step| policy.prepare.get(step)) {
+            Some(step)
+                if step.unless_exists.iter().any(|path| Path::new(&self.here(expand(path))).exists()) =>
+            {
+                return Ok(None);
+            }
+            Some(step) => step.args.iter().map(expand).collect(),
+            None => policy.expand_args(&variables),
+        };
+        if step.is_none() && !policy.files.is_empty() {
+            let common = Common::new(&Vault::at(&self.volume).cluster_secret()?, vec![]);
+            for (path, text) in policy.expand_files(&variables, &common) {
+                std::fs::create_dir_all(self.here(path.with_file_name("")))?;
+                std::fs::write(self.here(path), self.here(&*text))?;
+            }
+        }
+        let program =
+            policy.binary.strip_prefix("/opt/orama/bin").map_or_else(|_| policy.binary.clone(), beside);
+        let mut command = Command::new(&program);
+        command
+            .args(arguments.iter().map(|text| self.here(text)))
+            .stdin(Stdio::null())
+            .stdout(stdout)
+            .stderr(stderr);
+        command
+            .env_clear()
+            .envs(policy.expand_env(&variables).into_iter().map(|(name, text)| (name, self.here(text))));
+        let mut child =
+            command.spawn().map_err(|error| format!("cannot start {}: {error}", program.display()))?;
+        let ((ended, runs), exit) = (io::pipe()?, Arc::new(OnceLock::new()));
+        let process = Process { pid: child.id(), ended, exit: Arc::clone(&exit) };
+        std::thread::spawn(move || {
+            let status =
+                child.wait().ok().and_then(|it| it.code().map(Exit::Code).or(it.signal().map(Exit::Signal)));
+            exit.get_or_init(|| status.unwrap_or(Exit::Unknown));
+            drop(runs);
+        });
+        Ok(Some(Box::new(process)))
+    }
+}
+
+impl Launcher for Unconfined {
+    fn spawn(
+        &self,
+        service: &str,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Box<dyn Child>, LaunchFailure> {
+        let started =
+            self.start(service, None, stdout, stderr).and_then(|child| Ok(child.ok_or("it was left out")?));
+        started.map_err(|error| LaunchFailure(error.to_string()))
+    }
+
+    fn prepare(
+        &self,
+        service: &str,
+        step: usize,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Option<Box<dyn Child>>, LaunchFailure> {
+        self.start(service, Some(step), stdout, stderr).map_err(|error| LaunchFailure(error.to_string()))
+    }
+}
+
+struct Process {
+    pid: u32,
+    /// Readable once there is an `exit`.
+    ended: PipeReader,
+    exit: Arc<OnceLock<Exit>>,
+}
+
+impl Child for Process {
+    fn pid(&self) -> u32 {
+        self.pid
+    }
+
+    fn pidfd(&self) -> BorrowedFd<'_> {
+        self.ended.as_fd()
+    }
+
+    fn signal(&self, signal: i32) -> io::Result<()> {
+        if self.exit.get().is_none() {
+            kill(Pid::from_raw(self.pid.cast_signed()), Signal::try_from(signal)?)?;
+        }
+        Ok(())
+    }
+
+    fn kill_all(&self) -> io::Result<()> {
+        self.signal(Signal::SIGKILL as i32)
+    }
+
+    fn try_reap(&self) -> io::Result<Option<Exit>> {
+        Ok(self.exit.get().copied())
+    }
+
+    fn usage(&self) -> Usage {
+        Usage::default()
+    }
+
+    fn notify_socket(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}

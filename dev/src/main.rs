@@ -1,0 +1,102 @@
+//! `orama dev up`: a cluster on a developer's machine, without root or QEMU. The actors, the API, the gateway and the guardians are the real
+//! ones. A folder stands for the volume and loopback for WireGuard, and nothing is sandboxed: no image has this program.
+
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod launcher;
+mod loopback;
+mod node;
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Parser};
+use ipnet::Ipv4Net;
+use orama_wallet::{Keystore, SecretKey};
+
+type Failure = Box<dyn std::error::Error>;
+
+const GATEWAY_PORT: u16 = 8443;
+const PASSWORD: &str = "development";
+
+/// Runs a cluster for development on this machine.
+#[derive(Parser)]
+#[command(bin_name = "orama dev", version)]
+enum Command {
+    /// Starts a gateway, guardians and nodes, and runs until Ctrl-C. The next start finds their data.
+    Up {
+        /// How many nodes.
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=20))]
+        nodes: u8,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// One boot of one node.
+    #[command(hide = true)]
+    Node {
+        number: u8,
+        #[command(flatten)]
+        place: Place,
+    },
+}
+
+#[derive(Args, Clone)]
+struct Place {
+    /// Where everything is kept; delete it to begin anew. Nodes run the profiles in its folder `policies`.
+    #[arg(long, value_name = "DIR", default_value = "orama-dev")]
+    folder: PathBuf,
+    /// The mesh is 127.77.N.0/24: another number for another cluster beside it.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    network: u8,
+}
+
+impl Place {
+    fn address(&self, last: u8) -> Ipv4Addr {
+        Ipv4Addr::new(127, 77, self.network, last)
+    }
+
+    fn mesh(&self) -> Ipv4Net {
+        Ipv4Net::new_assert(self.address(0), 24)
+    }
+
+    /// What stands for a machine's public address.
+    fn public(&self, number: u8) -> Ipv4Addr {
+        Ipv4Addr::new(127, 78, self.network, number)
+    }
+
+    fn gateway(&self) -> String {
+        format!("https://{}:{GATEWAY_PORT}", self.address(1))
+    }
+
+    fn certificate(&self) -> PathBuf {
+        self.folder.join("gateway/gateway.crt")
+    }
+
+    fn machine(&self, number: u8) -> PathBuf {
+        self.folder.join(format!("machine-{number}"))
+    }
+
+    fn wallet(&self) -> Result<SecretKey, Failure> {
+        Ok(Keystore::parse(&std::fs::read(self.folder.join("wallet.json"))?)?.open(PASSWORD.as_bytes())?)
+    }
+}
+
+/// Another program of this workspace.
+fn beside(name: impl AsRef<std::ffi::OsStr>) -> PathBuf {
+    std::env::current_exe().unwrap_or_default().with_file_name(name)
+}
+
+fn main() -> ExitCode {
+    let _first = rustls::crypto::ring::default_provider().install_default();
+    let system = actix_rt::System::new();
+    let ended = match Command::parse() {
+        Command::Up { nodes, place } => system.block_on(cluster::up(nodes, place)),
+        Command::Node { number, place } => system.block_on(node::run(number, &place)),
+    };
+    ended.unwrap_or_else(|error| {
+        eprintln!("error: {}", orama_actors::describe(&*error));
+        ExitCode::FAILURE
+    })
+}

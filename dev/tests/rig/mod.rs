@@ -1,0 +1,131 @@
+//! A cluster of `orama dev up`, started by nobody where we are root, and the command as its operator has it.
+
+#![allow(dead_code)]
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+const NOBODY: u32 = 65534;
+
+pub struct Cluster {
+    folder: tempfile::TempDir,
+    network: u8,
+    up: Option<Child>,
+}
+
+impl Cluster {
+    pub fn new(network: u8) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
+        fs::create_dir(folder.path().join("bin")).unwrap();
+        // Nobody may not get to where they were built.
+        for name in ["orama", "orama-dev", "vault-guardian"] {
+            let (from, to) = (
+                Path::new(env!("CARGO_BIN_EXE_orama-dev")).with_file_name(name),
+                folder.path().join("bin").join(name),
+            );
+            fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).expect(name);
+        }
+        let mut cluster = Self { folder, network, up: None };
+        cluster.start();
+        cluster
+    }
+
+    pub fn start(&mut self) {
+        let mut up = self.command(&format!("dev up --folder . --network {}", self.network));
+        let up = self.up.insert(up.stdout(Stdio::piped()).spawn().unwrap());
+        let mut lines = BufReader::new(up.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+        assert!(lines.next().unwrap().starts_with("DEVELOPMENT CLUSTER"));
+        println!("{}", lines.find(|line| line.contains("nodes are up")).expect("a cluster"));
+    }
+
+    /// A power cut.
+    pub fn stop(&mut self) {
+        if let Some(mut up) = self.up.take() {
+            up.kill().and_then(|()| up.wait()).unwrap();
+            std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect(name).trim().into()
+    }
+
+    /// 1 is the gateway, 2 to 4 are the nodes.
+    pub fn address(&self, last: u8) -> String {
+        format!("127.77.{}.{last}", self.network)
+    }
+
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(self.path("bin/orama"));
+        command
+            .args(line.split(' '))
+            .current_dir(&self.folder)
+            .env_clear()
+            .env("HOME", self.folder.path())
+            .stdin(Stdio::null());
+        let exports = fs::read_to_string(self.path("env")).unwrap_or_default().replace('\'', "");
+        command.envs(exports.lines().filter_map(|line| line.strip_prefix("export ")?.split_once('=')));
+        if nix::unistd::geteuid().is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        command
+    }
+
+    #[track_caller]
+    pub fn orama(&self, line: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    pub fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.orama(&format!("--json {line}"))).unwrap()
+    }
+
+    #[track_caller]
+    pub fn fails(&self, line: &str, why: &str) {
+        let output = self.command(line).output().unwrap();
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why),
+            "{line}: {output:?}"
+        );
+    }
+
+    /// With the first key; a `POST` if there is a body.
+    pub fn curl(&self, path: &str, body: Option<&str>) -> String {
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "--oauth2-bearer", &self.read("gateway/admin.key"), "--cacert"])
+            .arg(self.path("gateway/gateway.crt"));
+        curl.arg(format!("https://{}:8443{path}", self.address(1)))
+            .args(body.iter().flat_map(|body| ["-d", body]));
+        String::from_utf8(curl.output().unwrap().stdout).unwrap()
+    }
+
+    /// As whoever has taken over the gateway.
+    pub fn registry(&self) -> rusqlite::Connection {
+        rusqlite::Connection::open(self.path("gateway/gateway.db")).unwrap()
+    }
+
+    pub fn column(&self, query: &str) -> Vec<String> {
+        self.registry().prepare(query).unwrap().query_map([], |row| row.get(0)).unwrap().flatten().collect()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

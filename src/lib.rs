@@ -1,0 +1,17 @@
+//! The parts of the agent. `main.rs` makes PID 1 of them, and `dev/` a node on a developer's machine.
+
+pub mod agent_log;
+pub mod api;
+mod clock;
+pub mod console;
+mod facts;
+pub mod firewall;
+pub mod image;
+mod names;
+pub mod pid1;
+pub mod ports;
+pub mod roster;
+pub mod shipping;
+mod slots;
+mod trial;
+pub mod wiring;

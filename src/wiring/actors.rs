@@ -1,0 +1,147 @@
+//! Starts the actors that are the same whatever machine is under them.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ipnet::Ipv4Net;
+use orama_actors::boot::BootActor;
+use orama_actors::custody::{CustodyActor, CustodySettings, Record};
+use orama_actors::enroll::{EnrollActor, EnrollSettings};
+use orama_actors::held::HeldShares;
+use orama_actors::ports::{Console, Launcher, Mesh, Power};
+use orama_actors::registry::Registry;
+use orama_actors::service::departures::{self, CommonServices};
+use orama_actors::service::launch::LaunchThread;
+use orama_actors::service::log::Logs;
+use orama_actors::services::{RestartService, Roster, ServicesActor, supervise_services};
+use orama_actors::socket::AgentSocket;
+use orama_actors::supervise::{GaveUp, INTENSITY, Link, supervise};
+use orama_actors::unlock::{UnlockActor, UnlockSettings};
+use orama_actors::wg::WgActor;
+use orama_policy::Policy;
+use orama_volume::DataVolume;
+use orama_volume::vault::AGENT_DIRECTORY;
+
+use crate::agent_log::{AgentLog, kept};
+
+/// Where the guardian of this node asks for what it keeps; its profile names the same.
+const GUARDIAN_SOCKET: &str = "guardian/agent.sock";
+
+/// What they are made of.
+#[derive(Clone)]
+pub struct Actors {
+    pub registry: Registry,
+    pub volume: Arc<dyn DataVolume>,
+    /// The one writer of its header while it is open.
+    pub record: Record,
+    pub mesh: Arc<dyn Mesh>,
+    pub console: Arc<dyn Console>,
+    pub power: Arc<dyn Power>,
+    /// For sockets, and the logs of what runs before the volume is open.
+    pub run: PathBuf,
+}
+
+impl Actors {
+    pub fn start<A: actix::Actor<Context = actix::Context<A>>>(
+        &self,
+        name: &str,
+        link: &Link<A>,
+        make: impl Fn(Self) -> A + 'static,
+    ) {
+        let parts = self.clone();
+        // The supervisor's task lives as long as the System; nobody waits for it.
+        drop(supervise(name, link, &self.registry.restarts, INTENSITY, self.escalate(), move |_| {
+            make(parts.clone())
+        }));
+    }
+
+    fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
+        let power = Arc::clone(&self.power);
+        move |gave_up| power.reboot(&gave_up.to_string())
+    }
+
+    pub fn logs(&self) -> Logs {
+        let facts = self.registry.facts.clone();
+        Logs::with_early(&self.volume.root().join("logs"), &self.run.join("early-logs"), move || {
+            facts.node().volume_ready
+        })
+    }
+
+    /// Services that have a policy get an actor each; refused ones stay visible with their reason.
+    pub fn start_services(
+        &self,
+        launcher: Arc<dyn Launcher>,
+        logs: Logs,
+        policies: &[Arc<Policy>],
+        roster: &Roster,
+    ) -> std::io::Result<CommonServices> {
+        let registry = &self.registry;
+        let services = registry.services.clone();
+        let restart = async move |name: &str| {
+            if let Ok(Err(error)) = services.ask(RestartService { name: name.to_owned() }).await {
+                tracing::error!("{error}");
+            }
+        };
+        let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into());
+        actix_rt::spawn(departures::follow(common.clone(), None, restart));
+        let launch = LaunchThread::start_with(launcher, logs)?;
+        registry.facts.refusals().open(policies, launch.logs().clone());
+        let links = supervise_services(
+            &registry.restarts,
+            registry.clone(),
+            roster,
+            &launch,
+            &self.console,
+            self.escalate(),
+        );
+        let roster = Arc::new(Roster { plans: roster.plans.clone(), refused: roster.refused.clone() });
+        self.start("services", &registry.services, move |it| {
+            ServicesActor::new(it.registry, Arc::clone(&roster), launch.clone(), Arc::clone(&links))
+        });
+        Ok(common)
+    }
+
+    /// What this node's guardian keeps, and the socket at which this user asks for it.
+    pub fn serve_guardian(&self, uid: u32) {
+        let Self { volume, record, registry, console, .. } = self.clone();
+        let held = HeldShares::new(volume, record, registry, console);
+        actix_rt::spawn(held.clone().follow_volume());
+        let limit = orama_protocol::guardian_store::LINE_LIMIT_BYTES;
+        match AgentSocket::bind(&self.run.join(GUARDIAN_SOCKET), uid) {
+            Ok(socket) => {
+                drop(actix_rt::spawn(socket.serve(limit, async move |line| held.answer_line(line).await)))
+            }
+            Err(error) => self.registry.facts.raise_alarm(&orama_actors::describe(&error)),
+        }
+    }
+
+    /// Those that do the work of enrollment, mesh and volume.
+    pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
+        let registry = &self.registry;
+        self.start("wg", &registry.wg, |it| WgActor::new(it.mesh, it.console));
+        let settings = UnlockSettings { guardian_port, owner: enroll.owner };
+        self.start("unlock", &registry.unlock, move |it| {
+            UnlockActor::new(it.registry, it.volume, it.console, settings)
+        });
+        let settings = CustodySettings::new(guardian_port);
+        self.start("custody", &registry.custody, move |it| {
+            CustodyActor::new(it.registry, it.record, it.console, settings)
+        });
+        let settings = Arc::new(enroll);
+        self.start("enroll", &registry.enroll, move |it| {
+            EnrollActor::new(it.registry, Arc::clone(&settings), it.console).in_overlay(network)
+        });
+    }
+
+    /// Last, because its first act needs all the others.
+    pub fn boot(self, log: AgentLog) {
+        actix_rt::spawn(kept::keep(
+            log,
+            self.registry.facts.clone(),
+            self.volume.root().join(AGENT_DIRECTORY),
+        ));
+        self.start("boot", &self.registry.boot, |it| {
+            BootActor::new(it.registry, it.volume, it.console, it.power)
+        });
+    }
+}

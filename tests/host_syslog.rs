@@ -1,0 +1,98 @@
+//! Logs are shipped: to a real rsyslogd, in the clear and by TLS, across its restart; and in the form of Loki's push API.
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use actix_web::{App, HttpResponse, HttpServer, web};
+use orama_actors::facts::{Facts, Identity};
+use orama_actors::service::log::Logs;
+use orama_agent::agent_log::AgentLog;
+use serde_json::{Value, json};
+
+/// Gives the way to write to a service's log.
+fn node(folder: &Path, config: &str) -> impl Fn(&str, &str) + use<> {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let (logs, own, facts) = (Logs::at(folder), AgentLog::default(), Facts::default());
+    own.push("booted".into());
+    orama_agent::shipping::start(toml::from_str(config).unwrap(), &logs, own, facts.clone());
+    facts.set_identity(Identity { node_id: "node-7".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
+    facts.set_volume_ready(true);
+    move |service, text| logs.write(service, &logs.open(service).unwrap(), text.as_bytes()).unwrap()
+}
+
+struct Rsyslog(Child);
+
+impl Drop for Rsyslog {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[actix_web::test]
+async fn rsyslog_gets_the_lines_of_the_named_profiles_also_after_it_was_away() {
+    for tls in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, at) = (|name| folder.path().join(name), folder.path().display());
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        std::fs::write(path("crt"), made.cert.pem()).unwrap();
+        std::fs::write(path("key"), made.signing_key.serialize_pem()).unwrap();
+        let (driver, to) = match tls {
+            true => (
+                r#"StreamDriver.Name="ossl" StreamDriver.Mode="1" StreamDriver.AuthMode="anon""#,
+                format!("url = 'tls://127.0.0.1:{port}'\nca = {:?}", made.cert.pem()),
+            ),
+            false => ("", format!("url = 'tcp://127.0.0.1:{port}'")),
+        };
+        let config = format!(
+            r#"global(DefaultNetstreamDriverCertFile="{at}/crt" DefaultNetstreamDriverKeyFile="{at}/key")
+            module(load="imtcp" {driver})
+            template(name="fields" type="string" string="%hostname%|%app-name%|%msg%\n")
+            ruleset(name="nodes") {{ action(type="omfile" file="{at}/heard" template="fields") }}
+            input(type="imtcp" address="127.0.0.1" port="{port}" ruleset="nodes")"#
+        );
+        std::fs::write(path("conf"), config).unwrap();
+        let write = node(folder.path(), &format!("{to}\nservices = ['agent', 'db']"));
+        let mut expected = String::new();
+        for more in ["node-7|agent|booted\n", ""] {
+            write("private", "not this\n");
+            write("db", "in two ");
+            write("db", "writes: é\n");
+            expected += &format!("node-7|db|in two writes: é\n{more}");
+            tokio::time::sleep(Duration::from_millis(1500)).await;
+            let _running = Rsyslog(
+                Command::new("/usr/sbin/rsyslogd")
+                    .args(["-n", "-iNONE", "-f"])
+                    .arg(path("conf"))
+                    .spawn()
+                    .unwrap(),
+            );
+            let heard = || std::fs::read_to_string(path("heard")).unwrap_or_default();
+            for _ in (0..300).take_while(|_| heard() != expected) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            assert_eq!(heard(), expected, "TLS: {tls}");
+        }
+    }
+}
+
+#[actix_web::test]
+async fn a_push_that_loki_cannot_take_comes_again() {
+    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+    let push = move |body: web::Json<Value>| {
+        let _ = tell.send(body.0);
+        HttpResponse::ServiceUnavailable()
+    };
+    let server = HttpServer::new(move || App::new().route("/push", web::post().to(push.clone())));
+    let server = server.workers(1).bind("127.0.0.1:0").unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    node(folder.path(), &format!("url = 'http://{}/push'", server.addrs()[0]))("db", "a line\n");
+    actix_rt::spawn(server.run());
+    for _ in 0..2 {
+        let body = tokio::time::timeout(Duration::from_secs(30), told.recv()).await.unwrap().unwrap();
+        assert_eq!(body["streams"][1]["stream"], json!({ "node": "node-7", "service": "db" }));
+        assert_eq!(body["streams"][1]["values"][0][1], "a line");
+    }
+}
