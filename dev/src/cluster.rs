@@ -61,7 +61,7 @@ pub async fn up(nodes: u8, mut place: Place) -> Result<ExitCode, Failure> {
             place.gateway()
         );
         println!(
-            "agents      http://{}:9998 and up (token in {folder}/machine-1/mounted/agent/)",
+            "agents      http://{}:9998 and up (token in {folder}/machine-1/mounted/agent/agent.token)",
             place.address(2)
         );
         std::future::pending().await

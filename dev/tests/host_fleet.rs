@@ -61,7 +61,7 @@ fn answers_are_as_described(cluster: &Cluster) {
         assert!(operation["summary"].is_string(), "{route:?}");
         let done = &operation["responses"]["200"]["content"]["application/json"]["schema"];
         if route.method == "GET" && !done.is_null() {
-            let names_node = operation["parameters"].to_string().contains("wg_ip");
+            let names_node = operation["parameters"].to_string().contains("node_id");
             let query = if names_node { format!("?wg_ip={}", cluster.address(2)) } else { String::new() };
             let answer: Value =
                 serde_json::from_str(&cluster.curl(&format!("{}{query}", route.path), None)).unwrap();
@@ -151,8 +151,7 @@ fn a_gateway_is_taken_over_and_built_anew() {
     // Nobody verifies between the order and its removal: the nodes heard of it by themselves.
     cluster.orama("operator key add thief --role own");
     let head = cluster.column("SELECT hash FROM audit ORDER BY number DESC").remove(0);
-    let knows = || cluster.read("machine-1/mounted/agent/audit-head").contains(&head);
-    (0..300).take_while(|_| !knows()).for_each(|_| std::thread::sleep(Duration::from_millis(100)));
+    until(|| cluster.read("machine-1/mounted/agent/audit-head").contains(&head));
     cluster.registry().execute_batch("UPDATE audit SET what = replace(what, 'thief', 'alice')").unwrap();
     cluster.fails("audit verify", "was changed or removed");
     let mut head = Head::default();
@@ -172,7 +171,7 @@ fn a_gateway_is_taken_over_and_built_anew() {
     assert!(!cluster.path("gateway/recovery").exists());
     // The operator's copy.
     fs::rename(cluster.path("lost/admin.key"), cluster.path("gateway/admin.key")).unwrap();
-    cluster.start();
+    cluster.start(3);
     assert!(
         !cluster.path("gateway/restore.json").exists()
             && !cluster.orama("operator key list").contains("thief")
@@ -182,13 +181,37 @@ fn a_gateway_is_taken_over_and_built_anew() {
     cluster.orama("audit verify --accept");
     cluster.orama("audit verify");
 
-    cluster.registry().execute_batch("DELETE FROM wireguard_peers WHERE role = 'agent'").unwrap();
-    cluster.fails("node status berlin", "no node");
-    cluster.orama("cluster restore backup --yes");
-    cluster.orama("node status berlin");
+    a_stale_backup_cuts_nobody_off(&mut cluster);
     cluster.orama("unpack backup --into opened");
     assert!(
         cluster.read("opened/recovery/a.toml") == "sealed"
             && cluster.read("opened/audit.jsonl").contains("berlin")
     );
+}
+
+fn a_stale_backup_cuts_nobody_off(cluster: &mut Cluster) {
+    cluster.stop();
+    cluster.start(4);
+    let [revoked, new] = [4, 5].map(|last| cluster.address(last));
+    cluster.orama(&format!("node revoke {revoked} --yes"));
+    let peers = || cluster.json("node status berlin")["wireguard"].to_string();
+    until(|| !peers().contains(&revoked));
+    cluster.orama("cluster backup --registry-only --output newer");
+    cluster.registry().execute_batch("DELETE FROM wireguard_peers WHERE role = 'agent'; DELETE FROM former_nodes; DELETE FROM expelled").unwrap();
+    cluster.orama("cluster restore backup --yes");
+    until(|| {
+        cluster.orama("status").contains(&format!("{new} joined later; node-{revoked} left or was revoked"))
+    });
+    cluster.fails("node invite", "may be out of date");
+    assert!(peers().contains(&new) && !peers().contains(&revoked));
+    cluster.orama("cluster restore newer --yes");
+    until(|| !cluster.orama("status").contains("restored"));
+    cluster.orama(&format!("node status {new}"));
+}
+
+#[track_caller]
+fn until(holds: impl Fn() -> bool) {
+    let waited =
+        (0..240).take_while(|_| !holds()).inspect(|_| std::thread::sleep(Duration::from_millis(250)));
+    assert!(waited.count() < 240, "not within a minute");
 }

@@ -59,7 +59,11 @@ fn testify(
         write_atomically(&folder.join(FILE), &text, 0o600).map_err(io::Error::other)?;
     }
     if now.rewrites > kept.rewrites {
-        tracing::warn!("the gateway's audit log no longer has entry {} as it was", kept.head.number);
+        tracing::warn!(
+            "the gateway's audit log no longer has entry {} with hash {}",
+            kept.head.number,
+            kept.head.hash
+        );
     }
     let seal = |challenge: &String| {
         let own = PrivateKey::from_base64(state.wireguard.private_key.expose()).ok()?;

@@ -233,7 +233,7 @@ impl House {
     }
 
     async fn tail(&self, name: &str, lines: usize) -> Result<String, TailError> {
-        self.registry.services.ask(TailLog { name: name.into(), lines }).await.unwrap()
+        self.registry.services.ask(TailLog { timestamps: false, name: name.into(), lines }).await.unwrap()
     }
 
     async fn stop_all(&self) {

@@ -74,6 +74,13 @@ impl Logs {
     /// Appends what a service says now. Blocks.
     pub fn write(&self, service: &str, file: &Mutex<LogFile>, bytes: &[u8]) -> io::Result<()> {
         self.0.tap.get().inspect(|tap| tap(service, bytes));
+        // No service dates its own lines.
+        let bytes = match bytes.contains(&(STAMP as u8)) {
+            true => {
+                &bytes.iter().map(|byte| if *byte == STAMP as u8 { b'?' } else { *byte }).collect::<Vec<_>>()
+            }
+            false => bytes,
+        };
         let mut file = lock(file);
         let unfinished = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|_| file.in_line);
         let (rest, lines) = bytes.split_at(unfinished.map_or(0, <[u8]>::len));

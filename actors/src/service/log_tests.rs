@@ -68,4 +68,6 @@ fn every_line_has_its_time_for_who_asks() {
     let lines = text.lines().map(|line| line.split_once(' ').unwrap());
     let lines: Vec<_> = lines.map(|(time, line)| (time.parse::<jiff::Timestamp>().is_ok(), line)).collect();
     assert_eq!(lines, [(true, "two"), (true, "three")]);
+    logs.write("a", &file, b"\x1e2000-01-01T00:00:00.000Z old\n").unwrap();
+    assert!(!tail(&path, 1, true).unwrap().starts_with("2000"));
 }

@@ -64,12 +64,13 @@ pub fn run(command: AuditCommand, gateway: &Gateway, output: &Output) -> Result<
 }
 
 pub fn export(gateway: &Gateway, output: &Output) -> Result<String, Failure> {
-    Ok(all(gateway, output)?.iter().map(|entry| format!("{}\n", json!(entry))).collect())
+    Ok(behind(vec![], gateway, output)?.iter().map(|entry| format!("{}\n", json!(entry))).collect())
 }
 
-fn all(gateway: &Gateway, output: &Output) -> Result<Vec<Entry>, Failure> {
+/// These, and all that follow them.
+fn behind(mut all: Vec<Entry>, gateway: &Gateway, output: &Output) -> Result<Vec<Entry>, Failure> {
     let last = |entries: &[Entry]| entries.last().map_or(0, |entry| entry.number);
-    let (mut all, end) = (Vec::new(), last(&gateway.read::<AuditPage>(AUDIT_PATH, READING)?.entries));
+    let end = last(&gateway.read::<AuditPage>(AUDIT_PATH, READING)?.entries);
     for _ in 0..PAGES_MAX {
         output.bar(all.len(), end as usize, "entries");
         let AuditPage { entries } = gateway.read(&format!("{AUDIT_PATH}?after={}", last(&all)), READING)?;

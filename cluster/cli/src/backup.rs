@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use orama_protocol::backup::{
     BACKUP_PATH, Backup, BackupRequest, CERTIFICATE_FILE, CONFIG_FILE, DUMP_FILE, Dump, KEY_FILE,
-    RESTORE_PATH,
+    RESTORE_PATH, RESUME_PATH,
 };
 use orama_wallet::archive::Files;
 use serde_json::json;
@@ -27,6 +27,8 @@ pub enum ClusterCommand {
     Backup(BackupArgs),
     /// Builds a gateway from a backup.
     Restore(RestoreArgs),
+    /// Goes on with a restored registry although `orama status` says that it is out of date.
+    Resume(Consent),
 }
 
 #[derive(Args)]
@@ -64,6 +66,15 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
     match command {
         ClusterCommand::Backup(args) => back_up(&args, &connection.with_key()?, output),
         ClusterCommand::Restore(args) => restore(&args, connection, output),
+        ClusterCommand::Resume(consent) => {
+            consent.ask("nodes that joined after the backup are cut off and may never open again, and those that were revoked since are let in")?;
+            let body = connection
+                .with_key()?
+                .post(RESUME_PATH, &json!({}))
+                .map_err(|error| error.into_failure("cannot resume"))?;
+            output.pass(&body, || "the restored registry leads the cluster now".into());
+            Ok(())
+        }
     }
 }
 
@@ -77,7 +88,13 @@ fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     if let Some(wallet) = wallet {
         // So it is known now that it opens, and not on the day when it is needed.
         let mut files = archive::open(&sealed, &wallet)?;
-        files.insert("audit.jsonl".into(), audit::export(gateway, output)?.into());
+        files.retain(|name, _| [DUMP_FILE, CONFIG_FILE, CERTIFICATE_FILE, KEY_FILE].contains(&&**name));
+        dump_in(&files)
+            .ok_or_else(|| Failure::new(Exit::Failed, "there is no registry in what the gateway sent"))?;
+        match audit::export(gateway, output) {
+            Ok(log) => drop(files.insert("audit.jsonl".into(), log.into())),
+            Err(failure) => output.progress(&format!("going on without the audit log: {}", failure.what())),
+        }
         let mut kept: Vec<_> = args.with.iter().map(|path| ("with", path.clone())).collect();
         for folder in ["nodes", "recovery"] {
             let entries = config_folder()?.join(folder).read_dir().into_iter().flatten().flatten();
@@ -107,8 +124,7 @@ fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<(), 
 
 fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let mut files = archive::open(&archive::read(&args.file)?, &Wallet::find(&args.wallet)?)?;
-    let dump = files.get(DUMP_FILE).and_then(|text| serde_json::from_str::<Dump>(text).ok());
-    let dump = dump.ok_or_else(|| {
+    let dump = dump_in(&files).ok_or_else(|| {
         Failure::new(Exit::Usage, format!("{} is no backup", args.file.display()))
             .next("`orama unpack` opens a bundle")
     })?;
@@ -140,6 +156,10 @@ fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     };
     output.answer(&json!({ "status": "restored", "next": said }), &said);
     Ok(())
+}
+
+fn dump_in(files: &Files) -> Option<Dump> {
+    serde_json::from_str(files.get(DUMP_FILE)?).ok()
 }
 
 /// The old configuration, with store and certificate in this folder.

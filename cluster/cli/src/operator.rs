@@ -24,8 +24,9 @@ pub enum OperatorCommand {
 #[derive(Subcommand)]
 pub enum KeyCommand {
     /// Makes a key for a person or a program, and prints it. The gateway keeps its digest only.
+    #[command(visible_alias = "add")]
     Create {
-        /// Whose it is; stands in the gateway's log beside every order.
+        /// Whose it is; stands in the audit log beside every order.
         #[arg(value_name = "NAME")]
         name: String,
         /// What it is good for.

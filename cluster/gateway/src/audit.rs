@@ -105,7 +105,7 @@ pub async fn tell(
     challenge: Option<String>,
 ) -> Option<Testimony> {
     let telling = async {
-        let mut advance = Advance::default();
+        let (mut advance, mut stalls) = (Advance::default(), 3_u8);
         loop {
             let asked = Advance { challenge: challenge.clone(), ..advance };
             let reply = agents
@@ -115,6 +115,13 @@ pub async fn tell(
             let mut said: Testimony = serde_json::from_slice(&reply.body).ok()?;
             said.sealed.take_if(|sealed| sealed.len() > SEALED_BYTES);
             let head = said.head.clone();
+            // One that does not move on would have us read the log for as long as it likes.
+            if asked.anew.as_ref().map_or(asked.after.number + asked.digests.len() as u64, |anew| anew.number)
+                > head.number
+            {
+                stalls = stalls.checked_sub(1)?;
+            }
+            stalls = stalls.checked_sub(asked.anew.is_some().into())?;
             match store(state, move |state| behind(state, head)).await.ok()? {
                 Some(next) => advance = next,
                 None => return Some(said),

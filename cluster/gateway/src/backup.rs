@@ -47,6 +47,8 @@ pub fn before(state: &State, release: &Release) -> Result<(), SqlError> {
     }
     let Some(backup) = make(state)? else { return Ok(()) };
     let path = state.config.data_folder().join(BEFORE_UPDATE);
+    // This release may be the fix for one that damaged the registry.
+    let _none_yet = std::fs::rename(&path, path.with_extension("backup.1"));
     data_folder::write_atomically(&path, backup.archive.as_bytes(), 0o600).map_err(failed)?;
     state.registry.set_update_backup(&release.sha256, &backup)
 }

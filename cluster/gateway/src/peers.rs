@@ -5,6 +5,7 @@ mod book;
 mod cluster;
 mod interface;
 mod list;
+mod restored;
 mod whereabouts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::peers::{CustodyStatus, Endpoints, PeerEndpoint, PeerList};
 
 use crate::agent::{Agents, Ask};
+use crate::api::store;
 use crate::leave;
 use crate::look;
 use crate::mesh::{MeshError, OwnInterface};
@@ -118,6 +120,11 @@ async fn round(state: &Arc<State>, agents: &Agents, memory: &mut Memory) -> Resu
     let book = &mut memory.book;
     let read = state.blocking(Cluster::read).await.map_err(|error| error.to_string())?;
     let cluster = read.map_err(|error| error.to_string())?;
+    // Behind the nodes, which may have been restored this moment.
+    if store(state, |state| state.registry.restored()).await.map_err(|error| error.to_string())?.is_some() {
+        *book = Book::default();
+        return restored::compare(state, agents, &cluster).await.map_err(|error| error.to_string());
+    }
     state.visits.keep_only(&cluster.nodes);
     state.rollout.keep_only(&cluster.nodes);
     let known = cluster.agents().map(|node| (node.node_id.as_str(), node.confirmed_at.is_some()));

@@ -141,6 +141,9 @@ async fn round(state: &Arc<State>, agents: &Agents) -> Result<(), String> {
     }
     let survey = guard::survey(state, agents, None).await.map_err(|error| error.to_string())?;
     let taken = state.blocking(move |state| {
+        if state.registry.restored()?.is_some() {
+            return Ok(vec![]);
+        }
         backup::before(state, &plan.candidates[0].1)?;
         let at = (now(), Instant::now());
         let (taken, waiting) = take(&state.registry, &state.departures, plan, revision, &survey, at)?;

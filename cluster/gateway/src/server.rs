@@ -176,6 +176,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         alarmed: Default::default(),
         auditing: Default::default(),
         audited: Default::default(),
+        rejected: Default::default(),
         counters: Default::default(),
         finishing: Default::default(),
         config,

@@ -1,6 +1,8 @@
 //! What all requests share, and the one way to blocking work. Handlers get it as `web::Data<Arc<State>>`'s inner Arc.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use actix_web::web;
 use orama_http::Connections;
@@ -51,6 +53,8 @@ pub struct State {
     pub auditing: tokio::sync::Mutex<()>,
     /// Wakes whoever tells the nodes that it has.
     pub audited: tokio::sync::Notify,
+    /// When an order that its role does not allow was last written there, by operator.
+    pub rejected: tokio::sync::Mutex<BTreeMap<String, Instant>>,
     pub counters: Counters,
     /// Held while a node is removed.
     pub finishing: tokio::sync::Mutex<()>,

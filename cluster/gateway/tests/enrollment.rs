@@ -70,9 +70,9 @@ async fn a_node_is_enrolled_from_hello_to_confirmed() {
 
     // A second enrollment: neither the invite nor the code is good for another.
     let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
-    assert_eq!((status.as_u16(), body), (401, json!({ "error": "the invite token was already used" })));
+    assert_eq!((status.as_u16(), &body["error"]), (401, &json!("the invite token was already used")));
     let (status, body) = gateway.enroll(CODE, &gateway.invite().await, "203.0.113.7").await;
-    assert_eq!((status.as_u16(), body), (404, json!({ "error": "no node is waiting with this code" })));
+    assert_eq!((status.as_u16(), &body["error"]), (404, &json!("no node is waiting with this code")));
 
     // The next node gets the next address and knows the first one.
     let mut next = FakeNode::waiting(&gateway, "ZZZZ2345", 2).await;
@@ -183,7 +183,7 @@ async fn wrong_expired_used_and_contradicting_invites() {
         (expired.expose(), "the invite token has expired"),
     ] {
         let (status, body) = gateway.enroll(CODE, invite, "203.0.113.7").await;
-        assert_eq!((status.as_u16(), body), (401, json!({ "error": why })));
+        assert_eq!((status.as_u16(), &body["error"]), (401, &json!(why)));
     }
 
     let invite = gateway.invite().await;

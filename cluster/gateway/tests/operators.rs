@@ -196,7 +196,7 @@ async fn the_agents_answers_are_passed_through() {
     agent.answers(400, *br#"{"error":"not now"}"#);
     let command = json!({ "action": "restart", "service": "rqlite", "more": 1 });
     let (status, body) = gateway.post(&format!("/v1/node/command?node_id={node_id}"), command.clone()).await;
-    assert_eq!((status.as_u16(), body), (400, json!({ "error": "not now" })));
+    assert_eq!((status.as_u16(), &body["error"]), (400, &json!("not now")));
     let [[method, path, authorization, sent]] = agent.heard().try_into().unwrap();
     assert_eq!(
         [method, path, authorization],

@@ -9,6 +9,7 @@ use crate::Redacted;
 
 pub const BACKUP_PATH: &str = "/v1/cluster/backup";
 pub const RESTORE_PATH: &str = "/v1/cluster/restore";
+pub const RESUME_PATH: &str = "/v1/cluster/resume";
 /// The file with the [`Dump`]. A gateway that finds it beside its store takes it in, and removes it.
 pub const DUMP_FILE: &str = "restore.json";
 /// Only in the backup of a gateway on a host.

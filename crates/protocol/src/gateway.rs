@@ -388,6 +388,9 @@ pub struct FleetReport {
     /// The gateways' public name, when less than a sixth of its certificate's life is left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiring_certificate: Option<String>,
+    /// Why a registry that was restored from a backup tells the nodes nothing yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<String>,
 }
 
 /// Something that does not mend itself.

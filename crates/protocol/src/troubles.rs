@@ -13,6 +13,8 @@ pub enum Kind {
     /// Somebody asks for a key from where it is not expected.
     Key,
     UpdateStopped,
+    /// The registry is from a backup, and the nodes know other members.
+    Restored,
     /// Too few guardians answer for its key.
     Locked,
     Unwell,
@@ -25,9 +27,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Key,
         Self::UpdateStopped,
+        Self::Restored,
         Self::Locked,
         Self::Unwell,
         Self::Scarce,
@@ -45,6 +48,7 @@ impl Kind {
         match self {
             Self::Key => "key",
             Self::UpdateStopped => "update-stopped",
+            Self::Restored => "restored",
             Self::Locked => "locked",
             Self::Unwell => "unwell",
             Self::Scarce => "scarce",
@@ -64,6 +68,12 @@ impl Kind {
             Self::UpdateStopped => (
                 format!("the update to {of} was stopped"),
                 "see `orama node update` for the nodes that fell back, and what they said last",
+            ),
+            Self::Restored => (
+                format!(
+                    "joining, leaving and updates wait, as the restored registry may be out of date: {of}"
+                ),
+                "restore a newer backup; or revoke again who was revoked, then `orama cluster resume`",
             ),
             Self::Locked => (
                 format!("too few guardians answer for the key of {of}"),
@@ -131,8 +141,13 @@ pub fn of(report: &FleetReport) -> Troubles {
         .iter()
         .filter(|node| fell_back(report, node))
         .map(|node| (Kind::RolledBack, &node.node_id));
-    let others =
-        unwell.chain(fell).chain(keys).chain(full).chain(name).map(|(kind, node_id)| (kind, node_id.clone()));
+    let others = unwell
+        .chain(report.restored.iter().map(|why| (Kind::Restored, why)))
+        .chain(fell)
+        .chain(keys)
+        .chain(full)
+        .chain(name)
+        .map(|(kind, node_id)| (kind, node_id.clone()));
     report.alarms.iter().map(of_alarm).chain(others).collect()
 }
 

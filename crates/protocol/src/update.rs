@@ -171,7 +171,7 @@ mod tests {
         let status: UpdateStatus = serde_json::from_str(r#"{"state":"dreaming","more":1}"#).unwrap();
         assert_eq!(status.state, UpdateState::Unknown);
         let order: UpdateRequest = serde_json::from_str(r#"{"order":"check","version":""}"#).unwrap();
-        assert_eq!(order, UpdateRequest { order: UpdateOrder::Check, version: None });
+        assert_eq!(order, UpdateRequest { signature: None, order: UpdateOrder::Check, version: None });
         assert!(serde_json::from_str::<UpdateRequest>(r#"{"order":"erase"}"#).is_err());
     }
 }

@@ -34,12 +34,12 @@ impl Cluster {
             fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).expect(name);
         }
         let mut cluster = Self { folder, network, up: None };
-        cluster.start();
+        cluster.start(3);
         cluster
     }
 
-    pub fn start(&mut self) {
-        let mut up = self.command(&format!("dev up --folder . --network {}", self.network));
+    pub fn start(&mut self, nodes: u8) {
+        let mut up = self.command(&format!("dev up --nodes {nodes} --folder . --network {}", self.network));
         let up = self.up.insert(up.stdout(Stdio::piped()).spawn().unwrap());
         let mut lines = BufReader::new(up.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
         assert!(lines.next().unwrap().starts_with("DEVELOPMENT CLUSTER"));

@@ -1,7 +1,8 @@
 //! `orama audit verify` believes nothing that the gateway says. Each node vouches with its WireGuard key, for this run only; whose keys
 //! count, the owner's admissions say, and what this machine saw the last time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use clap::Args;
 use orama_mesh::PrivateKey;
@@ -35,8 +36,20 @@ struct Known {
     head: Head,
     /// By WireGuard key.
     rewrites: BTreeMap<String, u64>,
-    /// The keys of the first run. Later ones would let a gateway add witnesses of its own until they are the most.
-    pinned: Vec<String>,
+    /// The keys of the first run, and those that the owner admitted. Others would let a gateway add witnesses of its own until they are the most.
+    pinned: BTreeSet<String>,
+}
+
+impl Known {
+    fn read(file: &Path) -> Result<Self, Failure> {
+        if !file.exists() {
+            return Ok(Self::default());
+        }
+        serde_json::from_str(&archive::read(file)?).map_err(|error| {
+            Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display()))
+                .next("delete it to begin anew")
+        })
+    }
 }
 
 /// By WireGuard key: the node's id, and what it says.
@@ -45,9 +58,11 @@ type Words = BTreeMap<String, (String, Witnessed)>;
 pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let challenge = PrivateKey::generate();
     let path = format!("{WITNESSES_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
-    // First, so that no node is ahead of the entries.
+    // What was in the log before the nodes were asked, they must vouch for.
+    let mut entries = super::behind(vec![], gateway, output)?;
+    let due = entries.len() as u64;
     let Witnesses { nodes } = gateway.read(&path, "cannot ask the nodes")?;
-    let entries = super::all(gateway, output)?;
+    entries = super::behind(entries, gateway, output)?;
     let mut words = Words::new();
     for node in &nodes {
         let id = printable(&node.node_id, 64);
@@ -57,34 +72,30 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         }
     }
     let file = config_folder()?.join("audit").join(gateway.cluster_name());
-    let rewrites = || words.iter().map(|(key, (_, word))| (key.clone(), word.rewrites)).collect();
-    let mut known = if file.exists() && !args.accept {
-        serde_json::from_str(&archive::read(&file)?)
-            .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display())))?
-    } else {
-        if args.owner.is_none() {
-            output.progress(
-                "taking the nodes' keys from the gateway; later runs on this machine check against them",
-            );
-        }
-        let pinned = nodes.iter().map(|node| node.public_key.clone()).collect();
-        Known {
-            rewrites: if args.accept { rewrites() } else { BTreeMap::new() },
-            pinned,
-            head: Head::default(),
-        }
-    };
-    let vouched = judge(&entries, &words, &known).map_err(|why| {
+    let mut known = Known::read(&file)?;
+    if known.pinned.is_empty() || args.accept {
+        output.progress(&format!(
+            "the gateway names {} nodes: check that these are all; later runs on this machine expect them",
+            nodes.len()
+        ));
+        (known.head, known.pinned) =
+            (Head::default(), nodes.iter().map(|node| node.public_key.clone()).collect());
+    }
+    for key in known.pinned.iter().filter(|_| args.accept) {
+        let count = known.rewrites.entry(key.clone()).or_default();
+        // One that is down hears of the new log later.
+        *count = words.get(key).map_or(*count + 1, |(_, word)| word.rewrites);
+    }
+    let vouch = judge(&entries, due, &words, &known).map_err(|why| {
         Failure::new(Exit::Failed, format!("cannot trust the audit log: {why}"))
             .next("if nodes are down, try again later; after a restore, give --accept; otherwise treat the gateway as taken over")
     })?;
     known.head = entries.last().map(Entry::head).unwrap_or_default();
+    known.pinned.extend(words.keys().filter(|_| args.owner.is_some()).cloned());
     write_private(&file, json!(known).to_string().as_bytes())?;
-    let json = json!({ "head": known.head, "vouched_up_to": vouched, "witnesses": words.len(), "nodes": nodes.len() });
+    let json = json!({ "head": known.head, "vouched_up_to": due, "witnesses": vouch, "nodes": nodes.len() });
     let said = format!(
-        "the chain of {} entries is whole; {} of {} nodes vouch for it up to entry {vouched}",
-        entries.len(),
-        words.len(),
+        "the audit log is intact up to entry {due}: {vouch} nodes that this machine knows vouch for it, of {}",
         nodes.len()
     );
     output.answer(&json, &said);
@@ -112,8 +123,8 @@ fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Resul
     opened().ok_or("its answer is forged or replayed")
 }
 
-/// Gives the last entry that all who answered vouch for.
-fn judge(entries: &[Entry], words: &Words, known: &Known) -> Result<u64, String> {
+/// Gives how many known nodes vouch for the first `due` entries.
+fn judge(entries: &[Entry], due: u64, words: &Words, known: &Known) -> Result<usize, String> {
     let mut heads = vec![Head::default()];
     for (before, entry) in entries.iter().enumerate() {
         heads.push(heads[before].next(&entry.digest()));
@@ -131,14 +142,18 @@ fn judge(entries: &[Entry], words: &Words, known: &Known) -> Result<u64, String>
         }
     }
     // One that was off could have been told anything.
-    let answer = known.pinned.iter().filter(|key| words.contains_key(*key)).count();
+    let answer = known
+        .pinned
+        .iter()
+        .filter(|key| words.get(*key).is_some_and(|(_, word)| word.head.number >= due))
+        .count();
     if 2 * answer <= known.pinned.len() {
         return Err(format!(
             "only {answer} of the {} nodes that this machine knows vouch for it",
             known.pinned.len()
         ));
     }
-    Ok(words.values().map(|(_, word)| word.head.number).min().unwrap_or(0))
+    Ok(answer)
 }
 
 #[cfg(test)]
@@ -158,6 +173,9 @@ mod tests {
         assert!(word(&witness, &now, None).is_err() && word(&witness, &then, Some(owner)).is_err());
         let known = Known { pinned: ["a", "b", "c"].map(String::from).into(), ..Known::default() };
         let words = |keys: &str| keys.split(' ').map(|key| (key.into(), Default::default())).collect();
-        assert!(judge(&[], &words("a b"), &known).is_ok() && judge(&[], &words("a x y z"), &known).is_err());
+        assert!(
+            judge(&[], 0, &words("a b"), &known).is_ok() && judge(&[], 0, &words("a x y z"), &known).is_err()
+        );
+        assert!(judge(&[], 1, &words("a b c"), &known).is_err(), "it was kept from the nodes");
     }
 }

@@ -59,9 +59,11 @@ impl LogsArgs {
         let timestamps = if several || self.since.is_some() { "&timestamps=true" } else { "" };
         let path = format!("/v1/node/logs?{}{service}&lines={lines}{timestamps}", node.query());
         let mut logs: Logs = gateway::decode(&path, &gateway.get(&path).map_err(failed)?).map_err(failed)?;
-        let wanted =
-            |line: &&str| time(line) >= self.since && self.grep.iter().all(|text| line.contains(text));
         for lines in logs.values_mut() {
+            // An older agent dates nothing: better all lines than none.
+            let since = self.since.filter(|_| lines.lines().any(|line| time(line).is_some()));
+            let wanted =
+                |line: &&str| time(line) >= since && self.grep.iter().all(|text| line.contains(text));
             *lines = lines.lines().filter(wanted).fold(String::new(), |all, line| all + line + "\n");
         }
         Ok(logs)

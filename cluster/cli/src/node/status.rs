@@ -190,6 +190,7 @@ mod tests {
             detail: detail.into(),
         };
         Status {
+            boot_id: String::new(),
             node_id: Some("node-10.0.0.4".into()),
             version: "1.2.3".into(),
             phase: "waiting-for-peers".into(),

@@ -1,5 +1,6 @@
 //! Who may call: the operator's key in front of every operator route.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,9 @@ use crate::token;
 
 /// How long a connection stays out of reach of strangers after it showed a credential: longer than any request takes.
 const PROTECTED: Duration = Duration::from_secs(120);
+
+/// In the audit log, of one operator: a key that may only read must not be able to fill the registry.
+const REJECTIONS_APART: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -73,8 +77,12 @@ pub async fn admit(
     let Err(error) = permit(operator, needed) else {
         return audit::begin(request, operator.name.clone(), what).await;
     };
-    // Or a key that may only read could fill the registry.
-    if !state(request)?.failures.record(peer(request), Instant::now()) {
+    tracing::warn!(operator = operator.name, order = what, "rejected an order that the role does not allow");
+    let noted = |last: &mut BTreeMap<String, Instant>| {
+        last.retain(|_, at| at.elapsed() < REJECTIONS_APART);
+        !last.contains_key(&operator.name) && last.insert(operator.name.clone(), Instant::now()).is_none()
+    };
+    if noted(&mut *state(request)?.rejected.lock().await) {
         audit::begin(request, operator.name.clone(), what).await?.end(error.status, None).await;
     }
     Err(error)

@@ -43,3 +43,23 @@ pub async fn restore(
     state.membership.notify_one();
     Ok(HttpResponse::Ok().json(CommandResponse { status: "restored".into() }))
 }
+
+pub async fn resume(
+    _: request::NoQuery,
+    state: web::Data<State>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
+    store(&state, |state| state.registry.set_restored(None)).await?;
+    state.membership.notify_one();
+    Ok(HttpResponse::Ok().json(CommandResponse { status: "resumed".into() }))
+}
+
+/// For orders that need to know every member: an address that looks free may be taken, a guardian that looks idle needed.
+pub async fn refuse_while_behind(state: &std::sync::Arc<State>) -> Result<(), ApiError> {
+    let Some(why) = store(state, |state| state.registry.restored()).await? else { return Ok(()) };
+    Err(ApiError::new(
+        StatusCode::CONFLICT,
+        format!("the restored registry may be out of date: {why}; see `orama status`"),
+    ))
+}

@@ -35,7 +35,7 @@ pub async fn report(
 }
 
 pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetReport, ApiError> {
-    let Read { nodes, failures, leaving, last, labels, names } = store(state, Read::all).await?;
+    let Read { nodes, failures, leaving, last, labels, names, restored } = store(state, Read::all).await?;
 
     let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
     let asked = nodes.iter().cloned().map(|node| async move {
@@ -90,13 +90,20 @@ pub(crate) async fn read(state: &Arc<State>, agents: &Agents) -> Result<FleetRep
     let alarms = alarms::all(state, &nodes);
     let rollout = state.mesh.is_some().then(|| state.rollout.report());
     let expiring_certificate = state.certificate.get().and_then(|shown| shown.certificates.expiring(now()));
-    Ok(FleetReport { at: rfc3339(now()), nodes: reports, alarms, rollout, expiring_certificate })
+    Ok(FleetReport { at: rfc3339(now()), nodes: reports, alarms, rollout, expiring_certificate, restored })
 }
 
 /// Without the nodes, of which a stolen one would take its time to answer.
 pub(crate) async fn alarms_only(state: &Arc<State>) -> Result<FleetReport, ApiError> {
     let alarms = alarms::all(state, &store(state, |state| state.registry.nodes()).await?);
-    Ok(FleetReport { at: rfc3339(now()), nodes: vec![], alarms, rollout: None, expiring_certificate: None })
+    Ok(FleetReport {
+        at: rfc3339(now()),
+        nodes: vec![],
+        alarms,
+        rollout: None,
+        expiring_certificate: None,
+        restored: None,
+    })
 }
 
 /// What the store knows, in one go.
@@ -106,6 +113,7 @@ struct Read {
     leaving: BTreeSet<String>,
     last: Custodies,
     labels: BTreeMap<String, Vec<String>>,
+    restored: Option<String>,
     names: BTreeMap<String, String>,
 }
 
@@ -118,6 +126,7 @@ impl Read {
             last: state.registry.custody_seen()?,
             labels: state.registry.labels()?,
             names: state.registry.names()?,
+            restored: state.registry.restored()?,
         })
     }
 }

@@ -29,6 +29,7 @@ pub async fn create(
             format!("created_by is longer than {CREATED_BY_LIMIT_CHARS} characters or not printable");
         return Err(ApiError::bad_request(message));
     }
+    super::backup::refuse_while_behind(&state).await?;
     let token = token::generate().map_err(|error| ApiError::internal(&error))?;
     let digest = token::digest(&token);
     let now = now();

@@ -32,6 +32,9 @@ pub async fn order(
     let asked: LeaveRequest = request::json(&request::body(payload).await?)?;
     let node = node::find_any(&state, Some(asked.node_id), None).await?;
     let state = state.into_inner();
+    if !asked.force {
+        super::backup::refuse_while_behind(&state).await?;
+    }
     let begun = leaving(&state, &node).await?.is_some();
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);

@@ -23,22 +23,26 @@ const NODE_ID_LIMIT_CHARS: usize = 64;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("required" = ["node_id"]))]
 pub(super) struct NodeQuery {
-    /// Exactly one of this and `wg_ip`.
-    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
+    /// `wg_ip=ADDRESS` is taken in its place, too.
+    #[schemars(pattern("^[A-Za-z0-9.-]{1,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     pub node_id: Option<String>,
+    #[schemars(skip)]
     #[serde(default, deserialize_with = "empty_is_absent")]
     pub wg_ip: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("required" = ["node_id"]))]
 pub(super) struct RefusalsQuery {
-    /// Exactly one of this and `wg_ip`.
-    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
+    /// `wg_ip=ADDRESS` is taken in its place, too.
+    #[schemars(pattern("^[A-Za-z0-9.-]{1,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     node_id: Option<String>,
+    #[schemars(skip)]
     #[serde(default, deserialize_with = "empty_is_absent")]
     wg_ip: Option<String>,
     #[schemars(pattern("^[a-z0-9-]{0,32}$"))]
@@ -48,11 +52,13 @@ pub(super) struct RefusalsQuery {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("required" = ["node_id"]))]
 pub(super) struct LogsQuery {
-    /// Exactly one of this and `wg_ip`.
-    #[schemars(pattern("^[A-Za-z0-9.-]{0,64}$"))]
+    /// `wg_ip=ADDRESS` is taken in its place, too.
+    #[schemars(pattern("^[A-Za-z0-9.-]{1,64}$"))]
     #[serde(default, deserialize_with = "empty_is_absent")]
     node_id: Option<String>,
+    #[schemars(skip)]
     #[serde(default, deserialize_with = "empty_is_absent")]
     wg_ip: Option<String>,
     #[schemars(pattern("^[a-z0-9-]{0,32}$"))]

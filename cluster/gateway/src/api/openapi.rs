@@ -52,13 +52,13 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
         "responses": { "default": { "description": "Rejected, or failed", "content": problem } },
     });
     let done =
-        |media: &str, schema| json!({ "description": "Done", "content": { media: { "schema": schema } } });
+        |schema| json!({ "description": "Done", "content": { "application/json": { "schema": schema } } });
     let answers: Vec<_> = route.answers.iter().map(|answer| answer(types)).collect();
     let (status, answer) = match (&answers[..], route.media) {
         ([], []) => ("101", json!({ "description": "A WebSocket" })),
-        ([], [media, ..]) => ("200", done(media, json!({ "type": "string" }))),
-        ([only], _) => ("200", done("application/json", json!(only))),
-        (several, _) => ("2XX", done("application/json", json!({ "anyOf": several }))),
+        ([], [media, ..]) => ("200", json!({ "description": "Done", "content": { *media: {} } })),
+        ([only], _) => ("200", done(json!(only))),
+        (several, _) => ("2XX", done(json!({ "anyOf": several }))),
     };
     operation["responses"][status] = answer;
     if let [body] = route.body {

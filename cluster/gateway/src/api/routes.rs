@@ -7,12 +7,11 @@ use actix_web::http::Method;
 use actix_web::web;
 use orama_protocol::agent::{CommandRequest, CommandResponse, Status};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
-use orama_protocol::backup::{BACKUP_PATH, Backup, BackupRequest, Dump, RESTORE_PATH};
+use orama_protocol::backup::{BACKUP_PATH, Backup, BackupRequest, Dump, RESTORE_PATH, RESUME_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
 use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout};
 use orama_protocol::refusals::Refusals;
-use orama_protocol::update::UpdateRequest;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::node::{LogsQuery, NodeQuery, RefusalsQuery};
@@ -121,6 +120,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST BACKUP_PATH, OPERATE, backup::take(BackupRequest) -> [Backup];
     /// Fill a registry that has lost its nodes
     POST RESTORE_PATH, OWN, backup::restore(Dump) -> [CommandResponse];
+    /// Go on with a restored registry although the nodes know other members
+    POST RESUME_PATH, OWN, backup::resume(Object) -> [CommandResponse];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
     /// List operators' wallets
@@ -154,7 +155,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Server-sent events: verdict, trouble, over, audit
     GET "/v1/fleet/events", READ, events::of_fleet() -> [] "text/event-stream";
     /// Pause or resume updates, or one release
-    POST "/v1/fleet/update", OPERATE, update::rollout(UpdateRequest) -> [RolloutReport];
+    POST "/v1/fleet/update", OPERATE, update::rollout(update::RolloutRequest) -> [RolloutReport];
     /// This description
     GET "/v1/openapi.json", Access::Anyone, openapi::show() -> [Object];
 };

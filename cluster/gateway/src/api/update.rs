@@ -85,13 +85,21 @@ async fn ready(
     Ok(release)
 }
 
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+pub struct RolloutRequest {
+    #[schemars(with = "String", extend("enum" = ["pause", "resume"]))]
+    order: UpdateOrder,
+    #[serde(default, deserialize_with = "orama_protocol::empty_is_absent")]
+    version: Option<String>,
+}
+
 /// Pauses the reboots of all nodes or ends the pause; with a version it stops that release or goes on with it.
 pub async fn rollout(
     _: request::NoQuery,
     state: web::Data<State>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let UpdateRequest { order, version, .. } = request::json(&request::body(payload).await?)?;
+    let RolloutRequest { order, version } = request::json(&request::body(payload).await?)?;
     let paused = match order {
         UpdateOrder::Pause => true,
         UpdateOrder::Resume => false,

@@ -79,17 +79,42 @@ impl Registry {
             Some(Cell::Integer(number)) => (*number).into(),
             Some(Cell::Text(text)) => text.expose().into(),
         };
-        // With any node this row is there twice, and nothing is written.
-        let guard = "INSERT INTO peers_revision SELECT 1, 0 FROM wireguard_peers WHERE role = 'agent'";
-        let mut statements = vec![Statement { sql: guard, values: vec![] }];
+        let first = [
+            // A newer backup replaces one that has not led the cluster yet.
+            "DELETE FROM wireguard_peers WHERE EXISTS (SELECT 1 FROM settings WHERE name = 'restored')",
+            // With any node this row is there twice, and nothing is written.
+            "INSERT INTO peers_revision SELECT 1, 0 FROM wireguard_peers WHERE role = 'agent'",
+            "DELETE FROM invite_tokens",
+            "DELETE FROM operator_keys",
+            "DELETE FROM operator_wallets",
+        ];
+        let mut statements = Vec::from(first.map(|sql| Statement { sql, values: vec![] }));
         for (name, _, sql) in TABLES {
             let rows = dump.tables.get(*name).into_iter().flatten();
             statements.extend(rows.map(|row| Statement { sql, values: row.iter().map(value).collect() }));
         }
+        let unchecked = "INSERT OR REPLACE INTO settings VALUES ('restored', 'the nodes were not asked yet')";
+        statements.push(Statement { sql: unchecked, values: vec![] });
         match self.sql.execute(&statements) {
-            Err(SqlError::Constraint(_)) => Err(RestoreError::InUse),
+            Err(SqlError::Constraint(why)) if why.contains("peers_revision") => Err(RestoreError::InUse),
             written => Ok(written.map(drop)?),
         }
+    }
+
+    /// Why what was restored is not told to the nodes yet.
+    pub fn restored(&self) -> Result<Option<String>, SqlError> {
+        self.setting("restored")
+    }
+
+    /// None: it is from now on.
+    pub fn set_restored(&self, why: Option<&str>) -> Result<(), SqlError> {
+        match why {
+            Some(why) => {
+                self.execute("UPDATE settings SET value = ? WHERE name = 'restored'", vec![why.into()])
+            }
+            None => self.execute("DELETE FROM settings WHERE name = 'restored'", vec![]),
+        }
+        .map(drop)
     }
 
     /// With the release that it was made before.

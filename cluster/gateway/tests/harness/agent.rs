@@ -47,7 +47,13 @@ impl FakeAgent {
     }
 
     pub fn heard(&self) -> Vec<[String; 4]> {
-        std::mem::take(&mut *self.heard.lock().unwrap())
+        // That comes by itself, some time after each order.
+        self.heard
+            .lock()
+            .unwrap()
+            .drain(..)
+            .filter(|[_, path, ..]| path != orama_protocol::audit::WITNESS_PATH)
+            .collect()
     }
 
     pub async fn stop(&self) {

@@ -261,6 +261,9 @@ where
     S: futures_util::Stream<Item = Result<actix_web::web::Bytes, awc::error::PayloadError>> + Unpin,
 {
     let status = response.status();
+    if response.headers().get("content-type").is_some_and(|kind| kind == "text/event-stream") {
+        return (status, "it does not end".into());
+    }
     let body = response.body().limit(4 << 20).await.unwrap();
     let text = String::from_utf8_lossy(&body).into_owned();
     (status, serde_json::from_slice(&body).unwrap_or(Value::String(text)))
