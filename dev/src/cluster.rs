@@ -50,7 +50,13 @@ pub async fn up(nodes: u8, mut place: Place) -> Result<ExitCode, Failure> {
         for number in 1..=nodes {
             start_node(&place, number).await?;
         }
-        until(async || orama(&place, &["monitor", "report"]).await).await?;
+        // Not `monitor report`, which also fails when this machine's disk is rather full.
+        until(async || {
+            let status = orama(&place, &["status"]).await?;
+            let healthy = status.split(' ').next().and_then(|count| count.parse().ok());
+            if healthy >= Some(nodes) { Ok(()) } else { Err(status.into()) }
+        })
+        .await?;
         println!(
             "{nodes} nodes are up after {:.1} s; Ctrl-C ends them. In another terminal:\n",
             began.elapsed().as_secs_f64()
