@@ -338,6 +338,8 @@ async fn an_orderly_reboot_is_announced_and_a_running_node_is_seen() {
     while node.registry.facts.custody().is_none() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+    // What the node sends right after its boot must have arrived: a sign of life behind the announcement takes that back.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     let order = orama_actors::boot::ShutDown { exit: Exit::Reboot, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();
     node.wait_for(Phase::Rebooting, SOON).await;
