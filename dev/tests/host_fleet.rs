@@ -172,6 +172,7 @@ fn a_gateway_is_taken_over_and_built_anew() {
     // The operator's copy.
     fs::rename(cluster.path("lost/admin.key"), cluster.path("gateway/admin.key")).unwrap();
     cluster.start(3);
+    until(|| !cluster.orama("status").contains("restored"));
     assert!(
         !cluster.path("gateway/restore.json").exists()
             && !cluster.orama("operator key list").contains("thief")
