@@ -123,7 +123,7 @@ async fn round(state: &Arc<State>, agents: &Agents, memory: &mut Memory) -> Resu
     // Behind the nodes, which may have been restored this moment.
     if store(state, |state| state.registry.restored()).await.map_err(|error| error.to_string())?.is_some() {
         *book = Book::default();
-        return restored::compare(state, agents, &cluster).await.map_err(|error| error.to_string());
+        return restored::compare(state, agents).await.map_err(|error| error.to_string());
     }
     state.visits.keep_only(&cluster.nodes);
     state.rollout.keep_only(&cluster.nodes);

@@ -17,7 +17,9 @@ use crate::state::State;
 const NAMED: usize = 10;
 
 /// Notes how they differ, or that they do not.
-pub async fn compare(state: &Arc<State>, agents: &Agents, cluster: &Cluster) -> Result<(), ApiError> {
+pub async fn compare(state: &Arc<State>, agents: &Agents) -> Result<(), ApiError> {
+    // Anew: what the round read may be the empty registry from before the restore, with which nobody disagrees.
+    let cluster = store(state, Cluster::read).await?;
     let mut no_members = store(state, |state| state.registry.operator_addresses()).await?;
     no_members.extend([state.config.overlay.address, state.config.overlay.network.operators()]);
     let looks = join_all(cluster.agents().map(|node| look::agent(agents, node, VISIT_LIMIT))).await;
