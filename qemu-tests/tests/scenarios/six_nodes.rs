@@ -2,9 +2,7 @@
 //! other's keys and have one database, one gateway and each other's names. The first and another die, the first is replaced, one
 //! leaves, and all lose power at once. Everything is real, and nobody opens a node after the first minutes.
 
-#[path = "six_nodes/cluster.rs"]
 mod cluster;
-#[path = "six_nodes/header.rs"]
 mod header;
 
 use std::collections::BTreeSet;

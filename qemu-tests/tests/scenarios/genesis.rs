@@ -1,7 +1,6 @@
 //! The first node of a cluster: no gateway anywhere. Its owner's wallet enrolls it, it waits for the wallet after each
 //! boot, and whoever is not the owner, or repeats what the owner said, opens nothing.
 
-#[path = "genesis/owner.rs"]
 mod owner;
 
 use std::time::Duration;

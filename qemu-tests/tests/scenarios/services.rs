@@ -10,7 +10,6 @@ use qemu_tests::artifacts::Image;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{Enrolled, Scenario};
 
-#[path = "services/load.rs"]
 mod load;
 
 use load::Node;
