@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const UNSAFE_FILES: [&str; 22] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
-    "cluster/gateway/tests/program.rs",       // hands that descriptor to the program under test
+    "cluster/gateway/tests/gateway/program.rs", // hands that descriptor to the program under test
     "cluster/cli/hostile/calls.rs",           // calls that must not work in a sandbox
     "cluster/cli/hostile/files.rs",           // getppid and a signal, as above
     "crates/initramfs/src/dm.rs",             // device-mapper ioctls

@@ -1,0 +1,13 @@
+//! The actors together as a node, without root: a directory volume and real guardians on loopback addresses.
+
+mod custody;
+mod enrollment;
+mod held;
+mod leaving;
+mod newcomers;
+mod owner_opens;
+mod recovery_key;
+mod sealed_push;
+mod supervision;
+mod support;
+mod unlocking;

@@ -1,0 +1,63 @@
+//! As many members as a cluster can have: each of them hears of a new one within seconds, and the gateway stays small.
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::harness::member::Member;
+use crate::harness::node::AGENT_TOKEN;
+use crate::harness::{FakeNode, Gateway, eventually};
+
+/// With the gateway's three guardians and the one that joins: 250.
+const NODES: std::ops::RangeInclusive<u8> = 2..=250;
+const GUARDIANS: std::ops::Range<u8> = 11..14;
+const REACHED_WITHIN: Duration = Duration::from_secs(10);
+const MEMORY_LIMIT_KIB: u64 = 60 * 1024;
+
+#[actix_web::test]
+async fn each_of_250_members_hears_of_a_new_one_within_seconds() {
+    let mut gateway = Gateway::start().await;
+    gateway.stop().await;
+    let mut members = Vec::new();
+    for last in NODES.filter(|last| !GUARDIANS.contains(last)) {
+        gateway.add_node(last, AGENT_TOKEN);
+        members.push(Member::start(gateway.overlay(last), gateway.config.agent.port).await);
+    }
+    gateway.run().await;
+    let all_know = async |count: usize| {
+        let knows = |member: &Member| member.last_list().is_some_and(|list| list.peers.len() >= count);
+        members.iter().all(knows).then_some(())
+    };
+    // The others, the guardians and the gateway's host.
+    let others = members.len() - 1 + GUARDIANS.len() + 1;
+    eventually("everybody has a list", || all_know(others)).await;
+
+    let mut node = FakeNode::waiting(&gateway, "ABCD2345", 1).await;
+    gateway.enroll_node(&mut node, "ABCD2345", "203.0.113.7").await;
+    let since = Instant::now();
+    eventually("everybody knows the new one", || all_know(others + 1)).await;
+    let reached = since.elapsed();
+    println!("{} members know a new one after {:.1} s", members.len(), reached.as_secs_f64());
+    assert!(reached < REACHED_WITHIN, "{reached:?}");
+
+    gateway.stop().await;
+    let config = gateway.folder.path().join("gateway.toml");
+    let mut program = Command::new(env!("CARGO_BIN_EXE_orama-gateway"))
+        .args(["serve", "--config"])
+        .arg(config)
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let before: Vec<usize> = members.iter().map(Member::statuses).collect();
+    let visited = async || {
+        let again = members.iter().zip(&before).all(|(member, before)| member.statuses() > *before);
+        again.then_some(())
+    };
+    eventually("the program has asked everybody", visited).await;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", program.id())).unwrap();
+    program.kill().unwrap();
+    program.wait().unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let peak: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
+    println!("a gateway of 250 took at most {peak} KiB");
+    assert!(peak < MEMORY_LIMIT_KIB, "{peak} KiB");
+}

@@ -1,0 +1,8 @@
+//! Profiles from outside: parsing, meaning, lints, the schema and the shipped files.
+
+mod directory;
+mod errors;
+mod lint;
+mod meaning;
+mod schema;
+mod shipped;

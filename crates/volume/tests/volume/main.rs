@@ -1,0 +1,8 @@
+//! The volume from outside, without root: real LUKS2 headers on files, and the stand-in.
+
+mod fixture;
+mod grow;
+mod held;
+mod luks;
+mod stand_in;
+mod vault;
