@@ -7,8 +7,15 @@ mod source;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// `package`, and whether it needs a C compiler, as in `xtask/src/image/services.rs`.
+/// `package`, and whether it needs a C compiler, as in `crates/image/src/services.rs`.
 pub fn built(module: &Path, package: &str, (cgo, tags): (bool, &str), program: PathBuf) -> PathBuf {
+    // `cargo xtask test` has compiled them for the images.
+    let compiled = std::env::var_os("ORAMA_TEST_SERVICES").unwrap_or_default();
+    let names = [program.file_name(), Path::new(package).file_name()];
+    let is_it = |path: &PathBuf| path.is_file() && names.contains(&path.file_name());
+    if let Some(found) = std::env::split_paths(&compiled).find(is_it) {
+        return found;
+    }
     let path = std::env::var("PATH").unwrap_or_default();
     // Test programs may run side by side.
     let lock = std::fs::File::create(program.with_extension("lock")).unwrap();

@@ -1,7 +1,7 @@
 //! Logs are shipped: to a real rsyslogd, in the clear and by TLS, across its restart; and in the form of Loki's push API.
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
@@ -20,6 +20,15 @@ fn node(folder: &Path, config: &str) -> impl Fn(&str, &str) + use<> {
     facts.set_identity(Identity { node_id: "node-7".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
     facts.set_volume_ready(true);
     move |service, text| logs.write(service, &logs.open(service).unwrap(), text.as_bytes()).unwrap()
+}
+
+/// From the packages that `cargo xtask setup` unpacked, or the installed one when the test is run by hand.
+fn rsyslogd() -> Command {
+    let root = PathBuf::from(std::env::var_os("ORAMA_TEST_PACKAGES").unwrap_or_else(|| "/".into()));
+    let libraries = root.join("usr/lib/x86_64-linux-gnu");
+    let mut command = Command::new(root.join("usr/sbin/rsyslogd"));
+    command.env("LD_LIBRARY_PATH", &libraries).arg("-M").arg(libraries.join("rsyslog"));
+    command
 }
 
 struct Rsyslog(Child);
@@ -61,14 +70,10 @@ async fn rsyslog_gets_the_lines_of_the_named_profiles_also_after_it_was_away() {
             write("db", "in two ");
             write("db", "writes: é\n");
             expected += &format!("node-7|db|in two writes: é\n{more}");
+            // An outage of the receiver, which must lose no line.
             tokio::time::sleep(Duration::from_millis(1500)).await;
-            let _running = Rsyslog(
-                Command::new("/usr/sbin/rsyslogd")
-                    .args(["-n", "-iNONE", "-f"])
-                    .arg(path("conf"))
-                    .spawn()
-                    .unwrap(),
-            );
+            let _running =
+                Rsyslog(rsyslogd().args(["-n", "-iNONE", "-f"]).arg(path("conf")).spawn().unwrap());
             let heard = || std::fs::read_to_string(path("heard")).unwrap_or_default();
             for _ in (0..300).take_while(|_| heard() != expected) {
                 tokio::time::sleep(Duration::from_millis(100)).await;

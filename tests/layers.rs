@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 22] = [
+const UNSAFE_FILES: [&str; 23] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
     "cluster/gateway/tests/gateway/program.rs", // hands that descriptor to the program under test
@@ -23,6 +23,7 @@ const UNSAFE_FILES: [&str; 22] = [
     "crates/sandbox/src/trial.rs",            // a traced child with made-up calls
     "crates/sandbox/src/watch/kernel.rs", // ioctls of a seccomp listener, memory of the process that waits
     "crates/volume/src/grow.rs",          // ioctls of block devices
+    "dev/src/machine/devices.rs",         // ioctls of loop devices and of ext4
     "qemu-tests/abuser/src/main.rs",      // does what no service should
     "qemu-tests/src/net.rs",              // pre_exec: children enter a namespace
     "src/pid1/memory.rs",                 // mallopt
@@ -51,7 +52,7 @@ enum Layer {
     Actors,
     Crates,
     Cluster,
-    /// qemu-tests and xtask: they look at the product from outside.
+    /// qemu-tests, tools and xtask: they look at the product from outside.
     Tools,
     /// Agent and cluster in one program. Nothing depends on it, so no image has its stand-ins.
     Dev,
@@ -104,7 +105,7 @@ fn packages() -> Vec<Package> {
             "." => Layer::Agent,
             "dev" => Layer::Dev,
             "actors" => Layer::Actors,
-            "qemu-tests" | "qemu-tests/abuser" | "xtask" => Layer::Tools,
+            "qemu-tests" | "qemu-tests/abuser" | "tools" | "xtask" => Layer::Tools,
             other if other.starts_with("crates/") => Layer::Crates,
             other if other.starts_with("cluster/") => Layer::Cluster,
             other => panic!("{other} is in no layer: ARCHITECTURE.md says which there are"),
@@ -120,7 +121,7 @@ fn packages() -> Vec<Package> {
 fn sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut folders: Vec<PathBuf> =
-        ["src", "tests", "actors", "crates", "cluster", "dev", "qemu-tests", "xtask"]
+        ["src", "tests", "actors", "crates", "cluster", "dev", "qemu-tests", "tools", "xtask"]
             .map(|name| root().join(name))
             .into();
     while let Some(folder) = folders.pop() {

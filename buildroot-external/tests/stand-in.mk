@@ -1,4 +1,4 @@
-# As much of Buildroot as our recipes use, for `cargo xtask test` (xtask/src/image/buildroot.rs). Recipes run with this machine's
+# As much of Buildroot as our recipes use, for `cargo xtask test --full` (crates/image/src/buildroot.rs). Recipes run with this machine's
 # compilers and caches on the working tree; what Buildroot's own packages would install is Debian's. Nothing is vendored.
 
 .DEFAULT_GOAL = image
@@ -79,7 +79,8 @@ skeleton:
 	install -D -t $(TARGET_DIR)/usr/lib $$(ldd /usr/sbin/cryptsetup /usr/sbin/mke2fs | awk '/=>/ { print $$3 }' | sort -u)
 	install -D $(KERNEL) $(BINARIES_DIR)/bzImage
 	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
-	cd $(OUT) && tar -cJf data.tar.xz -C / usr/lib/systemd/boot/efi && ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
+	cd $(OUT) && tar -cJf data.tar.xz -C $(BOOT_LOADER) --transform 's,^,usr/lib/systemd/boot/efi/,' systemd-bootx64.efi linuxx64.efi.stub && \
+		ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
 
 image:
 	$(foreach hook,$(TARGET_FINALIZE_HOOKS),$($(hook)))

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::{BufRead, IsTerminal, Write};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 pub fn is_root() -> bool {
     nix::unistd::geteuid().is_root()
@@ -33,6 +33,20 @@ pub fn as_root(program: &OsStr, environment: &[(&str, &OsStr)]) -> Command {
     }
     command.arg(program);
     command
+}
+
+/// The same command with the least priority.
+pub fn patient(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    command.get_current_dir().map(|folder| nice.current_dir(folder));
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
 }
 
 /// Asks on the terminal; no terminal is a no.

@@ -1,21 +1,22 @@
-//! All automation of this repository: set-up, demo, tests, image, benchmark.
-//! Owns the command line and the exit code; the work is in one module per command.
+//! The entry to all automation of this repository. Owns the command line and the exit code, and runs the tests; for an image,
+//! the demo or a benchmark it compiles the program that does the work and becomes that program.
 
 #![forbid(unsafe_code)]
 
-mod bench;
-mod demo;
-mod host;
-mod image;
-mod images;
-mod setup;
+mod chaos;
 mod test;
-mod workspace;
 
-use std::process::ExitCode;
+use std::error::Error;
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::process::{self, ExitCode};
 
 use clap::{Parser, Subcommand};
 use orama_failure::chain;
+use xtask::images::{self, Wanted};
+use xtask::setup::{self, For};
+use xtask::workspace::Workspace;
+use xtask::{build, demo};
 
 /// Builds, boots, tests and measures OramaOS.
 #[derive(Parser)]
@@ -29,23 +30,44 @@ struct Arguments {
 enum Command {
     /// Boot a node in QEMU, enroll it, reboot it and manage it through the gateway.
     Demo(demo::Arguments),
-    /// Run the tests of one tier, or of all (the default).
+    /// Run the tests that a change must pass, or with --full all of them.
     Test(test::Arguments),
-    /// Build the disk image of a node.
-    Image(Box<image::ImageArguments>),
+    /// Run a cluster of processes under a seeded schedule of faults.
+    Chaos(chaos::Arguments),
+    /// Build the disk image of a node; `cargo xtask image --help` lists the options.
+    #[command(disable_help_flag = true)]
+    Image(Forwarded),
+    /// Build images for scenarios and print their folder, the value for ORAMA_TEST_IMAGES.
+    TestImages {
+        /// Variants of `Image` in qemu-tests, such as Small.
+        #[arg(value_name = "IMAGE", required = true)]
+        images: Vec<String>,
+    },
     /// Name and install the Debian packages that the other commands need.
     Setup(setup::Arguments),
-    /// Measure.
-    Bench(bench::Arguments),
+    /// Measure; `cargo xtask bench --help` lists the benchmarks.
+    #[command(disable_help_flag = true)]
+    Bench(Forwarded),
 }
 
+/// A command line that another program parses.
+#[derive(clap::Args)]
+struct Forwarded {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+type Outcome = Result<bool, Box<dyn Error>>;
+
 fn main() -> ExitCode {
-    let outcome: Result<bool, Box<dyn std::error::Error>> = match Arguments::parse().command {
-        Command::Demo(arguments) => demo::run(&arguments).map_err(Into::into),
+    let outcome: Outcome = match Arguments::parse().command {
+        Command::Demo(arguments) => run_demo(&arguments),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
-        Command::Image(arguments) => build_image(*arguments).map(|()| true),
+        Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),
+        Command::Image(forwarded) => build_image(&forwarded.arguments),
+        Command::TestImages { images } => build_test_images(images),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),
-        Command::Bench(arguments) => bench::run(&arguments).map(|()| true).map_err(Into::into),
+        Command::Bench(forwarded) => run_bench(&forwarded.arguments),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
@@ -57,11 +79,62 @@ fn main() -> ExitCode {
     }
 }
 
-fn build_image(arguments: image::ImageArguments) -> Result<(), Box<dyn std::error::Error>> {
-    // Another build system brings its own tools, and need not run on Debian.
-    if arguments.prebuilt.system_root.is_none() {
-        setup::ensure(setup::For::Image)?;
+fn run_demo(arguments: &demo::Arguments) -> Outcome {
+    let workspace = Workspace::find()?;
+    let own = std::env::args_os().skip(1);
+    if arguments.built.is_some() {
+        return become_program(process::Command::new(build::program(&workspace, images::TOOLS)?).args(own));
     }
-    let workspace = workspace::Workspace::find()?;
-    Ok(image::run(&arguments.options(&workspace.root, &workspace.target))?)
+    println!("set-up, and the image (the first time takes minutes):");
+    setup::ensure(For::Demo)?;
+    let images = arguments.images().iter().map(|name| (*name).to_owned()).collect();
+    let built = images::build(&workspace, &Wanted { images, ..Wanted::default() })?;
+    become_program(
+        process::Command::new(built.tools).args(own).arg("--built").arg(images::folder(&workspace)),
+    )
+}
+
+fn build_image(arguments: &[OsString]) -> Outcome {
+    let has = |flag| arguments.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag));
+    // Another build system brings its own tools, and need not run on Debian.
+    if !["--system-root", "--help", "-h"].into_iter().any(has) {
+        setup::ensure(For::Image)?;
+    }
+    become_program(process::Command::new(build::program(&Workspace::find()?, "orama-image")?).args(arguments))
+}
+
+fn build_test_images(images: Vec<String>) -> Outcome {
+    setup::ensure(For::Image)?;
+    let workspace = Workspace::find()?;
+    images::build(
+        &workspace,
+        &Wanted { images: images.into_iter().collect(), processes: true, ..Wanted::default() },
+    )?;
+    println!("{}", images::folder(&workspace).display());
+    Ok(true)
+}
+
+fn run_bench(arguments: &[OsString]) -> Outcome {
+    let tools = build::program(&Workspace::find()?, images::TOOLS)?;
+    become_program(process::Command::new(tools).arg("bench").args(arguments))
+}
+
+/// Replaces this process, so that Ctrl-C and the exit code are the program's own. Returns only when that fails.
+fn become_program(command: &mut process::Command) -> Outcome {
+    let error = command.exec();
+    Err(format!("cannot start {}: {error}", command.get_program().display()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_of_other_programs_are_forwarded_unchanged() {
+        for words in [&["image", "--help"][..], &["image", "--version", "1.0.1"], &["bench", "boot", "-h"]] {
+            let parsed = Arguments::try_parse_from([&["xtask"], words].concat()).unwrap();
+            let (Command::Image(forwarded) | Command::Bench(forwarded)) = parsed.command else { panic!() };
+            assert_eq!(forwarded.arguments, words[1..]);
+        }
+    }
 }

@@ -1,10 +1,14 @@
-//! `cargo xtask setup`: names the Debian packages that are missing and installs them.
+//! `cargo xtask setup`: names the Debian packages that are missing and installs them. Those that would change the
+//! machine (upgrade its systemd, start a service) are unpacked into the target directory instead.
 //! Does not install Rust or Go: it says when they are missing.
 
 use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::host;
+use crate::workspace::{Workspace, WorkspaceError};
 
 /// A command of ours, by what it needs: each needs what those above it do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -47,7 +51,6 @@ const PACKAGES: [(For, &[&str]); 4] = [
             "qemu-utils",
             "sbsigntool",
             "squashfs-tools",
-            "systemd-boot-efi",
             "xz-utils",
             "zstd",
         ],
@@ -73,30 +76,33 @@ const PACKAGES: [(For, &[&str]); 4] = [
             "chromium-driver",  // the fleet page in a browser
             "python3-selenium", // the same
             "python3-aiosmtpd", // a mail server for alarms
-            "rsyslog-openssl",  // a receiver of logs
+            "nftables",         // network partitions
             "pebble",           // a certificate authority that speaks ACME
             "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),
-    // What ours is measured against: sandboxes, of which the last brings the newest systemd with it, updates, and a Debian.
-    (
-        For::Bench,
-        &[
-            "bubblewrap",
-            "casync",
-            "crun",
-            "mmdebstrap",
-            "ostree",
-            "runc",
-            "systemd-container",
-            "wrk",
-            "zchunk",
-        ],
-    ),
+    // What ours is measured against: sandboxes, updates, and a Debian.
+    (For::Bench, &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "wrk", "zchunk"]),
+];
+
+/// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
+const UNPACKED: [(For, &[&str]); 3] = [
+    // Installing it upgrades all of systemd to the same version.
+    (For::Image, &["systemd-boot-efi"]),
+    // A receiver of logs. Installing it enables a system service.
+    (For::Test, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
+    // systemd-nspawn. Installing it upgrades systemd too.
+    (For::Bench, &["systemd-container", "libsystemd-shared"]),
 ];
 
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
+    #[error("cannot find the workspace")]
+    Workspace(#[from] WorkspaceError),
+    #[error("cannot write {}", path.display())]
+    Write { path: PathBuf, source: std::io::Error },
+    #[error("cannot download {0}: run `sudo apt-get update`, or use --yes")]
+    Download(String),
     #[error("{tool} is missing: install it as the README says ({hint})")]
     Toolchain { tool: &'static str, hint: &'static str },
     #[error("cannot run dpkg-query; this needs Debian or a system like it")]
@@ -115,38 +121,91 @@ pub enum SetupError {
     Failed { command: String, status: std::process::ExitStatus },
 }
 
+/// The root of the packages that are unpacked and not installed. crates/image finds the boot loader there.
+pub fn unpacked_folder(workspace: &Workspace) -> PathBuf {
+    workspace.target.join("packages")
+}
+
 pub fn run(arguments: &Arguments) -> Result<(), SetupError> {
-    toolchains(arguments.command)?;
-    let missing = missing(arguments.command)?;
-    if missing.is_empty() {
+    if !supply(arguments)? {
         println!("set-up: everything is there");
-        return Ok(());
     }
-    let list = missing.join(" ");
-    println!("set-up: missing Debian packages: {list}");
-    if arguments.check {
-        return Err(SetupError::Missing(list));
-    }
-    if !host::is_root() {
-        println!("set-up: they are installed with sudo apt-get");
-    }
-    let agreed = arguments.yes || host::unattended() || host::is_root() || host::confirm("Install them now?");
-    if !agreed {
-        return Err(SetupError::Declined(list));
-    }
-    apt(&["update", "--quiet"])?;
-    let mut install = vec!["install", "--yes", "--quiet", "--no-install-recommends"];
-    install.extend(missing.iter().copied());
-    apt(&install)
+    Ok(())
 }
 
 /// The set-up that each command does first: silent when nothing is missing.
 pub fn ensure(command: For) -> Result<(), SetupError> {
-    toolchains(command)?;
-    if missing(command)?.is_empty() {
-        return Ok(());
+    supply(&Arguments { command, yes: false, check: false }).map(drop)
+}
+
+/// True when something was missing.
+fn supply(arguments: &Arguments) -> Result<bool, SetupError> {
+    toolchains(arguments.command)?;
+    let folder = unpacked_folder(&Workspace::find()?);
+    let to_install = missing(arguments.command)?;
+    let to_unpack: Vec<&str> =
+        of(&UNPACKED, arguments.command).filter(|package| !mark(&folder, package).exists()).collect();
+    let list = [&to_install[..], &to_unpack[..]].concat().join(" ");
+    if list.is_empty() {
+        return Ok(false);
     }
-    run(&Arguments { command, yes: false, check: false })
+    println!("set-up: missing Debian packages: {list}");
+    if arguments.check {
+        return Err(SetupError::Missing(list));
+    }
+    let agreed =
+        |question: &str| arguments.yes || host::unattended() || host::is_root() || host::confirm(question);
+    if !to_install.is_empty() {
+        if !agreed(&format!("Install {} with sudo apt-get?", to_install.join(" "))) {
+            return Err(SetupError::Declined(to_install.join(" ")));
+        }
+        apt(&["update", "--quiet"])?;
+        let install = ["install", "--yes", "--quiet", "--no-install-recommends", "--no-upgrade"];
+        apt(&[&install[..], &to_install].concat())?;
+    }
+    if !to_unpack.is_empty() {
+        println!("set-up: unpacking {} into {}", to_unpack.join(" "), folder.display());
+        // Downloading needs no root, but apt's lists may be absent or name versions that are gone.
+        if let Err(error) = unpack(&to_unpack, &folder) {
+            if !to_install.is_empty() {
+                return Err(error);
+            }
+            if !agreed("Refresh the package lists with sudo apt-get update?") {
+                return Err(SetupError::Download(to_unpack.join(" ")));
+            }
+            apt(&["update", "--quiet"])?;
+            unpack(&to_unpack, &folder)?;
+        }
+    }
+    Ok(true)
+}
+
+/// The file that says that a package is unpacked completely.
+fn mark(folder: &Path, package: &str) -> PathBuf {
+    folder.join("unpacked").join(package)
+}
+
+/// apt checks the archive's signature. No script of a package runs.
+fn unpack(packages: &[&str], folder: &Path) -> Result<(), SetupError> {
+    let failed = |source| SetupError::Write { path: folder.to_owned(), source };
+    let downloads = folder.join("downloads");
+    if downloads.exists() {
+        fs::remove_dir_all(&downloads).map_err(failed)?;
+    }
+    fs::create_dir_all(&downloads).and_then(|()| fs::create_dir_all(mark(folder, ""))).map_err(failed)?;
+    let mut download = Command::new("apt-get");
+    to_the_end(
+        "apt-get download",
+        download.current_dir(&downloads).args(["download", "--quiet"]).args(packages),
+    )?;
+    for file in fs::read_dir(&downloads).map_err(failed)? {
+        let file = file.map_err(failed)?.path();
+        to_the_end("dpkg-deb --extract", Command::new("dpkg-deb").arg("--extract").arg(file).arg(folder))?;
+    }
+    for package in packages {
+        fs::write(mark(folder, package), "").map_err(failed)?;
+    }
+    fs::remove_dir_all(&downloads).map_err(failed)
 }
 
 fn toolchains(command: For) -> Result<(), SetupError> {
@@ -178,8 +237,11 @@ fn missing(command: For) -> Result<Vec<&'static str>, SetupError> {
 }
 
 fn needed(command: For) -> impl Iterator<Item = &'static str> {
-    let needed = PACKAGES.iter().filter(move |(by, _)| *by <= command);
-    needed.flat_map(|(_, packages)| packages.iter().copied())
+    of(&PACKAGES, command)
+}
+
+fn of(table: &'static [(For, &[&str])], command: For) -> impl Iterator<Item = &'static str> {
+    table.iter().filter(move |(by, _)| *by <= command).flat_map(|(_, packages)| packages.iter().copied())
 }
 
 fn without_installed(needed: Vec<&'static str>, dpkg: &str) -> Vec<&'static str> {
@@ -191,12 +253,14 @@ fn without_installed(needed: Vec<&'static str>, dpkg: &str) -> Vec<&'static str>
 fn apt(arguments: &[&str]) -> Result<(), SetupError> {
     let command = format!("apt-get {}", arguments.join(" "));
     println!("set-up: {command}");
-    let status = host::as_root(OsStr::new("apt-get"), &[("DEBIAN_FRONTEND", OsStr::new("noninteractive"))])
-        .args(arguments)
-        .status()
-        .map_err(|source| SetupError::Run { command: command.clone(), source })?;
+    let environment = [("DEBIAN_FRONTEND", OsStr::new("noninteractive"))];
+    to_the_end(&command, host::as_root(OsStr::new("apt-get"), &environment).args(arguments))
+}
+
+fn to_the_end(name: &str, command: &mut Command) -> Result<(), SetupError> {
+    let status = command.status().map_err(|source| SetupError::Run { command: name.to_owned(), source })?;
     if !status.success() {
-        return Err(SetupError::Failed { command, status });
+        return Err(SetupError::Failed { command: name.to_owned(), status });
     }
     Ok(())
 }
@@ -215,6 +279,13 @@ mod tests {
         }
         assert!(needed(For::Demo).any(|package| package == "dnsmasq-base"), "for --nodes");
         assert!(needed(For::Demo).all(|package| package != "python3-venv"));
+    }
+
+    #[test]
+    fn nothing_that_changes_the_system_is_installed() {
+        for package in needed(For::Bench) {
+            assert!(!package.contains("systemd") && !package.starts_with("rsyslog"), "{package}");
+        }
     }
 
     #[test]

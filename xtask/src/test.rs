@@ -1,26 +1,33 @@
-//! `cargo xtask test`: every tier in one command, one table at the end, and a last line
-//! `N passed, N failed`. A tier that cannot run counts as failed; nothing is skipped.
+//! `cargo xtask test`: the gate, or with `--full` every test. One table at the end, what was left to `--full`, and a last line
+//! `N passed, N failed`. A tier that cannot run counts as failed; nothing is skipped silently, and nothing is retried.
 
-mod build;
 mod expected;
 mod libtest;
+pub mod scenarios;
+mod selection;
 mod side_by_side;
 mod tiers;
+mod unit;
 
 use std::time::{Duration, Instant};
 
-use crate::setup::{self, For, SetupError};
-use crate::workspace::{Workspace, WorkspaceError};
+use xtask::setup::{self, For, SetupError};
+use xtask::workspace::{Workspace, WorkspaceError};
+
+use selection::{Planned, Selection};
 
 /// How many of the slowest rows are named.
 const SLOWEST: usize = 10;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Which tier; `unit` needs no root, `host` and `vm` do.
+    /// Which tier; `unit` needs no root, the others do.
     #[arg(value_enum, default_value_t = Tier::All)]
     tier: Tier,
-    /// Only what has this in its name: rows of the closing table, or, when none has it, unit tests.
+    /// Also the long rows that the gate leaves out: QEMU scenarios with real timers, and release builds.
+    #[arg(long)]
+    full: bool,
+    /// Only the rows of this name, in the gate or not; else those with this in their name; else such unit tests.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
 }
@@ -31,14 +38,31 @@ pub enum Tier {
     Unit,
     /// As root: real sandboxes, network namespaces, userspace WireGuard.
     Host,
+    /// As root: the test images as processes in namespaces, for cluster logic.
+    Process,
     /// Real images in QEMU.
     Vm,
     /// rustfmt, clippy, and all of the above.
     All,
 }
 
+impl Tier {
+    /// As in the closing table and in expected.toml.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Unit => "unit",
+            Self::Host => "host",
+            Self::Process => "process",
+            Self::Vm => "vm",
+            Self::All => "all",
+        }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum TestError {
+    #[error(transparent)]
+    Scenario(#[from] scenarios::ScenarioError),
     #[error("cannot set up this machine")]
     Setup(#[from] SetupError),
     #[error("cannot find the workspace")]
@@ -128,16 +152,16 @@ impl Report {
     }
 
     /// The table, then the one line that scripts read. True when nothing failed and something ran.
-    fn close(&self) -> bool {
+    fn close(&self, left: &[Planned]) -> bool {
         println!(
-            "\n{:<6} {:<28} {:>7} {:>7} {:>8} {:>8}",
+            "\n{:<7} {:<28} {:>7} {:>7} {:>8} {:>8}",
             "tier", "what", "passed", "failed", "seconds", "busy"
         );
         for row in &self.rows {
             let (took, busy) = (row.took.as_secs_f64(), row.busy.as_secs_f64());
             let Count { passed, failed, .. } = row.count;
             println!(
-                "{:<6} {:<28} {passed:>7} {failed:>7} {took:>8.1} {busy:>8.1}  {}",
+                "{:<7} {:<28} {passed:>7} {failed:>7} {took:>8.1} {busy:>8.1}  {}",
                 row.tier, row.name, row.note
             );
         }
@@ -145,6 +169,13 @@ impl Report {
         println!("slowest: {}", self.slowest());
         for grown in expected::grown(&self.rows) {
             println!("grown: {grown}");
+        }
+        for tier in [Tier::Host, Tier::Process, Tier::Vm] {
+            let names: Vec<&str> =
+                left.iter().filter(|row| row.tier == tier).map(|row| row.name.as_str()).collect();
+            if !names.is_empty() {
+                println!("left to --full, {}: {}", tier.name(), names.join(", "));
+            }
         }
         let total = self.total();
         if total.ignored > 0 {
@@ -181,13 +212,14 @@ impl Report {
 pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
     setup::ensure(For::Test)?;
     let workspace = Workspace::find()?;
+    let selection = Selection::new(&workspace, arguments.tier, arguments.only.as_deref(), arguments.full)?;
     let mut report = Report::default();
-    tiers::run(
-        &workspace,
-        &tiers::Selection::new(&workspace, arguments.tier, arguments.only.as_deref()),
-        &mut report,
-    );
-    Ok(report.close())
+    tiers::run(&workspace, &selection, &selection.wanted()?, &mut report);
+    Ok(report.close(&selection.left))
+}
+
+fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 #[cfg(test)]
@@ -196,16 +228,16 @@ mod tests {
 
     #[test]
     fn a_run_without_any_test_is_not_a_success() {
-        assert!(!Report::default().close());
+        assert!(!Report::default().close(&[]));
     }
 
     #[test]
     fn one_failure_fails_the_run() {
         let mut report = Report::default();
         report.add(Row::step("unit", "a", Instant::now(), Ok(())));
-        assert!(report.close());
+        assert!(report.close(&[]));
         report.add(Row::step("unit", "b", Instant::now(), Err("no root".into())));
-        assert!(!report.close());
+        assert!(!report.close(&[]));
         assert_eq!(report.total(), Count { passed: 1, failed: 1, ignored: 0 });
     }
 }

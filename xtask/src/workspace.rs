@@ -120,8 +120,8 @@ mod tests {
         }
         for test in tests {
             assert!(
-                test.package == "qemu-tests" || test.name.starts_with("host_"),
-                "{}/{}: a test target with test = false is host_* or belongs to qemu-tests, or nothing runs it",
+                test.name == "scenarios" || test.name.starts_with("host_"),
+                "{}/{}: a test target with test = false is host_* or the scenarios, or nothing runs it",
                 test.package,
                 test.name
             );

@@ -49,11 +49,11 @@ HOST_ORAMA_AGENT_DEPENDENCIES = \
 
 define HOST_ORAMA_AGENT_BUILD_CMDS
 	cd $(@D) && $(HOST_MAKE_ENV) $(HOST_CONFIGURE_OPTS) $(HOST_PKG_CARGO_ENV) \
-		cargo build --offline --locked --package xtask
+		cargo build --offline --locked --package orama-image
 endef
 
 define HOST_ORAMA_AGENT_INSTALL_CMDS
-	$(INSTALL) -D -m 0755 $(@D)/target/debug/xtask $(HOST_DIR)/bin/orama-xtask
+	$(INSTALL) -D -m 0755 $(@D)/target/debug/orama-image $(HOST_DIR)/bin/orama-image
 	mkdir -p $(HOST_DIR)/share
 	ln -sfn $(@D) $(HOST_DIR)/share/orama
 endef

@@ -1,12 +1,12 @@
-//! What rows are expected to take, from the table beside this file: it decides what runs beside what, and which row has
-//! grown.
+//! The table beside this file: which rows are in the gate, and what each is expected to take. That decides what runs beside
+//! what, and which row has grown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-use super::Row;
+use super::{Row, Tier};
 
 /// A row that takes this much more of the whole run than it should is pointed out, per cent.
 const GROWN: f64 = 150.0;
@@ -14,9 +14,11 @@ const GROWN: f64 = 150.0;
 const WORTH_A_WORD: f64 = 10.0;
 
 /// What one row takes on an idle machine.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expected {
+    /// False when only `--full` runs it.
+    pub gate: bool,
     /// From begin to end.
     pub seconds: u32,
     /// Of a processor's time.
@@ -24,19 +26,43 @@ pub struct Expected {
     /// Measures times, or counts what the whole machine does.
     #[serde(default)]
     pub alone: bool,
+    /// The images that a scenario boots, when they are not those that its source names.
+    pub images: Option<BTreeSet<String>>,
+    /// Programs of Go services that a host test runs.
+    #[serde(default)]
+    pub services: Vec<String>,
 }
 
-static TABLE: LazyLock<BTreeMap<String, Expected>> =
+/// By tier and name.
+static TABLE: LazyLock<BTreeMap<String, BTreeMap<String, Expected>>> =
     LazyLock::new(|| toml::from_str(include_str!("expected.toml")).expect("a test reads it"));
 
+fn find(tier: &str, name: &str) -> Option<&'static Expected> {
+    TABLE.get(tier)?.get(name)
+}
+
+/// The rows that the table has for a tier.
+pub fn names(tier: Tier) -> impl Iterator<Item = &'static str> {
+    TABLE.get(tier.name()).into_iter().flat_map(|rows| rows.keys().map(String::as_str))
+}
+
 impl Expected {
-    /// A row that the table does not have is as heavy as most.
-    pub fn of(name: &str) -> Self {
-        TABLE.get(name).copied().unwrap_or(Self { seconds: 60, busy: 40, alone: false })
+    /// A row that the table does not have is in the gate, and as heavy as most.
+    pub fn of(tier: Tier, name: &str) -> Self {
+        find(tier.name(), name).cloned().unwrap_or(Self {
+            gate: true,
+            seconds: 60,
+            busy: 40,
+            ..Self::default()
+        })
+    }
+
+    pub fn of_clippy() -> Self {
+        TABLE["style"]["clippy"].clone()
     }
 
     /// How much of a processor it takes on average, per cent.
-    pub fn load(self) -> u32 {
+    pub fn load(&self) -> u32 {
         100 * self.busy / self.seconds.max(1)
     }
 }
@@ -46,7 +72,7 @@ impl Expected {
 pub fn grown(rows: &[Row]) -> Vec<String> {
     let known: Vec<(&Row, f64, f64)> = rows
         .iter()
-        .filter_map(|row| Some((row, row.busy.as_secs_f64(), f64::from(TABLE.get(&row.name)?.busy))))
+        .filter_map(|row| Some((row, row.busy.as_secs_f64(), f64::from(find(row.tier, &row.name)?.busy))))
         .collect();
     let total: f64 = known.iter().map(|(_, busy, _)| busy).sum();
     let expected_total: f64 = known.iter().map(|(_, _, expected)| expected).sum();
@@ -64,17 +90,29 @@ pub fn grown(rows: &[Row]) -> Vec<String> {
 mod tests {
     use std::time::{Duration, Instant};
 
+    use xtask::workspace::Workspace;
+
     use super::*;
-    use crate::workspace::Workspace;
+    use crate::test::scenarios;
+    use crate::test::selection::DEMOS;
 
     #[test]
-    fn the_table_has_rows_that_there_are() {
+    fn the_table_has_a_row_for_every_host_test_and_no_other() {
         let tests = Workspace::find().unwrap().separate_tests();
-        for name in TABLE.keys() {
-            let there = tests.iter().any(|test| test.name == *name)
-                || ["clippy", "demo", "demo_cluster"].contains(&name.as_str());
-            assert!(there, "expected.toml has {name}, which is no row of a run");
-        }
+        let host = tests.iter().map(|test| test.name.as_str()).filter(|name| *name != scenarios::TARGET);
+        assert_eq!(BTreeSet::from_iter(names(Tier::Host)), host.collect(), "[host] in expected.toml");
+        assert_eq!(Vec::from_iter(TABLE.keys()), ["host", "process", "style", "vm"]);
+    }
+
+    #[test]
+    fn the_table_has_a_row_for_every_scenario_and_no_other() {
+        let mut there = scenarios::all(&scenarios::target(&Workspace::find().unwrap()).unwrap());
+        there.extend(DEMOS.map(|(name, _)| name.to_owned()));
+        let rows: BTreeSet<String> = names(Tier::Process).chain(names(Tier::Vm)).map(str::to_owned).collect();
+        let never_run = Vec::from_iter(there.difference(&rows));
+        assert!(never_run.is_empty(), "no row in expected.toml, so nothing runs them: {never_run:?}");
+        let stale = Vec::from_iter(rows.difference(&there));
+        assert!(stale.is_empty(), "rows in expected.toml, but no such scenarios: {stale:?}");
     }
 
     #[test]
@@ -85,7 +123,7 @@ mod tests {
                 let busy = Duration::from_secs((times * factor * expected.busy).into());
                 Row { busy, ..Row::step("vm", name, Instant::now(), Ok(())) }
             };
-            grown(&TABLE.iter().map(row).collect::<Vec<_>>())
+            grown(&TABLE["vm"].iter().map(row).collect::<Vec<_>>())
         };
         assert_eq!(run(1, 1), [""; 0]);
         assert_eq!(run(7, 1), [""; 0]);

@@ -1,6 +1,7 @@
 //! Runs one command, hands on its output line by line and adds up libtest's summaries.
 //! Every run has a limit; what is over it is ended.
 
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, PipeReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -9,6 +10,9 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
+use xtask::build::Executable;
+use xtask::workspace::Workspace;
+use xtask::{host, setup};
 
 use super::Count;
 
@@ -19,6 +23,32 @@ pub struct Ran {
     pub note: String,
     /// Processor time of the command and of all that it waited for.
     pub busy: Duration,
+}
+
+impl Ran {
+    /// A program that ran no test has failed.
+    pub fn counted(self) -> Self {
+        if self.count == Count::default() {
+            return Self { count: failed(), note: "ran no test".into(), ..self };
+        }
+        self
+    }
+}
+
+/// A test program as root, with what such tests expect around them and the further variables.
+pub fn as_root(workspace: &Workspace, executable: &Executable, more: &[(&str, &OsStr)]) -> Command {
+    let (path, packages) = (std::env::var_os("PATH").unwrap_or_default(), setup::unpacked_folder(workspace));
+    let variables = [
+        ("CARGO_MANIFEST_DIR", executable.folder.as_os_str()),
+        ("CARGO_TARGET_DIR", workspace.target.as_os_str()),
+        ("ORAMA_TEST_PACKAGES", packages.as_os_str()),
+        ("RUST_BACKTRACE", OsStr::new("1")),
+        ("PATH", &path),
+    ];
+    let mut command = host::as_root(executable.path.as_os_str(), &[&variables, more].concat());
+    // One at a time: the tests of one row share a node, and two cores run one node well.
+    command.current_dir(&executable.folder).arg("--test-threads=1");
+    command
 }
 
 /// Runs the command to its end; `tell` gets each line that it writes.

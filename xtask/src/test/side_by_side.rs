@@ -40,6 +40,7 @@ pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, mut done: impl FnMut(Row))
 }
 
 struct Running<'scope> {
+    name: String,
     expected: Expected,
     thread: ScopedJoinHandle<'scope, Row>,
 }
@@ -47,7 +48,7 @@ struct Running<'scope> {
 impl<'scope> Running<'scope> {
     fn start<'a: 'scope>(scope: &'scope Scope<'scope, '_>, job: Job<'a>) -> Self {
         println!("-- {} begins", job.name);
-        Self { expected: job.expected, thread: scope.spawn(job.work) }
+        Self { name: job.name, expected: job.expected, thread: scope.spawn(job.work) }
     }
 }
 
@@ -60,7 +61,9 @@ fn next(jobs: &[Job<'_>], running: &[Running<'_>], room: u32) -> Option<usize> {
         return None;
     }
     let taken: u32 = running.iter().map(|row| row.expected.load()).sum();
-    jobs.iter().rposition(|job| !job.expected.alone && taken + job.expected.load() <= room)
+    // A scenario has one folder for its runs, whichever the backend.
+    let is_free = |job: &Job<'_>| !job.expected.alone && running.iter().all(|row| row.name != job.name);
+    jobs.iter().rposition(|job| is_free(job) && taken + job.expected.load() <= room)
 }
 
 #[cfg(test)]
@@ -74,7 +77,8 @@ mod tests {
     fn events(rows: &[(&'static str, Expected)], processors: usize) -> Vec<String> {
         let events = Mutex::new(Vec::new());
         let note = |what: &str, name: &str| events.lock().unwrap().push(format!("{what}{name}"));
-        let job = |&(name, expected): &(&'static str, Expected)| {
+        let job = |(name, expected): &(&'static str, Expected)| {
+            let (name, expected) = (*name, expected.clone());
             let work = move || {
                 note("+", name);
                 std::thread::sleep(3 * GLANCE);
@@ -90,7 +94,7 @@ mod tests {
     }
 
     fn row(seconds: u32, busy: u32) -> Expected {
-        Expected { seconds, busy, alone: false }
+        Expected { seconds, busy, ..Expected::default() }
     }
 
     #[test]
@@ -102,6 +106,11 @@ mod tests {
         let place = |event: &str| events.iter().position(|found| found == event).unwrap();
         assert!(place("+waits") < place("-long"), "nobody waits for one that waits: {events:?}");
         assert!(place("-long") < place("+short"), "one processor carries one that works: {events:?}");
+    }
+
+    #[test]
+    fn a_scenario_does_not_run_on_both_backends_at_once() {
+        assert_eq!(events(&[("a", row(10, 0)), ("a", row(9, 0))], 2), ["+a", "-a", "+a", "-a"]);
     }
 
     #[test]

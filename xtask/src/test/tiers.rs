@@ -1,249 +1,197 @@
-//! What each tier runs: which programs, as whom, and for how long.
+//! The order of a run, and what each tier runs: which programs, as whom, and for how long.
 
-use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::build::{self, Programs};
+use orama_failure::chain;
+use xtask::build::{self, BuildError, Executable};
+use xtask::host::patient;
+use xtask::images::{self, Built, Priority, Wanted};
+use xtask::workspace::{TestTarget, Workspace, cargo};
+
 use super::expected::Expected;
 use super::libtest::{self, Ran};
+use super::selection::{Planned, Selection, Work};
 use super::side_by_side::{self, Job};
-use super::{Count, Report, Row, Tier};
-use crate::host;
-use crate::image::patient;
-use crate::images::{self, ImagesError};
-use crate::workspace::{TestTarget, Workspace, cargo};
+use super::{Count, Report, Row, Tier, processors, scenarios, unit};
 
-/// The programs are built by then; they take a minute or two.
-const UNIT_LIMIT: Duration = Duration::from_secs(30 * 60);
-/// Without any cache it compiles all dependencies, in what time others leave it.
+/// Without any cache it checks all dependencies, in what time others leave it.
 const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
-/// The slowest host test takes about a minute.
-const HOST_LIMIT: Duration = Duration::from_secs(10 * 60);
-/// The host test that builds whole images: without any cache it compiles the agent and all services first, which took
-/// over 10 minutes on two busy cores.
-const IMAGE_TEST: (&str, Duration) = ("host_image", Duration::from_secs(40 * 60));
-/// The slowest scenario boots twenty times, at 10 s to 20 s each, and has neighbours.
-const SCENARIO_LIMIT: Duration = Duration::from_secs(30 * 60);
-/// An image with all services is built first; the story itself takes two minutes.
-const DEMO_LIMIT: Duration = Duration::from_secs(40 * 60);
-/// Package of the VM scenarios.
-const SCENARIOS: &str = "qemu-tests";
+/// No row is ended sooner, however short the table expects it to be.
+const SHORTEST_LIMIT: Duration = Duration::from_secs(10 * 60);
+/// A row is ended after this many times its expected time: machines differ in speed, and rows have neighbours.
+const LIMIT_FACTOR: u32 = 6;
+/// The host test that builds releases: without any cache it compiles the agent and all services first.
+const IMAGE_TEST: (&str, Duration) = ("host_image", Duration::from_secs(60 * 60));
+/// Tells host tests which Go services are compiled already: their paths, joined as in `PATH`.
+const SERVICES: &str = "ORAMA_TEST_SERVICES";
+/// The tests of this package run programs of others, and cargo builds a package's programs only for its own tests.
+const DEV: (&str, [&str; 3]) = ("orama-dev", ["orama", "orama-gateway", "vault-guardian"]);
 
-/// What a run is to do.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Selection {
-    rustfmt: bool,
-    clippy: bool,
-    /// Unit tests with this in their name.
-    unit: Option<String>,
-    host: Vec<TestTarget>,
-    scenarios: Vec<TestTarget>,
-    demo: bool,
-}
-
-impl Selection {
-    pub fn new(workspace: &Workspace, tier: Tier, only: Option<&str>) -> Self {
-        let wants =
-            |of: Tier, name: &str| (tier == of || tier == Tier::All) && name.contains(only.unwrap_or(""));
-        let (scenarios, host): (Vec<_>, Vec<_>) =
-            workspace.separate_tests().into_iter().partition(|target| target.package == SCENARIOS);
-        let mut selection = Self {
-            rustfmt: wants(Tier::All, "rustfmt"),
-            clippy: wants(Tier::All, "clippy"),
-            unit: None,
-            host: host.into_iter().filter(|target| wants(Tier::Host, &target.name)).collect(),
-            scenarios: scenarios.into_iter().filter(|target| wants(Tier::Vm, &target.name)).collect(),
-            demo: wants(Tier::Vm, "demo"),
-        };
-        // The name of a row is meant before a part of some unit test's name.
-        if matches!(tier, Tier::All | Tier::Unit) && (only.is_none() || selection == Self::default()) {
-            selection.unit = Some(only.unwrap_or("").to_owned());
-        }
-        selection
-    }
-}
-
-pub fn run(workspace: &Workspace, selection: &Selection, report: &mut Report) {
-    // Asked before anything is built: the file that we were started from may be replaced by a new one.
-    let xtask = std::env::current_exe().unwrap_or_default();
+pub fn run(workspace: &Workspace, selection: &Selection, wanted: &Wanted, report: &mut Report) {
     if selection.rustfmt {
         report.add(rustfmt(workspace));
     }
-    let separate = [&selection.host[..], &selection.scenarios[..]].concat();
-    let mut programs = Programs::new();
-    if selection.unit.is_some() || !separate.is_empty() {
-        let began = Instant::now();
-        let built = build::programs(workspace, selection.unit.is_some(), &separate);
-        let outcome = built.map(|built| programs = built);
-        let failed = outcome.is_err();
-        report.add(Row::step("build", "test programs", began, outcome));
-        if failed {
-            return;
-        }
+    let Some(prepared) = prepare(workspace, selection, wanted, report) else { return };
+    let can_run = |row: &&Planned| row.tier == Tier::Host || prepared.built.is_some();
+    let mut jobs = Vec::new();
+    for row in selection.rows.iter().filter(can_run) {
+        let (expected, work) = (Expected::of(row.tier, &row.name), Box::new(|| prepared.run(row)));
+        jobs.push(Job { name: row.name.clone(), expected, work });
     }
-    // Unit tests wait more than they compute, and compiling has the least priority.
-    let images = std::thread::scope(|scope| {
-        let wanted = (!selection.scenarios.is_empty()).then_some(&selection.scenarios[..]);
-        let images = wanted.map(|scenarios| scope.spawn(|| build_images(workspace, scenarios)));
-        if let Some(name) = &selection.unit {
-            report.add(unit(workspace, name));
-        }
-        let (row, folder) = images?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        report.add(row);
-        folder
-    });
-    let scenarios = if images.is_some() { &selection.scenarios[..] } else { &[] };
-    let run_in =
-        |images: Option<&Path>| Environment { programs: &programs, images: images.map(Path::to_owned) };
-    let (plain, with_images) = (run_in(None), run_in(images.as_deref()));
-    let host = selection.host.iter().map(|target| job(&target.name, || plain.run("host", target)));
-    let scenarios = scenarios.iter().map(|target| job(&target.name, || with_images.run("vm", target)));
-    let mut jobs: Vec<Job<'_>> = host.chain(scenarios).collect();
     if selection.clippy {
-        jobs.push(job("clippy", || clippy(workspace)));
+        let expected = Expected::of_clippy();
+        jobs.push(Job { name: "clippy".into(), expected, work: Box::new(|| clippy(workspace)) });
     }
-    if selection.demo {
-        jobs.push(job("demo", || demo(workspace, &xtask, "demo", &[])));
-        // Not built again: others start from the same image.
-        let built = images.iter().flat_map(|folder| ["--built".as_ref(), folder.as_os_str()]);
-        let cluster = ["--nodes", "3"].map(OsStr::new).into_iter().chain(built).collect::<Vec<_>>();
-        let xtask = &xtask;
-        jobs.push(job("demo_cluster", move || demo(workspace, xtask, "demo_cluster", &cluster)));
-    }
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    side_by_side::run(jobs, processors, |row| report.add(row));
+    side_by_side::run(jobs, processors(), |row| report.add(row));
 }
 
-fn job<'a>(name: &str, work: impl FnOnce() -> Row + Send + 'a) -> Job<'a> {
-    Job { name: name.to_owned(), expected: Expected::of(name), work: Box::new(work) }
+/// What the rows run.
+struct Prepared<'a> {
+    workspace: &'a Workspace,
+    executables: Vec<Executable>,
+    /// Images and services, when some were wanted and all could be built.
+    built: Option<Built>,
+}
+
+/// Compiles everything and runs the unit tests, which wait more than they compute, while the images are built. Gives nothing
+/// when our code does not compile.
+fn prepare<'a>(
+    workspace: &'a Workspace,
+    selection: &Selection,
+    wanted: &Wanted,
+    report: &mut Report,
+) -> Option<Prepared<'a>> {
+    let began = Instant::now();
+    let failure = |error: &dyn std::error::Error, so| format!("{}; {so}", chain(error));
+    let mut tests = || {
+        let (separate, unit) = compile(workspace, selection)?;
+        if !separate.is_empty() || !unit.is_empty() {
+            report.add(Row::step("build", "programs and tests", began, Ok(())));
+        }
+        if let Some(name) = &selection.unit {
+            report.add(unit::run(workspace, &unit, name));
+        }
+        Ok::<_, BuildError>(separate)
+    };
+    let outcome = if *wanted == Wanted::default() {
+        tests().map(|executables| (None, executables))
+    } else {
+        images::build_beside(workspace, wanted, Priority::Lowest, tests)
+            .and_then(|(built, executables)| Ok((Some(built), executables?)))
+    };
+    match outcome {
+        Ok((built, executables)) => {
+            if let Some(built) = &built {
+                let outcome = built.as_ref().map(drop).map_err(|error| failure(error, "no scenario ran"));
+                report.add(Row::step("build", "services and images", began, outcome));
+            }
+            Some(Prepared { workspace, executables, built: built.and_then(Result::ok) })
+        }
+        Err(error) => {
+            report.add(Row::step("build", "programs and tests", began, Err(failure(&error, "no test ran"))));
+            None
+        }
+    }
+}
+
+/// The test programs of the rows, and those of the unit tier.
+fn compile(
+    workspace: &Workspace,
+    selection: &Selection,
+) -> Result<(Vec<Executable>, Vec<Executable>), BuildError> {
+    let targets = selection.targets();
+    if selection.unit.is_some() || targets.iter().any(|target| target.package == DEV.0) {
+        build::programs(workspace, &DEV.1)?;
+    }
+    let separate = build::separate_tests(workspace, &targets)?;
+    Ok((separate, if selection.unit.is_some() { build::unit_tests(workspace)? } else { Vec::new() }))
+}
+
+impl Prepared<'_> {
+    fn run(&self, row: &Planned) -> Row {
+        let (tier, began, mut output) = (row.tier.name(), Instant::now(), Vec::new());
+        let command = match self.command(row) {
+            Ok(command) => command,
+            Err(reason) => return Row::step(tier, &row.name, began, Err(reason)),
+        };
+        if matches!(row.work, Work::Demo { .. }) {
+            return step(tier, &row.name, [command], limit(row));
+        }
+        let ran = libtest::run(command, limit(row), |line| output.push(line));
+        Row::new(tier, &row.name, began, ran.counted()).saying(output)
+    }
+
+    fn command(&self, row: &Planned) -> Result<Command, String> {
+        match &row.work {
+            Work::Host(target) => {
+                let services: &[PathBuf] = self.built.as_ref().map_or(&[], |built| &built.services);
+                let services = std::env::join_paths(services).map_err(|error| error.to_string())?;
+                Ok(libtest::as_root(self.workspace, self.executable(target)?, &[(SERVICES, &services)]))
+            }
+            Work::Scenario(target) => {
+                scenarios::command(self.workspace, self.executable(target)?, row.tier, &row.name, &[])
+                    .map_err(|error| chain(&error))
+            }
+            // What `cargo xtask demo` runs once it has built: clippy runs beside it and holds cargo's lock.
+            Work::Demo { nodes } => {
+                let mut command = Command::new(&self.built.as_ref().ok_or("no image was built")?.tools);
+                command.current_dir(&self.workspace.root).args(["demo", "--once", "--built"]);
+                command
+                    .arg(images::folder(self.workspace))
+                    .args(nodes.map(|nodes| format!("--nodes={nodes}")));
+                Ok(command)
+            }
+        }
+    }
+
+    fn executable(&self, target: &TestTarget) -> Result<&Executable, String> {
+        let found = self.executables.iter().find(|executable| executable.source == target.source);
+        found.ok_or_else(|| format!("cargo named no program for {}", target.name))
+    }
+}
+
+fn limit(row: &Planned) -> Duration {
+    if row.name == IMAGE_TEST.0 {
+        return IMAGE_TEST.1;
+    }
+    let expected = Duration::from_secs(Expected::of(row.tier, &row.name).seconds.into());
+    SHORTEST_LIMIT.max(LIMIT_FACTOR * expected)
 }
 
 fn rustfmt(workspace: &Workspace) -> Row {
     let mut command = cargo();
     command.current_dir(&workspace.root).args(["fmt", "--all", "--check"]);
-    step("style", "rustfmt", command, CLIPPY_LIMIT)
+    step("style", "rustfmt", [command], CLIPPY_LIMIT)
 }
 
-/// With the least priority: it compiles for minutes when there is no cache, and virtual machines leave much time.
+/// With the least priority: it works for minutes when there is no cache, and virtual machines leave much time. It has the
+/// configuration of the build, so macros and build scripts are not compiled again.
 fn clippy(workspace: &Workspace) -> Row {
-    let mut command = cargo();
-    command.current_dir(&workspace.root).args(["clippy", "--workspace", "--lib", "--bins"]);
-    let all = [workspace.tests(true), workspace.separate_tests()].concat();
-    command.args(all.iter().flat_map(|target| ["--test", &target.name]));
-    command.args(["--", "--deny", "warnings"]);
-    step("style", "clippy", patient(&command), CLIPPY_LIMIT)
+    // `--all-targets` leaves out tests with `test = false`, even when they are named beside it.
+    let separate = workspace.separate_tests().into_iter().map(|target| format!("--test={}", target.name));
+    let commands = [vec!["--all-targets".to_owned()], separate.collect()].map(|targets| {
+        patient(build::cargo(workspace, "clippy").args(targets).args([
+            "--keep-going",
+            "--",
+            "--deny",
+            "warnings",
+        ]))
+    });
+    step("style", "clippy", commands, CLIPPY_LIMIT)
 }
 
-fn unit(workspace: &Workspace, name: &str) -> Row {
-    let began = Instant::now();
-    let mut command = cargo();
-    // They wait more than they compute.
-    let threads = std::thread::available_parallelism().map_or(1, usize::from) * 2;
-    command.env("RUST_TEST_THREADS", threads.to_string());
-    command.current_dir(&workspace.root).args(["test", "--workspace", "--no-fail-fast", "--"]);
-    command.args(Some(name).filter(|name| !name.is_empty()));
-    let ran = libtest::run(command, UNIT_LIMIT, |line| println!("{line}"));
-    Row::new("unit", "cargo test", began, counted(ran))
-}
-
-/// The folder with what the scenarios boot.
-fn build_images(workspace: &Workspace, scenarios: &[TestTarget]) -> (Row, Option<PathBuf>) {
-    let began = Instant::now();
-    let (folder, outcome) = match images_of(workspace, scenarios) {
-        Ok(folder) => (Some(folder), Ok(())),
-        Err(error) => (None, Err(format!("{}, so no scenario ran", crate::chain(&error)))),
-    };
-    (Row::step("build", "images", began, outcome), folder)
-}
-
-fn images_of(workspace: &Workspace, scenarios: &[TestTarget]) -> Result<PathBuf, ImagesError> {
-    let mut wanted = Vec::new();
-    for scenario in scenarios {
-        wanted.extend(images::named_by(scenario)?);
-    }
-    images::for_tests(workspace, &wanted)
-}
-
-/// The README's first commands, as a newcomer runs them, but not through cargo: clippy runs beside it and has cargo's lock.
-fn demo(workspace: &Workspace, xtask: &Path, name: &str, more: &[&OsStr]) -> Row {
-    let mut command = Command::new(xtask);
-    command.current_dir(&workspace.root).args(["demo", "--once"]).args(more);
-    step("vm", name, command, DEMO_LIMIT)
-}
-
-/// Runs a command that counts as one test.
-fn step(tier: &'static str, name: &str, command: Command, limit: Duration) -> Row {
+/// Runs commands that together count as one test.
+fn step(tier: &'static str, name: &str, commands: impl IntoIterator<Item = Command>, limit: Duration) -> Row {
     let (began, mut output) = (Instant::now(), Vec::new());
-    let ran = libtest::run(command, limit, |line| output.push(line));
-    let count = if ran.note.is_empty() { Count { passed: 1, ..Count::default() } } else { libtest::failed() };
-    Row::new(tier, name, began, Ran { count, ..ran }).saying(output)
-}
-
-/// What test programs find around them.
-struct Environment<'a> {
-    programs: &'a Programs,
-    images: Option<PathBuf>,
-}
-
-impl Environment<'_> {
-    fn run(&self, tier: &'static str, target: &TestTarget) -> Row {
-        let (began, mut output) = (Instant::now(), Vec::new());
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut variables: Vec<(&str, &OsStr)> = vec![
-            ("CARGO_MANIFEST_DIR", target.folder.as_os_str()),
-            ("RUST_BACKTRACE", OsStr::new("1")),
-            ("PATH", &path),
-        ];
-        if let Some(images) = &self.images {
-            variables.push((qemu_tests::artifacts::VARIABLE, images.as_os_str()));
-        }
-        let mut command = host::as_root(self.programs[&target.source].as_os_str(), &variables);
-        // One at a time: the tests of one file share a node, and two cores run one node well.
-        command.current_dir(&target.folder).arg("--test-threads=1");
-        let limit = match tier {
-            "vm" => SCENARIO_LIMIT,
-            _ if target.name == IMAGE_TEST.0 => IMAGE_TEST.1,
-            _ => HOST_LIMIT,
-        };
+    let mut all = Ran { count: Count { passed: 1, ..Count::default() }, ..Ran::default() };
+    for command in commands {
         let ran = libtest::run(command, limit, |line| output.push(line));
-        Row::new(tier, &target.name, began, counted(ran)).saying(output)
+        all.busy += ran.busy;
+        if !ran.note.is_empty() {
+            (all.count, all.note) = (libtest::failed(), ran.note);
+        }
     }
-}
-
-/// A program that ran no test has failed.
-fn counted(ran: Ran) -> Ran {
-    if ran.count == Count::default() {
-        return Ran { count: libtest::failed(), note: "ran no test".into(), ..ran };
-    }
-    ran
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn selected(tier: Tier, only: Option<&str>) -> Selection {
-        Selection::new(&Workspace::find().unwrap(), tier, only)
-    }
-
-    #[test]
-    fn a_whole_run_leaves_nothing_out() {
-        let all = selected(Tier::All, None);
-        assert!(all.rustfmt && all.clippy && all.demo && all.unit.is_some());
-        assert_eq!(all.host.len() + all.scenarios.len(), Workspace::find().unwrap().separate_tests().len());
-    }
-
-    #[test]
-    fn a_name_selects_rows_and_else_unit_tests() {
-        let theft = selected(Tier::All, Some("theft"));
-        assert_eq!(theft.scenarios.len(), 1);
-        assert_eq!(theft, Selection { scenarios: theft.scenarios.clone(), ..Selection::default() });
-        let unit = Selection { unit: Some("a_header_is_cut_out".into()), ..Selection::default() };
-        assert_eq!(selected(Tier::All, Some("a_header_is_cut_out")), unit);
-        assert_eq!(selected(Tier::Unit, Some("a_header_is_cut_out")), unit);
-        assert_eq!(selected(Tier::Vm, Some("a_header_is_cut_out")), Selection::default());
-        assert_eq!(selected(Tier::Vm, Some("demo")), Selection { demo: true, ..Selection::default() });
-    }
+    Row::new(tier, name, began, all).saying(output)
 }

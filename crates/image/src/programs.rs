@@ -1,5 +1,6 @@
 //! Our own programs as static binaries. Those of a release are small, and have a target folder of their own, so
-//! that their flags do not make the rest of the workspace build again. Those for tests are plain debug builds.
+//! that their flags do not make the rest of the workspace build again. Those for tests are plain debug builds,
+//! which `cargo xtask` has compiled together with the tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +18,9 @@ const STATIC: &str = "-Ctarget-feature=+crt-static";
 const RELEASE_PROFILE: &str = "image";
 /// The program of the scenario about abuse: only images for tests can have it.
 pub const ABUSER: &str = "orama-abuser";
+
+/// Boots an image as processes; in no image itself.
+const PROCESS_BACKEND: &str = "orama-dev";
 
 /// Static programs, by package: those of an image, and the operator's command, which is released beside it.
 const PACKAGES: [&str; 5] = ["orama-agent", "orama-gateway", "vault-guardian", "orama-init", "orama"];
@@ -58,30 +62,27 @@ impl Programs {
     pub const IN_IMAGE: [&str; 4] = ["orama-agent", "orama-gateway", "vault-guardian", "orama-init"];
 }
 
-/// Builds all of them; quick when nothing changed.
+/// All of them. A release is compiled here; that is quick when nothing changed.
 pub fn build(options: &ImageOptions) -> Result<Programs, ProgramsError> {
     if let (Some(root), Some(init)) = (&options.prebuilt.system_root, &options.prebuilt.init) {
         let (agent, init) = (checked(root.join("sbin/orama-agent"))?, checked(init.clone())?);
         return Ok(Programs { agent, init, services: Vec::new(), for_hosts: Vec::new() });
     }
-    let mut packages = PACKAGES.to_vec();
     let built = match options.purpose {
-        Purpose::Release => release(options, "programs", &packages, &[])?,
-        Purpose::Test => {
-            packages.push(ABUSER);
-            let mut command = cargo();
-            command.arg("build").env("CARGO_ENCODED_RUSTFLAGS", STATIC);
-            run_cargo(&mut command, options, &packages)?;
-            options.target.join(TARGET).join("debug")
-        }
+        Purpose::Release => release(options, "programs", &PACKAGES, &[])?,
+        Purpose::Test => options.target.join(TARGET).join("debug"),
     };
     let program = |name: &str| {
         let path = checked(built.join(name))?;
         if options.purpose == Purpose::Test { stripped(&path, options) } else { Ok(path) }
     };
+    // Compiled only for the runs that need them.
+    let for_tests =
+        |name: &str| (options.purpose == Purpose::Test && built.join(name).is_file()).then(|| program(name));
     let mut services = vec![program("orama-gateway")?, program("vault-guardian")?];
-    let for_hosts = [&services[..], &[program("orama")?]].concat();
-    services.extend(packages.contains(&ABUSER).then(|| program(ABUSER)).transpose()?);
+    let mut for_hosts = [&services[..], &[program("orama")?]].concat();
+    for_hosts.extend(for_tests(PROCESS_BACKEND).transpose()?);
+    services.extend(for_tests(ABUSER).transpose()?);
     Ok(Programs { agent: program("orama-agent")?, init: program("orama-init")?, services, for_hosts })
 }
 
@@ -98,7 +99,7 @@ pub fn forget_agent(options: &ImageOptions) -> Result<(), ProgramsError> {
     command.current_dir(&options.workspace).args(["clean", "--quiet", "--package", "orama-agent"]);
     command.args(["--profile", RELEASE_PROFILE, "--target", TARGET]);
     command.env("CARGO_TARGET_DIR", options.cache_folder().join("programs"));
-    run_visibly(&command).map_err(|source| ProgramsError::Cargo { packages: vec!["orama-agent"], source })
+    run_visibly(&mut command).map_err(|source| ProgramsError::Cargo { packages: vec!["orama-agent"], source })
 }
 
 /// Compiles as a release in a folder of the cache, and gives the folder of the programs.
@@ -137,7 +138,11 @@ fn run_cargo(
 /// A copy without line numbers, which are most of a debug build.
 fn stripped(program: &Path, options: &ImageOptions) -> Result<PathBuf, ProgramsError> {
     let to = options.cache_folder().join("stripped").join(program.file_name().unwrap_or_default());
-    run(tool("install").args(["-D", "--strip"]).args([program, &to]))
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    if modified(&to).is_some_and(|time| Some(time) == modified(program)) {
+        return Ok(to);
+    }
+    run(tool("install").args(["-D", "--strip", "--preserve-timestamps"]).args([program, &to]))
         .map_err(|source| ProgramsError::Strip { path: program.into(), source })?;
     Ok(to)
 }

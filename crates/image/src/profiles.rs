@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn the_profiles_we_ship_name_seven_programs() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies");
         assert_eq!(programs(&folder).unwrap().len(), 7);
         assert!(accounts(&folder).unwrap().0.contains("\nregistry:x:1008:1008:"));
     }

@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn the_file_of_a_plain_image_passes() {
-        check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/agent.toml"), false).unwrap();
+        check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/agent.toml"), false).unwrap();
     }
 
     #[test]

@@ -13,8 +13,8 @@ const BETWEEN_BUILDS: Duration = Duration::from_millis(2100);
 
 /// Names and SHA-256 of what was built.
 fn image(out: &Path, more: &[&str]) -> BTreeMap<String, String> {
-    let status = Command::new(env!("CARGO_BIN_EXE_xtask"))
-        .args(["image", "--data-mib", "32", "--out"])
+    let status = Command::new(env!("CARGO_BIN_EXE_orama-image"))
+        .args(["--data-mib", "32", "--out"])
         .arg(out)
         .args(more)
         .status()

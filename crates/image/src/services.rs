@@ -39,7 +39,7 @@ const SERVICES: [Service; 5] = [
         module: "rqlite",
         binary: "rqlited",
         package: "github.com/rqlite/rqlite/v8/cmd/rqlited",
-        sources: &["vendor.patch"],
+        sources: &["durability.patch", "fail-stop.patch", "vendor.patch"],
         cgo: true,
         tags: "osusergo,netgo,sqlite_omit_load_extension",
         ldflags: "-s -w -buildid= -X github.com/rqlite/rqlite/v8/cmd.Version=v8.36.0 -extldflags -static",
@@ -136,7 +136,7 @@ fn compile(service: &Service, module: &Path, binary: &Path, more: &[&OsStr]) -> 
         .args(more);
     go.args(["-trimpath", "-buildvcs=false", "-tags", service.tags, "-ldflags", service.ldflags, "-o"]);
     go.arg(binary).arg(service.package);
-    run_visibly(&go).map_err(|source| ServicesError::Build { binary: service.binary, source })
+    run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary, source })
 }
 
 /// The largest service from a copy of its source, before and after a fix of three lines in the middle of it: for who measures

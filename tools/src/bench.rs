@@ -154,7 +154,7 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
 
 fn boot(runs: u32) -> Result<(), BenchError> {
     setup::ensure(For::Demo)?;
-    let built = images::for_bench(&Workspace::find()?)?;
+    let built = images::for_bench(&Workspace::find()?, Image::Shipped)?;
     if let Some(status) = again_in_user_namespace(&[])? {
         println!("(measured in a user namespace: {status})");
         return Ok(());
@@ -292,7 +292,7 @@ fn measure(
 fn as_shipped(workspace: &Workspace, arguments: &[&str]) -> std::io::Result<std::process::ExitStatus> {
     let mut command = cargo();
     command.current_dir(&workspace.root);
-    command.args(["run", "--quiet", "--release", "--package", "xtask", "--", "bench"]);
+    command.args(["run", "--quiet", "--release", "--package", "orama-tools", "--", "bench"]);
     command.args(arguments).status()
 }
 

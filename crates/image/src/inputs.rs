@@ -74,12 +74,6 @@ pub struct Prebuilt {
     pub packages: Option<PathBuf>,
 }
 
-impl Prebuilt {
-    pub(super) fn boot_loader_folder(&self) -> &Path {
-        self.boot_loader.as_deref().unwrap_or(Path::new("/usr/lib/systemd/boot/efi"))
-    }
-}
-
 /// Everything that decides an image.
 #[derive(Debug, Clone)]
 pub struct ImageOptions {
@@ -179,6 +173,13 @@ impl ImageOptions {
         self.target.join("image/cache")
     }
 
+    /// The one that was given, or Debian's: as `cargo xtask setup` unpacked it, or else as it is installed.
+    pub(super) fn boot_loader_folder(&self) -> PathBuf {
+        const DEBIAN: &str = "usr/lib/systemd/boot/efi";
+        let unpacked = || Some(self.target.join("packages").join(DEBIAN)).filter(|folder| folder.is_dir());
+        self.prebuilt.boot_loader.clone().or_else(unpacked).unwrap_or_else(|| Path::new("/").join(DEBIAN))
+    }
+
     pub(super) fn agent_toml_file(&self) -> PathBuf {
         self.agent_toml.clone().unwrap_or_else(|| self.workspace.join("image/agent.toml"))
     }
@@ -223,7 +224,7 @@ mod tests {
     use super::*;
 
     fn workspace() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
     }
 
     fn with_version(version: &str) -> Result<(), InputsError> {

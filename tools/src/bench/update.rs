@@ -81,7 +81,7 @@ pub fn run(arguments: &Arguments) -> Result<(), UpdateError> {
     }
     setup::ensure(For::Bench)?;
     busy();
-    let options = images::for_demo(&workspace)?.options;
+    let options = images::for_bench(&workspace, qemu_tests::artifacts::Image::Node)?.options;
     let [before, after] = image::fix_for_bench(&workspace.root, &workspace.target)?;
     let folder = workspace.target.join("bench-update");
     remove(&folder)?;

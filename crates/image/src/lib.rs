@@ -2,6 +2,8 @@
 //! byte for byte the same from the same inputs. This file is the order of the steps and what they share;
 //! it does not know how any of them works.
 
+#![forbid(unsafe_code)]
+
 mod agent_toml;
 mod backports;
 pub mod buildroot;
@@ -20,7 +22,9 @@ mod secure_boot;
 mod services;
 pub mod tool;
 mod uki;
+mod workspace;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,11 +35,11 @@ use orama_slots::disk::BootDisk;
 pub use backports::{BackportsError, mirror};
 pub use disk::Sectors;
 pub use inputs::{ImageArguments, ImageOptions};
-pub use kernel::Flavour;
+pub use kernel::{Flavour, source as kernel_source};
 pub use manifest::Artifact;
 pub use programs::Purpose;
 pub use secure_boot::Signer;
-pub use tool::patient;
+pub use workspace::{Folders, FoldersError};
 
 /// Every time stamp in an image: 2026-01-01T00:00:00Z, in seconds since 1970.
 const BUILD_TIME: u64 = 1_767_225_600;
@@ -201,7 +205,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         cmdline: &cmdline,
         kernel,
         initrd: &initrd,
-        boot_loader: options.prebuilt.boot_loader_folder(),
+        boot_loader: &options.boot_loader_folder(),
     };
     let uki = out.join(format!("oramaos-{}.efi", options.version));
     uki::make(&parts, &work, &uki)?;
@@ -221,7 +225,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         uki: &uki,
         data_mib: options.data_mib,
         sectors: options.sectors,
-        boot_loader: options.prebuilt.boot_loader_folder(),
+        boot_loader: &options.boot_loader_folder(),
         secure_boot: options.secure_boot.as_ref().map(|signer| (signer, &*work)),
     };
     disk::make(&contents, &disk)?;
@@ -267,6 +271,21 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     Ok(image)
 }
 
+/// The programs that the profiles of an image name.
+pub fn programs_of(options: &ImageOptions) -> Result<BTreeSet<String>, ImageError> {
+    Ok(profiles::programs(&options.policies_folder())?)
+}
+
+/// Compiles those of these programs that are Go services, as an image would, and gives their paths. Needs none of our own
+/// programs, so it can run while they are compiled.
+pub fn build_services(
+    workspace: &Path,
+    target: &Path,
+    programs: &BTreeSet<String>,
+) -> Result<Vec<PathBuf>, ImageError> {
+    Ok(services::build(workspace, &target.join("image/cache"), programs)?)
+}
+
 /// A service's program before and after a small fix; see [`services::before_and_after_a_fix`].
 pub fn fix_for_bench(workspace: &Path, target: &Path) -> Result<[PathBuf; 2], ImageError> {
     Ok(services::before_and_after_a_fix(workspace, &target.join("image/cache"))?)
@@ -284,7 +303,7 @@ pub fn partitions_for_bench(image: &Image, folder: &Path) -> Result<BootDisk, Im
 
 /// One service's program, built as for an image.
 pub fn service_for_bench(workspace: &Path, target: &Path, binary: &str) -> Result<PathBuf, ImageError> {
-    let built = services::build(workspace, &target.join("image/cache"), &[binary.to_owned()].into())?;
+    let built = build_services(workspace, target, &[binary.to_owned()].into())?;
     built.into_iter().next().ok_or_else(|| ImageError::Folder {
         path: workspace.join("services"),
         source: io::Error::other(format!("no service has a program `{binary}`")),

@@ -76,8 +76,8 @@ fn build(text: &str) -> Built {
     };
     initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, false, &at("initrd")).unwrap();
     let cmdline = format!("orama.verity={}", verified.root_hash);
-    let prebuilt = super::inputs::Prebuilt::default();
-    let boot_loader = prebuilt.boot_loader_folder();
+    let folders = super::Folders::find().unwrap();
+    let boot_loader = &super::ImageOptions::new(&folders.root, &folders.target).boot_loader_folder();
     let parts = uki::Parts {
         os_release: "ID=oramaos\n",
         cmdline: &cmdline,

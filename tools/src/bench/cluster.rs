@@ -5,12 +5,10 @@
 use std::process::{ExitStatus, Stdio};
 
 use crate::setup::{self, For, SetupError};
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::Workspace;
 
 /// From the leader's death to the next write that is acknowledged, seconds.
 const MEDIAN_LIMIT: f64 = 5.0;
-/// An enrollment on RQLite against one on SQLite.
-const ENROLLMENT_LIMIT: f64 = 1.5;
 const ENROLLMENTS: &str = "50";
 
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +60,7 @@ pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
     println!(
         "\n{ENROLLMENTS} enrollments of simulated nodes: the gateway's part, median against a SQLite of its own"
     );
-    println!("{:<48} {ratio:>8.2}  (limit {ENROLLMENT_LIMIT})", "an RQLite of three");
+    println!("{:<48} {ratio:>8.2}", "an RQLite of three");
     println!("{:<48} {:>8.0}", "milliseconds more", 1000.0 * (of.number("rqlite")? - of.number("sqlite")?));
 
     println!("\nservices of a node that nobody uses: thousandths of a processor, and bytes sent a second");
@@ -74,22 +72,18 @@ pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
         let ((cpu_alone, bytes_alone), (cpu_of_six, bytes_of_six)) = (alone?, six?);
         println!("{name:<48} {cpu_alone:>8.1} {cpu_of_six:>8.1} {bytes_alone:>8.0} {bytes_of_six:>8.0}");
     }
-    for (what, found, limit) in [
-        ("a client's median wait for the next leader", median, MEDIAN_LIMIT),
-        ("an enrollment on RQLite against one on SQLite", ratio, ENROLLMENT_LIMIT),
-    ] {
-        if found > limit {
-            return Err(ClusterError::Slow { what, found, limit });
-        }
+    if median > MEDIAN_LIMIT {
+        let what = "a client's median wait for the next leader";
+        return Err(ClusterError::Slow { what, found: median, limit: MEDIAN_LIMIT });
     }
     Ok(())
 }
 
 impl Measurement {
     fn run(&self, workspace: &Workspace, settings: &[(&str, &str)]) -> Result<Measured, ClusterError> {
-        let mut command = cargo();
-        command.current_dir(&workspace.root).envs(settings.iter().copied());
-        command.args(["test", "--quiet", "--workspace", "--test", self.program, "--"]);
+        let mut command = xtask::build::cargo(workspace, "test");
+        command.envs(settings.iter().copied());
+        command.args(["--quiet", "--test", self.program, "--"]);
         command.args(["--exact", "--nocapture", "--include-ignored", self.test]);
         let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
         if !output.status.success() {

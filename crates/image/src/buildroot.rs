@@ -27,6 +27,7 @@ pub fn build(options: &ImageOptions, folder: &Path) -> Result<(), ImageError> {
     ];
     let arguments =
         paths.into_iter().filter_map(|(name, path)| Some(format!(" --{name} {}", path.as_ref()?.display())));
+    make.env("BOOT_LOADER", options.boot_loader_folder());
     make.env("ARGUMENTS", arguments.collect::<String>()).env("RELEASE_FLAGS", programs::release_flags());
     run(&mut make).map(drop).map_err(ImageError::Recipes)
 }

@@ -17,11 +17,14 @@ use super::manifest::hex;
 use super::tool::{ToolError, run, tool};
 
 /// The pinned kernel. To move it: name a version here that does not exist. The image is then built with the newest and
-/// says which; set that and the digests of its packages in target/image/cache/kernel, and run the VM tests.
+/// says which; set that and the digests of its packages in target/image/cache/kernel, and run `cargo xtask test --full`.
 const RELEASE: &str = "6.12.95+deb12";
 const VERSION: &str = "6.12.95-1~bpo12+1";
 const CLOUD_SHA256: &str = "69c92f43b23821de79576fa4d7c86e2924ae2c1b247a47cc5ed9339e220fbcb7";
 const METAL_SHA256: &str = "5e524b782be67cb0d6a2e7b51816a2ac519e573ef7324b9a63a4124365653ecc";
+/// Its source, which the kernel configuration for Buildroot is checked against.
+const SOURCE_PACKAGE: &str = "linux-source-6.12";
+const SOURCE_SHA256: &str = "a7fe4673af74236c99dad9766eca714a198e50a07e5d659e63ec312ae6afccfe";
 
 /// Which machines an image has drivers for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -145,10 +148,24 @@ fn fetch(folder: &Path, flavour: Flavour) -> Result<(PathBuf, Vec<String>), Kern
             other => other?,
         }
     }
-    let bytes = fs::read(&pinned).map_err(|source| KernelError::File { path: pinned.clone(), source })?;
+    Ok((verified(pinned, wanted)?, Vec::new()))
+}
+
+/// Debian's package with the source of the pinned kernel, fetched into `folder` unless it is there.
+pub fn source(folder: &Path) -> Result<PathBuf, KernelError> {
+    let pinned = folder.join(format!("{SOURCE_PACKAGE}_{VERSION}_all.deb"));
+    if !pinned.is_file() {
+        let backports = Backports::update(&folder.join("apt"))?;
+        download(&backports, folder, &format!("{SOURCE_PACKAGE}={VERSION}"), &pinned)?;
+    }
+    verified(pinned, SOURCE_SHA256)
+}
+
+fn verified(path: PathBuf, wanted: &'static str) -> Result<PathBuf, KernelError> {
+    let bytes = fs::read(&path).map_err(|source| KernelError::File { path: path.clone(), source })?;
     match hex(&Sha256::digest(bytes)) {
-        found if found == wanted => Ok((pinned, Vec::new())),
-        found => Err(KernelError::Digest { path: pinned, found, wanted }),
+        found if found == wanted => Ok(path),
+        found => Err(KernelError::Digest { path, found, wanted }),
     }
 }
 

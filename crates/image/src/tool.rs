@@ -41,29 +41,14 @@ pub fn run(command: &mut Command) -> Result<String, ToolError> {
     String::from_utf8(output.stdout).map_err(|_| ToolError::NotText { program })
 }
 
-/// Runs it with its output on the terminal, and the least priority: for builds that take minutes, beside which tests run.
-pub fn run_visibly(command: &Command) -> Result<(), ToolError> {
+/// Runs it with its output on the terminal: for builds that take minutes.
+pub fn run_visibly(command: &mut Command) -> Result<(), ToolError> {
     let program = name(command);
-    let status =
-        patient(command).status().map_err(|source| ToolError::Start { program: program.clone(), source })?;
+    let status = command.status().map_err(|source| ToolError::Start { program: program.clone(), source })?;
     match status.success() {
         true => Ok(()),
         false => Err(ToolError::Failed { program, status, output: "see above".into() }),
     }
-}
-
-/// The same command with the least priority.
-pub fn patient(command: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
-    command.get_current_dir().map(|folder| nice.current_dir(folder));
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    nice
 }
 
 fn name(command: &Command) -> String {

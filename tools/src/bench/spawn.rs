@@ -96,7 +96,7 @@ pub fn run(arguments: &Arguments) -> Result<(), SpawnError> {
     busy();
     let place = Place::new()?;
     let cgroup = cgroup_base()?;
-    let mut missed = spawns(arguments.rounds, &bench, &place, &cgroup)?;
+    let mut missed = spawns(&workspace, arguments.rounds, &bench, &place, &cgroup)?;
     if !arguments.spawn_only {
         missed.extend(throughput(&workspace, &bench, &place, &cgroup)?);
     }
@@ -132,7 +132,13 @@ fn measure(bench: &Path, arguments: &[&OsStr]) -> Result<String, SpawnError> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn spawns(rounds: u32, bench: &Path, place: &Place, cgroup: &Path) -> Result<Vec<String>, SpawnError> {
+fn spawns(
+    workspace: &Workspace,
+    rounds: u32,
+    bench: &Path,
+    place: &Place,
+    cgroup: &Path,
+) -> Result<Vec<String>, SpawnError> {
     let program = place.0.join("true");
     let source = place.write("true.c", "int main(void) { return 0; }\n")?;
     run_to_end(Command::new("gcc").args(["-O2", "-static", "-o"]).arg(&program).arg(&source))?;
@@ -149,15 +155,21 @@ fn spawns(rounds: u32, bench: &Path, place: &Place, cgroup: &Path) -> Result<Vec
         ),
         format!("crun crun run --bundle {place}/oci orama-bench-crun"),
         format!("runc runc run --bundle {place}/oci orama-bench-runc"),
-        format!(
-            "systemd-nspawn systemd-nspawn --quiet --register=no --keep-unit --directory={place}/oci/rootfs /true"
-        ),
     ];
+    // It is unpacked, not installed. The loader finds its library without a further program in the measured time.
+    let unpacked = setup::unpacked_folder(workspace);
+    let (libraries, nspawn) =
+        (unpacked.join("usr/lib/x86_64-linux-gnu/systemd"), unpacked.join("usr/bin/systemd-nspawn"));
+    let directory = format!("--directory={place}/oci/rootfs");
     let contestants = contestants.join(" -- ");
     let rounds = rounds.to_string();
     let mut arguments: Vec<&OsStr> =
         ["spawn".as_ref(), rounds.as_ref(), cgroup.as_os_str(), profile.as_os_str()].to_vec();
     arguments.extend(contestants.split_ascii_whitespace().map(OsStr::new));
+    arguments
+        .extend(["--", "systemd-nspawn", "/lib64/ld-linux-x86-64.so.2", "--library-path"].map(OsStr::new));
+    arguments.extend([libraries.as_os_str(), nspawn.as_os_str()]);
+    arguments.extend(["--quiet", "--register=no", "--keep-unit", &directory, "/true"].map(OsStr::new));
     let output = measure(bench, &arguments)?;
     Ok(spawn_table(&output))
 }

@@ -1,0 +1,30 @@
+//! Kconfig drops in silence an option that is misspelt, gone, or lacks another. Ours must survive the pinned kernel's source.
+
+use std::fs;
+use std::path::Path;
+
+use orama_image::tool::{run, tool};
+
+const CLOUD: &str = include_str!("../../../buildroot-external/board/oramaos/linux.config");
+const METAL: &str = include_str!("../../../buildroot-external/board/oramaos/linux-metal.config");
+
+const UNPACK: &str = "dpkg -x \"$0\" package && tar -xf package/usr/src/linux-source-*.tar.xz --strip-components=1 \
+    --wildcards '*/scripts/*' '*Kconfig*' '*Makefile*'";
+
+#[test]
+fn every_option_of_the_kernel_configuration_holds() {
+    let folder = tempfile::tempdir().unwrap();
+    let package = orama_image::kernel_source(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("kernel")).unwrap();
+    run(tool("sh").current_dir(&folder).args(["-c", UNPACK]).arg(package)).unwrap();
+    let lost = |wanted: String| {
+        let path = folder.path().join(".config");
+        fs::write(&path, &wanted).unwrap();
+        run(tool("make").current_dir(&folder).args(["ARCH=x86_64", "olddefconfig"])).unwrap();
+        let kept = fs::read_to_string(path).unwrap();
+        // Kconfig offers plugins only where the compiler has their headers.
+        let options = wanted.lines().filter(|line| line.contains("CONFIG_") && !line.contains("GCC_PLUGINS"));
+        options.filter(|option| !kept.lines().any(|line| line == *option)).collect::<Vec<_>>().join(", ")
+    };
+    assert_eq!(lost(CLOUD.into()), "");
+    assert_eq!(lost([CLOUD, METAL, "CONFIG_WIREGAURD=y\n"].concat()), "CONFIG_WIREGAURD=y");
+}

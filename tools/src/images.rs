@@ -1,0 +1,386 @@
+//! The folder of images and host-side programs that the demo, the VM tier and the benchmark share. Building
+//! is the work of crates/image; this file says which images there are and what is in them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use qemu_tests::artifacts::{Artifacts, Image as Kind};
+use qemu_tests::pki::PkiError;
+
+use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Sectors, Signer};
+use crate::workspace::Workspace;
+
+/// How a machine in the private network finds its gateway: slirp shows the host at 10.0.2.2.
+const AGENT_TOML: &str = "\
+# The gateway of the demo and of the VM tests, as a machine in QEMU sees it.
+[gateway]
+url = \"https://10.0.2.2:7443\"
+ca = \"/etc/orama/gateway-ca.pem\"
+";
+
+/// What images for tests and measurements have besides: an owner whose secret key is 32 bytes 0x11. The demo has none,
+/// as everybody knows this one.
+const TEST_OWNER: &str = "
+[owner]
+wallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"
+
+[update]
+url = \"http://10.0.2.2:8480\"
+";
+
+/// Time comes from the lease, or from nowhere.
+const NO_INTERNET: &str = "\n[time]\nservers = []\n";
+
+/// Versions of the images that others are updated to.
+const NEXT: &str = "0.2.0";
+const BROKEN: &str = "0.3.0";
+const SIGNED_NEXT: &str = "0.5.0";
+const UNWELL: &str = "0.4.0";
+
+/// So that a scenario need not wait five minutes for each of three boots.
+const SHORT_TRIAL: &str = "trial_minutes = 1\n";
+
+/// What the broken variant has for rqlite: line 3 is no TOML.
+const BROKEN_POLICY: &str = "version = 1\nname = \"rqlite\"\nbinary = = \"/opt/orama/bin/rqlited\"\n";
+
+/// Services of the small image: a database to write to, and the gateway that takes health reports, with its own. They are quick
+/// to start under emulation and fit into 256 MiB.
+const SMALL: [&str; 3] = ["rqlite", "registry", "gateway"];
+
+const KEEPER: [&str; 2] = ["vault-guardian", "rqlite"];
+
+/// Services of the image for whole clusters: what nodes are to each other, gateways with their database, and names. Two
+/// processors do not carry a second Raft on six emulated machines.
+const CLUSTER: [&str; 4] = ["vault-guardian", "registry", "gateway", "coredns"];
+
+/// Several emulated machines on two processors stand still for seconds, which Raft would take for their death.
+const PATIENT_RAFT: &str =
+    r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ImagesError {
+    #[error("cannot build the image")]
+    Build(#[from] ImageError),
+    #[error("cannot make certificates")]
+    Pki(#[from] PkiError),
+    #[error("cannot prepare {path}")]
+    File {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+}
+
+/// What was built, and where the harness finds it.
+pub struct Built {
+    pub artifacts: Artifacts,
+    pub image: Image,
+    pub options: ImageOptions,
+}
+
+/// The image with this name, such as `Small`.
+pub fn named(name: &str) -> Result<Kind, String> {
+    let found = Kind::ALL.into_iter().find(|kind| format!("{kind:?}").eq_ignore_ascii_case(name));
+    found.ok_or_else(|| format!("the images are {:?}", Kind::ALL))
+}
+
+/// What a benchmark boots: compiled as a release, whichever it is.
+pub fn for_bench(workspace: &Workspace, kind: Kind) -> Result<Built, ImagesError> {
+    let artifacts = folder(workspace)?;
+    let options = ImageOptions { purpose: Purpose::Release, ..options(workspace, &artifacts, kind)? };
+    let image = build(&artifacts, kind, &options, &mut None)?;
+    Ok(Built { artifacts, image, options })
+}
+
+/// Compiles the Go services of these images and the further ones, and gives their paths.
+pub fn services(
+    workspace: &Workspace,
+    images: &[Kind],
+    further: Vec<String>,
+) -> Result<Vec<PathBuf>, ImagesError> {
+    let artifacts = folder(workspace)?;
+    let mut programs = BTreeSet::from_iter(further);
+    for kind in images {
+        programs.extend(image::programs_of(&options(workspace, &artifacts, *kind)?)?);
+    }
+    Ok(image::build_services(&workspace.root, &workspace.target, &programs)?)
+}
+
+/// Builds these images in the folder that `ORAMA_TEST_IMAGES` names.
+pub fn for_tests(workspace: &Workspace, wanted: &[Kind]) -> Result<(), ImagesError> {
+    let artifacts = folder(workspace)?;
+    for purpose in [Purpose::Test, Purpose::Release] {
+        let mut parts = None;
+        for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind) && purpose_of(*kind) == purpose)
+        {
+            let options = options(workspace, &artifacts, kind)?;
+            let image = build(&artifacts, kind, &options, &mut parts)?;
+            if kind == Kind::Shipped {
+                println!("the same by the recipes for Buildroot");
+                let output = artifacts.folder().join("buildroot");
+                image::buildroot::build(&options, &output)?;
+                let disk = output.join("images/oramaos").join(image.disk.file_name().unwrap_or_default());
+                unpack_kernel(&disk.with_file_name("kernel"))?;
+                place(&disk, &artifacts.image_path(kind))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Builds, and puts everything where the harness looks for it. The first image of a purpose fills in `parts`.
+fn build(
+    artifacts: &Artifacts,
+    kind: Kind,
+    options: &ImageOptions,
+    parts: &mut Option<Parts>,
+) -> Result<Image, ImagesError> {
+    println!("image for {}:", artifacts.image_path(kind).display());
+    let parts = match parts {
+        Some(parts) => parts,
+        None => parts.insert(Parts::prepare(options)?),
+    };
+    let image = image::build_from(parts, options)?;
+    unpack_kernel(&image.kernel)?;
+    place(&image.disk, &artifacts.image_path(kind))?;
+    for program in &image.host_programs {
+        let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        place(program, &artifacts.program_path(&name))?;
+    }
+    Ok(image)
+}
+
+/// QEMU starts a kernel that need not unpack itself two seconds sooner, for every boot of every scenario. One that is not
+/// packed with zstd gets no such copy.
+fn unpack_kernel(path: &Path) -> Result<(), ImagesError> {
+    let failed = |source| ImagesError::File { path: path.to_owned(), source };
+    let packed = fs::read(path).map_err(failed)?;
+    match payload(&packed).map(zstd::decode_all) {
+        Some(Ok(kernel)) => fs::write(path.with_extension("unpacked"), kernel).map_err(failed),
+        Some(Err(_)) | None => Ok(()),
+    }
+}
+
+/// Where Linux's boot protocol says that the packed kernel is; behind it stand four bytes with its size.
+fn payload(kernel: &[u8]) -> Option<&[u8]> {
+    let word = |at: usize| Some(u32::from_le_bytes(kernel.get(at..at + 4)?.try_into().ok()?) as usize);
+    let protected_mode = (usize::from(*kernel.get(0x1f1)?) + 1) * 512;
+    kernel.get(protected_mode + word(0x248)?..)?.get(..word(0x24c)?.checked_sub(4)?)
+}
+
+fn purpose_of(kind: Kind) -> Purpose {
+    match kind {
+        Kind::Shipped => Purpose::Release,
+        Kind::Node
+        | Kind::Twins
+        | Kind::Small
+        | Kind::Keeper
+        | Kind::Cluster
+        | Kind::BadPolicy
+        | Kind::Next
+        | Kind::Broken
+        | Kind::Abuse
+        | Kind::LargeSectors
+        | Kind::Metal
+        | Kind::SignedNext => Purpose::Test,
+    }
+}
+
+/// What is in each image, written to folders that its build reads.
+fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<ImageOptions, ImagesError> {
+    let out = artifacts.image_path(kind).with_extension("");
+    let policies = out.with_extension("policies");
+    let from = workspace.root.join("policies");
+    let services = match kind {
+        Kind::Node | Kind::Twins => None,
+        Kind::Keeper => Some(&KEEPER[..]),
+        Kind::Metal | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
+        Kind::Cluster => Some(&CLUSTER[..]),
+        Kind::Small | Kind::Shipped | Kind::BadPolicy | Kind::Next | Kind::Broken | Kind::Abuse => {
+            Some(&SMALL[..])
+        }
+    };
+    copy_profiles(&from, &policies, services)?;
+    match kind {
+        Kind::Twins => add_twins(&from, &policies)?,
+        Kind::Cluster => slow_raft_down(&policies)?,
+        Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
+        Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
+        Kind::Node
+        | Kind::Small
+        | Kind::Shipped
+        | Kind::Keeper
+        | Kind::Next
+        | Kind::Broken
+        | Kind::LargeSectors
+        | Kind::Metal
+        | Kind::SignedNext => {}
+    }
+    let agent_toml = out.with_extension("agent.toml");
+    let parts: &[&str] = match kind {
+        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::SignedNext => {
+            &[AGENT_TOML, TEST_OWNER]
+        }
+        Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
+        Kind::Cluster => &[TEST_OWNER],
+        Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
+        Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
+        Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
+    };
+    write(&agent_toml, &(parts.concat() + NO_INTERNET))?;
+    let is_metal = matches!(kind, Kind::Metal | Kind::SignedNext);
+    let standard = ImageOptions::new(&workspace.root, &workspace.target);
+    Ok(ImageOptions {
+        agent_toml: Some(agent_toml),
+        gateway_ca: (kind != Kind::Cluster).then_some(artifacts.pki()?.authority),
+        policies: Some(policies),
+        out: Some(out),
+        purpose: purpose_of(kind),
+        flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
+        secure_boot: is_metal.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
+        sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
+        agent_fails: kind == Kind::Broken,
+        version: match kind {
+            Kind::Next => NEXT.into(),
+            Kind::Broken => BROKEN.into(),
+            Kind::SignedNext => SIGNED_NEXT.into(),
+            Kind::BadPolicy => UNWELL.into(),
+            _ => standard.version.clone(),
+        },
+        ..standard
+    })
+}
+
+fn slow_raft_down(policies: &Path) -> Result<(), ImagesError> {
+    let path = policies.join("registry.toml");
+    let text =
+        fs::read_to_string(&path).map_err(|source| ImagesError::File { path: path.clone(), source })?;
+    write(&path, &text.replacen("arguments = [", &format!("arguments = [{PATIENT_RAFT}"), 1))
+}
+
+fn add_twins(from: &Path, to: &Path) -> Result<(), ImagesError> {
+    let failed = |source| ImagesError::File { path: from.to_owned(), source };
+    for entry in fs::read_dir(from).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        if let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".toml")) {
+            let text = fs::read_to_string(&path).map_err(failed)?;
+            write(&to.join(format!("{name}-twin.toml")), &twin(name, &text))?;
+        }
+    }
+    Ok(())
+}
+
+/// The profile under another name, uid and data folder, started after the real one: a start that fails, because the
+/// ports are taken, in the very sandbox of the service. It gives up after the second time.
+fn twin(name: &str, text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for line in text.lines() {
+        lines.push(match line.split_once(" = ") {
+            Some(("name", _)) => format!("name = \"{name}-twin\"\nafter = [\"{name}\"]"),
+            Some(("after", _)) | Some(("intensity", _)) => continue,
+            Some(("uid", uid)) => format!("uid = 1{uid}"),
+            Some(("writable", _)) => format!("writable = [\"/opt/orama/.orama/data/{name}-twin\"]"),
+            _ if line == "[restart]" => format!("{line}\nintensity = 1"),
+            _ => line.to_owned(),
+        });
+    }
+    if !text.contains("\n[restart]\n") {
+        lines.push("[restart]\nintensity = 1".into());
+    }
+    lines.join("\n") + "\n"
+}
+
+fn folder(workspace: &Workspace) -> Result<Artifacts, ImagesError> {
+    let folder = xtask::images::folder(workspace);
+    fs::create_dir_all(&folder).map_err(|source| ImagesError::File { path: folder.clone(), source })?;
+    Ok(Artifacts::at(&folder))
+}
+
+/// A folder of its own with all sets and the profiles of these services (or of all), and nothing of an earlier one.
+fn copy_profiles(from: &Path, to: &Path, services: Option<&[&str]>) -> Result<(), ImagesError> {
+    let failed = |source| ImagesError::File { path: to.to_owned(), source };
+    match fs::remove_dir_all(to) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
+        _ => copy_folder(from, to)?,
+    }
+    let Some(services) = services else { return Ok(()) };
+    for file in fs::read_dir(to).map_err(failed)?.flatten() {
+        let path = file.path();
+        if path.is_file() && !services.iter().any(|name| path.ends_with(format!("{name}.toml"))) {
+            fs::remove_file(&path).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+fn write(path: &Path, text: &str) -> Result<(), ImagesError> {
+    fs::write(path, text).map_err(|source| ImagesError::File { path: path.to_owned(), source })
+}
+
+/// A link, so that nothing large is copied; replaces what is there in one step, as scenarios may be starting it.
+fn place(from: &Path, to: &Path) -> Result<(), ImagesError> {
+    let failed = |source| ImagesError::File { path: to.to_owned(), source };
+    if let Some(folder) = to.parent() {
+        fs::create_dir_all(folder).map_err(failed)?;
+    }
+    let fresh = to.with_extension("new");
+    match fs::remove_file(&fresh) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
+        _ => {}
+    }
+    std::os::unix::fs::symlink(from, &fresh).and_then(|()| fs::rename(&fresh, to)).map_err(failed)
+}
+
+/// Copies a folder with all that is below it; `to` may be there already.
+pub fn copy_folder(from: &Path, to: &Path) -> Result<(), ImagesError> {
+    let failed = |path: &Path| {
+        let path = path.to_owned();
+        move |source| ImagesError::File { path, source }
+    };
+    fs::create_dir_all(to).map_err(failed(to))?;
+    for entry in fs::read_dir(from).map_err(failed(from))? {
+        let path = entry.map_err(failed(from))?.path();
+        let target = to.join(path.file_name().unwrap_or_default());
+        if path.is_dir() {
+            copy_folder(&path, &target)?;
+        } else {
+            fs::copy(&path, &target).map_err(failed(&path))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn xtask_and_the_harness_agree_on_names() {
+        assert_eq!(xtask::images::VARIABLE, qemu_tests::artifacts::VARIABLE);
+        assert_eq!(named("BadPolicy"), Ok(Kind::BadPolicy));
+        assert!(named("Smal").unwrap_err().contains("Small"));
+    }
+
+    #[test]
+    fn a_twin_is_the_profile_in_another_place() {
+        let policies = Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies");
+        for name in
+            ["rqlite", "registry", "olric", "ipfs", "ipfs-cluster", "gateway", "coredns", "vault-guardian"]
+        {
+            let text = fs::read_to_string(policies.join(format!("{name}.toml"))).unwrap();
+            let twin: toml::Table = twin(name, &text).parse().unwrap();
+            let original: toml::Table = text.parse().unwrap();
+            assert_eq!(twin["name"].as_str(), Some(format!("{name}-twin").as_str()));
+            assert_eq!(twin["after"][0].as_str(), Some(name));
+            assert_eq!(
+                twin["user"]["uid"].as_integer(),
+                original["user"]["uid"].as_integer().map(|uid| uid + 10_000)
+            );
+            assert_eq!(twin["restart"]["intensity"].as_integer(), Some(1));
+            for same in ["binary", "seccomp", "cgroup"] {
+                assert_eq!(twin[same], original[same], "{name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The one configuration in which tests, the programs of test images and the tools are compiled. Any other set of packages,
+//! target or flags would compile all dependencies again. Releases are not built here but by crates/image.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use serde::Deserialize;
+
+use crate::workspace::{self, TestTarget, Workspace};
+
+/// Named to cargo, it keeps our flags from macros and build scripts.
+const TARGET: &str = "x86_64-unknown-linux-gnu";
+/// There is no loader in an initramfs, and there are no libraries for our programs in an image.
+const STATIC: &str = "-Ctarget-feature=+crt-static";
+
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    #[error("cannot start cargo")]
+    Start(#[source] std::io::Error),
+    #[error("cannot compile {0}: see cargo's messages above")]
+    Failed(String),
+}
+
+/// A compiled test program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Executable {
+    /// Its first source file: two packages may have tests of one name.
+    pub source: PathBuf,
+    /// Folder of its package, where cargo would run it.
+    pub folder: PathBuf,
+    pub path: PathBuf,
+}
+
+/// `cargo SUBCOMMAND` in that configuration. The caller selects at least one test or example, as [`programs`] does.
+pub fn cargo(workspace: &Workspace, subcommand: &str) -> Command {
+    let mut command = workspace::cargo();
+    command.current_dir(&workspace.root).args([subcommand, "--workspace", "--target", TARGET]);
+    command.env("CARGO_ENCODED_RUSTFLAGS", STATIC).env("CARGO_ENCODED_RUSTDOCFLAGS", STATIC);
+    command
+}
+
+/// Compiles these programs and no test.
+pub fn programs(workspace: &Workspace, names: &[&str]) -> Result<(), BuildError> {
+    let mut arguments = vec!["--example", "with_dev_dependencies"];
+    arguments.extend(names.iter().flat_map(|name| ["--bin", name]));
+    compile(workspace, &arguments, &names.join(", ")).map(drop)
+}
+
+/// Compiles one program and gives its path.
+pub fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, BuildError> {
+    programs(workspace, &[name])?;
+    Ok(workspace.target.join(TARGET).join("debug").join(name))
+}
+
+/// Compiles what plain `cargo test` would run.
+pub fn unit_tests(workspace: &Workspace) -> Result<Vec<Executable>, BuildError> {
+    compile(workspace, &["--tests"], "the unit tests")
+}
+
+/// Compiles test targets with `test = false`, which `--tests` leaves out even when they are named beside it.
+pub fn separate_tests(workspace: &Workspace, targets: &[TestTarget]) -> Result<Vec<Executable>, BuildError> {
+    if targets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let arguments: Vec<&str> = targets.iter().flat_map(|target| ["--test", &target.name]).collect();
+    compile(workspace, &arguments, "the tests")
+}
+
+/// Builds as the user who called us, so that nothing in the target directory belongs to root.
+fn compile(workspace: &Workspace, targets: &[&str], what: &str) -> Result<Vec<Executable>, BuildError> {
+    let mut command = cargo(workspace, "build");
+    command.args(targets).args(["--message-format", "json-render-diagnostics"]);
+    let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output().map_err(BuildError::Start)?;
+    if !output.status.success() {
+        return Err(BuildError::Failed(what.to_owned()));
+    }
+    Ok(executables(&String::from_utf8_lossy(&output.stdout)))
+}
+
+fn executables(messages: &str) -> Vec<Executable> {
+    #[derive(Deserialize)]
+    struct Artifact {
+        manifest_path: PathBuf,
+        target: Target,
+        profile: Profile,
+        executable: PathBuf,
+    }
+    #[derive(Deserialize)]
+    struct Target {
+        src_path: PathBuf,
+    }
+    #[derive(Deserialize)]
+    struct Profile {
+        test: bool,
+    }
+    let test = |line: &str| {
+        let artifact = serde_json::from_str::<Artifact>(line).ok().filter(|found| found.profile.test)?;
+        let folder = artifact.manifest_path.parent()?.to_owned();
+        Some(Executable { source: artifact.target.src_path, folder, path: artifact.executable })
+    };
+    messages.lines().filter_map(test).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn test_programs_are_found_among_the_messages() {
+        let messages = r#"
+{"manifest_path":"/a/Cargo.toml","target":{"src_path":"/a/lib.rs"},"profile":{"test":false},"executable":null}
+{"manifest_path":"/a/Cargo.toml","target":{"src_path":"/a/lib.rs"},"profile":{"test":true},"executable":"/t/a-1"}
+{"manifest_path":"/b/Cargo.toml","target":{"src_path":"/b/x.rs"},"profile":{"test":true},"executable":"/t/x-2"}
+{"manifest_path":"/a/Cargo.toml","target":{"src_path":"/a/main.rs"},"profile":{"test":false},"executable":"/t/a"}
+{"reason":"build-finished","success":true}"#;
+        let expected =
+            [("/a/lib.rs", "/a", "/t/a-1"), ("/b/x.rs", "/b", "/t/x-2")].map(|(source, folder, path)| {
+                Executable { source: source.into(), folder: folder.into(), path: path.into() }
+            });
+        assert_eq!(executables(messages), expected);
+    }
+}

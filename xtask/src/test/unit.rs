@@ -1,0 +1,83 @@
+//! The unit tier: the test programs that plain `cargo test` would run, several side by side, and then the doctests.
+
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use xtask::build::{self, Executable};
+use xtask::workspace::Workspace;
+
+use super::libtest::{self, Ran};
+use super::{Count, Row, Tier, processors};
+
+/// For each program; the slowest takes a minute or two.
+const LIMIT: Duration = Duration::from_secs(15 * 60);
+
+/// Runs the tests that have `name` in theirs. What a program printed is shown when it ends.
+pub fn run(workspace: &Workspace, executables: &[Executable], name: &str) -> Row {
+    let began = Instant::now();
+    let filter = Some(name).filter(|name| !name.is_empty());
+    // The last one is the next: large programs tend to run long.
+    let mut waiting: Vec<&Executable> = executables.iter().collect();
+    waiting.sort_by_cached_key(|executable| executable.path.metadata().map_or(0, |file| file.len()));
+    let (waiting, total) = (Mutex::new(waiting), Mutex::new(Ran::default()));
+    let next = || waiting.lock().expect("no holder panics").pop();
+    let run = |what: &str, command| {
+        let (began, mut output) = (Instant::now(), Vec::new());
+        let ran = libtest::run(command, LIMIT, |line| output.push(line));
+        println!("-- {what}, {:.1} s\n{}", began.elapsed().as_secs_f64(), output.join("\n").trim());
+        add(&mut total.lock().expect("no holder panics"), what, &ran);
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..processors() {
+            scope.spawn(|| {
+                while let Some(executable) = next() {
+                    let source =
+                        executable.source.strip_prefix(&workspace.root).unwrap_or(&executable.source);
+                    let mut command = Command::new(&executable.path);
+                    command.current_dir(&executable.folder).env("CARGO_MANIFEST_DIR", &executable.folder);
+                    // They wait more than they compute.
+                    command.arg(format!("--test-threads={}", 2 * processors())).args(filter);
+                    run(&source.display().to_string(), command);
+                }
+            });
+        }
+    });
+    let mut doctests = build::cargo(workspace, "test");
+    doctests.args(["--quiet", "--doc", "--no-fail-fast", "--"]).args(filter);
+    run("doctests", doctests);
+    Row::new(Tier::Unit.name(), "unit tests", began, total.into_inner().expect("no holder panics").counted())
+}
+
+/// The note names each program that failed, as its output is far above the closing table.
+fn add(total: &mut Ran, what: &str, ran: &Ran) {
+    let Count { passed, failed, ignored } = ran.count;
+    total.count.passed += passed;
+    total.count.failed += failed;
+    total.count.ignored += ignored;
+    total.busy += ran.busy;
+    if failed > 0 {
+        let why = if ran.note.is_empty() { "failed" } else { &ran.note };
+        total.note += &format!("{}{what} {why}", if total.note.is_empty() { "" } else { "; " });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_failed_is_counted_and_named() {
+        let ran = |passed, failed, note: &str| Ran {
+            count: Count { passed, failed, ignored: 0 },
+            note: note.into(),
+            ..Ran::default()
+        };
+        let mut total = Ran::default();
+        add(&mut total, "a.rs", &ran(3, 0, ""));
+        add(&mut total, "b.rs", &ran(1, 2, ""));
+        add(&mut total, "c.rs", &ran(0, 1, "killed after 900 s"));
+        assert_eq!(total.count, Count { passed: 4, failed: 3, ignored: 0 });
+        assert_eq!(total.note, "b.rs failed; c.rs killed after 900 s");
+    }
+}
