@@ -3,6 +3,10 @@
 
 #[path = "host_one_service/cluster.rs"]
 mod cluster;
+#[path = "host_one_service/disk.rs"]
+mod disk;
+#[path = "host_one_service/full_disk.rs"]
+mod full_disk;
 #[path = "host_one_service/idle.rs"]
 mod idle;
 #[path = "host_one_service/ipfs.rs"]
@@ -11,7 +15,11 @@ mod ipfs;
 mod links;
 #[path = "host_one_service/olric.rs"]
 mod olric;
+#[path = "host_one_service/power_cut.rs"]
+mod power_cut;
 #[path = "../../services/program.rs"]
 mod program;
 #[path = "host_one_service/rqlite.rs"]
 mod rqlite;
+#[path = "host_one_service/sql.rs"]
+mod sql;

@@ -141,7 +141,11 @@ impl Cluster {
         format!("{TEMPORARY}/{}-{node}.log", self.service)
     }
 
-    /// Its power fails.
+    pub fn has_exited(&self, node: u8) -> bool {
+        self.running.borrow_mut().get_mut(&node).expect("it was started").try_wait().unwrap().is_some()
+    }
+
+    /// Kills it. Unsynced writes survive; see `Disk::cut_power`.
     pub fn cut(&self, node: u8) {
         let mut process = self.running.borrow_mut().remove(&node).expect("it runs");
         process.kill().unwrap();

@@ -78,7 +78,7 @@ fn olric_at_rest() {
 #[ignore = "minutes: cargo xtask bench cluster"]
 fn ipfs_at_rest() {
     alone_and_of_six(async |nodes| {
-        let both = ipfs::clusters();
+        let both = ipfs::clusters(3);
         let links = Rc::new(Links::new(22, nodes));
         let [files, pins] = both.map(|cluster| cluster.apart(Rc::clone(&links)));
         for node in 1..=nodes {

@@ -7,16 +7,16 @@ use std::time::Duration;
 use super::cluster::{Cluster, TEMPORARY};
 use super::program;
 
-fn cluster(service: &'static str, module: &str, package: &str, tags: &str) -> Cluster {
+fn cluster(service: &'static str, module: &str, package: &str, tags: &str, network: u8) -> Cluster {
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../services").join(module);
     Cluster::new(
         service,
         program::built(&module, package, (false, tags), Path::new(TEMPORARY).join(service)),
-        3,
+        network,
     )
 }
 
-async fn post(address: Ipv4Addr, call: &str, body: Option<&str>) -> Option<String> {
+pub async fn post(address: Ipv4Addr, call: &str, body: Option<&str>) -> Option<String> {
     let client = awc::Client::builder().timeout(Duration::from_secs(10)).finish();
     let mut request = client.post(format!("http://{address}:{call}"));
     if body.is_some() {
@@ -28,11 +28,11 @@ async fn post(address: Ipv4Addr, call: &str, body: Option<&str>) -> Option<Strin
 }
 
 /// Of files, and of pins.
-pub fn clusters() -> [Cluster; 2] {
+pub fn clusters(network: u8) -> [Cluster; 2] {
     let package = "github.com/ipfs/kubo/cmd/ipfs";
-    let files = cluster("ipfs", "ipfs", package, "osusergo,netgo,nofuse");
+    let files = cluster("ipfs", "ipfs", package, "osusergo,netgo,nofuse", network);
     let package = "github.com/ipfs-cluster/ipfs-cluster/cmd/ipfs-cluster-service";
-    [files, cluster("ipfs-cluster", "ipfs-cluster", package, "osusergo,netgo")]
+    [files, cluster("ipfs-cluster", "ipfs-cluster", package, "osusergo,netgo", network)]
 }
 
 pub async fn join([files, pins]: [&Cluster; 2], node: u8, members: &[u8]) {
@@ -46,7 +46,7 @@ pub async fn join([files, pins]: [&Cluster; 2], node: u8, members: &[u8]) {
 
 #[actix_rt::test]
 async fn a_pin_at_one_node_is_kept_by_all_and_by_who_comes_later() {
-    let [files, pins] = clusters();
+    let [files, pins] = clusters(3);
     let join = async |node: u8, members: &[u8]| join([&files, &pins], node, members).await;
     join(1, &[1]).await;
     join(2, &[1, 2]).await;

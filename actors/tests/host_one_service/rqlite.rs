@@ -31,12 +31,12 @@ pub fn cluster(network: u8) -> Cluster {
     Cluster::new("rqlite", PROGRAM.clone(), network)
 }
 
-fn client() -> awc::Client {
+pub fn client() -> awc::Client {
     let password = Common::new(SECRET, Vec::new()).secret_of("rqlite");
     awc::Client::builder().timeout(Duration::from_secs(3)).basic_auth("client", Some(&password)).finish()
 }
 
-async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
+pub async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
     let mut answer = client().get(format!("http://{address}:4001{path}")).send().await.ok()?;
     let text = String::from_utf8(answer.body().await.ok()?.to_vec()).ok()?;
     answer.status().is_success().then_some(text)

@@ -1,0 +1,95 @@
+//! An ext4 loop disk as the volume of one node, which can lose its power or run full.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use std::process::Command;
+
+use nix::mount::{MntFlags, umount2};
+use tempfile::NamedTempFile;
+
+use super::cluster::{Cluster, TEMPORARY};
+
+const SIZE_BYTES: u64 = 64 << 20;
+
+nix::ioctl_read!(ext4_shutdown, b'X', 125, u32);
+
+/// What a power cut keeps of the writes that were not synced. The values are flags of EXT4_IOC_SHUTDOWN.
+#[derive(Clone, Copy, Debug)]
+pub enum Keeps {
+    /// Names and renames but no data, as a few seconds after a write.
+    Metadata = 1,
+    Nothing = 2,
+}
+
+pub struct Disk<'a> {
+    cluster: &'a Cluster,
+    node: u8,
+    image: NamedTempFile,
+    mount_point: PathBuf,
+}
+
+impl<'a> Disk<'a> {
+    /// Mounted in the cluster's namespace. The loop device is detached with the last use of the mount.
+    pub fn new(cluster: &'a Cluster, node: u8) -> Self {
+        let image = NamedTempFile::new_in(TEMPORARY).unwrap();
+        image.as_file().set_len(SIZE_BYTES).unwrap();
+        run(Command::new("/sbin/mkfs.ext4").args(["-q", "-b", "4096", "-m", "0"]).arg(image.path()));
+        let disk = Self { cluster, node, image, mount_point: cluster.volume(node) };
+        disk.mount();
+        disk
+    }
+
+    fn mount(&self) {
+        // No periodic commit, so that a slow machine does not save what the service has not synced.
+        run(Command::new("mount")
+            .args(["-o", "loop,commit=600"])
+            .arg(self.image.path())
+            .arg(&self.mount_point));
+    }
+
+    /// Kills the service and mounts what is left.
+    pub fn cut_power(&self, keeps: Keeps) {
+        let root = File::open(&self.mount_point).unwrap();
+        // SAFETY: the descriptor is open, and the kernel reads one u32 from a pointer that is valid for the call.
+        unsafe { ext4_shutdown(root.as_raw_fd(), &mut (keeps as u32)) }.unwrap();
+        drop(root);
+        self.cluster.cut(self.node);
+        umount2(&self.mount_point, MntFlags::MNT_DETACH).unwrap();
+        // Another test's child may hold the descriptor for a moment, and with it the loop device. A copy gets a new one.
+        let copy = NamedTempFile::new_in(TEMPORARY).unwrap();
+        fs::copy(self.image.path(), copy.path()).unwrap();
+        copy.persist(self.image.path()).unwrap();
+        self.mount();
+    }
+
+    pub fn sync(&self) {
+        nix::unistd::syncfs(File::open(&self.mount_point).unwrap()).unwrap();
+    }
+
+    pub fn fill(&self, free_bytes: u64) {
+        // Deleted files and delayed allocations give blocks back at the next commit.
+        self.sync();
+        let mut filler = File::create(self.mount_point.join("filler")).unwrap();
+        let error = std::iter::repeat_with(|| filler.write_all(&[0; 1 << 16])).find_map(Result::err).unwrap();
+        assert_eq!(error.kind(), ErrorKind::StorageFull);
+        filler.set_len(filler.metadata().unwrap().len() - free_bytes).unwrap();
+        self.sync();
+    }
+
+    pub fn free(&self) {
+        fs::remove_file(self.mount_point.join("filler")).unwrap();
+        self.sync();
+    }
+}
+
+impl Drop for Disk<'_> {
+    fn drop(&mut self) {
+        let _not_mounted = umount2(&self.mount_point, MntFlags::MNT_DETACH);
+    }
+}
+
+fn run(command: &mut Command) {
+    assert!(command.status().unwrap().success(), "{command:?}");
+}
