@@ -1,5 +1,6 @@
-//! The story of several blank machines and their owner's wallet: they become one cluster, and a client goes on writing while the machine
-//! dies that leads the database. Every step is done by the real `orama` command or asked from the nodes.
+//! The story of several blank machines and their owner's wallet: they become one cluster, a client keeps writing through a leader
+//! failure, and every acknowledged row survives a power outage that follows a Raft snapshot.
+//! Every step is done by the real `orama` command or asked from the nodes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,20 +8,24 @@ use std::time::{Duration, Instant};
 
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::forward;
-use qemu_tests::node::Database;
+use qemu_tests::http::{Request, send};
+use qemu_tests::node::{Database, PATIENCE};
 use qemu_tests::overlay::Overlay;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::interrupted;
+use serde_json::{Value, json};
 
 use super::narrator::Narrator;
 use super::story::{Failure, Reason};
 
 /// The same small image as the tests boot: two processors emulate several machines.
 pub const IMAGE: Image = Image::Small;
-/// Writes before the power goes.
-const BEFORE: usize = 20;
-/// And after it.
-const AFTER: usize = 20;
+/// Rows that are written one by one: before the leader fails, after it, and after the snapshot.
+const SINGLE_ROWS: usize = 20;
+/// Rows that are written at once. They fill more than the 4 MiB of write-ahead log at which rqlite takes a snapshot.
+const BULK_ROWS: usize = 1200;
+const ROW_BYTES: usize = 4000;
+const RQLITE_PORT: u16 = 4001;
 /// An election, a gateway that takes over, or a node that starts its services.
 const LIMIT: Duration = Duration::from_secs(240);
 
@@ -30,8 +35,10 @@ enum StoryError {
     Late(&'static str),
     #[error("interrupted")]
     Interrupted,
-    #[error("{acknowledged} rows were acknowledged, and {found} are there")]
-    Lost { acknowledged: usize, found: String },
+    #[error("{acknowledged} rows were acknowledged, but {node} answers {found}")]
+    Lost { acknowledged: usize, node: String, found: Value },
+    #[error("the CLI kept no file of {0}")]
+    NoFile(String),
 }
 
 /// The cluster as it is at the end; it runs for as long as this lives.
@@ -77,68 +84,198 @@ fn play(owned: &mut OwnedCluster, machines: usize, narrator: &Narrator) -> Resul
 
     narrator.begin("all nodes are healthy, says another gateway than the first");
     owned.lead_through((0..machines).rev());
-    until("healthy cluster", || {
+    let nodes = until("healthy cluster", || {
         let report = owned.report().ok()?;
-        (report.nodes.len() == machines && report.nodes.iter().all(|node| node.healthy)).then_some(())
+        let is_healthy = report.nodes.len() == machines && report.nodes.iter().all(|node| node.healthy);
+        is_healthy.then(|| report.nodes.into_iter().map(|node| node.node_id).collect::<Vec<_>>())
     })?;
     narrator.say(&format!("all {machines} are healthy, says the gateway of the last one"));
-    the_leader_dies(owned, narrator)?;
+    let mut table =
+        Table { database: until("password of rqlite", || owned.database().ok())?, acknowledged: 0 };
+    the_leader_fails(owned, &nodes, &mut table, narrator)?;
+    a_snapshot_is_taken(owned, &nodes, &mut table, narrator)?;
+    the_power_fails(owned, &nodes, narrator)?;
+    every_replica_is_read(owned, &nodes, &table, narrator)
+}
+
+/// A client writes at the second node. Two nodes have no quorum without the first, so there it stays on.
+fn the_leader_fails(
+    owned: &mut OwnedCluster,
+    nodes: &[String],
+    table: &mut Table,
+    narrator: &Narrator,
+) -> Result<(), Reason> {
+    narrator.begin("a client writes into rqlite through a leader failure");
+    let client = owned.overlay(&nodes[1])?;
+    table.write(&client, "CREATE TABLE IF NOT EXISTS demo (number INTEGER PRIMARY KEY, text TEXT)")?;
+    table.add_one_by_one(&client)?;
+    narrator.say(&format!("{} rows are written at {}", table.acknowledged, nodes[1]));
+    if nodes.len() == 2 {
+        return Ok(());
+    }
+    owned.fleet.machine(0).power_cut()?;
+    narrator.say("the first node, which leads rqlite, loses its power");
+    let longest = table.add_one_by_one(&client)?.as_secs_f64();
+    narrator.say(&format!("{} rows are written; the longest wait was {longest:.1} s", table.acknowledged));
+    drop(client);
 
     narrator.begin("the cluster is led without the first node");
-    until("gateway that leads", || owned.orama::<serde_json::Value>(&["node", "invite"]).ok())?;
+    until("gateway that leads", || owned.orama::<Value>(&["node", "invite"]).ok())?;
     narrator.say("the gateways of the others lead the cluster: the next machine could join");
     Ok(())
 }
 
-/// A client writes at the second node, and what it was told to be written is asked for at the last.
-fn the_leader_dies(owned: &mut OwnedCluster, narrator: &Narrator) -> Result<(), Reason> {
-    narrator.begin("a client writes into rqlite while the machine dies that leads it");
-    let report = owned.report()?;
-    let others = report.nodes.iter().skip(1).map(|node| node.node_id.clone()).collect::<Vec<_>>();
-    let (Some(second), Some(last)) = (others.first(), others.last()) else {
-        return Err(StoryError::Late("second node").into());
-    };
-    let database = until("password of rqlite", || owned.database().ok())?;
-    let client = owned.overlay(second)?;
-    write(&database, &client, "CREATE TABLE IF NOT EXISTS demo (number INTEGER PRIMARY KEY)")?;
-    let (mut acknowledged, mut longest) = (0, Duration::ZERO);
-    for number in 0..BEFORE + AFTER {
-        if number == BEFORE {
-            owned.fleet.machine(0).power_cut()?;
-            narrator.say(&format!("{acknowledged} rows are written at {second}; the first node, which leads rqlite, loses its power"));
+/// From then on rqlite starts from the snapshot, not from its log.
+fn a_snapshot_is_taken(
+    owned: &mut OwnedCluster,
+    nodes: &[String],
+    table: &mut Table,
+    narrator: &Narrator,
+) -> Result<(), Reason> {
+    narrator.begin("a client writes enough for a Raft snapshot");
+    let client = owned.overlay(&nodes[1])?;
+    let before = until("status of rqlite", || table.raft_index(&client, "applied_index"))?;
+    table.add(&client, BULK_ROWS)?;
+    drop(client);
+    for (machine, node) in nodes.iter().enumerate() {
+        if owned.fleet.machine(machine).is_on() {
+            let client = owned.overlay(node)?;
+            until("Raft snapshot", || {
+                table.raft_index(&client, "last_snapshot_index").filter(|at| *at > before)
+            })?;
         }
-        let begun = Instant::now();
-        write(&database, &client, &format!("INSERT OR REPLACE INTO demo VALUES ({number})"))?;
-        acknowledged += 1;
-        longest = longest.max(begun.elapsed());
     }
     narrator.say(&format!(
-        "{acknowledged} rows are written; the longest wait was {:.1} s",
-        longest.as_secs_f64()
+        "{} rows are written, and each running node has taken a Raft snapshot",
+        table.acknowledged
     ));
-    drop(client);
-    narrator.begin("every row is read at the last node");
-    let reader = owned.overlay(last)?;
-    let found = until("answer of rqlite", || {
-        let answer = database.query(reader.file.wg_ip, "SELECT count(*) FROM demo").ok()?;
-        answer.text().contains("values").then(|| answer.text())
-    })?;
-    if !found.contains(&format!("[[{acknowledged}]]")) {
-        return Err(StoryError::Lost { acknowledged, found }.into());
-    }
-    narrator.say(&format!("all {acknowledged} are there, read at {last}"));
+    table.add_one_by_one(&owned.overlay(&nodes[1])?)?;
     Ok(())
 }
 
-/// Again until it is acknowledged: each statement may be repeated.
-fn write(database: &Database, client: &Overlay, statement: &str) -> Result<(), StoryError> {
-    until("write into rqlite", || {
-        let answer = database.execute_soon(client.file.wg_ip, statement).ok()?;
-        (answer.status == 200 && !answer.text().contains("\"error\"")).then_some(())
-    })
+fn the_power_fails(owned: &mut OwnedCluster, nodes: &[String], narrator: &Narrator) -> Result<(), Reason> {
+    narrator.begin("all machines lose their power and boot again");
+    owned.fleet.power_cut()?;
+    narrator
+        .say(&format!("{SINGLE_ROWS} more rows are acknowledged, and at once every machine loses its power"));
+    for machine in 0..nodes.len() {
+        owned.fleet.machine(machine).power_on()?;
+    }
+    narrator.begin("orama node unlock");
+    for (machine, node) in nodes.iter().enumerate() {
+        if !waits_for_owner(owned, machine)? {
+            continue;
+        }
+        let file = owned.file_of(node).ok_or_else(|| StoryError::NoFile(node.clone()))?.display().to_string();
+        let public = owned.fleet.public_address(machine).to_string();
+        let (how, shown) = match machine {
+            0 => (vec!["--genesis"], "--genesis"),
+            _ => (vec!["--recovery", &file], "--recovery FILE"),
+        };
+        narrator.types(&format!("orama node unlock {shown} --node-ip {public}"));
+        // Its databases wait for a quorum, and so for the next node.
+        owned.with_wallet(&[&["node", "unlock", "--no-wait", "--node-ip", &public], &how[..]].concat())?;
+        narrator.say(&format!("the owner's wallet has unlocked {node}"));
+    }
+    Ok(())
 }
 
-fn until<T>(what: &'static str, look: impl Fn() -> Option<T>) -> Result<T, StoryError> {
+/// From six nodes on, guardians may keep a node's key already, and then it unlocks by itself.
+fn waits_for_owner(owned: &mut OwnedCluster, machine: usize) -> Result<bool, Reason> {
+    loop {
+        let line = owned.fleet.machine(machine).wait_for("orama: phase ", LIMIT)?;
+        if line.contains("phase waiting-for-") || line.contains("phase mounting") {
+            return Ok(line.contains("phase waiting-for-owner"));
+        }
+    }
+}
+
+/// Each node's own copy, which may have to catch up first.
+fn every_replica_is_read(
+    owned: &OwnedCluster,
+    nodes: &[String],
+    table: &Table,
+    narrator: &Narrator,
+) -> Result<(), Reason> {
+    narrator.begin("every row is read from every replica");
+    let acknowledged = table.acknowledged;
+    for node in nodes {
+        let client = owned.overlay(node)?;
+        let mut found = Value::Null;
+        let complete = until("complete replica", || {
+            found = table.intact_rows(&client)?;
+            (found["values"] == json!([[acknowledged]])).then_some(())
+        });
+        match complete {
+            Err(StoryError::Late(_)) if !found.is_null() => {
+                return Err(StoryError::Lost { acknowledged, node: node.clone(), found }.into());
+            }
+            other => other?,
+        }
+        narrator.say(&format!("all {acknowledged} acknowledged rows are in the replica of {node}"));
+    }
+    Ok(())
+}
+
+/// The table `demo`: rows are numbered from 1, and the text of each is derived from its number.
+struct Table {
+    database: Database,
+    acknowledged: usize,
+}
+
+impl Table {
+    /// Again until it is acknowledged: each statement may be repeated.
+    fn write(&self, client: &Overlay, statement: &str) -> Result<(), StoryError> {
+        until("write into rqlite", || {
+            let answer = self.database.execute_soon(client.file.wg_ip, statement).ok()?;
+            (answer.status == 200 && !answer.text().contains("\"error\"")).then_some(())
+        })
+    }
+
+    fn add(&mut self, client: &Overlay, rows: usize) -> Result<(), StoryError> {
+        let (first, last) = (self.acknowledged + 1, self.acknowledged + rows);
+        let statement = format!(
+            "INSERT OR IGNORE INTO demo \
+             WITH RECURSIVE new(number) AS (SELECT {first} UNION ALL SELECT number + 1 FROM new WHERE number < {last}) \
+             SELECT number, printf('%{ROW_BYTES}d', number) FROM new"
+        );
+        self.write(client, &statement)?;
+        self.acknowledged = last;
+        Ok(())
+    }
+
+    /// Gives the longest wait for an acknowledgement.
+    fn add_one_by_one(&mut self, client: &Overlay) -> Result<Duration, StoryError> {
+        let mut longest = Duration::ZERO;
+        for _ in 0..SINGLE_ROWS {
+            let begun = Instant::now();
+            self.add(client, 1)?;
+            longest = longest.max(begun.elapsed());
+        }
+        Ok(longest)
+    }
+
+    /// rqlite's result for the number of rows with the right text; `level=none` keeps the leader out of it.
+    fn intact_rows(&self, client: &Overlay) -> Option<Value> {
+        let query = format!("SELECT count(*) FROM demo WHERE text = printf('%{ROW_BYTES}d', number)");
+        let answer = self.ask(client, "POST", "/db/query?level=none", &json!([query]).to_string())?;
+        answer["results"].get(0).cloned()
+    }
+
+    fn raft_index(&self, client: &Overlay, name: &str) -> Option<u64> {
+        self.ask(client, "GET", "/status", "")?["store"]["raft"][name].as_u64()
+    }
+
+    fn ask(&self, client: &Overlay, method: &str, path: &str, body: &str) -> Option<Value> {
+        let headers = [("Content-Type", "application/json"), ("Authorization", &self.database.authorization)];
+        let request = Request { method, path, headers: &headers, body: body.as_bytes() };
+        let answer =
+            send(client.network(), (client.file.wg_ip, RQLITE_PORT).into(), &request, PATIENCE).ok()?;
+        serde_json::from_slice(&answer.body).ok()
+    }
+}
+
+fn until<T>(what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, StoryError> {
     let begun = Instant::now();
     loop {
         if let Some(found) = look() {
@@ -157,7 +294,7 @@ fn until<T>(what: &'static str, look: impl Fn() -> Option<T>) -> Result<T, Story
 impl Told {
     /// What the user may do now, in words that can be pasted.
     pub fn invite_to_try(&self, narrator: &Narrator) {
-        narrator.say("the nodes that are left keep running until Ctrl-C; in another terminal:\n");
+        narrator.say("the nodes keep running until Ctrl-C; in another terminal:\n");
         println!("export ORAMA_GATEWAY=https://{}", self.gateway);
         for (name, value) in self.owned.access.iter().filter(|(name, _)| *name != "ORAMA_GATEWAY") {
             println!("export {name}={value}");
