@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use orama_keyshare::collector::Failure;
 use orama_keyshare::lifecycle::{Event, Guardian};
 use orama_protocol::guardian::Presence;
+use tokio::sync::watch;
 
 use super::{CustodyActor, Open};
 
@@ -32,12 +33,26 @@ pub(super) struct Signs {
     unknown_route: BTreeMap<Ipv4Addr, Instant>,
     /// Guardians that do not answer, and since when. They are asked until they do, holders or not.
     mute: BTreeMap<Guardian, Instant>,
-    silent: bool,
+    silent: watch::Sender<bool>,
 }
 
 impl Signs {
+    /// Stops heartbeats for good, including those under way.
     pub fn fall_silent(&mut self) {
-        self.silent = true;
+        self.silent.send_replace(true);
+    }
+
+    /// Runs a heartbeat, and abandons it at [`Self::fall_silent`]. It then either sends nothing more, or has sent its
+    /// last request in a session older than any that follows; guardians order it by that session.
+    fn unless_silent<F: Future>(&self, heartbeat: F) -> impl Future<Output = Option<F::Output>> + use<F> {
+        let mut silent = self.silent.subscribe();
+        async move {
+            tokio::select! {
+                biased;
+                _ = silent.wait_for(|silent| *silent) => None,
+                answers = heartbeat => Some(answers),
+            }
+        }
     }
 
     fn wanted_by(&mut self, holders: BTreeSet<Guardian>, now: Instant) -> Vec<Guardian> {
@@ -78,9 +93,10 @@ impl Signs {
 
 impl CustodyActor {
     pub(super) fn show_alive(&mut self, context: &mut Context<Self>) {
-        let Some(open) = self.open.as_mut().filter(|open| !open.signs.silent) else { return };
-        let shown = open.show(Presence::Alive);
-        context.spawn(shown.into_actor(self).map(|answers, actor, _| actor.take_answers(answers)));
+        let Some(open) = self.open.as_mut() else { return };
+        let heartbeat = open.show(Presence::Alive);
+        let shown = open.signs.unless_silent(heartbeat).into_actor(self);
+        context.spawn(shown.map(|answers, actor, _| actor.take_answers(answers.unwrap_or_default())));
     }
 
     /// A guardian may lose its disk or get an old one back, and goes on answering.
@@ -113,7 +129,7 @@ impl Open {
     fn show(
         &mut self,
         presence: Presence,
-    ) -> impl Future<Output = Vec<(Guardian, Result<bool, Failure>)>> + 'static {
+    ) -> impl Future<Output = Vec<(Guardian, Result<bool, Failure>)>> + use<> {
         // Taken out only while the machine makes a step, which waits for nothing.
         let holders = self.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().guardians());
         self.signs.mute.retain(|guardian, _| self.candidates.contains_key(guardian));
@@ -147,6 +163,20 @@ mod tests {
 
     fn guardian(last: u8) -> Guardian {
         Guardian { wg_ip: [10, 0, 0, last].into(), node_id: format!("node-10.0.0.{last}") }
+    }
+
+    #[test]
+    fn a_heartbeat_under_way_makes_no_further_step_once_the_node_falls_silent() {
+        use futures_util::FutureExt;
+        let mut signs = Signs::default();
+        assert_eq!(signs.unless_silent(async {}).now_or_never(), Some(Some(())));
+        let (grant, session) = tokio::sync::oneshot::channel();
+        let mut heartbeat = Box::pin(signs.unless_silent(session));
+        assert_eq!(heartbeat.as_mut().now_or_never(), None);
+        signs.fall_silent();
+        grant.send(()).unwrap();
+        assert_eq!(heartbeat.now_or_never(), Some(None));
+        assert_eq!(signs.unless_silent(async {}).now_or_never(), Some(None));
     }
 
     #[test]

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::support::enrolled::{enrolled, provision};
-use crate::support::guardians::{Guardians, HOLD_DOWN};
-use crate::support::{Node, Options, power_on};
+use crate::support::guardians::{COUNT, Guardians, HOLD_DOWN};
+use crate::support::relay::Relay;
+use crate::support::{Node, Options, power_on, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_actors::boot::machine::{Exit, Phase};
@@ -333,19 +334,37 @@ async fn an_orderly_reboot_is_announced_and_a_running_node_is_seen() {
     let options = Options { custody: true, ..Options::without_gateway(guardians.port) };
     let node = power_on(base.path(), options);
     node.wait_for(Phase::Running, SOON).await;
-    while node.registry.facts.custody().is_none() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    // What the node sends right after its boot must have arrived: a sign of life behind the announcement takes that back.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
+    reboot(&node).await;
+    unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
+}
+
+#[actix::test]
+async fn a_heartbeat_that_arrives_after_the_announcement_of_a_reboot_does_not_cancel_it() {
+    let guardians = Guardians::start();
+    let base = enrolled(&guardians).await;
+    let node = boot(base.path(), &guardians);
+    node.wait_for(Phase::Running, SOON).await;
+    let relay = Relay::to(&guardians).await;
+    node.start_custody(relay.port);
+    until("a heartbeat is on its way to each guardian", || relay.delayed() >= usize::from(COUNT)).await;
+    reboot(&node).await;
+    relay.release().await;
+    unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
+}
+
+async fn reboot(node: &Node) {
     let order = orama_actors::boot::ShutDown { exit: Exit::Reboot, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();
     node.wait_for(Phase::Rebooting, SOON).await;
-    while node.power.0.lock().unwrap().is_none() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the node reboots", || node.power.0.lock().unwrap().is_some()).await;
+}
+
+async fn unlocks_at_once_after_a_long_reboot(base: &Path, guardians: &Guardians) {
     // Longer than a silent owner counts as present, shorter than it announced.
     guardians.pass(25 * 60);
-    let node = boot(base.path(), &guardians);
-    node.wait_for(Phase::Running, Duration::from_secs(5)).await;
+    let node = boot(base, guardians);
+    node.wait_for(Phase::Running, HOLD_DOWN - Duration::from_secs(1)).await;
+    let answers = heard_out(&node).await;
+    assert!(!answers.iter().any(|answer| answer == "held-down"), "{answers:?}");
 }

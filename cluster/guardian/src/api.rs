@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-use crate::auth::{Authority, TokenError};
+use crate::auth::{Authority, SessionOrder, TokenError};
 use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::names::{Identity, SecretName};
@@ -121,10 +121,10 @@ async fn presence(
     request: HttpRequest,
     body: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let (identity, source) = (identity(&state, &request).await?, source(&request)?);
+    let ((identity, session), source) = (authenticate(&state, &request).await?, source(&request)?);
     let presence: Presence = read_json(body, SMALL_BODY_BYTES).await?;
     let watch = state.watch.clone();
-    web::block(move || watch.presence(&identity, presence, source)).await?;
+    web::block(move || watch.presence(&identity, session, presence, source)).await?;
     Ok(HttpResponse::Ok().json(Noted { status: "noted".into() }))
 }
 
@@ -217,15 +217,19 @@ async fn in_turn(
 
 /// Whose session the request carries. Two token headers are none.
 async fn identity(state: &State, request: &HttpRequest) -> Result<Identity, ApiError> {
+    authenticate(state, request).await.map(|(identity, _)| identity)
+}
+
+async fn authenticate(state: &State, request: &HttpRequest) -> Result<(Identity, SessionOrder), ApiError> {
     let mut tokens = request.headers().get_all(SESSION_HEADER);
     let (token, second) = (tokens.next(), tokens.next());
     if second.is_some() {
         return Err(TokenError::Form.into());
     }
     let token = token.map(|token| token.as_bytes());
-    let identity = state.authority.verify(token, state.clock.steady_ns())?;
+    let (identity, session) = state.authority.verify(token, state.clock.steady_ns())?;
     refuse_revoked(state, Some(identity.clone())).await?;
-    Ok(identity)
+    Ok((identity, session))
 }
 
 async fn refuse_revoked(state: &State, identity: Option<Identity>) -> Result<(), ApiError> {

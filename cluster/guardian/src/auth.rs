@@ -37,6 +37,10 @@ pub enum TokenError {
     Expired,
 }
 
+/// Orders the sessions of this process by when they were granted: the expiry on the steady clock, which the tag covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SessionOrder(i128);
+
 /// The secret that tags are made with.
 pub(crate) struct Authority {
     secret: Zeroizing<[u8; 32]>,
@@ -89,8 +93,12 @@ impl Authority {
         Ok(Session { identity: identity.as_str().to_owned(), expiry_ns, tag })
     }
 
-    /// Whose session a token is.
-    pub(crate) fn verify(&self, token: Option<&[u8]>, now_ns: i128) -> Result<Identity, TokenError> {
+    /// Whose session a token is, and which one.
+    pub(crate) fn verify(
+        &self,
+        token: Option<&[u8]>,
+        now_ns: i128,
+    ) -> Result<(Identity, SessionOrder), TokenError> {
         let token = token.ok_or(TokenError::Missing)?;
         if token.len() > TOKEN_LIMIT {
             return Err(TokenError::Form);
@@ -110,7 +118,7 @@ impl Authority {
         if now_ns >= expiry_ns {
             return Err(TokenError::Expired);
         }
-        Ok(identity)
+        Ok((identity, SessionOrder(expiry_ns)))
     }
 }
 
@@ -162,7 +170,7 @@ mod tests {
         let token = token(&authority.session(&request, NOW).unwrap());
         assert_eq!(verify(&authority, &token, NOW + 3600 * SECOND - 1), Ok(()));
         assert_eq!(verify(&authority, &token, NOW + 3600 * SECOND), Err(TokenError::Expired));
-        let whose = authority.verify(Some(token.as_bytes()), NOW).unwrap();
+        let (whose, _) = authority.verify(Some(token.as_bytes()), NOW).unwrap();
         assert!(whose == alice);
     }
 

@@ -11,6 +11,7 @@ use orama_protocol::guardian::{
     HELD_DOWN, Hold, HoldDecided, HoldList, OldHeader, OwnerEntry, Presence, REBOOT_SECONDS_MAX,
 };
 
+use crate::auth::SessionOrder;
 use crate::clock::Clock;
 use crate::names::{Identity, SecretName};
 use crate::record::Record;
@@ -210,7 +211,7 @@ impl Watch {
     /// nothing of an owner takes the first who asks for it.
     pub fn stored(&self, identity: &Identity, name: &SecretName, source: IpAddr) {
         if name.is_of_disk_key() {
-            self.show(identity, Sign::Stored(name), source);
+            self.locate(source, |machine, place, now| machine.show(identity, place, Sign::Stored(name), now));
             self.save();
         }
     }
@@ -222,23 +223,24 @@ impl Watch {
         }
     }
 
-    pub fn presence(&self, identity: &Identity, presence: Presence, source: IpAddr) {
+    pub fn presence(&self, identity: &Identity, session: SessionOrder, presence: Presence, source: IpAddr) {
         let sign = match presence {
             Presence::Alive => Sign::Alive,
             Presence::Rebooting { for_seconds } => {
                 Sign::Rebooting(Duration::from_secs(for_seconds.min(REBOOT_SECONDS_MAX)))
             }
         };
-        self.show(identity, sign, source);
+        self.locate(source, |machine, place, now| machine.presence(identity, session, place, sign, now));
     }
 
-    fn show(&self, identity: &Identity, sign: Sign<'_>, source: IpAddr) {
+    /// Reports a sign to the machine, with where and when it came. Signs from this host count for nothing.
+    fn locate(&self, source: IpAddr, report: impl FnOnce(&mut Machine, Place, Duration)) {
         if self.places.is_own_host(source) {
             return;
         }
         let place = self.places.of(source, &*self.store);
         let now = self.now();
-        self.machine().show(identity, place, sign, now);
+        report(&mut self.machine(), place, now);
     }
 
     /// Notices absences, writes what changed and deletes what is revoked.

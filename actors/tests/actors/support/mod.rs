@@ -4,6 +4,7 @@
 pub mod enrolled;
 pub mod gateway;
 pub mod guardians;
+pub mod relay;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -21,7 +22,7 @@ use orama_actors::registry::Registry;
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::services::{Roster, ServicesActor, supervise_services};
 use orama_actors::supervise::{INTENSITY, supervise};
-use orama_actors::unlock::{UnlockActor, UnlockSettings};
+use orama_actors::unlock::{OwnerRejection, UnlockActor, UnlockSettings};
 use orama_actors::wg::WgActor;
 use orama_mesh::{InterfaceStatus, PeerConfig, PeerStatus, PublicKey, WgConfig};
 use orama_volume::{DataVolume, DirectoryVolume};
@@ -312,6 +313,29 @@ impl Node {
             assert!(Instant::now() < deadline, "no code on the console: {lines:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+    }
+}
+
+/// Polls until the condition holds. The limit is generous because only a failing test reaches it.
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Repeats an unlock attempt while the node's rate limit refuses it.
+pub async fn past_rate_limit(
+    attempt: impl AsyncFn() -> Result<(), OwnerRejection>,
+) -> Result<(), OwnerRejection> {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    loop {
+        match attempt().await {
+            Err(OwnerRejection::TooSoon(_)) if Instant::now() < deadline => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::owner::{Hold, HoldState, Owner};
+use crate::auth::SessionOrder;
 use crate::names::{Identity, SecretName};
 
 /// Owners that are watched: more than there are hosts in a /24 overlay. Their facts fit into the store's note.
@@ -222,6 +223,26 @@ impl Machine {
         let before = owner.durable();
         owner.notice(place, now);
         self.dirty |= owner.durable() != before;
+    }
+
+    /// A heartbeat or the announcement of a reboot. Each has its own connection, so they can arrive in any order: a
+    /// heartbeat from an earlier session than the announcement was overtaken by it, and is ignored.
+    pub fn presence(
+        &mut self,
+        identity: &Identity,
+        session: SessionOrder,
+        place: Place,
+        sign: Sign<'_>,
+        now: Duration,
+    ) {
+        if let Some(owner) = self.owners.get_mut(identity).filter(|owner| owner.is_at_usual(place)) {
+            match sign {
+                Sign::Alive if owner.announced_in > Some(session) => return,
+                Sign::Rebooting(_) => owner.announced_in = Some(session),
+                Sign::Alive | Sign::Stored(_) => {}
+            }
+        }
+        self.show(identity, place, sign, now);
     }
 
     /// The owner shows itself. Who has no keys here is not remembered, unless it stores one now. A sign from nobody knows

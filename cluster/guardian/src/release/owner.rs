@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::machine::{Place, RELEASED_FOR, Rules, Why};
+use crate::auth::SessionOrder;
 use crate::names::SecretName;
 
 /// Places that are held down for one owner at a time.
@@ -64,6 +65,8 @@ pub struct Owner {
     /// At its usual place, or what became it; none: not in the life of this guardian.
     pub last_seen: Option<Duration>,
     pub holds: Vec<Hold>,
+    /// The session in which it last announced a reboot. Not stored, since no session outlives the process.
+    pub announced_in: Option<SessionOrder>,
     stored: Vec<(SecretName, Place, Duration)>,
     /// When its WireGuard key was last used from another public address than the usual one.
     elsewhere: Option<Duration>,
@@ -73,7 +76,15 @@ impl Owner {
     /// Counts as seen now: what the guardian itself missed is nobody else's fault.
     pub fn new(now: Duration) -> Self {
         let standing = Standing::Here { seen: now };
-        Self { usual: None, standing, last_seen: None, holds: vec![], stored: vec![], elsewhere: None }
+        Self {
+            usual: None,
+            standing,
+            last_seen: None,
+            holds: vec![],
+            announced_in: None,
+            stored: vec![],
+            elsewhere: None,
+        }
     }
 
     /// Notes where a sign comes from. The one who asks first is taken for the owner: it has the key of its identity, and

@@ -13,7 +13,7 @@ use crate::client::{Answer, Guardian, SECOND_NS, folder, identity, read_answer, 
 
 const TOKEN: &str = "the operators' own token";
 /// printf "the operators' own token" | sha256sum
-const TOKEN_SHA256: &str = "f06eb953e44b2de1a41d394ad5e4b3902f6e5b73896589c34eeba42163aa4dbc";
+pub const TOKEN_SHA256: &str = "f06eb953e44b2de1a41d394ad5e4b3902f6e5b73896589c34eeba42163aa4dbc";
 const NAME: &str = "luks-00112233445566778899aabbccddeeff-g1";
 const HOLDS: &str = "/v2/vault/holds";
 
@@ -73,7 +73,7 @@ fn operator(guardian: &Guardian, method: &str, token: &str, body: &Value) -> Ans
     read_answer(stream)
 }
 
-fn holds(guardian: &Guardian) -> Value {
+pub fn holds(guardian: &Guardian) -> Value {
     let answer = operator(guardian, "GET", TOKEN, &Value::Null);
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.body
@@ -387,4 +387,22 @@ fn whom_its_owner_did_not_dismiss_no_operator_revokes() {
     *may.lock().unwrap() = Some(true);
     assert_eq!(decide(&guardian, &json!(owner), "revoke").status, 200);
     assert_eq!(gets(), 401);
+}
+
+#[test]
+fn only_a_heartbeat_of_a_later_session_ends_an_announced_reboot() {
+    for (overtaken, status) in [(true, 200), (false, 429)] {
+        let folder = folder();
+        let guardian = start_watched(folder.path(), None);
+        let first = guardian.session(&identity('a'));
+        assert_eq!(guardian.put(&first, NAME, b"share", 1).status, 200);
+        guardian.sleep(1);
+        let second = guardian.session(&identity('a'));
+        let (announces, beats) = if overtaken { (&second, &first) } else { (&first, &second) };
+        let reboot = json!({ "state": "rebooting", "for_seconds": 1800 });
+        assert_eq!(presence(&guardian, announces, &reboot).status, 200);
+        assert_eq!(presence(&guardian, beats, &json!({ "state": "alive" })).status, 200);
+        guardian.sleep(25 * 60 * SECOND_NS);
+        assert_eq!(guardian.get(&second, NAME).status, status, "overtaken: {overtaken}");
+    }
 }
