@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::pid1::time;
-use crate::ports::KernelMesh;
+use crate::ports::Wireguard;
 
 const NTP_PORT: u16 = 123;
 /// For a name, and again for the answer: a boot waits for both.
@@ -41,7 +41,7 @@ pub struct Clock {
     pub nts: bool,
     /// The verified image's own date, before which it cannot be.
     pub floor: SystemTime,
-    pub mesh: Arc<KernelMesh>,
+    pub mesh: Arc<Wireguard>,
     /// One line for status.
     pub state: watch::Sender<String>,
 }

@@ -10,6 +10,7 @@ use orama_slots::verity::{RunningSlotError, running_slot};
 /// Part of the verified root.
 const OS_RELEASE: &str = "/etc/os-release";
 
+#[derive(Clone)]
 pub struct Image {
     /// `IMAGE_VERSION` of os-release.
     pub version: Arc<str>,
@@ -32,16 +33,16 @@ pub enum ImageError {
 
 /// A node that does not know what it runs does not start.
 pub fn read() -> Result<Image, ImageError> {
+    read_in(running_slot().map_err(ImageError::Slot)?)
+}
+
+/// The same where the slot is known.
+pub fn read_in(slot: Slot) -> Result<Image, ImageError> {
     let release = std::fs::read_to_string(Path::new(OS_RELEASE)).map_err(ImageError::Release)?;
     let version = version_in(&release).ok_or(ImageError::NoVersion)?.into();
     let seconds = release.lines().find_map(|line| line.strip_prefix("ORAMA_SOURCE_DATE=")?.parse().ok());
     let date = UNIX_EPOCH + Duration::from_secs(seconds.unwrap_or(0));
-    Ok(Image {
-        version,
-        date,
-        secure_boot: orama_slots::secure_boot::is_on(),
-        slot: running_slot().map_err(ImageError::Slot)?,
-    })
+    Ok(Image { version, date, secure_boot: orama_slots::secure_boot::is_on(), slot })
 }
 
 fn version_in(release: &str) -> Option<&str> {

@@ -7,12 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use tracing_subscriber::Layer;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
-
 use orama_actors::ports::Console;
-use orama_agent::agent_log::{self, AgentLog, LogLayer};
 use orama_agent::console::Terminal;
 use orama_agent::pid1::{self, panic};
 use orama_agent::ports::Screen;
@@ -47,13 +42,7 @@ fn main() -> ExitCode {
 fn prepare() -> Result<(Arc<Screen>, Vec<String>), Failure> {
     let not_taken = pid1::memory::keep_little();
     pid1::mounts::mount_early()?;
-    let terminal = Arc::new(Terminal::open()?);
-    let log = AgentLog::default();
-    tracing_subscriber::registry()
-        .with(LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) }.with_filter(agent_log::filter()))
-        .init();
-    orama_actors::supervise::install_panic_hook();
-    Ok((Arc::new(Screen { terminal, log }), not_taken.into_iter().collect()))
+    Ok((Screen::install(Terminal::open()?), not_taken.into_iter().collect()))
 }
 
 fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failure> {

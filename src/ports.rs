@@ -9,8 +9,9 @@ use orama_actors::ports::{Console, Mesh, MeshFailure, Power};
 use orama_actors::wg::INTERFACE;
 use orama_mesh::{Backend, Interface, InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use tokio::sync::watch;
+use tracing_subscriber::prelude::*;
 
-use crate::agent_log::AgentLog;
+use crate::agent_log::{self, AgentLog, LogLayer};
 use crate::console::{Terminal, uptime_seconds};
 use crate::firewall::Firewall;
 use crate::pid1::power::End;
@@ -19,6 +20,17 @@ use crate::pid1::power::End;
 pub struct Screen {
     pub terminal: Arc<Terminal>,
     pub log: AgentLog,
+}
+
+impl Screen {
+    /// Also becomes the receiver of this process's log, so there can be only one.
+    pub fn install(terminal: Terminal) -> Arc<Self> {
+        let (terminal, log) = (Arc::new(terminal), AgentLog::default());
+        let layer = LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) };
+        tracing_subscriber::registry().with(layer.with_filter(agent_log::filter())).init();
+        orama_actors::supervise::install_panic_hook();
+        Arc::new(Self { terminal, log })
+    }
 }
 
 impl Console for Screen {
@@ -50,15 +62,24 @@ impl Power for PowerSwitch {
     }
 }
 
-/// The kernel's WireGuard. One lock: changes to an interface never interleave.
-pub struct KernelMesh {
+/// The node's WireGuard interface. One lock: changes to an interface never interleave.
+pub struct Wireguard {
+    backend: Backend,
     firewall: Firewall,
     interface: Mutex<Option<Interface>>,
 }
 
-impl KernelMesh {
+/// The former name.
+pub type KernelMesh = Wireguard;
+
+impl Wireguard {
+    /// The kernel's.
     pub fn behind(firewall: Firewall) -> Self {
-        Self { firewall, interface: Mutex::default() }
+        Self::on(Backend::Kernel, firewall)
+    }
+
+    pub fn on(backend: Backend, firewall: Firewall) -> Self {
+        Self { backend, firewall, interface: Mutex::default() }
     }
 
     /// Does it unless the interface is up, or coming up.
@@ -78,7 +99,7 @@ impl KernelMesh {
     }
 }
 
-impl Mesh for KernelMesh {
+impl Mesh for Wireguard {
     fn up(&self, config: &WgConfig) -> Result<(), MeshFailure> {
         // Before there is a mesh address that anything could listen on.
         orama_mesh::confine(INTERFACE).map_err(|error| {
@@ -87,7 +108,7 @@ impl Mesh for KernelMesh {
         let port = config.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
         self.firewall.open_wireguard(port).map_err(|error| MeshFailure(describe(&error)))?;
         let mut interface = self.interface.lock().unwrap_or_else(PoisonError::into_inner);
-        let up = Interface::up(INTERFACE, config, Backend::Kernel);
+        let up = Interface::up(INTERFACE, config, self.backend);
         let up = up.map_err(|error| MeshFailure(describe(&error)))?;
         *interface = Some(up);
         Ok(())

@@ -25,10 +25,11 @@ const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 /// Boots in which a wait costs no try: a node that waits in vain, and is switched off and on, falls back in the end.
 const FREE_BOOTS: u32 = 8;
 /// How often it is looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+pub const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Ends at once when the image is not on trial. `limit`: how long the node may be unwell.
-pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration) {
+/// Ends at once when the image is not on trial. `limit`: how long the node may be unwell. Each `pause` counts as
+/// [`LOOK_EVERY`].
+pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause: Duration) {
     let trial = match boot_count::pending() {
         Ok(Some(trial)) => trial,
         Ok(None) => return,
@@ -37,11 +38,13 @@ pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration) {
     tracing::info!("image {} is on trial, {} boots left", trial.name, trial.tries_left);
     let mut judge = Judge::default();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(pause).await;
         let sick_before = registry.update.ask(GetSickBefore).await.unwrap_or_default();
         match judge.look(standing(&registry.facts, &sick_before), limit) {
             Some(Verdict::Waits) if trial.tries_done <= FREE_BOOTS => {
-                count(&esp, &trial, Counter::Tries(trial.tries_left + 1)).await;
+                if count(&esp, &trial, Counter::Tries(trial.tries_left + 1)).await {
+                    tracing::info!("the node waits for its key: this boot does not count as a try");
+                }
             }
             None | Some(Verdict::Waits) => {}
             Some(Verdict::GoesOn) => drop(count(&esp, &trial, Counter::Tries(trial.tries_left)).await),

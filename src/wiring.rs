@@ -1,138 +1,119 @@
-//! The composition root: the only place where actors are started and given what they need. Ends when the boot actor
-//! (or a supervisor that gave up) has decided how the machine ends.
+//! The composition root: the only place where actors are started and given what they need, on every platform. Ends when
+//! the boot actor (or a supervisor that gave up) has decided how the machine ends.
 
 mod actors;
 
-use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use orama_actors::boot::ShutDown;
-use orama_actors::boot::machine::Exit;
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::{EnrollMode, EnrollSettings};
-use orama_actors::health::{HealthActor, REPORT_URL};
-use orama_actors::ports::{Console, Mesh, Power};
+use orama_actors::health::HealthActor;
+use orama_actors::ports::Console;
 use orama_actors::registry::Registry;
-use orama_actors::service::SandboxLauncher;
-use orama_actors::services::{EARLY_SERVICE, Roster};
+use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
-use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
+use orama_actors::update::{UpdateActor, UpdateSettings};
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
-use orama_uplink::UplinkStatus;
-use orama_volume::LuksVolume;
 use tokio::sync::watch;
 
 pub use self::actors::Actors;
 use crate::api::{self, Node};
-use crate::clock::Clock;
-use crate::firewall::Firewall;
 use crate::image::Image;
-use crate::pid1::orphans::{self, Orphans};
 use crate::pid1::power::End;
-use crate::pid1::watchdog::{FEED_EVERY, Watchdog};
-use crate::ports::{KernelMesh, PowerSwitch, Screen};
-use crate::slots::DiskSlots;
+use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
+use crate::ports::{PowerSwitch, Screen};
+use crate::timings::Timings;
 use crate::{names, roster, shipping, trial};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
 /// In memory.
 pub const RUN: &str = "/run/orama";
-/// The service that may change WireGuard peers, and where; its profile names the same.
+/// The service that may change WireGuard peers, and where, below [`RUN`]; its profile names the same.
 const GATEWAY_SERVICE: &str = "gateway";
-const GATEWAY_SOCKET: &str = "/run/orama/gateway/agent.sock";
-/// Number of the data partition: the last of the image's four.
-const DATA_PARTITION: u32 = 4;
-/// Only a TPM 2.0 has it.
-const TPM: &str = "/dev/tpmrm0";
+const GATEWAY_SOCKET: &str = "gateway/agent.sock";
 const ARCH: &str = "amd64";
-/// A name that the kernel makes for each boot.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-const POLICIES: &str = "/etc/orama/policies";
-const RESOLV_CONF: &str = "/run/orama/names/resolv.conf";
-const HOSTS: &str = "/run/orama/names/hosts";
+/// Below [`RUN`].
+const HOSTS: &str = "names/hosts";
 /// Pause before the API is bound again: its address appears a moment after the interface.
 const BIND_AGAIN: Duration = Duration::from_millis(500);
 
-type Failure = Box<dyn std::error::Error>;
-
+/// One boot of a real node.
 pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Screen>) -> Result<End, Failure> {
-    let started = Instant::now();
-    let registry = Registry::default();
-    let (end, mut ended) = watch::channel(None);
-    let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });
-    let console: Arc<dyn Console> = screen.clone();
-    guard_machine(&registry);
+    run_on(&Hardware { image, disk }, Settings::of_image(config), screen).await
+}
 
-    let (policies, roster) = roster::load(Path::new(POLICIES), &registry.facts)?;
-    let firewall = Firewall::raise(&policies)?;
-    actix_rt::spawn(firewall.clone().close_after_enrollment(registry.facts.clone()));
-    let mesh = Arc::new(KernelMesh::behind(firewall.clone()));
-    let uplink = bring_up_network(&config, &console);
-    let (state, clock) = watch::channel("not synchronized yet".to_owned());
-    let keeper = Clock {
-        servers: config.time.servers.clone(),
-        nts: config.time.nts,
-        floor: image.date,
-        mesh: Arc::clone(&mesh),
-        state,
-    };
-    actix_rt::spawn(keeper.keep(uplink.clone(), registry.facts.clone(), Arc::clone(&console)));
-    let luks = LuksVolume::new(&disk.data, VOLUME_ROOT).growing(&disk.disk, DATA_PARTITION);
-    let luks = Arc::new(luks.with_tpm(TPM, config.tpm.seal));
+/// One boot of a node.
+pub async fn run_on(
+    platform: &dyn Platform,
+    settings: Settings,
+    screen: Arc<Screen>,
+) -> Result<End, Failure> {
+    let (started, registry) = (Instant::now(), Registry::default());
+    let (config, facts, timings) = (&settings.config, &registry.facts, platform.timings());
+    let (end, mut ended) = watch::channel(None);
+    let console: Arc<dyn Console> = screen.clone();
+    platform.attend(&registry);
+
+    let system = platform.system()?;
+    let (policies, roster) = roster::load(&settings.policies, facts)?;
+    let network = platform.network(config, &policies, facts, &console)?;
+    let volume = platform.volume(config)?;
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
     let actors = Actors {
         registry: registry.clone(),
-        record: Record::new(luks.clone(), owner),
-        volume: luks.clone(),
-        mesh,
+        record: Record::new(Arc::clone(&volume.data), owner),
+        volume: Arc::clone(&volume.data),
+        mesh: Arc::clone(&network.mesh),
         console,
-        power,
-        run: RUN.into(),
+        power: Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) }),
+        run: settings.run.clone(),
     };
     let logs = actors.logs();
     if let Some(config) = config.logs.clone() {
-        shipping::start(config, &logs, screen.log.clone(), registry.facts.clone());
+        shipping::start(config, &logs, screen.log.clone(), facts.clone());
     }
-    let launcher = SandboxLauncher::new(policies.clone(), registry.facts.clone(), VOLUME_ROOT.into())?;
-    let common = actors.start_services(Arc::new(launcher), logs, &policies, &roster)?;
+    let common = actors.start_services(platform.launcher(&policies, facts)?, logs, &policies, &roster)?;
     tracing::info!("{} services have a policy, {} were refused", roster.plans.len(), roster.refused.len());
     let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
-    actix_rt::spawn(names::keep(Path::new(HOSTS), &registry.facts, services)?);
-    if let Some(guardian) = roster.plans.iter().find(|plan| plan.name == EARLY_SERVICE) {
-        actors.serve_guardian(guardian.uid);
+    actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);
+    let user_of = |service: &str| {
+        roster.plans.iter().find(|plan| plan.name == service).map(|plan| platform.service_user(plan.uid))
+    };
+    if let Some(uid) = user_of(EARLY_SERVICE) {
+        actors.serve_guardian(uid);
     }
-    serve_gateway(&registry, &roster, (Arc::clone(&actors.mesh), actors.record.clone()));
-    actors.start_workers(
-        enroll_settings(&config, &image, uplink)?,
-        orama_mesh::MESH_NETWORK,
-        config.guardian.port,
-    );
-    let version = Arc::clone(&image.version);
-    actors.start("health", &registry.health, move |it| {
-        HealthActor::new(it.registry, REPORT_URL, &*version, started)
-    });
+    if let Some(uid) = user_of(GATEWAY_SERVICE) {
+        serve_gateway(&actors, uid);
+    }
+    let enroll = enroll_settings(&settings, &system.image, &network)?;
+    actors.start_workers_with(enroll, settings.mesh_network, config.guardian.port, timings);
+    if let Some(url) = settings.report_url {
+        let version = Arc::clone(&system.image.version);
+        actors.start("health", &registry.health, move |it| {
+            HealthActor::new(it.registry, url, &*version, started)
+        });
+    }
 
-    let boot_id = std::fs::read_to_string(BOOT_ID)?.trim().to_owned();
     actix_rt::spawn(serve_api(Node {
         registry: registry.clone(),
         log: screen.log.clone(),
-        version: Arc::clone(&image.version),
-        slot: image.slot.letter(),
+        version: Arc::clone(&system.image.version),
+        slot: system.image.slot.letter(),
         common,
-        firewall,
-        clock,
-        secure_boot: image.secure_boot,
-        tpm_use: Arc::new(move || luks.tpm_use()),
+        firewall: network.firewall,
+        clock: network.clock,
+        secure_boot: system.image.secure_boot,
+        tpm_use: volume.tpm_use,
         owner,
-        boot_id: boot_id.clone(),
-        booted_seconds: 0.0,
-        volume_root: VOLUME_ROOT.into(),
+        boot_id: system.boot_id.clone(),
+        booted_seconds: system.booted_seconds,
+        volume_root: volume.data.root().into(),
     }));
-    start_updates(&actors, &config, &image, &disk, boot_id)?;
+    start_updates(&actors, config, system, timings);
     actors.boot(screen.log.clone());
 
     let end = ended.wait_for(Option::is_some).await?;
@@ -140,44 +121,40 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
 }
 
 /// Keeps the operating system new, and tells the others what this node has of it.
-fn start_updates(
-    actors: &Actors,
-    config: &Config,
-    image: &Image,
-    disk: &BootDisk,
-    boot_id: String,
-) -> Result<(), Failure> {
-    let registry = &actors.registry;
-    let root = orama_slots::cmdline::read()?;
+fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timings) {
+    let (registry, volume_root) = (&actors.registry, actors.volume.root());
     let settings = Arc::new(UpdateSettings {
         url: config.update.url.clone(),
-        trust: config.trust(),
+        // Without a boot partition there is nothing to install a release on.
+        trust: config.trust().filter(|_| system.esp.is_some()),
         arch: ARCH.into(),
-        version: image.version.to_string(),
-        root_hash: root.root_hash.clone(),
-        boot_id,
-        volume_root: VOLUME_ROOT.into(),
-        slots: Arc::new(DiskSlots::new(disk.clone(), image.slot, root)),
-        check_every: CHECK_EVERY,
+        version: system.image.version.to_string(),
+        root_hash: system.root_hash,
+        boot_id: system.boot_id,
+        volume_root: volume_root.into(),
+        slots: system.slots,
+        check_every: timings.update_check,
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });
     actors.start("update", &registry.update, move |it| {
         UpdateActor::new(it.registry, Arc::clone(&settings), it.console)
+            .first_check_after(timings.first_update_check)
     });
-    actix_rt::spawn(serve_releases(registry.clone()));
-    actix_rt::spawn(newcomers::ask(registry.clone(), newcomers::ASK_EVERY));
-    actix_rt::spawn(trial::await_good(registry.clone(), disk.esp.clone(), config.update.trial()));
-    Ok(())
+    actix_rt::spawn(serve_releases(registry.clone(), volume_root.into()));
+    actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
+    if let Some(esp) = system.esp {
+        actix_rt::spawn(trial::await_good(registry.clone(), esp, config.update.trial(), timings.trial_check));
+    }
 }
 
 /// While the volume is open, as the pieces are in there.
-async fn serve_releases(registry: Registry) {
+async fn serve_releases(registry: Registry, volume_root: PathBuf) {
     let mut facts = registry.facts.watch();
     loop {
         let open = facts.wait_for(|facts| facts.identity.is_some() && facts.volume_ready).await;
         let Some(identity) = open.ok().and_then(|facts| facts.identity.clone()) else { return };
-        match orama_actors::update::serve(Path::new(VOLUME_ROOT), identity.wg_ip) {
+        match orama_actors::update::serve(&volume_root, identity.wg_ip) {
             Ok(server) => {
                 let handle = server.handle();
                 actix_rt::spawn(server);
@@ -192,11 +169,8 @@ async fn serve_releases(registry: Registry) {
     }
 }
 
-fn enroll_settings(
-    config: &Config,
-    image: &Image,
-    uplink: watch::Receiver<UplinkStatus>,
-) -> Result<EnrollSettings, Failure> {
+fn enroll_settings(settings: &Settings, image: &Image, network: &Network) -> Result<EnrollSettings, Failure> {
+    let config = &settings.config;
     Ok(EnrollSettings {
         mode: match config.enrollment.mode {
             EnrollmentMode::Websocket => EnrollMode::Websocket,
@@ -208,43 +182,27 @@ fn enroll_settings(
             .map(|own| Ok::<_, Failure>((own.url.clone(), pin(own)?)))
             .transpose()?,
         owner: config.owner.as_ref().map(|owner| owner.wallet),
-        listen: (Ipv4Addr::UNSPECIFIED, orama_protocol::ENROLL_PORT).into(),
+        listen: (settings.enrollment_address, orama_protocol::ENROLL_PORT).into(),
         wireguard_port: config.wireguard.port,
         version: image.version.to_string(),
         arch: ARCH.into(),
-        addresses: Arc::new(move || {
-            uplink.borrow().lease().map(|lease| lease.address.addr()).into_iter().collect()
-        }),
+        addresses: Arc::clone(&network.addresses),
     })
 }
 
-/// Where this node's gateway, if it has one, asks for WireGuard peers.
-fn serve_gateway(registry: &Registry, roster: &Roster, (mesh, record): (Arc<dyn Mesh>, Record)) {
-    let Some(gateway) = roster.plans.iter().find(|plan| plan.name == GATEWAY_SERVICE) else { return };
+/// Where this node's gateway, which runs as `uid`, asks for WireGuard peers.
+fn serve_gateway(actors: &Actors, uid: u32) {
+    let (mesh, record) = (Arc::clone(&actors.mesh), actors.record.clone());
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
-    match AgentSocket::bind(Path::new(GATEWAY_SOCKET), gateway.uid) {
+    match AgentSocket::bind(&actors.run.join(GATEWAY_SOCKET), uid) {
         Ok(socket) => {
             let answer = async move |line| {
                 orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await
             };
             drop(actix_rt::spawn(socket.serve(limit, answer)));
         }
-        Err(error) => registry.facts.raise_alarm(&orama_actors::describe(&error)),
+        Err(error) => actors.registry.facts.raise_alarm(&orama_actors::describe(&error)),
     }
-}
-
-/// Starts the uplink and narrates it. Nobody waits for it: an enrolled node reads its header meanwhile.
-fn bring_up_network(config: &Config, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
-    let (task, status) = orama_uplink::bring_up(config.network.clone(), PathBuf::from(RESOLV_CONF));
-    actix_rt::spawn(task);
-    let (mut told, console) = (status.clone(), Arc::clone(console));
-    actix_rt::spawn(async move {
-        while told.changed().await.is_ok() {
-            let line = format!("network: {}", *told.borrow_and_update());
-            console.line(&line);
-        }
-    });
-    status
 }
 
 /// Listens once the node has a WireGuard address and a token, and not before.
@@ -270,37 +228,6 @@ pub async fn serve_api(node: Node) {
         }
         tokio::time::sleep(BIND_AGAIN).await;
     }
-}
-
-/// Watchdog, orphans and Ctrl-Alt-Del: what PID 1 owes the machine while the actors work.
-fn guard_machine(registry: &Registry) {
-    actix_rt::spawn(async {
-        let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
-            Ok(watchdog) => watchdog,
-            Err(error) => return tracing::warn!("no watchdog guards this node: {error}"),
-        };
-        loop {
-            if let Err(error) = watchdog.feed() {
-                tracing::error!("cannot feed the watchdog: {error}");
-            }
-            tokio::time::sleep(FEED_EVERY).await;
-        }
-    });
-    actix_rt::spawn(async {
-        let mut known = Orphans::default();
-        loop {
-            tokio::time::sleep(orphans::SCAN_EVERY).await;
-            orphans::collect(&mut known, Path::new("/proc"), 1);
-        }
-    });
-    let boot = registry.boot.clone();
-    actix_rt::spawn(async move {
-        use tokio::signal::unix::{SignalKind, signal};
-        let Ok(mut pressed) = signal(SignalKind::interrupt()) else { return };
-        while pressed.recv().await.is_some() {
-            let _ = boot.ask(ShutDown { exit: Exit::Reboot, why: "Ctrl-Alt-Del".into() }).await;
-        }
-    });
 }
 
 fn pin(gateway: &Gateway) -> Result<orama_actors::enroll::Pin, Failure> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Message, SpawnHandle, WrapFuture};
-use orama_keyshare::lifecycle::{Action, Event, Lifecycle, Note};
+use orama_keyshare::lifecycle::{Action, Event, Lifecycle, Note, SWEEP_PAUSE};
 use orama_mesh::PrivateKey;
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::guardian::PRESENCE_SECONDS;
@@ -80,6 +80,7 @@ pub struct CustodyActor {
     record: Record,
     console: Arc<dyn Console>,
     settings: CustodySettings,
+    sweep_pause: Duration,
     started: Instant,
     open: Option<Open>,
     /// Told whenever `open` is filled.
@@ -163,10 +164,16 @@ impl CustodyActor {
             record,
             console,
             settings,
+            sweep_pause: SWEEP_PAUSE,
             started: Instant::now(),
             open: None,
             opened: Arc::default(),
         }
+    }
+
+    /// With another pause than [`SWEEP_PAUSE`].
+    pub fn sweeping_after(self, sweep_pause: Duration) -> Self {
+        Self { sweep_pause, ..self }
     }
 
     fn now(&self) -> Duration {
@@ -222,7 +229,7 @@ impl CustodyActor {
                         record,
                         asker: Asker::new(client, owner.volume),
                         owner: Rc::new(owner),
-                        lifecycle: Some(lifecycle),
+                        lifecycle: Some(lifecycle.sweeping_after(actor.sweep_pause, actor.now())),
                         hand: Hand::default(),
                         candidates,
                         last_heard: LastHeard::default(),

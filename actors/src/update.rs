@@ -59,6 +59,9 @@ pub struct Links {
     pub facts: Facts,
 }
 
+/// From running to the first look at the sources.
+pub const FIRST_CHECK: Duration = machine::FIRST_PAUSE;
+
 pub struct UpdateSettings {
     /// Of a folder of releases.
     pub url: Option<String>,
@@ -83,6 +86,7 @@ pub struct UpdateActor {
     links: Links,
     settings: Arc<UpdateSettings>,
     console: Arc<dyn Console>,
+    first_check: Duration,
     started: Instant,
     open: Option<Open>,
 }
@@ -141,7 +145,19 @@ struct Happened(Event);
 
 impl UpdateActor {
     pub fn new(links: impl Into<Links>, settings: Arc<UpdateSettings>, console: Arc<dyn Console>) -> Self {
-        Self { links: links.into(), settings, console, started: Instant::now(), open: None }
+        Self {
+            links: links.into(),
+            settings,
+            console,
+            first_check: FIRST_CHECK,
+            started: Instant::now(),
+            open: None,
+        }
+    }
+
+    /// Sooner than [`FIRST_CHECK`].
+    pub fn first_check_after(self, first_check: Duration) -> Self {
+        Self { first_check, ..self }
     }
 
     fn tick(&mut self, context: &mut Context<Self>) {
@@ -181,8 +197,9 @@ impl UpdateActor {
             on_trial: self.settings.slots.on_trial(),
             standby_boots: self.settings.slots.standby_boots(),
         };
-        let (machine, actions) =
-            Machine::open(memory, running, self.settings.check_every, self.started.elapsed());
+        let now = self.started.elapsed();
+        let (mut machine, actions) = Machine::open(memory, running, self.settings.check_every, now);
+        machine.look_by(now + self.first_check);
         self.open = Some(Open {
             machine,
             store,

@@ -1,12 +1,12 @@
-//! `orama dev up`: a cluster on a developer's machine, without root or QEMU. The actors, the API, the gateway and the guardians are the real
-//! ones. A folder stands for the volume and loopback for WireGuard, and nothing is sandboxed: no image has this program.
-
-#![forbid(unsafe_code)]
+//! Nodes as processes on a development machine; no image has this program. `up` is `orama dev up`: a cluster without root
+//! or QEMU, with nothing encrypted or sandboxed. `machine` boots a disk image in namespaces, for the scenarios.
 
 mod cluster;
 mod launcher;
 mod loopback;
+mod machine;
 mod node;
+mod unprivileged;
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -40,6 +40,12 @@ enum Command {
         #[command(flatten)]
         place: Place,
     },
+    /// Boots a disk image in namespaces, until it powers off or gets SIGTERM.
+    #[command(hide = true)]
+    Machine(machine::Machine),
+    /// One boot of such a machine.
+    #[command(hide = true)]
+    Boot(machine::Boot),
 }
 
 #[derive(Args, Clone)]
@@ -90,10 +96,11 @@ fn beside(name: impl AsRef<std::ffi::OsStr>) -> PathBuf {
 
 fn main() -> ExitCode {
     let _first = rustls::crypto::ring::default_provider().install_default();
-    let system = actix_rt::System::new();
     let ended = match Command::parse() {
-        Command::Up { nodes, place } => system.block_on(cluster::up(nodes, place)),
-        Command::Node { number, place } => system.block_on(node::run(number, &place)),
+        Command::Up { nodes, place } => actix_rt::System::new().block_on(cluster::up(nodes, place)),
+        Command::Node { number, place } => unprivileged::boot(number, &place),
+        Command::Machine(machine) => machine.run(),
+        Command::Boot(boot) => machine::boot(&boot),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {}", orama_actors::describe(&*error));

@@ -1,5 +1,7 @@
 //! Operating a fleet: the real command, gateway, guardians and agents of `orama dev up`.
 
+#[path = "../../tests/compatibility/mod.rs"]
+mod previous;
 mod rig;
 
 use std::fs;
@@ -215,4 +217,9 @@ fn until(holds: impl Fn() -> bool) {
     let waited =
         (0..240).take_while(|_| !holds()).inspect(|_| std::thread::sleep(Duration::from_millis(250)));
     assert!(waited.count() < 240, "not within a minute");
+}
+
+#[test]
+fn no_command_or_flag_has_disappeared() {
+    previous::command_line::assert_nothing_disappeared("orama-dev", env!("CARGO_BIN_EXE_orama-dev"));
 }

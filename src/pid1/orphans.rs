@@ -37,6 +37,15 @@ impl Orphans {
     }
 }
 
+/// For as long as PID 1 lives.
+pub async fn keep_collecting() {
+    let mut known = Orphans::default();
+    loop {
+        tokio::time::sleep(SCAN_EVERY).await;
+        collect(&mut known, Path::new("/proc"), 1);
+    }
+}
+
 /// Scans and collects once. Returns how many orphans were collected.
 pub fn collect(orphans: &mut Orphans, proc_root: &Path, parent: i32) -> usize {
     let unwanted = orphans.scan(zombies_of(proc_root, parent));

@@ -23,6 +23,7 @@ use orama_volume::DataVolume;
 use orama_volume::vault::AGENT_DIRECTORY;
 
 use crate::agent_log::{AgentLog, kept};
+use crate::timings::Timings;
 
 /// Where the guardian of this node asks for what it keeps; its profile names the same.
 const GUARDIAN_SOCKET: &str = "guardian/agent.sock";
@@ -117,15 +118,31 @@ impl Actors {
 
     /// Those that do the work of enrollment, mesh and volume.
     pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
+        self.start_workers_with(enroll, network, guardian_port, Timings::standard());
+    }
+
+    pub(super) fn start_workers_with(
+        &self,
+        enroll: EnrollSettings,
+        network: Ipv4Net,
+        guardian_port: u16,
+        timings: Timings,
+    ) {
         let registry = &self.registry;
         self.start("wg", &registry.wg, |it| WgActor::new(it.mesh, it.console));
         let settings = UnlockSettings { guardian_port, owner: enroll.owner };
         self.start("unlock", &registry.unlock, move |it| {
             UnlockActor::new(it.registry, it.volume, it.console, settings)
         });
-        let settings = CustodySettings::new(guardian_port);
+        let settings = CustodySettings {
+            guardian_port,
+            look_every: timings.peer_check,
+            show_every: timings.heartbeat,
+            verify_every: timings.share_check,
+        };
         self.start("custody", &registry.custody, move |it| {
             CustodyActor::new(it.registry, it.record, it.console, settings)
+                .sweeping_after(timings.sweep_pause)
         });
         let settings = Arc::new(enroll);
         self.start("enroll", &registry.enroll, move |it| {

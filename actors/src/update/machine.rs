@@ -8,7 +8,7 @@ use orama_protocol::update::{FailedBoot, Release, RolledBack, UpdateOrder, Updat
 use super::memory::{Installed, Memory};
 
 /// After a failure; doubled for each further one, up to the usual time between two looks.
-const FIRST_PAUSE: Duration = Duration::from_secs(60);
+pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
 /// Failed releases that are remembered. Older ones are below the floor by then, or may be tried again.
 const GIVEN_UP_MAX: usize = 8;
 
@@ -154,6 +154,11 @@ impl Machine {
         };
         let actions = machine.settle(running);
         (machine, actions)
+    }
+
+    /// Looks at the sources no later than this.
+    pub fn look_by(&mut self, latest: Duration) {
+        self.due = self.due.min(latest);
     }
 
     fn settle(&mut self, running: Running) -> Vec<Action> {

@@ -33,7 +33,7 @@ pub enum Backend {
     /// The kernel's WireGuard. The interface outlives this process and can be adopted by the next.
     Kernel,
     /// boringtun on threads of this process; the interface ends with it. For tests and for helper processes on
-    /// hosts whose kernel has no WireGuard, never for the agent.
+    /// hosts whose kernel has no WireGuard, never for the agent of an image.
     Userspace,
 }
 
@@ -246,6 +246,10 @@ impl Interface {
     }
 
     fn write_peer(&self, peer: &PeerConfig) -> Result<(), PeerError> {
+        if matches!(self.api, Api::Userspace(_)) && self.has_peer(peer) {
+            // Replacing it would end its session, which the kernel keeps.
+            return Ok(());
+        }
         let mut wire = Peer::new(Key::new(*peer.public_key.as_bytes()));
         wire.endpoint = peer.endpoint;
         wire.persistent_keepalive_interval = Some(peer.keepalive_seconds);
@@ -257,6 +261,17 @@ impl Interface {
             Api::Userspace(api) => api.remove_peer(&wire.public_key).and_then(|()| api.configure_peer(&wire)),
         }
         .map_err(|source| PeerError::Set(self.name.clone(), peer.public_key, source))
+    }
+
+    fn has_peer(&self, wanted: &PeerConfig) -> bool {
+        let mut allowed: Vec<_> = wanted.allowed_ips.iter().map(Ipv4Net::trunc).collect();
+        allowed.sort();
+        let same = |peer: &PeerStatus| {
+            (peer.public_key, peer.keepalive_seconds) == (wanted.public_key, wanted.keepalive_seconds)
+                && peer.allowed_ips == allowed
+                && wanted.endpoint.is_none_or(|endpoint| peer.endpoint == Some(endpoint))
+        };
+        self.device().is_ok_and(|host| peers_of(&host).iter().any(same))
     }
 
     fn erase_peer(&self, public_key: &PublicKey) -> Result<(), PeerError> {

@@ -150,7 +150,7 @@ pub(crate) fn set_in(
 }
 
 /// `NAME+LEFT.efi` or `NAME+LEFT-DONE.efi`; `None` for every other name.
-pub(crate) fn parse_name(file: &str) -> Option<Trial> {
+pub fn parse_name(file: &str) -> Option<Trial> {
     let (name, counter) = file.strip_suffix(".efi")?.rsplit_once('+')?;
     let (left, done) = counter.split_once('-').unwrap_or((counter, "0"));
     if name.is_empty() || name.starts_with('.') {

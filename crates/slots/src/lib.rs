@@ -13,7 +13,7 @@ pub mod record;
 pub mod running;
 pub mod secure_boot;
 pub mod standby;
-mod uki;
+pub mod uki;
 pub mod verity;
 
 pub use device::Device;

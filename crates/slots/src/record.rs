@@ -225,4 +225,22 @@ mod tests {
         assert_eq!(read(slot.path()).unwrap(), []);
         assert!(Record::begin(slot.path(), "two").is_err());
     }
+
+    #[test]
+    fn the_record_of_the_previous_release_is_read_and_continued() {
+        let slot = partition();
+        for line in include_str!("../../../tests/compatibility/9ed1074/boot-record.hex").lines() {
+            let (sector, hex) = line.split_once(' ').unwrap();
+            let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
+            let at = 4096 + 512 * sector.parse::<u64>().unwrap();
+            slot.as_file().write_all_at(&bytes.collect::<Vec<_>>(), at).unwrap();
+        }
+        let boots = [2, 3, 4, 5].map(|number| {
+            let failed = format!("orama: boot {number} failed: “déjà vu”");
+            boot(&format!("00000000-0000-4000-8000-00000000000{number}"), &["orama: phase starting", &failed])
+        });
+        assert_eq!(read(slot.path()).unwrap(), boots);
+        Record::begin(slot.path(), "next").unwrap();
+        assert_eq!(read(slot.path()).unwrap(), [&boots[1..], &[boot("next", &[])]].concat());
+    }
 }

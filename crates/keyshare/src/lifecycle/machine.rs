@@ -118,6 +118,7 @@ pub struct Lifecycle {
     pub(super) failures: u32,
     pub(super) next_attempt: Duration,
     pub(super) next_sweep: Duration,
+    pub(super) sweep_pause: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -175,12 +176,18 @@ impl Lifecycle {
             failures: 0,
             next_attempt: Duration::ZERO,
             next_sweep: now + SWEEP_PAUSE,
+            sweep_pause: SWEEP_PAUSE,
         }
     }
 
     /// The key of a node that has just been enrolled: no copy of its header is older than this boot.
     pub fn enrolled(custody: Custody, now: Duration) -> Self {
         Self { outdated: Outdated { through: 0, patience: now }, ..Self::start(custody, now) }
+    }
+
+    /// With another pause than [`SWEEP_PAUSE`], counted from `now`.
+    pub fn sweeping_after(self, sweep_pause: Duration, now: Duration) -> Self {
+        Self { sweep_pause, next_sweep: now + sweep_pause, ..self }
     }
 
     /// A word for what is under way, as the agent's status has it. `settled` promises that no former split opens.

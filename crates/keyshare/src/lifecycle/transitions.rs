@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::custody::{Custody, Guardian};
-use super::machine::{Action, Lifecycle, Phase, RECORD_PAUSE, SWEEP_LIMIT, SWEEP_PAUSE, attempt_pause};
+use super::machine::{Action, Lifecycle, Phase, RECORD_PAUSE, SWEEP_LIMIT, attempt_pause};
 use super::members::{Blame, Members, Outdated, Presence};
 use super::note::{Failure, Note};
 use super::round::{Answer, Progress, Round};
@@ -95,7 +95,7 @@ impl Lifecycle {
         };
         let before = std::mem::replace(&mut self.custody, found);
         self.next_attempt = now + RECORD_PAUSE;
-        self.next_sweep = now + SWEEP_PAUSE;
+        self.next_sweep = now + self.sweep_pause;
         self.rest(&before, now, actions);
     }
 
@@ -290,7 +290,7 @@ impl Lifecycle {
     /// Ends a sweep: those found clean are struck off the record, the others are swept again later.
     fn tidy(&mut self, now: Duration, actions: &mut Vec<Action>) {
         let Phase::Sweeping { clean, .. } = &self.phase else { return };
-        self.next_sweep = now + SWEEP_PAUSE;
+        self.next_sweep = now + self.sweep_pause;
         if clean.is_empty() {
             self.phase = Phase::Settled;
             return;
@@ -328,7 +328,7 @@ impl Lifecycle {
         let pause = attempt_pause(self.failures);
         self.failures = self.failures.saturating_add(1);
         self.next_attempt = now + pause;
-        self.next_sweep = now + SWEEP_PAUSE;
+        self.next_sweep = now + self.sweep_pause;
         actions.push(Action::Forget);
         actions.push(Action::Tell(Note::Failed { why, pause }));
         self.phase = Phase::Settled;

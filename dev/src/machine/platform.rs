@@ -1,0 +1,175 @@
+//! The agent on a machine made of processes. Packet filter, DHCP, sandbox, LUKS2 header, slots and services are the real
+//! ones; WireGuard runs in userspace. What belongs to the host's kernel is left alone: clock, settings, watchdog, and the
+//! limits of control groups and quotas.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, Signal};
+use orama_actors::facts::Facts;
+use orama_actors::ports::{Console, Launcher};
+use orama_actors::registry::Registry;
+use orama_actors::service::SandboxLauncher;
+use orama_agent::console::uptime_seconds;
+use orama_agent::firewall::Firewall;
+use orama_agent::image::{self, Image};
+use orama_agent::pid1::orphans;
+use orama_agent::platform::{Network, Platform, Settings, System, Volume, addresses_of, bring_up_uplink};
+use orama_agent::ports::Wireguard;
+use orama_agent::slots::DiskSlots;
+use orama_agent::timings::Timings;
+use orama_agent::wiring::{RUN, VOLUME_ROOT};
+use orama_config::Config;
+use orama_mesh::Backend;
+use orama_policy::Policy;
+use orama_slots::cmdline::{self, VerityRoot};
+use orama_slots::disk::BootDisk;
+use orama_slots::record::Record;
+use orama_slots::verity::find_slot;
+use orama_volume::LuksVolume;
+
+use super::devices::{NAMES, VOLUME, boot_disk};
+use super::volume::PlainVolume;
+use super::{Boot, CARD, root};
+use crate::{Failure, node};
+
+const TIMINGS: Timings = Timings {
+    heartbeat: Duration::from_secs(2),
+    peer_check: Duration::from_secs(2),
+    share_check: Duration::from_secs(60),
+    sweep_pause: Duration::from_secs(5),
+    member_check: Duration::from_secs(3),
+    first_update_check: Duration::from_secs(2),
+    update_check: Duration::from_secs(60),
+    trial_check: Duration::from_secs(1),
+};
+
+struct Processes {
+    image: Image,
+    disk: BootDisk,
+    root: VerityRoot,
+    boot_id: String,
+}
+
+/// PID 1 of one boot.
+pub fn boot(boot: &Boot) -> Result<ExitCode, Failure> {
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    SigSet::empty().thread_set_mask()?;
+    root::enter(boot)?;
+    let screen = node::screen()?;
+    let (disk, root) = (boot_disk(device), cmdline::parse(&boot.command_line)?);
+    let (slot, boot_id) = (find_slot(&disk, &root)?, node::boot_id()?);
+    screen.terminal.keep(Record::begin(disk.rootfs(slot), &boot_id)?);
+    screen.line(&format!("agent {} is PID 1, slot {slot}, as a process", env!("CARGO_PKG_VERSION")));
+    let platform = Processes { image: image::read_in(slot)?, disk, root, boot_id };
+    Ok(node::run(&platform, settings(), &screen))
+}
+
+fn device(index: usize) -> PathBuf {
+    Path::new("/dev").join(NAMES[index])
+}
+
+fn settings() -> Result<Settings, Failure> {
+    let mut settings = Settings::of_image(orama_config::load(Path::new(orama_config::PATH))?);
+    // A virtual card is the uplink only by name.
+    settings.config.network.interface = Some(CARD.into());
+    let policies = Path::new(RUN).join("policies");
+    copy_without_limits(&settings.policies, &policies)?;
+    Ok(Settings { policies, ..settings })
+}
+
+fn copy_without_limits(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let to = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_without_limits(&entry.path(), &to)?;
+        } else {
+            fs::write(to, without_limits(&fs::read_to_string(entry.path())?))?;
+        }
+    }
+    Ok(())
+}
+
+/// Lines keep their numbers, which errors and refusals name.
+fn without_limits(profile: &str) -> String {
+    let mut in_cgroup = false;
+    let kept = profile.lines().map(|line| {
+        if line.starts_with('[') {
+            in_cgroup = line.starts_with("[cgroup]");
+        }
+        if in_cgroup || line.starts_with("disk_bytes") { "\n".to_owned() } else { format!("{line}\n") }
+    });
+    kept.collect()
+}
+
+impl Platform for Processes {
+    fn attend(&self, _: &Registry) {
+        actix_rt::spawn(orphans::keep_collecting());
+    }
+
+    fn system(&self) -> Result<System, Failure> {
+        Ok(System {
+            image: self.image.clone(),
+            root_hash: self.root.root_hash.clone(),
+            slots: Arc::new(DiskSlots::new(self.disk.clone(), self.image.slot, self.root.clone())),
+            esp: Some(self.disk.esp.clone()),
+            boot_id: self.boot_id.clone(),
+            booted_seconds: uptime_seconds(),
+        })
+    }
+
+    fn network(
+        &self,
+        config: &Config,
+        policies: &[Arc<Policy>],
+        facts: &Facts,
+        console: &Arc<dyn Console>,
+    ) -> Result<Network, Failure> {
+        let firewall = Firewall::raise(policies)?;
+        actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
+        let uplink = bring_up_uplink(config, console);
+        let (mut leased, facts) = (uplink.clone(), facts.clone());
+        actix_rt::spawn(async move {
+            if leased.wait_for(|status| status.lease().is_some()).await.is_ok() {
+                facts.set_network_up();
+            }
+        });
+        let mesh = Arc::new(Wireguard::on(Backend::Userspace, firewall.clone()));
+        Ok(Network { mesh, firewall, addresses: addresses_of(uplink), clock: node::host_clock() })
+    }
+
+    fn volume(&self, _: &Config) -> Result<Volume, Failure> {
+        let header = LuksVolume::new(&self.disk.data, VOLUME_ROOT);
+        Ok(node::without_tpm(PlainVolume::new(header, device(VOLUME))))
+    }
+
+    fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure> {
+        Ok(Arc::new(SandboxLauncher::new(policies.to_vec(), facts.clone(), VOLUME_ROOT.into())?))
+    }
+
+    fn timings(&self) -> Timings {
+        TIMINGS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_policy::{CgroupLimits, Sets};
+
+    use super::*;
+
+    #[test]
+    fn a_profile_loses_its_limits_and_nothing_else() {
+        let text = include_str!("../../../policies/rqlite.toml");
+        let parse = |text: &str| (*Policy::parse("rqlite.toml", text, &Sets::builtin()).unwrap()).clone();
+        let mut expected = parse(text);
+        assert_ne!(expected.cgroup, CgroupLimits::default());
+        (expected.cgroup, expected.filesystem.disk_bytes) = (CgroupLimits::default(), None);
+        assert_eq!(parse(&without_limits(text)), expected);
+    }
+}

@@ -1,0 +1,127 @@
+//! What the agent needs from the machine under it. `wiring` starts the same actors on every platform. The only one in an
+//! image is [`Hardware`]; `dev/` runs nodes as processes.
+
+mod hardware;
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ipnet::Ipv4Net;
+use orama_actors::facts::Facts;
+use orama_actors::health::REPORT_URL;
+use orama_actors::ports::{Console, Launcher, Mesh, Slots};
+use orama_actors::registry::Registry;
+use orama_config::Config;
+use orama_policy::Policy;
+use orama_uplink::UplinkStatus;
+use orama_volume::DataVolume;
+use tokio::sync::watch;
+
+pub use self::hardware::Hardware;
+use crate::firewall::Firewall;
+use crate::image::Image;
+use crate::timings::Timings;
+use crate::wiring::RUN;
+
+pub type Failure = Box<dyn std::error::Error>;
+
+const POLICIES: &str = "/etc/orama/policies";
+/// Below [`RUN`].
+const RESOLV_CONF: &str = "names/resolv.conf";
+
+/// Each method is called once per boot, inside the actix system.
+pub trait Platform {
+    /// Starts what the machine needs while the actors work, such as feeding a watchdog.
+    fn attend(&self, registry: &Registry);
+    fn system(&self) -> Result<System, Failure>;
+    /// Brings the network up, and calls [`Facts::set_network_up`] when WireGuard may start.
+    fn network(
+        &self,
+        config: &Config,
+        policies: &[Arc<Policy>],
+        facts: &Facts,
+        console: &Arc<dyn Console>,
+    ) -> Result<Network, Failure>;
+    fn volume(&self, config: &Config) -> Result<Volume, Failure>;
+    fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure>;
+    /// The user as whom the launcher starts a service whose profile names `uid`.
+    fn service_user(&self, uid: u32) -> u32 {
+        uid
+    }
+    fn timings(&self) -> Timings;
+}
+
+/// The release that runs, and this boot of it.
+pub struct System {
+    pub image: Image,
+    pub root_hash: String,
+    pub slots: Arc<dyn Slots>,
+    /// The boot partition, where tries are counted.
+    pub esp: Option<PathBuf>,
+    pub boot_id: String,
+    /// The kernel's uptime when this boot began.
+    pub booted_seconds: f64,
+}
+
+pub struct Network {
+    pub mesh: Arc<dyn Mesh>,
+    pub firewall: Firewall,
+    /// The public addresses at this moment.
+    pub addresses: Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
+    /// The clock's line in status.
+    pub clock: watch::Receiver<String>,
+}
+
+pub struct Volume {
+    pub data: Arc<dyn DataVolume>,
+    /// The TPM's line in status.
+    pub tpm_use: Arc<dyn Fn() -> String + Send + Sync>,
+}
+
+/// What a node is told, whatever it runs on.
+pub struct Settings {
+    pub config: Config,
+    /// The folder of service profiles.
+    pub policies: PathBuf,
+    /// The folder for sockets and other files that last one boot.
+    pub run: PathBuf,
+    pub mesh_network: Ipv4Net,
+    /// Where the enrollment port listens.
+    pub enrollment_address: Ipv4Addr,
+    /// Where health reports go.
+    pub report_url: Option<&'static str>,
+}
+
+impl Settings {
+    /// With the places that an image has.
+    pub fn of_image(config: Config) -> Self {
+        Self {
+            config,
+            policies: POLICIES.into(),
+            run: RUN.into(),
+            mesh_network: orama_mesh::MESH_NETWORK,
+            enrollment_address: Ipv4Addr::UNSPECIFIED,
+            report_url: Some(REPORT_URL),
+        }
+    }
+}
+
+/// Starts the uplink and narrates it. Nobody waits for it: an enrolled node reads its header meanwhile.
+pub fn bring_up_uplink(config: &Config, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
+    let (task, status) = orama_uplink::bring_up(config.network.clone(), PathBuf::from(RUN).join(RESOLV_CONF));
+    actix_rt::spawn(task);
+    let (mut told, console) = (status.clone(), Arc::clone(console));
+    actix_rt::spawn(async move {
+        while told.changed().await.is_ok() {
+            let line = format!("network: {}", *told.borrow_and_update());
+            console.line(&line);
+        }
+    });
+    status
+}
+
+/// [`Network::addresses`] of a machine with an uplink.
+pub fn addresses_of(uplink: watch::Receiver<UplinkStatus>) -> Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync> {
+    Arc::new(move || uplink.borrow().lease().map(|lease| lease.address.addr()).into_iter().collect())
+}

@@ -1,0 +1,116 @@
+//! The platform of a real node: the boot disk, dm-crypt, the kernel's WireGuard, the sandbox, the clock and the watchdog.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use orama_actors::boot::ShutDown;
+use orama_actors::boot::machine::Exit;
+use orama_actors::facts::Facts;
+use orama_actors::ports::{Console, Launcher};
+use orama_actors::registry::Registry;
+use orama_actors::service::SandboxLauncher;
+use orama_config::Config;
+use orama_policy::Policy;
+use orama_slots::disk::BootDisk;
+use orama_volume::LuksVolume;
+use tokio::sync::watch;
+
+use super::{Failure, Network, Platform, System, Volume, addresses_of, bring_up_uplink};
+use crate::clock::Clock;
+use crate::firewall::Firewall;
+use crate::image::Image;
+use crate::pid1::orphans;
+use crate::pid1::watchdog::{FEED_EVERY, Watchdog};
+use crate::ports::Wireguard;
+use crate::slots::DiskSlots;
+use crate::timings::Timings;
+use crate::wiring::VOLUME_ROOT;
+
+/// Number of the data partition: the last of the image's four.
+const DATA_PARTITION: u32 = 4;
+/// Only a TPM 2.0 has it.
+const TPM: &str = "/dev/tpmrm0";
+/// A name that the kernel makes for each boot.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+pub struct Hardware {
+    pub image: Image,
+    pub disk: BootDisk,
+}
+
+impl Platform for Hardware {
+    /// Watchdog, orphans and Ctrl-Alt-Del: what PID 1 owes the machine.
+    fn attend(&self, registry: &Registry) {
+        actix_rt::spawn(async {
+            let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
+                Ok(watchdog) => watchdog,
+                Err(error) => return tracing::warn!("no watchdog guards this node: {error}"),
+            };
+            loop {
+                if let Err(error) = watchdog.feed() {
+                    tracing::error!("cannot feed the watchdog: {error}");
+                }
+                tokio::time::sleep(FEED_EVERY).await;
+            }
+        });
+        actix_rt::spawn(orphans::keep_collecting());
+        let boot = registry.boot.clone();
+        actix_rt::spawn(async move {
+            use tokio::signal::unix::{SignalKind, signal};
+            let Ok(mut pressed) = signal(SignalKind::interrupt()) else { return };
+            while pressed.recv().await.is_some() {
+                let _ = boot.ask(ShutDown { exit: Exit::Reboot, why: "Ctrl-Alt-Del".into() }).await;
+            }
+        });
+    }
+
+    fn system(&self) -> Result<System, Failure> {
+        let root = orama_slots::cmdline::read()?;
+        Ok(System {
+            image: self.image.clone(),
+            root_hash: root.root_hash.clone(),
+            slots: Arc::new(DiskSlots::new(self.disk.clone(), self.image.slot, root)),
+            esp: Some(self.disk.esp.clone()),
+            boot_id: std::fs::read_to_string(BOOT_ID)?.trim().to_owned(),
+            booted_seconds: 0.0,
+        })
+    }
+
+    /// The packet filter before any interface, and the clock before WireGuard.
+    fn network(
+        &self,
+        config: &Config,
+        policies: &[Arc<Policy>],
+        facts: &Facts,
+        console: &Arc<dyn Console>,
+    ) -> Result<Network, Failure> {
+        let firewall = Firewall::raise(policies)?;
+        actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
+        let mesh = Arc::new(Wireguard::behind(firewall.clone()));
+        let uplink = bring_up_uplink(config, console);
+        let (state, clock) = watch::channel("not synchronized yet".to_owned());
+        let keeper = Clock {
+            servers: config.time.servers.clone(),
+            nts: config.time.nts,
+            floor: self.image.date,
+            mesh: Arc::clone(&mesh),
+            state,
+        };
+        actix_rt::spawn(keeper.keep(uplink.clone(), facts.clone(), Arc::clone(console)));
+        Ok(Network { mesh, firewall, addresses: addresses_of(uplink), clock })
+    }
+
+    fn volume(&self, config: &Config) -> Result<Volume, Failure> {
+        let luks = LuksVolume::new(&self.disk.data, VOLUME_ROOT).growing(&self.disk.disk, DATA_PARTITION);
+        let luks = Arc::new(luks.with_tpm(TPM, config.tpm.seal));
+        Ok(Volume { data: luks.clone(), tpm_use: Arc::new(move || luks.tpm_use()) })
+    }
+
+    fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure> {
+        Ok(Arc::new(SandboxLauncher::new(policies.to_vec(), facts.clone(), VOLUME_ROOT.into())?))
+    }
+
+    fn timings(&self) -> Timings {
+        Timings::standard()
+    }
+}

@@ -1,0 +1,46 @@
+//! The agent's policy timers: how long it waits before it acts, as opposed to how long it waits for an answer. A platform
+//! for tests shortens them. Timeouts of Raft, TCP and WireGuard do not scale with them and are not here.
+
+use std::time::Duration;
+
+use orama_actors::custody::{CustodySettings, newcomers};
+use orama_actors::update::{CHECK_EVERY, FIRST_CHECK};
+use orama_keyshare::lifecycle::SWEEP_PAUSE;
+
+use crate::trial;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timings {
+    /// Between two heartbeats to the guardians.
+    pub heartbeat: Duration,
+    /// Between two looks at which peers WireGuard hears.
+    pub peer_check: Duration,
+    /// Between two checks that the guardians still have their shares.
+    pub share_check: Duration,
+    /// Before the shares of a former generation are deleted.
+    pub sweep_pause: Duration,
+    /// Between two requests for the member list of another node.
+    pub member_check: Duration,
+    /// From running to the first check for a release, and between the later ones.
+    pub first_update_check: Duration,
+    pub update_check: Duration,
+    /// Between two health checks of a release on trial. All limits of a trial are counted in these.
+    pub trial_check: Duration,
+}
+
+impl Timings {
+    /// Those of a real node.
+    pub fn standard() -> Self {
+        let custody = CustodySettings::new(orama_protocol::GUARDIAN_PORT);
+        Self {
+            heartbeat: custody.show_every,
+            peer_check: custody.look_every,
+            share_check: custody.verify_every,
+            sweep_pause: SWEEP_PAUSE,
+            member_check: newcomers::ASK_EVERY,
+            first_update_check: FIRST_CHECK,
+            update_check: CHECK_EVERY,
+            trial_check: trial::LOOK_EVERY,
+        }
+    }
+}
