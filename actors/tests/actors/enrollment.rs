@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
-use crate::support::{Options, power_on};
+use crate::support::{Options, power_on, until};
 use orama_actors::boot::ShutDown;
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::enroll::introduction::UseGateway;
@@ -71,8 +71,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
         sha2::Sha256::digest(agent_token.expose()).into()
     };
     assert_eq!(token.digest, digest, "the API takes the token that the gateway got");
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    assert!(std::net::TcpStream::connect(node.page).is_err(), "port 9999 is closed");
+    until("port 9999 is closed", || std::net::TcpStream::connect(node.page).is_err()).await;
 
     std::fs::write(base.path().join("mounted/kept"), "written before the reboot").unwrap();
     node.registry.boot.ask(ShutDown { exit: Exit::Reboot, why: "a test".into() }).await.unwrap().unwrap();

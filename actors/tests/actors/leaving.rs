@@ -79,7 +79,8 @@ async fn a_node_that_leaves_as_soon_as_it_runs_still_knows_who_has_its_shares() 
     let node = power_on_with(volume, Options::without_gateway(guardians.port));
     node.wait_for(Phase::Running, SOON).await;
     let late = async {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        // Mailboxes keep their order: with this answer, the boot actor has begun to leave.
+        node.status().await;
         node.start_custody(guardians.port);
     };
     let (left, ()) = futures_util::future::join(leave(&node), late).await;

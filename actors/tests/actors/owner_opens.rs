@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::{Node, Options, power_on};
+use crate::support::{Node, Options, past_rate_limit, power_on};
 use orama_actors::boot::machine::Phase;
 use orama_actors::unlock::{GetGenesisKey, OwnerRejection, OwnerUnlock};
 use orama_keyshare::VolumeKey;
@@ -186,8 +186,7 @@ async fn only_the_owner_with_the_key_and_a_fresh_challenge_opens_the_volume() {
     let third = given(&node).await;
     let hasty = bring(&node, &key, answer(&owner(), &third)).await;
     assert!(matches!(hasty, Err(OwnerRejection::TooSoon(_))), "{hasty:?}");
-    tokio::time::sleep(Duration::from_millis(1100)).await;
-    let replayed = bring(&node, &key, answer(&owner(), &second)).await;
+    let replayed = past_rate_limit(async || bring(&node, &key, answer(&owner(), &second)).await).await;
     assert!(matches!(replayed, Err(OwnerRejection::Challenge(_))), "{replayed:?}");
     assert_eq!(node.registry.facts.node().phase, Phase::WaitingForOwner);
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
-use crate::support::{Node, Options, power_on, power_on_with};
+use crate::support::{Node, Options, past_rate_limit, power_on, power_on_with};
 use orama_actors::boot::machine::Phase;
 use orama_actors::enroll::EnrollMode;
 use orama_actors::unlock::{GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock};
@@ -144,8 +144,8 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
     assert!(matches!(genesis, Err(OwnerRejection::NotWaiting(_))), "{genesis:?}");
     let wrong = bring(&node, UnlockKind::Recovery, &[7; 32], UnlockKind::Recovery).await;
     assert!(matches!(wrong, Err(OwnerRejection::WrongKey)), "{wrong:?}");
-    tokio::time::sleep(Duration::from_millis(1100)).await;
-    bring(&node, UnlockKind::Recovery, &kept.key, UnlockKind::Recovery).await.unwrap();
+    let right = async || bring(&node, UnlockKind::Recovery, &kept.key, UnlockKind::Recovery).await;
+    past_rate_limit(right).await.unwrap();
     node.wait_for(Phase::Running, SOON).await;
     assert!(node.console.says("the owner opens the volume with the recovery key"));
     let refused = node.registry.unlock.ask(GetChallenge).await.unwrap();

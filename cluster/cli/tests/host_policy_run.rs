@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use nix::libc;
-use rig::{Mode, Rig, SIGSYS_CODE};
+use rig::{Mode, Rig, SIGSYS_CODE, until};
 
 /// The errors that an attempt may meet behind the filter.
 type Wall = &'static [i32];
@@ -155,13 +155,14 @@ fn nothing_outlives_its_end_or_its_stop() {
     assert_eq!(running.line(), "deaf");
     let begin = Instant::now();
     running.signal(libc::SIGINT);
-    std::thread::sleep(Duration::from_millis(500));
+    // Two pending signals of one kind would count as one.
+    until("the first signal is taken", || !running.has_pending_signal());
     running.signal(libc::SIGINT);
     assert_eq!(running.finish().code, Some(128 + libc::SIGKILL));
     assert!(begin.elapsed() < Duration::from_secs(10));
 
     let running = rig.start(Mode::Errno, &["mute"]);
-    std::thread::sleep(Duration::from_millis(300));
+    until("the service runs", || rig.service_runs());
     running.signal(libc::SIGTERM);
     assert_eq!(running.finish().code, Some(128 + libc::SIGTERM));
     assert_eq!(rig.processes(), Vec::<i32>::new());
@@ -194,11 +195,7 @@ fn nothing_outlives_a_command_that_is_killed() {
             // Only the next run is left to notice.
             assert_eq!(rig.hostile(Mode::Errno, &["exit", "0"]).code, Some(0));
         }
-        let deadline = Instant::now() + Duration::from_secs(5);
-        while !rig.processes().is_empty() {
-            assert!(Instant::now() < deadline, "alive: {:?}", rig.processes());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until("the service's processes are gone", || rig.processes().is_empty());
         assert_eq!(rig.hostile(Mode::Errno, &["exit", "7"]).code, Some(7));
     }
     assert_eq!(rig.cgroups(), [""; 0]);
@@ -219,8 +216,12 @@ fn it_is_said_when_it_is_ready_and_that_it_never_was() {
     let rig = Rig::new();
     // Nobody listens at the port of TCP's multiplexer.
     for (port, says) in [(rig.port(), "ready after 0."), (1, "it was never ready")] {
-        let running = rig.start(Mode::ReadyAt(port), &["echo"]);
-        std::thread::sleep(Duration::from_secs(1));
+        let mut running = rig.start(Mode::ReadyAt(port), &["echo"]);
+        if port == rig.port() {
+            running.wait_until_it_says("ready after");
+        } else {
+            std::thread::sleep(Duration::from_secs(1));
+        }
         let end = running.finish();
         assert!(end.code == Some(0) && end.stderr.contains(says), "{end:?}");
     }

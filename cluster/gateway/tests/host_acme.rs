@@ -89,6 +89,7 @@ async fn a_certificate_is_ordered_missed_when_it_ends_and_renewed_by_the_next_ga
     assert_eq!(gateway.report().await.expiring_certificate, None);
     assert!(!gateway.registry().public_certificate().unwrap().unwrap().contains("key_pkcs8"));
 
+    // The certificate expires in real time.
     tokio::time::sleep(Duration::from_secs(LIFE_SECONDS + 1)).await;
     assert!(!reaches(&gateway, NAME, &root).await);
     assert!(troubles::needs(&troubles::of(&gateway.report().await))[0].what.contains(NAME));

@@ -331,7 +331,7 @@ fn no_acknowledged_write_is_lost_with_the_leader(folder: &Path, cluster: &mut Ve
     let written = std::thread::scope(|scope| {
         let write = &write;
         let writers = [[1, 2, 3], [3, 2, 1]].map(|addresses| scope.spawn(move || write(&addresses)));
-        std::thread::sleep(Duration::from_millis(500));
+        wait("writes before the failure", || (NEXT.load(Ordering::Relaxed) >= 20).then_some(()));
         cluster.retain(|node| node.number != leader);
         killed.set(Instant::now()).unwrap();
         writers.map(|writer| writer.join().unwrap())
@@ -382,7 +382,10 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     println!("enrollments {wanted} sqlite {sqlite:.4} rqlite {rqlite:.4}");
 
     cluster.truncate(1);
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    wait("the loss of quorum", || {
+        let status: serde_json::Value = serde_json::from_str(&get(cluster[0].number, "/status")?).ok()?;
+        (status["store"]["raft"]["state"] == "Candidate").then_some(())
+    });
     let (status, body) = gateways[1].post("/v1/node/invite", serde_json::json!({})).await;
     assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }
@@ -402,6 +405,7 @@ fn reads_are_fresh_and_hardly_any_goes_through_the_log() {
         let status: serde_json::Value = serde_json::from_str(&get(41, "/status").unwrap()).unwrap();
         status["store"]["raft"]["last_log_index"].as_u64().unwrap()
     };
+    // The reader's lease expires with time alone, and a read to find out would renew it.
     std::thread::sleep(Duration::from_secs(1));
     let before = entries();
     assert_eq!((reader.turn().unwrap(), entries()), (None, before));

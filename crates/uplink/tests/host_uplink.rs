@@ -316,8 +316,13 @@ fn a_lease_is_waited_for_taken_renewed_and_changed() {
         assert_eq!((lease.gateway, lease.mtu), (Some(Ipv4Addr::new(10, 99, 0, 1)), Some(1450)));
 
         server.acknowledgements();
-        tokio::time::sleep(Duration::from_secs(7)).await;
-        assert!(server.acknowledgements() >= 1, "the lease was not renewed");
+        let deadline = std::time::Instant::now() + Duration::from_secs(30);
+        while server.acknowledgements() == 0 {
+            assert!(std::time::Instant::now() < deadline, "the lease was not renewed");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        // Time for a report that must not come.
+        tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(!status.has_changed().unwrap(), "a renewal without a change was reported as one");
 
         // The same server gives the same address, with another way out.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 use nix::libc;
 
@@ -44,6 +45,14 @@ pub struct End {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
+}
+
+pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// One for all rigs of this process: the name is the whole machine's.
@@ -142,7 +151,7 @@ impl Rig {
             .stderr(Stdio::piped())
             .spawn()
             .expect("start orama");
-        Started { child }
+        Started { child, said: Vec::new() }
     }
 
     pub fn hostile(&self, mode: Mode, args: &[&str]) -> End {
@@ -169,6 +178,12 @@ impl Rig {
         nix::sys::signal::kill(reaper, nix::sys::signal::SIGKILL).expect("kill");
     }
 
+    /// Whether the hostile program has been executed.
+    pub fn service_runs(&self) -> bool {
+        let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        self.processes().iter().any(|pid| name(pid) == "hostile\n")
+    }
+
     /// Processes of the service's user, anywhere on this machine.
     pub fn processes(&self) -> Vec<i32> {
         let line = format!("Uid:\t{0}\t{0}\t{0}\t{0}", self.uid);
@@ -193,6 +208,8 @@ impl Drop for Rig {
 
 pub struct Started {
     child: Child,
+    /// What has been read of its standard error.
+    said: Vec<u8>,
 }
 
 impl Started {
@@ -209,6 +226,20 @@ impl Started {
             line.push(byte[0]);
         }
         String::from_utf8(line).expect("utf-8")
+    }
+
+    /// Reads the command's standard error up to this text, or to its end.
+    pub fn wait_until_it_says(&mut self, text: &str) {
+        let stderr = self.child.stderr.as_mut().expect("stderr");
+        let mut byte = [0];
+        while !self.said.ends_with(text.as_bytes()) && stderr.read(&mut byte).expect("read") == 1 {
+            self.said.push(byte[0]);
+        }
+    }
+
+    pub fn has_pending_signal(&self) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("status");
+        !status.contains("ShdPnd:\t0000000000000000")
     }
 
     pub fn signal(&self, signal: i32) {
@@ -228,6 +259,7 @@ impl Started {
         let output = self.child.wait_with_output().expect("wait");
         assert_eq!(output.status.signal(), None, "orama itself was ended by a signal");
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        End { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
+        let stderr = text([self.said, output.stderr].concat());
+        End { code: output.status.code(), stdout: text(output.stdout), stderr }
     }
 }

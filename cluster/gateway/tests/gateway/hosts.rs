@@ -95,8 +95,9 @@ async fn by_force_it_goes_at_once_and_nodes_get_a_new_list_when_no_key_names_it_
         told(&gateway, &owner, 13).filter(|peer| peer.node_id == "successor")
     })
     .await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    let before = owner.last_list().unwrap().revision;
+    let newest =
+        async || owner.last_list().filter(|list| list.revision == registry.peers_revision().unwrap());
+    let before = eventually("the node has the newest list", newest).await.revision;
     owner.custody(moving(&gateway, [11, 12, 14]));
     gateway.add_guardian(14);
     eventually("a newer list", async || owner.last_list().filter(|list| list.revision > before + 1)).await;

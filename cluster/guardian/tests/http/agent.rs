@@ -89,8 +89,16 @@ fn who_resets_its_connection_does_not_take_the_turn_of_others() {
         let head =
             format!("PUT {path} HTTP/1.1\r\nHost: g\r\nX-Session-Token: {token}\r\nContent-Length: {length}");
         write!(stream, "{head}\r\n\r\n{body}").unwrap();
-        // Until it waits for the agent, or for its turn.
-        std::thread::sleep(Duration::from_millis(100));
+        if name < 8 {
+            let deadline = Instant::now() + Duration::from_secs(30);
+            while taken.lock().unwrap().len() <= name {
+                assert!(Instant::now() < deadline, "write {name} does not reach the agent");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        } else {
+            // All turns are taken: this one must not reach the agent.
+            std::thread::sleep(Duration::from_millis(100));
+        }
         setsockopt(&stream, sockopt::Linger, &linger { l_onoff: 1, l_linger: 0 }).unwrap();
     }
     let start = Instant::now();
