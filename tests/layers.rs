@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 23] = [
+const UNSAFE_FILES: [&str; 24] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
+    "actors/tests/host_one_service/disk.rs",  // the ioctl that stops an ext4 as a power cut would
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
     "cluster/gateway/tests/gateway/program.rs", // hands that descriptor to the program under test
     "cluster/cli/hostile/calls.rs",           // calls that must not work in a sandbox
