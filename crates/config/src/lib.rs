@@ -328,4 +328,54 @@ mod tests {
         check(&updated("threshold = 0\n"), Err("update.threshold is 0, and 1 wallets"));
         check(&updated("threshold = 2\n"), Err("update.threshold is 2, and 1 wallets"));
     }
+
+    fn of_previous_release(name: &str) -> Config {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility/9ed1074/agent");
+        load(&fixtures.join(name)).unwrap()
+    }
+
+    #[test]
+    fn the_default_file_of_the_previous_release_keeps_its_meaning() {
+        let config = of_previous_release("default.toml");
+        assert!(config.trust().is_none() && config.logs.is_none() && config.tpm.seal && !config.time.nts);
+        let gateway = config.gateway.unwrap();
+        assert_eq!(gateway.url, "https://gateway.example.com");
+        assert_eq!(gateway.ca, Some("/etc/ssl/certs/ca-certificates.crt".into()));
+        assert_eq!(config.enrollment.mode, EnrollmentMode::Websocket);
+        assert_eq!((config.network.interface, config.network.mode), (None, network::Mode::Dhcp));
+        assert_eq!((config.wireguard.port, config.guardian.port), (51820, 7500));
+        assert_eq!(config.update.trial(), Duration::from_secs(300));
+    }
+
+    #[test]
+    fn every_key_of_the_previous_release_keeps_its_meaning() {
+        let config = of_previous_release("every-key.toml");
+        let signers =
+            ["0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A", "0x1563915e194D8CfBA1943570603F7606A3115508"];
+        let signers: [Address; 2] = signers.map(|address| address.parse().unwrap());
+        assert_eq!(config.trust(), Some(Trust { threshold: 2, signers: signers.into() }));
+        assert_eq!(config.owner.unwrap().wallet, signers[0]);
+        let (gateway, update, logs) = (config.gateway.unwrap(), config.update, config.logs.unwrap());
+        assert_eq!(gateway.url, "https://gateway.example.org:8443");
+        assert_eq!(gateway.fingerprint, Some(format!("sha256:{}", "c".repeat(64))));
+        assert_eq!(config.enrollment.mode, EnrollmentMode::SealedPush);
+        assert_eq!(config.network.interface.as_deref(), Some("eth1"));
+        let network::Mode::Static(fixed) = config.network.mode else { panic!("not static") };
+        assert_eq!(fixed.address.to_string(), "203.0.113.7/24");
+        assert_eq!(
+            (fixed.gateway, fixed.dns),
+            (Some([203, 0, 113, 1].into()), vec![[203, 0, 113, 53].into()])
+        );
+        assert_eq!((config.wireguard.port, config.guardian.port), (51821, 7501));
+        assert_eq!(update.url.as_deref(), Some("https://releases.example.org/oramaos"));
+        assert_eq!((update.minimum_age_hours, update.trial()), (48, Duration::from_secs(9 * 60)));
+        assert_eq!(update.window, Some("sat,sun 01:30-05:00".parse().unwrap()));
+        assert_eq!(config.time.servers, ["time.example.org"]);
+        assert!(config.time.nts && !config.tpm.seal);
+        assert!(
+            matches!(logs.receiver, logs::Receiver::Syslog { host, port: 6514 } if host == "logs.example.org")
+        );
+        assert!(logs.ca.unwrap().starts_with("-----BEGIN CERTIFICATE-----"));
+        assert_eq!(logs.services, ["agent", "rqlite"]);
+    }
 }

@@ -214,4 +214,19 @@ mod tests {
         assert!(matches!(by_password, Err(TpmError::Rejected { command: "Unseal", .. })));
         assert!(matches!(boot(own.path(), None, |tpm| tpm.seal(&key)), Err(TpmError::NotMeasured)));
     }
+
+    #[test]
+    fn a_key_that_the_previous_release_sealed_comes_back() {
+        use base64::Engine;
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility/9ed1074/tpm");
+        let machine = tempfile::tempdir().unwrap();
+        std::fs::copy(fixtures.join("state/tpm2-00.permall"), machine.path().join("tpm2-00.permall"))
+            .unwrap();
+        let token: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(fixtures.join("token.json")).unwrap()).unwrap();
+        let sealed =
+            base64::engine::general_purpose::STANDARD.decode(token["key"]["tpm"].as_str().unwrap()).unwrap();
+        let key = boot(machine.path(), Some(1), |tpm| tpm.unseal(&sealed)).unwrap();
+        assert_eq!(key, crate::state_key(&orama_keyshare::VolumeKey::from_slice(&[1; 32]).unwrap()));
+    }
 }

@@ -348,4 +348,50 @@ mod tests {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "a draft was left behind");
         assert!(read_path(&folder.path().join("other")).is_err());
     }
+
+    fn fixture(name: &str) -> String {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility/9ed1074");
+        fs::read_to_string(fixtures.join(name)).unwrap()
+    }
+
+    /// Reads a file that the previous release wrote, and checks that every member of it arrived.
+    fn of_previous_release(name: &str) -> NodeFile {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(name);
+        write_private(&path, fixture(name).as_bytes()).unwrap();
+        let (file, raw) = (read_path(&path).unwrap(), fixture(name).parse::<toml::Table>().unwrap());
+        assert_eq!(raw["wireguard_public_key"].as_str().unwrap(), file.wireguard_public_key.to_string());
+        assert_eq!(raw["owner"].as_str().unwrap(), file.owner.to_string());
+        assert_eq!(raw["agent_token"].as_str().unwrap(), file.token().unwrap().expose());
+        let operator = file.operator_key().unwrap().to_base64();
+        assert_eq!(raw["operator"]["wireguard_private_key"].as_str().unwrap(), *operator);
+        assert_eq!(file.operator_address().unwrap().to_string(), "127.77.0.254/24");
+        assert_eq!(file.node_id, orama_protocol::node_id(file.wg_ip));
+        file
+    }
+
+    #[test]
+    fn the_node_file_of_the_previous_release_is_read() {
+        let file = of_previous_release("node.toml");
+        assert_eq!(
+            (&*file.node_id, &*file.endpoint().to_string()),
+            ("node-127.77.0.100", "127.78.0.5:51820")
+        );
+        let owner: orama_wallet::PublicKey = file.owner_public_key.unwrap().parse().unwrap();
+        assert!(owner.address() == file.owner && file.recovery.is_none());
+    }
+
+    #[test]
+    fn the_recovery_file_of_the_previous_release_gives_the_volume_key() {
+        use sha2::{Digest, Sha256};
+        let file = of_previous_release("recovery.toml");
+        assert_eq!((&*file.node_id, &*file.endpoint().to_string()), ("node-127.77.0.5", "127.78.0.4:51820"));
+        let keystore = orama_wallet::Keystore::parse(fixture("wallet.json").as_bytes()).unwrap();
+        let wallet = crate::wallet::Wallet::Keystore(keystore.open(b"development").unwrap());
+        let SealedKey { volume, sealed_key } = file.recovery.unwrap();
+        assert_eq!(volume, fixture("node/uuid").trim());
+        let digest = Sha256::digest(*wallet.open_key(&sealed_key).unwrap());
+        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(digest, fixture("node/key.sha256").trim());
+    }
 }

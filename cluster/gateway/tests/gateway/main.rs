@@ -2,6 +2,7 @@
 
 mod adoption;
 mod alarms;
+mod compatibility;
 mod crowd;
 mod enrollment;
 #[path = "../harness/mod.rs"]
@@ -11,7 +12,10 @@ mod interface;
 mod killed;
 mod membership;
 mod mesh_socket;
+mod openapi;
 mod operators;
+#[path = "../../../../tests/compatibility/mod.rs"]
+mod previous;
 mod program;
 mod public_name;
 mod strangers;

@@ -2,8 +2,11 @@
 
 mod agent;
 mod client;
+mod compatibility;
 mod crashes;
 mod limits;
+#[path = "../../../../tests/compatibility/mod.rs"]
+mod previous;
 mod program;
 mod release;
 mod secrets;

@@ -1,8 +1,11 @@
 //! Profiles from outside: parsing, meaning, lints, the schema and the shipped files.
 
+mod compatibility;
 mod directory;
 mod errors;
 mod lint;
 mod meaning;
+#[path = "../../../../tests/compatibility/mod.rs"]
+mod previous;
 mod schema;
 mod shipped;

@@ -1,8 +1,11 @@
 //! The volume from outside, without root: real LUKS2 headers on files, and the stand-in.
 
+mod compatibility;
 mod fixture;
 mod grow;
 mod held;
 mod luks;
+#[path = "../../../../tests/compatibility/mod.rs"]
+mod previous;
 mod stand_in;
 mod vault;

@@ -1,0 +1,88 @@
+//! The archives, release folder and command line of the previous release, with today's CLI.
+
+use std::path::Path;
+
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use crate::previous::{self, command_line};
+use crate::support::{FakeGateway, Orama, error};
+
+/// With the owner's wallet, which the environment names, and a copy of this fixture.
+fn orama(fixture: &str) -> Orama {
+    let orama =
+        Orama::new().variable("ORAMA_KEYSTORE", "wallet.json").variable("ORAMA_PASSWORD_FILE", "password");
+    orama.file("password", previous::PASSWORD);
+    for name in ["wallet.json", fixture] {
+        previous::copy(name, &orama.folder.path().join(name));
+    }
+    orama
+}
+
+#[track_caller]
+fn succeeds(orama: &Orama, arguments: &[&str]) -> Value {
+    let ran = orama.run(&[&["--json"], arguments].concat(), "");
+    assert_eq!(ran.code, 0, "{ran:?}");
+    serde_json::from_str(&ran.out).unwrap()
+}
+
+fn checksum(file: &Path) -> String {
+    previous::hex(&Sha256::digest(std::fs::read(file).unwrap()))
+}
+
+#[test]
+fn a_backup_and_a_bundle_unpack_to_the_same_files() {
+    for archive in ["cluster.backup", "support.bundle"] {
+        let orama = orama(archive);
+        let answer = succeeds(&orama, &["unpack", archive, "--into", "files"]);
+        let names = answer["files"].as_array().unwrap().iter().map(|name| name.as_str().unwrap());
+        let sums =
+            names.map(|name| format!("{}  {name}", checksum(&orama.folder.path().join("files").join(name))));
+        previous::assert_content(archive, &sums.collect::<Vec<_>>());
+    }
+}
+
+/// The gateway's own tests read the registry that this leaves in the folder.
+#[test]
+fn a_backup_becomes_the_folder_of_a_gateway() {
+    let orama = orama("cluster.backup");
+    succeeds(&orama, &["cluster", "restore", "cluster.backup", "--into", "new", "--yes"]);
+    let (folder, expected) = (orama.folder.path().join("new"), previous::text("expected/cluster.backup.txt"));
+    for name in [orama_protocol::backup::DUMP_FILE, "gateway.crt", "gateway.key"] {
+        assert!(expected.contains(&checksum(&folder.join(name))), "{name}");
+    }
+    let config: toml::Table = std::fs::read_to_string(folder.join("gateway.toml")).unwrap().parse().unwrap();
+    let before: toml::Table = previous::text("gateway/gateway.toml").parse().unwrap();
+    for section in ["overlay", "mesh", "owner"] {
+        assert_eq!(config[section], before[section]);
+    }
+}
+
+/// `verify` does what a node does: it checks the signature, and follows every recipe to the release's root hash.
+#[test]
+fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
+    let orama = orama("releases");
+    let owner = orama_wallet::Keystore::parse(&previous::bytes("wallet.json")).unwrap().address().unwrap();
+    let verified = succeeds(&orama, &["release", "verify", "releases", "--signer", &owner.to_string()]);
+    let latest: Value = serde_json::from_str(&previous::text("releases/v1/latest")).unwrap();
+    assert_eq!((&verified["version"], &verified["sha256"]), (&"1.0.1".into(), &latest["sha256"]));
+    let diff = succeeds(&orama, &["release", "diff", "releases", "1.0.0", "1.0.1"]);
+    assert_eq!(diff["recipe"], true, "{diff}");
+}
+
+#[test]
+fn no_command_or_flag_has_disappeared() {
+    command_line::assert_nothing_disappeared("orama", env!("CARGO_BIN_EXE_orama"));
+}
+
+#[test]
+fn variables_and_exit_codes_keep_their_meaning() {
+    let code = |status| {
+        let gateway = FakeGateway::answering(error(status, "no"));
+        let orama =
+            Orama::new().variable("ORAMA_GATEWAY", gateway.url()).variable("ORAMA_API_KEY_FILE", "api.key");
+        orama.run(&["node", "logs", "node-10.0.0.4"], "").code
+    };
+    assert_eq!([500, 502, 401, 404].map(code), [1, 3, 4, 5]);
+    assert_eq!(Orama::new().run(&["node", "unknown"], "").code, 2);
+}

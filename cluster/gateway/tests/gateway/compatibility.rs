@@ -1,0 +1,162 @@
+//! The registry, backup, configuration and command line of the previous release, with today's code.
+
+use std::path::Path;
+use std::time::Duration;
+
+use orama_gateway::registry::{Registry, Seal};
+use orama_gateway::{Config, open_registry, token};
+use orama_protocol::backup::DUMP_FILE;
+use orama_wallet::{Keystore, SecretKey, archive};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+
+use crate::previous::{self, command_line};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_orama-gateway");
+
+fn owner() -> SecretKey {
+    Keystore::parse(&previous::bytes("wallet.json")).unwrap().open(previous::PASSWORD.as_bytes()).unwrap()
+}
+
+/// Opens the registry as the gateway of the fixtures would, had it been moved to this folder.
+fn open(folder: &Path) -> Registry {
+    let text =
+        previous::text("gateway/gateway.toml").replace("/srv/orama-dev/gateway", folder.to_str().unwrap());
+    open_registry(&Config::parse("gateway.toml", &text).unwrap()).unwrap()
+}
+
+fn import(dump: &str, folder: &Path) {
+    let store = rusqlite::Connection::open(folder.join("gateway.db")).unwrap();
+    store.execute_batch(&previous::text(dump)).unwrap();
+}
+
+/// Everything that both the registry and a backup of it hold.
+fn content(registry: &Registry) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in registry.nodes().unwrap() {
+        let token = node.agent_token.as_ref().map(|token| token.expose());
+        lines.push(format!(
+            "node {} {} {} {}:{} {:?} {} guardian={} confirmed={:?} token={token:?}",
+            node.node_id,
+            node.wg_ip,
+            node.public_key,
+            node.public_ip,
+            node.wg_port,
+            node.role,
+            node.phase,
+            node.guardian,
+            node.confirmed_at,
+        ));
+    }
+    let tokens = registry.guardian_tokens().unwrap();
+    lines.extend(tokens.iter().map(|(node, token)| format!("guardian token {node} {}", token.expose())));
+    let keys = registry.operator_keys().unwrap();
+    lines.extend(
+        keys.iter().map(|key| format!("key {} {:?} {:?} {:?}", key.name, key.role, key.made_by, key.made_at)),
+    );
+    let wallets = registry.operator_wallets().unwrap();
+    lines.extend(wallets.iter().map(|it| format!("wallet {} {:?} {}", it.address, it.role, it.signature)));
+    let targets = registry.alarm_targets().unwrap();
+    lines.extend(targets.iter().map(|it| format!("alarms {} {:?} {}", it.name, it.form, it.url.expose())));
+    let revoked = registry.revocations().unwrap();
+    lines.extend(revoked.iter().map(|it| format!("revoked {} {}", it.node_id, it.owner)));
+    lines.extend([
+        format!("names {:?}", registry.names().unwrap()),
+        format!("labels {:?}", registry.labels().unwrap()),
+        format!("expelled {:?}", registry.expelled().unwrap()),
+        format!("gone {:?}", registry.gone().unwrap()),
+        format!("data begins on {:?}", registry.begins().unwrap()),
+        format!("cluster secret {}", registry.cluster_secret().unwrap().expose()),
+        format!("updates paused {}", registry.rollout().unwrap().paused),
+    ]);
+    for key in ["gateway/admin.key", "gateway/reader.key"] {
+        lines.push(format!("{key} is {:?}", operator(registry, key)));
+    }
+    lines
+}
+
+/// Name and role of the API key in this fixture.
+fn operator(registry: &Registry, key: &str) -> (String, String) {
+    let key = orama_protocol::Redacted::new(previous::text(key).trim().to_owned());
+    let operator = registry.operator(&token::digest(&key)).unwrap().expect("a key that is accepted");
+    (operator.name, format!("{:?}", operator.role))
+}
+
+#[test]
+fn the_registry_opens_with_everything_in_it() {
+    let folder = tempfile::tempdir().unwrap();
+    import("gateway/registry.sql", folder.path());
+    let registry = open(folder.path());
+    previous::assert_content("registry", &content(&registry));
+
+    // What a backup leaves out.
+    let audit = registry.audit_after(0).unwrap();
+    let entries =
+        audit.iter().map(|it| format!("audit {} {} {} {} {}", it.number, it.at, it.who, it.what, it.hash));
+    let mut lines: Vec<String> = entries.collect();
+    let invite =
+        token::digest(&orama_protocol::Redacted::new(previous::text("gateway/invite").trim().to_owned()));
+    lines.push(format!("invite {:?}", registry.check_invite(&invite, 0).unwrap()));
+    lines.push(format!("custody known of {:?}", registry.custody_seen().unwrap().keys().collect::<Vec<_>>()));
+    lines.push(format!("revision {}", registry.peers_revision().unwrap()));
+    previous::assert_content("registry-history", &lines);
+}
+
+/// The gateways of a self-hosted cluster seal tokens and keys with their TLS key.
+#[test]
+fn the_secrets_of_a_sealed_registry_open() {
+    let folder = tempfile::tempdir().unwrap();
+    import("sealed-gateway/registry.sql", folder.path());
+    let key = PrivateKeyDer::from_pem_slice(&previous::bytes("sealed-gateway/tls.key")).unwrap();
+    let registry = open(folder.path()).sealed(Seal::of(&key));
+    let token = previous::text("sealed-gateway/guardian.token");
+    assert!(!previous::text("sealed-gateway/registry.sql").contains(token.trim()));
+    assert_eq!(registry.guardian_tokens().unwrap()["guardian-1"].expose(), token.trim());
+    assert_eq!(operator(&registry, "sealed-gateway/admin.key"), ("first".into(), "Own".into()));
+}
+
+#[test]
+fn the_backup_restores_the_same_registry() {
+    let backup = previous::text("cluster.backup");
+    let sealed = orama_wallet::sealed_from_text(archive::sealed_key(&backup).unwrap()).unwrap();
+    let key = orama_wallet::opened_key(&orama_wallet::open(&owner(), &sealed).unwrap()).unwrap();
+    let files = archive::open(&backup, &key).unwrap();
+    // As `orama cluster restore --into` leaves it.
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join(DUMP_FILE), &*files[DUMP_FILE]).unwrap();
+    let registry = open(folder.path());
+    assert!(registry.restored().unwrap().is_some());
+    previous::assert_content("registry", &content(&registry));
+}
+
+#[test]
+fn every_key_of_gateway_toml_keeps_its_meaning() {
+    let config = Config::load(&previous::path("gateway.toml")).unwrap();
+    let (public, mesh) = (config.public.unwrap(), config.mesh.unwrap());
+    assert_eq!(public.listen.to_string(), "0.0.0.0:8443");
+    assert_eq!(public.identity, Some(("/etc/orama/tls.crt".into(), "/etc/orama/tls.key".into())));
+    assert_eq!(public.names, ["gateway.example.org"]);
+    assert_eq!(public.first_key, Some("/etc/orama/first.key".into()));
+    assert_eq!(config.local.unwrap().to_string(), "127.0.0.1:6001");
+    assert_eq!(config.store, Path::new("/var/lib/orama/gateway.db"));
+    assert_eq!(config.rqlite, ["10.1.0.2:4001".parse().unwrap(), "10.1.0.3:4001".parse().unwrap()]);
+    assert_eq!(config.rqlite_password, Some("/etc/orama/rqlite.secret".into()));
+    assert_eq!(config.overlay.network.to_string(), "10.1.0.0/24");
+    assert_eq!(config.overlay.address.to_string(), "10.1.0.1");
+    assert_eq!(
+        (mesh.control, mesh.endpoint),
+        ("/run/orama/mesh.sock".into(), "203.0.113.7:51820".parse().ok())
+    );
+    assert_eq!((config.agent.port, config.agent.timeout), (9000, Duration::from_secs(20)));
+    let updates = config.updates;
+    assert_eq!(updates.window, "sat,sun 01:30-05:00".parse().unwrap());
+    assert_eq!((updates.minimum_age, updates.wave_pause, updates.failures), (48 * 3600, 30 * 60, 10));
+    assert_eq!(config.owner.unwrap().address().to_string(), "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A");
+}
+
+#[test]
+fn no_command_or_flag_has_disappeared() {
+    command_line::assert_nothing_disappeared("orama-gateway", PROGRAM);
+    assert_eq!(command_line::exit_code(PROGRAM, &["serve", "--config", "/nonexistent"]), Some(1));
+    assert_eq!(command_line::exit_code(PROGRAM, &["serve"]), Some(2));
+}
