@@ -185,7 +185,9 @@ fn stamp(service: &Service, module: &Path) -> Result<String, ServicesError> {
         hash.update(text);
         hash.update([0]);
     }
-    for name in ["go.mod", "go.sum"].iter().chain(service.sources) {
+    // The module of an earlier commit lacks the patches that came later.
+    let sources = service.sources.iter().filter(|name| module.join(name).exists());
+    for name in ["go.mod", "go.sum"].iter().chain(sources) {
         let path = module.join(name);
         let bytes = fs::read(&path).map_err(|source| ServicesError::Read { path, source })?;
         hash.update((bytes.len() as u64).to_le_bytes());
