@@ -34,6 +34,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         "{node_id} leaves the cluster for good: its services stop, and its data is erased and cannot be recovered"
     ))?;
     let mut known = None;
+    let end = Instant::now() + Duration::from_secs(args.wait);
     if !args.at.is_empty() {
         let wallet = Wallet::find(&args.wallet)?;
         for path in &args.at {
@@ -49,7 +50,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
             );
             return Ok(());
         }
-        until_led(&node_id, Duration::from_secs(args.wait), gateway, output)?;
+        until_led(&node_id, end, gateway, output)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));
     let give = |dismissal| {
@@ -57,7 +58,22 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         gateway.post(PATH, &request)
     };
     let named = (&args.node, node_id.as_str());
-    let body = match dismissal::order(named, known, &args.wallet, gateway, output, give)? {
+    let order = || dismissal::order(named, known.clone(), &args.wallet, gateway, output, give);
+    let mut answer = order()?;
+    // A leader that has just lost its quorum still answers reads, and fails only at this write.
+    while !args.at.is_empty()
+        && matches!(answer, Err(CallError::Status { status: 503, .. }))
+        && Instant::now() + PAUSE <= end
+    {
+        thread::sleep(PAUSE);
+        until_led(&node_id, end, gateway, output)?;
+        answer = order()?;
+        if matches!(answer, Err(CallError::Status { status: 404, .. })) {
+            // The write that failed was carried out after all.
+            return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
+        }
+    }
+    let body = match answer {
         // The node that leaves may be the one whose gateway was asked: another one goes on with it.
         Err(CallError::Unreachable(..) | CallError::Timeout(_)) if !args.no_wait => {
             return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
@@ -82,10 +98,9 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
 }
 
 /// Until there is a gateway again that can be told, too.
-fn until_led(node_id: &str, wait: Duration, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+fn until_led(node_id: &str, end: Instant, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     output
         .progress("waiting for the gateway: without a majority its database begins anew after some minutes");
-    let end = Instant::now() + wait;
     while let Err(error) = gateway.get(&format!("{PATH}?node_id={node_id}")) {
         let late = Instant::now() + PAUSE > end;
         match &error {
