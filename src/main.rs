@@ -11,7 +11,7 @@ use orama_actors::ports::Console;
 use orama_agent::console::Terminal;
 use orama_agent::pid1::{self, panic};
 use orama_agent::ports::Screen;
-use orama_agent::{image, wiring};
+use orama_agent::{agent_log, image, wiring};
 use orama_slots::disk::BootDisk;
 use orama_slots::record::Record;
 
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
 fn prepare() -> Result<(Arc<Screen>, Vec<String>), Failure> {
     let not_taken = pid1::memory::keep_little();
     pid1::mounts::mount_early()?;
-    Ok((Screen::install(Terminal::open()?), not_taken.into_iter().collect()))
+    Ok((Screen::install(Terminal::open()?, agent_log::filter()), not_taken.into_iter().collect()))
 }
 
 fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failure> {

@@ -9,9 +9,10 @@ use orama_actors::ports::{Console, Mesh, MeshFailure, Power};
 use orama_actors::wg::INTERFACE;
 use orama_mesh::{Backend, Interface, InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use tokio::sync::watch;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
-use crate::agent_log::{self, AgentLog, LogLayer};
+use crate::agent_log::{AgentLog, LogLayer};
 use crate::console::{Terminal, uptime_seconds};
 use crate::firewall::Firewall;
 use crate::pid1::power::End;
@@ -24,10 +25,10 @@ pub struct Screen {
 
 impl Screen {
     /// Also becomes the receiver of this process's log, so there can be only one.
-    pub fn install(terminal: Terminal) -> Arc<Self> {
+    pub fn install(terminal: Terminal, filter: Targets) -> Arc<Self> {
         let (terminal, log) = (Arc::new(terminal), AgentLog::default());
         let layer = LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) };
-        tracing_subscriber::registry().with(layer.with_filter(agent_log::filter())).init();
+        tracing_subscriber::registry().with(layer.with_filter(filter)).init();
         orama_actors::supervise::install_panic_hook();
         Arc::new(Self { terminal, log })
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, newcomers};
-use orama_actors::update::{CHECK_EVERY, FIRST_CHECK};
+use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
 
 use crate::trial;
@@ -21,9 +21,8 @@ pub struct Timings {
     pub sweep_pause: Duration,
     /// Between two requests for the member list of another node.
     pub member_check: Duration,
-    /// From running to the first check for a release, and between the later ones.
+    /// From running to the first check for a release.
     pub first_update_check: Duration,
-    pub update_check: Duration,
     /// Between two health checks of a release on trial. All limits of a trial are counted in these.
     pub trial_check: Duration,
 }
@@ -39,7 +38,6 @@ impl Timings {
             sweep_pause: SWEEP_PAUSE,
             member_check: newcomers::ASK_EVERY,
             first_update_check: FIRST_CHECK,
-            update_check: CHECK_EVERY,
             trial_check: trial::LOOK_EVERY,
         }
     }

@@ -14,7 +14,7 @@ use orama_actors::ports::Console;
 use orama_actors::registry::Registry;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
-use orama_actors::update::{UpdateActor, UpdateSettings};
+use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
 use tokio::sync::watch;
@@ -133,7 +133,7 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
         boot_id: system.boot_id,
         volume_root: volume_root.into(),
         slots: system.slots,
-        check_every: timings.update_check,
+        check_every: CHECK_EVERY,
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });

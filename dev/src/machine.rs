@@ -37,6 +37,9 @@ pub struct Machine {
     port: String,
     #[arg(long)]
     mac: String,
+    /// End after the first boot.
+    #[arg(long)]
+    no_reboot: bool,
 }
 
 /// What the machine hands to the node's first process.
@@ -63,7 +66,7 @@ impl Machine {
         signals.thread_block()?;
         // Not SIGKILL: there are loop devices and a control group to remove.
         nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)?;
-        while self.boot(&signals)? {}
+        while self.boot(&signals)? && !self.no_reboot {}
         Ok(ExitCode::SUCCESS)
     }
 

@@ -12,9 +12,10 @@ use orama_agent::console::Terminal;
 use orama_agent::pid1::power::End;
 use orama_agent::platform::{Platform, Settings, Volume};
 use orama_agent::ports::Screen;
-use orama_agent::wiring;
+use orama_agent::{agent_log, wiring};
 use orama_volume::DataVolume;
 use tokio::sync::watch;
+use tracing_subscriber::filter::LevelFilter;
 
 use crate::Failure;
 
@@ -23,7 +24,9 @@ pub const REBOOT: u8 = 75;
 
 pub fn screen() -> Result<Arc<Screen>, Failure> {
     let errors = File::from(std::io::stderr().as_fd().try_clone_to_owned()?);
-    Ok(Screen::install(Terminal::on(vec![errors])?))
+    // Userspace WireGuard warns of every handshake that a dead peer misses, which the kernel's does not.
+    let filter = agent_log::filter().with_target("defguard_boringtun", LevelFilter::OFF);
+    Ok(Screen::install(Terminal::on(vec![errors])?, filter))
 }
 
 /// One boot. Why it failed goes to the console, and so into the boot record.

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::backend::Backend;
 use crate::pki::{Pki, PkiError};
 
 /// Names the folder for scenarios.
@@ -13,10 +14,10 @@ pub struct Artifacts {
     folder: PathBuf,
 }
 
-/// Which disk image. All but [`Image::Node`] and [`Image::Shipped`] are made of programs that compile faster.
+/// Which disk image. All but [`Image::Shipped`] are made of programs that compile faster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Image {
-    /// What a release would ship, with the authority of this folder pinned.
+    /// Every service that a release has, with the authority of this folder pinned.
     Node,
     /// The same, and each service a second time under another uid, where it cannot start: its ports are taken.
     Twins,
@@ -28,6 +29,12 @@ pub enum Image {
     Keeper,
     /// Guardian, gateway, registry and names. It names an owner and no gateway: such nodes need no host.
     Cluster,
+    /// What comes after that.
+    ClusterNext,
+    /// Guardian, gateway, registry and rqlite, without a host and with Raft's own timeouts: too much for six emulated machines.
+    Database,
+    /// What comes after that.
+    DatabaseNext,
     /// The small one with a policy for rqlite that does not parse.
     BadPolicy,
     /// What comes after the small one: the same, and a line more.
@@ -42,6 +49,8 @@ pub enum Image {
     SignedNext,
     /// No services, for a disk with sectors of 4096 bytes.
     LargeSectors,
+    /// The small one as the previous release made it: programs and profiles of an earlier commit.
+    Previous,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -59,13 +68,16 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 13] = [
+    pub const ALL: [Image; 17] = [
         Image::Node,
         Image::Twins,
         Image::Small,
         Image::Shipped,
         Image::Keeper,
         Image::Cluster,
+        Image::ClusterNext,
+        Image::Database,
+        Image::DatabaseNext,
         Image::BadPolicy,
         Image::Next,
         Image::Broken,
@@ -73,6 +85,7 @@ impl Image {
         Image::Metal,
         Image::SignedNext,
         Image::LargeSectors,
+        Image::Previous,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -84,9 +97,17 @@ impl Image {
             | Image::Shipped
             | Image::Keeper
             | Image::BadPolicy
+            | Image::Previous
             | Image::Next
             | Image::Broken => 320,
-            Image::Cluster | Image::Abuse | Image::Metal | Image::SignedNext | Image::LargeSectors => 512,
+            Image::Cluster
+            | Image::ClusterNext
+            | Image::Database
+            | Image::DatabaseNext
+            | Image::Abuse
+            | Image::Metal
+            | Image::SignedNext
+            | Image::LargeSectors => 512,
         }
     }
 }
@@ -117,6 +138,9 @@ impl Artifacts {
             Image::Shipped => "shipped.img",
             Image::Keeper => "keeper.img",
             Image::Cluster => "cluster.img",
+            Image::ClusterNext => "cluster-next.img",
+            Image::Database => "database.img",
+            Image::DatabaseNext => "database-next.img",
             Image::BadPolicy => "bad-policy.img",
             Image::Next => "next.img",
             Image::Broken => "broken.img",
@@ -124,6 +148,7 @@ impl Artifacts {
             Image::Metal => "metal.img",
             Image::SignedNext => "signed-next.img",
             Image::LargeSectors => "large-sectors.img",
+            Image::Previous => "previous.img",
         })
     }
 
@@ -150,9 +175,15 @@ impl Artifacts {
         Pki::in_folder(&self.folder.join("pki"))
     }
 
+    /// Apart for each backend, as a scenario may run on both at once.
+    fn run_path(&self, name: &str) -> PathBuf {
+        let runs = if Backend::current() == Backend::Qemu { "runs" } else { "process-runs" };
+        self.folder.join(runs).join(name)
+    }
+
     /// An empty folder for one run; what an earlier run of the same name left there is removed.
     pub fn run_folder(&self, name: &str) -> Result<PathBuf, ArtifactsError> {
-        let path = self.folder.join("runs").join(name);
+        let path = self.run_path(name);
         let failed = |source| ArtifactsError::Folder { path: path.clone(), source };
         match std::fs::remove_dir_all(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),

@@ -77,9 +77,13 @@ impl Fleet {
 
     /// Pulls the plug of every machine that is on, all within a moment.
     pub fn power_cut(&mut self) -> Result<(), ScenarioError> {
-        for machine in self.machines.iter_mut().filter(|machine| machine.is_on()) {
-            machine.power_cut()?;
-        }
-        Ok(())
+        let on: Vec<usize> = (0..self.machines.len()).filter(|index| self.machines[*index].is_on()).collect();
+        self.power_cut_of(&on)
+    }
+
+    /// The same for these.
+    pub fn power_cut_of(&mut self, which: &[usize]) -> Result<(), ScenarioError> {
+        which.iter().try_for_each(|index| self.machines[*index].begin_power_cut())?;
+        Ok(which.iter().try_for_each(|index| self.machines[*index].power_cut())?)
     }
 }

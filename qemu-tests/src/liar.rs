@@ -47,8 +47,9 @@ impl Liar {
                     return;
                 }
                 if let Ok(client) = client {
-                    // A connection that fails is closed; the client sees that.
-                    let _ = pass_on(client, upstream, lie);
+                    // Each in a thread, as nodes open connections before they have something to ask. One that fails is
+                    // closed; the client sees that.
+                    std::thread::spawn(move || pass_on(client, upstream, lie));
                 }
             }
         })?;

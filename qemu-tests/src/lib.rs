@@ -1,8 +1,9 @@
 //! Harness for whole-product scenarios: a private network namespace, a small cluster in it, and real
-//! OramaOS nodes in QEMU. Shared by the scenarios in tests/, by `cargo xtask demo` and by the benchmark.
+//! OramaOS nodes, in QEMU or as processes. Shared by the scenarios in tests/, by `cargo xtask demo` and by the benchmark.
 //! Knows the product from outside only: programs, the wire and disks.
 
 pub mod artifacts;
+pub mod backend;
 pub mod cluster;
 pub mod disk;
 pub mod dns;

@@ -57,6 +57,11 @@ impl Namespace {
         join(made)
     }
 
+    /// That of a process: `/proc/PID/ns/net`.
+    pub fn at(path: &std::path::Path) -> std::io::Result<Self> {
+        Ok(Self { handle: File::open(path)?.into() })
+    }
+
     /// A command whose process is in the namespace and dies with us.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(program);

@@ -11,7 +11,7 @@ use orama_protocol::enroll::RegistrationCode;
 
 use crate::http::{Answer, HttpError, Request, send};
 use crate::net::Namespace;
-use crate::vm::PUBLIC_ADDRESS;
+use crate::vm::public_address;
 
 /// rqlite's HTTP port.
 const RQLITE_PORT: u16 = 4001;
@@ -20,7 +20,7 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Where a node that is not enrolled shows its code.
 pub fn enrollment() -> SocketAddr {
-    enrollment_at(PUBLIC_ADDRESS)
+    enrollment_at(public_address())
 }
 
 /// The same for one of several machines, by its public address.
@@ -30,7 +30,7 @@ pub fn enrollment_at(public: Ipv4Addr) -> SocketAddr {
 
 /// Where the agent must never answer.
 pub fn public_agent() -> SocketAddr {
-    SocketAddr::from((PUBLIC_ADDRESS, orama_protocol::AGENT_PORT))
+    SocketAddr::from((public_address(), orama_protocol::AGENT_PORT))
 }
 
 pub fn agent(address: Ipv4Addr) -> SocketAddr {
@@ -39,7 +39,7 @@ pub fn agent(address: Ipv4Addr) -> SocketAddr {
 
 /// The code that the node shows.
 pub fn registration_code(network: &Namespace) -> Result<Option<RegistrationCode>, HttpError> {
-    registration_code_at(network, PUBLIC_ADDRESS)
+    registration_code_at(network, public_address())
 }
 
 pub fn registration_code_at(
@@ -82,6 +82,16 @@ impl Database {
 
     pub fn query(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
         self.post(address, "/db/query?level=strong", statement)
+    }
+
+    /// What this node's own copy says, without asking the leader.
+    pub fn query_replica(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
+        self.post(address, "/db/query?level=none", statement)
+    }
+
+    pub fn get(&self, address: Ipv4Addr, path: &str) -> Result<Answer, HttpError> {
+        let request = Request { headers: &[("Authorization", &self.authorization)], ..Request::get(path) };
+        send(&self.network, SocketAddr::from((address, RQLITE_PORT)), &request, PATIENCE)
     }
 
     fn post(&self, address: Ipv4Addr, path: &str, statement: &str) -> Result<Answer, HttpError> {

@@ -15,11 +15,12 @@ use orama_protocol::update::{UpdateState, UpdateStatus};
 use serde::de::DeserializeOwned;
 
 use crate::artifacts::{Artifacts, ArtifactsError};
+use crate::backend::Backend;
 use crate::cluster::{Cluster, GATEWAY};
 use crate::net::Namespace;
 use crate::node::Database;
 use crate::process::interrupted;
-use crate::vm::PUBLIC_ADDRESS;
+use crate::vm::public_address;
 
 /// Enrolls the node whose address follows; the token comes on standard input.
 const ENROLL: [&str; 6] = ["node", "enroll", "--token-file", "-", "--no-wait", "--node-ip"];
@@ -99,7 +100,7 @@ impl Operator {
 
     /// Fetches the code from the node and enrolls it; does not wait until the node runs.
     pub fn enroll(&self, token: &str) -> Result<EnrollResponse, OperatorError> {
-        self.enroll_at(PUBLIC_ADDRESS, token)
+        self.enroll_at(public_address(), token)
     }
 
     fn enroll_at(&self, public: Ipv4Addr, token: &str) -> Result<EnrollResponse, OperatorError> {
@@ -117,7 +118,7 @@ impl Operator {
         loop {
             match self.enroll_at(public, token) {
                 Err(error) if error.is_not_found() && started.elapsed() < REGISTER_LIMIT => {
-                    std::thread::sleep(Duration::from_secs(2));
+                    std::thread::sleep(Backend::current().poll_every());
                 }
                 other => return other,
             }
@@ -126,7 +127,7 @@ impl Operator {
 
     /// The same with a code that the node is not asked for.
     pub fn enroll_with_code(&self, token: &str, code: &str) -> Result<EnrollResponse, OperatorError> {
-        self.ask_with(&[&ENROLL[..], &[&PUBLIC_ADDRESS.to_string(), "--code", code]].concat(), token)
+        self.ask_with(&[&ENROLL[..], &[&public_address().to_string(), "--code", code]].concat(), token)
     }
 
     pub fn status(&self, node_id: &str) -> Result<Status, OperatorError> {

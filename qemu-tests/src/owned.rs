@@ -4,8 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use orama_protocol::agent::Status;
 use orama_protocol::gateway::{FleetReport, ServiceSecret};
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
@@ -13,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::artifacts::{Artifacts, Image};
+use crate::backend::Backend;
 use crate::cluster::Plan;
 use crate::fleet::Fleet;
 use crate::node::Database;
@@ -24,8 +26,6 @@ use crate::scenario::ScenarioError;
 pub const OWNER: [u8; 32] = [0x11; 32];
 /// A wallet that is nobody's owner.
 pub const OTHER: [u8; 32] = [0x22; 32];
-/// For whatever a cluster does by itself: elections, a gateway that takes over, keys that are split anew.
-const LIMIT: Duration = Duration::from_secs(420);
 const PASSWORD: &str = "correct horse battery staple";
 
 pub struct OwnedCluster {
@@ -125,6 +125,11 @@ impl OwnedCluster {
         self.run(&["monitor", "report"], &[0, 1])
     }
 
+    /// Also of a node that is not healthy.
+    pub fn status(&self, node_id: &str) -> Result<Status, OperatorError> {
+        self.run(&["node", "status", node_id], &[0, 1])
+    }
+
     /// With the password that a gateway tells.
     pub fn database(&self) -> Result<Database, OperatorError> {
         let ServiceSecret { secret } = self.orama(&["secret", "rqlite"])?;
@@ -143,9 +148,12 @@ impl OwnedCluster {
         loop {
             match look() {
                 Ok(found) => return found,
-                Err(last) => assert!(begun.elapsed() < LIMIT, "no sign of {what}: {last:?}"),
+                Err(last) => assert!(
+                    begun.elapsed() < Backend::current().settle_limit(),
+                    "no sign of {what}: {last:?}"
+                ),
             }
-            std::thread::sleep(Duration::from_secs(3));
+            std::thread::sleep(Backend::current().poll_every());
         }
     }
 

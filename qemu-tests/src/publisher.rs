@@ -1,8 +1,10 @@
 //! Who publishes releases: the real `orama release` commands with the owner's wallet, and a plain web server with the folder
 //! that they make, where the images of tests look for updates.
 
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
@@ -13,6 +15,7 @@ use crate::process::{Process, ProcessError};
 
 /// What images of tests have in `[update]`, as the host sees it.
 const PORT: &str = "8480";
+const START_LIMIT: Duration = Duration::from_secs(60);
 /// Whose address is in the images.
 const OWNER: [u8; 32] = [0x11; 32];
 const PASSWORD: &str = "correct horse battery staple";
@@ -57,7 +60,9 @@ impl Publisher {
         }
         let mut server = network.command("/usr/bin/python3");
         server.args(["-m", "http.server", PORT, "--bind", "0.0.0.0", "--directory"]).arg(&releases);
-        let server = Process::start("release server", server, &folder.join("releases.log"))?;
+        let mut server = Process::start("release server", server, &folder.join("releases.log"))?;
+        let listens = || TcpStream::connect(format!("127.0.0.1:{PORT}")).is_ok();
+        server.wait_until("listener", START_LIMIT, || network.run(listens))?;
         let program = artifacts.program("orama")?;
         Ok(Self { program, artifacts: artifacts.clone(), folder: folder.to_owned(), _server: server })
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use orama_protocol::agent::Status;
 
 use crate::artifacts::{Artifacts, ArtifactsError, Image};
+use crate::backend::Backend;
 use crate::cluster::{Cluster, ClusterError, Plan};
 use crate::net::Namespace;
 use crate::node;
@@ -66,7 +67,8 @@ impl Scenario {
 
     pub fn prepare_in(artifacts: &Artifacts, name: &str, image: Image) -> Result<Self, ScenarioError> {
         let folder = artifacts.run_folder(name)?;
-        let cluster = Cluster::start(artifacts, &folder, Plan::SINGLE)?;
+        let plan = if Backend::current() == Backend::Qemu { Plan::SINGLE } else { Plan::SEGMENT };
+        let cluster = Cluster::start(artifacts, &folder, plan)?;
         let mut machine = Machine::new(cluster.network().clone(), &folder, &artifacts.image(image)?)?;
         machine.set_memory_mib(image.memory_mib());
         let operator = Operator::of(&cluster, artifacts)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use crate::backend::Backend;
 use crate::cluster::HOST_AS_SEEN_BY_NODES;
 use crate::net::Namespace;
 use crate::process::{Process, ProcessError};
@@ -15,7 +16,9 @@ use crate::process::{Process, ProcessError};
 pub const HOST_NAME: &str = "host.example";
 /// More addresses of the host, which leases name as time servers.
 pub const TIME_SERVERS: [&str; 3] = ["10.0.2.11", "10.0.2.12", "10.0.2.13"];
-const BRIDGE: &str = "segment0";
+pub(crate) const BRIDGE: &str = "segment0";
+/// Fixed, or it would change as ports come and go, and machines would send to the old one.
+const BRIDGE_MAC: &str = "52:54:00:00:02:02";
 /// Address of the first machine; the others follow.
 const FIRST: [u8; 4] = [10, 0, 2, 101];
 /// dnsmasq listens by then, or never will.
@@ -24,7 +27,7 @@ const START_LIMIT: Duration = Duration::from_secs(20);
 /// Where one machine is plugged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// Name of the TAP interface.
+    /// Name of the interface on the bridge.
     pub interface: String,
     pub mac: String,
     /// What the DHCP server gives that card.
@@ -33,13 +36,13 @@ pub struct Port {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
-    #[error("cannot run ip {arguments}")]
+    #[error("cannot run {arguments}")]
     Run {
         arguments: String,
         #[source]
         source: std::io::Error,
     },
-    #[error("ip {arguments} failed ({status}); it needs root and /dev/net/tun")]
+    #[error("{arguments} failed ({status}); it needs root and /dev/net/tun")]
     Failed { arguments: String, status: ExitStatus },
     #[error("the DHCP server of Debian's package dnsmasq-base")]
     Dhcp(#[from] ProcessError),
@@ -54,14 +57,15 @@ pub struct Segment {
 impl Segment {
     /// With as many ports as there will ever be machines.
     pub fn start(network: &Namespace, folder: &Path, machines: u8) -> Result<Self, SegmentError> {
-        ip(network, &format!("link add {BRIDGE} type bridge forward_delay 0"))?;
+        ip(network, &format!("link add {BRIDGE} address {BRIDGE_MAC} type bridge forward_delay 0"))?;
         ip(network, &format!("address add {HOST_AS_SEEN_BY_NODES}/24 dev {BRIDGE}"))?;
         for address in TIME_SERVERS {
             ip(network, &format!("address add {address}/32 dev {BRIDGE}"))?;
         }
         ip(network, &format!("link set {BRIDGE} up"))?;
         let ports: Vec<Port> = (0..machines).map(port).collect();
-        for Port { interface, .. } in &ports {
+        // A machine made of processes brings its own.
+        for Port { interface, .. } in ports.iter().filter(|_| Backend::current() == Backend::Qemu) {
             ip(network, &format!("tuntap add dev {interface} mode tap"))?;
             ip(network, &format!("link set {interface} master {BRIDGE} up"))?;
         }
@@ -77,7 +81,7 @@ impl Segment {
     }
 }
 
-fn port(index: u8) -> Port {
+pub(crate) fn port(index: u8) -> Port {
     let [a, b, c, first] = FIRST;
     let last = first + index;
     Port {
@@ -110,12 +114,28 @@ fn server(network: &Namespace, folder: &Path, ports: &[Port]) -> Command {
     command
 }
 
+/// From now on the bridge drops packets from the first address of each pair to the second, and no others.
+pub fn drop_packets(network: &Namespace, pairs: &[(Ipv4Addr, Ipv4Addr)]) -> Result<(), SegmentError> {
+    let rules: String =
+        pairs.iter().map(|(from, to)| format!("ip saddr {from} ip daddr {to} drop; ")).collect();
+    let chain = format!("chain forward {{ type filter hook forward priority 0; {rules}}}");
+    run(
+        network,
+        "nft",
+        &format!("add table bridge cut; flush table bridge cut; table bridge cut {{ {chain}; }}"),
+    )
+}
+
 fn ip(network: &Namespace, arguments: &str) -> Result<(), SegmentError> {
-    let mut command = network.command("ip");
-    let status = command.args(arguments.split(' ')).stdin(Stdio::null()).status();
-    let status = status.map_err(|source| SegmentError::Run { arguments: arguments.to_owned(), source })?;
+    run(network, "ip", arguments)
+}
+
+fn run(network: &Namespace, program: &str, words: &str) -> Result<(), SegmentError> {
+    let status = network.command(program).args(words.split(' ')).stdin(Stdio::null()).status();
+    let arguments = format!("{program} {words}");
+    let status = status.map_err(|source| SegmentError::Run { arguments: arguments.clone(), source })?;
     if !status.success() {
-        return Err(SegmentError::Failed { arguments: arguments.to_owned(), status });
+        return Err(SegmentError::Failed { arguments, status });
     }
     Ok(())
 }

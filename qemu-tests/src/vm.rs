@@ -1,7 +1,9 @@
-//! One machine in QEMU: its disk, its firmware variables, its power switch and its serial console.
-//! Real firmware and, unless told otherwise, software emulation, as on any CI host. Knows nothing of OramaOS.
+//! One machine: its disk, its firmware variables, its power switch and its serial console. It runs in QEMU, with real
+//! firmware, or as processes; see [`Backend`].
 
+mod accelerator;
 mod console;
+mod processes;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -12,11 +14,14 @@ use std::time::{Duration, SystemTime};
 pub use console::{Console, ConsoleError, PANIC, uptime_seconds};
 use nix::sys::signal::Signal;
 use orama_wallet::statement::UtcSeconds;
+pub use processes::Inside;
 use tempfile::{NamedTempFile, TempDir};
 
+use crate::artifacts::ArtifactsError;
+use crate::backend::Backend;
 use crate::net::Namespace;
 use crate::process::{Process, ProcessError};
-use crate::segment::Port;
+use crate::segment::{self, Port, Segment, SegmentError};
 
 /// Debian's package ovmf.
 const FIRMWARE_CODE: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
@@ -27,6 +32,16 @@ const FIRMWARE_VARIABLES: &str = "/usr/share/OVMF/OVMF_VARS_4M.fd";
 pub const PUBLIC_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// What a machine has unless it is told otherwise, MiB.
 const MEMORY_MIB: u32 = 256;
+/// For a machine made of processes to end them and to give back its devices.
+const CUT_LIMIT: Duration = Duration::from_secs(90);
+
+/// The public address of a machine that is alone in its network.
+pub fn public_address() -> Ipv4Addr {
+    match Backend::current() {
+        Backend::Qemu => PUBLIC_ADDRESS,
+        Backend::Process => segment::port(0).address,
+    }
+}
 
 /// What stands between power-on and the kernel.
 #[derive(Clone, Debug)]
@@ -87,6 +102,9 @@ impl Devices {
 }
 
 pub struct Machine {
+    backend: Backend,
+    /// For the probe of KVM.
+    kernel: PathBuf,
     devices: Devices,
     network: Arc<Namespace>,
     folder: PathBuf,
@@ -94,8 +112,12 @@ pub struct Machine {
     memory_mib: u32,
     clock_ahead: Duration,
     disk_stalls: bool,
+    reboots: bool,
     uplink: Uplink,
-    qemu: Option<Process>,
+    /// QEMU, or `orama-dev machine`.
+    running: Option<Process>,
+    /// In place of QEMU's own network, which processes do not have.
+    own_segment: Option<Segment>,
     /// The folder of its TPM's state.
     tpm: Option<PathBuf>,
     /// With the folder of its socket, whose path must be short.
@@ -134,6 +156,16 @@ pub enum MachineError {
     Memory(#[source] std::io::Error),
     #[error("nobody asked for the machine's memory to be in a file")]
     NoMemory,
+    #[error("only QEMU has such a machine: run the scenario in the tier vm")]
+    NeedsQemu,
+    #[error("cannot reach into the node")]
+    Inside(#[source] std::io::Error),
+    #[error("the power cut failed ({status}); see {log}")]
+    Cut { status: ExitStatus, log: PathBuf },
+    #[error(transparent)]
+    Artifacts(#[from] ArtifactsError),
+    #[error(transparent)]
+    Segment(Box<SegmentError>),
     #[error(transparent)]
     Console(#[from] ConsoleError),
 }
@@ -141,16 +173,25 @@ pub enum MachineError {
 impl Machine {
     /// A machine, switched off, with its own copy of the image. It starts without firmware unless told otherwise.
     pub fn new(network: Arc<Namespace>, folder: &Path, image: &Path) -> Result<Self, MachineError> {
+        let start = Start::kernel_of(image)?;
+        let kernel = match &start {
+            Start::Kernel { kernel, .. } => kernel.clone(),
+            Start::Firmware | Start::SecureFirmware => PathBuf::new(),
+        };
         let machine = Self {
+            backend: Backend::current(),
+            kernel,
             network,
             folder: folder.to_owned(),
-            start: Start::kernel_of(image)?,
+            start,
             devices: Devices::VIRTIO,
             memory_mib: MEMORY_MIB,
             clock_ahead: Duration::ZERO,
             disk_stalls: false,
+            reboots: true,
             uplink: Uplink::Own,
-            qemu: None,
+            running: None,
+            own_segment: None,
             tpm: None,
             swtpm: None,
             console: Console::new(folder.join("serial.log")),
@@ -191,6 +232,11 @@ impl Machine {
         self.disk_stalls = true;
     }
 
+    /// From the next power-on a reboot switches it off.
+    pub fn never_reboot(&mut self) {
+        self.reboots = false;
+    }
+
     /// Puts it on a segment with other machines, from the next power-on.
     pub fn plug_into(&mut self, port: Port) {
         self.uplink = Uplink::Segment(port);
@@ -199,13 +245,13 @@ impl Machine {
     /// Where the harness reaches what the machine has in public.
     pub fn public_address(&self) -> Ipv4Addr {
         match &self.uplink {
-            Uplink::Own => PUBLIC_ADDRESS,
+            Uplink::Own => public_address(),
             Uplink::Segment(port) => port.address,
         }
     }
 
     pub fn is_on(&self) -> bool {
-        self.qemu.is_some()
+        self.running.is_some()
     }
 
     /// From the next power-on the machine's memory is a file, which [`Machine::stopped_memory`] shows.
@@ -219,13 +265,18 @@ impl Machine {
     /// All of the machine's memory as it is now; the machine stands still while it is copied.
     pub fn stopped_memory(&self) -> Result<NamedTempFile, MachineError> {
         let memory = self.memory.as_ref().ok_or(MachineError::NoMemory)?;
-        let qemu = self.qemu.as_ref().ok_or(MachineError::Off)?;
+        let qemu = self.running.as_ref().ok_or(MachineError::Off)?;
         let copy = NamedTempFile::new_in(&self.folder).map_err(MachineError::Memory)?;
         qemu.signal(Signal::SIGSTOP).map_err(MachineError::Qemu)?;
         let copied = std::fs::copy(memory.path(), copy.path());
         qemu.signal(Signal::SIGCONT).map_err(MachineError::Qemu)?;
         copied.map_err(MachineError::Memory)?;
         Ok(copy)
+    }
+
+    /// Writes the image over its disk; it must be off.
+    pub fn reflash(&self, image: &Path) -> Result<(), MachineError> {
+        if self.is_on() { Err(MachineError::On) } else { copy(image, &self.disk()) }
     }
 
     pub fn disk(&self) -> PathBuf {
@@ -251,37 +302,64 @@ impl Machine {
     }
 
     pub fn power_on(&mut self) -> Result<(), MachineError> {
-        if self.qemu.is_some() {
+        if self.running.is_some() {
             return Err(MachineError::On);
+        }
+        self.console.to_end()?;
+        if self.backend == Backend::Process {
+            if matches!(self.uplink, Uplink::Own) {
+                let segment = Segment::start(&self.network, &self.folder, 1)
+                    .map_err(|error| MachineError::Segment(error.into()))?;
+                let segment = self.own_segment.insert(segment);
+                self.uplink = Uplink::Segment(segment.port(0));
+            }
+            let started = Process::start("machine", self.process_command()?, self.serial_log());
+            self.running = Some(started.map_err(MachineError::Qemu)?);
+            return Ok(());
         }
         let mut command = self.command();
         // The last one holds a lock on the state.
         self.swtpm = None;
         self.swtpm = self.tpm.as_deref().map(|state| attach_tpm(state, &mut command)).transpose()?;
         let log = self.folder.join("qemu.log");
-        self.console.to_end()?;
-        self.qemu = Some(Process::start("qemu", command, &log).map_err(MachineError::Qemu)?);
+        self.running = Some(Process::start("qemu", command, &log).map_err(MachineError::Qemu)?);
         Ok(())
     }
 
     /// Pulls the plug: what the machine did not flush to its disk is lost.
     pub fn power_cut(&mut self) -> Result<(), MachineError> {
-        self.qemu.take().ok_or(MachineError::Off)?.kill();
-        Ok(())
+        self.begin_power_cut()?;
+        let mut running = self.running.take().ok_or(MachineError::Off)?;
+        match (running.wait(CUT_LIMIT).map_err(MachineError::Qemu)?, self.backend) {
+            (status, Backend::Process) if !status.success() => {
+                Err(MachineError::Cut { status, log: self.serial_log().to_owned() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The same without waiting, for several machines at once; [`Machine::power_cut`] must follow.
+    pub fn begin_power_cut(&mut self) -> Result<(), MachineError> {
+        let running = self.running.as_mut().ok_or(MachineError::Off)?;
+        if running.ended().map_err(MachineError::Qemu)?.is_some() {
+            return Ok(());
+        }
+        let signal = if self.backend == Backend::Qemu { Signal::SIGKILL } else { Signal::SIGTERM };
+        running.signal(signal).map_err(MachineError::Qemu)
     }
 
     /// Waits until the machine switched itself off.
     pub fn wait_off(&mut self, limit: Duration) -> Result<(), MachineError> {
-        let qemu = self.qemu.as_mut().ok_or(MachineError::Off)?;
+        let qemu = self.running.as_mut().ok_or(MachineError::Off)?;
         qemu.wait(limit).map_err(MachineError::Qemu)?;
-        self.qemu = None;
+        self.running = None;
         Ok(())
     }
 
     /// Waits for a console line that contains the text and returns it. A kernel panic, unless that is what
     /// is waited for, and an end of QEMU are errors at once.
     pub fn wait_for(&mut self, text: &str, limit: Duration) -> Result<String, MachineError> {
-        let qemu = self.qemu.as_mut().ok_or(MachineError::Off)?;
+        let qemu = self.running.as_mut().ok_or(MachineError::Off)?;
         let running = || !matches!(qemu.ended(), Ok(Some(_)));
         Ok(self.console.wait_for(text, limit, running)?)
     }
@@ -297,12 +375,7 @@ impl Machine {
                     .arg(format!("memory-backend-file,id=memory,size={size}M,share=on,mem-path={path}"))
             }
         };
-        command.arg("-accel");
-        // Software emulation unless asked: the same everywhere, and what the limits are made for.
-        match std::env::var("ORAMA_QEMU_ACCEL") {
-            Ok(accelerator) => command.arg(accelerator),
-            Err(_) => command.arg("tcg,thread=multi"),
-        };
+        command.arg("-accel").arg(accelerator::choose(&self.kernel));
         // QEMU 7.2 emulates CMPXCHG16B with wrong flags, and Linux 6.12 dies of it.
         command.arg("-cpu").arg(format!("{},cx16=off", self.devices.processor));
         command.args(["-smp", "1", "-m", &self.memory_mib.to_string()]);
@@ -313,6 +386,7 @@ impl Machine {
                 UtcSeconds::from_unix_seconds(seconds).map(|time| time.to_string()).unwrap_or_default();
             command.args(["-rtc", &format!("base={}", time.trim_end_matches('Z'))]);
         }
+        command.args((!self.reboots).then_some("-no-reboot"));
         command.args(["-nodefaults", "-no-user-config", "-display", "none"]);
         command
             .arg("-chardev")
@@ -355,6 +429,13 @@ impl Machine {
             }
         }
         command
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        // So that processes give back their loop devices and control group; off already is fine.
+        let _ = self.power_cut();
     }
 }
 

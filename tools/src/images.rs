@@ -1,6 +1,8 @@
 //! The folder of images and host-side programs that the demo, the VM tier and the benchmark share. Building
 //! is the work of crates/image; this file says which images there are and what is in them.
 
+mod previous;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +12,7 @@ use qemu_tests::pki::PkiError;
 
 use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Sectors, Signer};
 use crate::workspace::Workspace;
+use previous::{Previous, PreviousError};
 
 /// How a machine in the private network finds its gateway: slirp shows the host at 10.0.2.2.
 const AGENT_TOML: &str = "\
@@ -54,6 +57,12 @@ const KEEPER: [&str; 2] = ["vault-guardian", "rqlite"];
 /// processors do not carry a second Raft on six emulated machines.
 const CLUSTER: [&str; 4] = ["vault-guardian", "registry", "gateway", "coredns"];
 
+const DATABASE: [&str; 4] = ["vault-guardian", "registry", "gateway", "rqlite"];
+
+/// Where the gateway's configuration begins in its profile, and what spares a rolling update ten minutes for each wave.
+const GATEWAY_FILE: &str = "text = '''\n";
+const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
+
 /// Several emulated machines on two processors stand still for seconds, which Raft would take for their death.
 const PATIENT_RAFT: &str =
     r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
@@ -64,6 +73,8 @@ pub enum ImagesError {
     Build(#[from] ImageError),
     #[error("cannot make certificates")]
     Pki(#[from] PkiError),
+    #[error(transparent)]
+    Previous(#[from] PreviousError),
     #[error("cannot prepare {path}")]
     File {
         path: PathBuf,
@@ -115,7 +126,12 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind]) -> Result<(), ImagesErr
         for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind) && purpose_of(*kind) == purpose)
         {
             let options = options(workspace, &artifacts, kind)?;
-            let image = build(&artifacts, kind, &options, &mut parts)?;
+            let image = if kind == Kind::Previous {
+                Previous::export(workspace)?.compile(workspace)?;
+                build(&artifacts, kind, &options, &mut None)?
+            } else {
+                build(&artifacts, kind, &options, &mut parts)?
+            };
             if kind == Kind::Shipped {
                 println!("the same by the recipes for Buildroot");
                 let output = artifacts.folder().join("buildroot");
@@ -144,7 +160,8 @@ fn build(
     let image = image::build_from(parts, options)?;
     unpack_kernel(&image.kernel)?;
     place(&image.disk, &artifacts.image_path(kind))?;
-    for program in &image.host_programs {
+    // The hosts around a node of the previous release run today's programs.
+    for program in image.host_programs.iter().filter(|_| kind != Kind::Previous) {
         let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
         place(program, &artifacts.program_path(&name))?;
     }
@@ -177,12 +194,16 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::Small
         | Kind::Keeper
         | Kind::Cluster
+        | Kind::ClusterNext
+        | Kind::Database
+        | Kind::DatabaseNext
         | Kind::BadPolicy
         | Kind::Next
         | Kind::Broken
         | Kind::Abuse
         | Kind::LargeSectors
         | Kind::Metal
+        | Kind::Previous
         | Kind::SignedNext => Purpose::Test,
     }
 }
@@ -191,20 +212,32 @@ fn purpose_of(kind: Kind) -> Purpose {
 fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<ImageOptions, ImagesError> {
     let out = artifacts.image_path(kind).with_extension("");
     let policies = out.with_extension("policies");
-    let from = workspace.root.join("policies");
+    let previous = (kind == Kind::Previous).then(|| Previous::export(workspace)).transpose()?;
+    let from = previous.as_ref().map_or(&workspace.root, |previous| &previous.source).join("policies");
     let services = match kind {
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
         Kind::Metal | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
-        Kind::Cluster => Some(&CLUSTER[..]),
-        Kind::Small | Kind::Shipped | Kind::BadPolicy | Kind::Next | Kind::Broken | Kind::Abuse => {
-            Some(&SMALL[..])
-        }
+        Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
+        Kind::Database | Kind::DatabaseNext => Some(&DATABASE[..]),
+        Kind::Small
+        | Kind::Previous
+        | Kind::Shipped
+        | Kind::BadPolicy
+        | Kind::Next
+        | Kind::Broken
+        | Kind::Abuse => Some(&SMALL[..]),
     };
     copy_profiles(&from, &policies, services)?;
     match kind {
         Kind::Twins => add_twins(&from, &policies)?,
-        Kind::Cluster => slow_raft_down(&policies)?,
+        Kind::Cluster | Kind::ClusterNext => {
+            edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
+            edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
+        }
+        Kind::Database | Kind::DatabaseNext => {
+            edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?
+        }
         Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
         Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
         Kind::Node
@@ -215,15 +248,16 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Broken
         | Kind::LargeSectors
         | Kind::Metal
+        | Kind::Previous
         | Kind::SignedNext => {}
     }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
-        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::SignedNext => {
+        Kind::Small | Kind::Previous | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::SignedNext => {
             &[AGENT_TOML, TEST_OWNER]
         }
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
-        Kind::Cluster => &[TEST_OWNER],
+        Kind::Cluster | Kind::ClusterNext | Kind::Database | Kind::DatabaseNext => &[TEST_OWNER],
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
         Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
@@ -231,9 +265,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     write(&agent_toml, &(parts.concat() + NO_INTERNET))?;
     let is_metal = matches!(kind, Kind::Metal | Kind::SignedNext);
     let standard = ImageOptions::new(&workspace.root, &workspace.target);
-    Ok(ImageOptions {
+    let options = ImageOptions {
         agent_toml: Some(agent_toml),
-        gateway_ca: (kind != Kind::Cluster).then_some(artifacts.pki()?.authority),
+        gateway_ca: parts.contains(&AGENT_TOML).then_some(artifacts.pki()?.authority),
         policies: Some(policies),
         out: Some(out),
         purpose: purpose_of(kind),
@@ -242,21 +276,28 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
         agent_fails: kind == Kind::Broken,
         version: match kind {
-            Kind::Next => NEXT.into(),
+            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext => NEXT.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),
             _ => standard.version.clone(),
         },
         ..standard
+    };
+    Ok(match previous {
+        Some(previous) => previous.options(options),
+        None => options,
     })
 }
 
-fn slow_raft_down(policies: &Path) -> Result<(), ImagesError> {
-    let path = policies.join("registry.toml");
-    let text =
-        fs::read_to_string(&path).map_err(|source| ImagesError::File { path: path.clone(), source })?;
-    write(&path, &text.replacen("arguments = [", &format!("arguments = [{PATIENT_RAFT}"), 1))
+/// Puts `added` into a profile, behind the first `place`.
+fn edit(path: &Path, place: &str, added: &str) -> Result<(), ImagesError> {
+    let failed = |source| ImagesError::File { path: path.to_owned(), source };
+    let text = fs::read_to_string(path).map_err(failed)?;
+    let (before, after) = text
+        .split_once(place)
+        .ok_or_else(|| failed(std::io::Error::other(format!("it has no {place:?}"))))?;
+    write(path, &[before, place, added, after].concat())
 }
 
 fn add_twins(from: &Path, to: &Path) -> Result<(), ImagesError> {

@@ -37,13 +37,13 @@ use super::{Boot, CARD, root};
 use crate::{Failure, node};
 
 const TIMINGS: Timings = Timings {
-    heartbeat: Duration::from_secs(2),
+    // Each takes three of the 120 requests a minute that a guardian allows a node.
+    heartbeat: Duration::from_secs(10),
     peer_check: Duration::from_secs(2),
     share_check: Duration::from_secs(60),
     sweep_pause: Duration::from_secs(5),
     member_check: Duration::from_secs(3),
     first_update_check: Duration::from_secs(2),
-    update_check: Duration::from_secs(60),
     trial_check: Duration::from_secs(1),
 };
 

@@ -3,28 +3,30 @@
 
 use std::time::Duration;
 
-use orama_protocol::agent::ServiceState;
+use orama_protocol::agent::{ServiceState, Status};
 use qemu_tests::artifacts::Image;
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 use qemu_tests::vm::Start;
 
-/// Resident, once everything runs.
-const AGENT_LIMIT_BYTES: u64 = 12 << 20;
-
 #[test]
 fn a_node_enrolls_serves_reboots_unlocks_and_still_has_its_data() {
-    let mut scenario = Scenario::prepare("enroll-and-reboot", Image::Shipped).or_fail();
+    run("enroll-and-reboot", Image::Small, &|_| {});
+}
+
+/// `inspect` sees the status of the healthy node in each boot.
+pub fn run(name: &str, image: Image, inspect: &dyn Fn(&Status)) {
+    let mut scenario = Scenario::prepare(name, image).or_fail();
     scenario.machine.start_from(Start::Firmware);
     first_boot(&mut scenario);
     let enrolled = enrollment(&mut scenario);
-    running(&scenario, &enrolled);
+    inspect(&running(&scenario, &enrolled));
     through_the_gateway(&mut scenario, &enrolled);
     write_a_row(&scenario, &enrolled);
     reboot(&mut scenario, &enrolled);
-    row_is_still_there(&scenario, &enrolled);
-    a_cut_of_power_changes_nothing(&mut scenario, &enrolled);
+    inspect(&row_is_still_there(&scenario, &enrolled));
+    inspect(&a_cut_of_power_changes_nothing(&mut scenario, &enrolled));
 }
 
 fn first_boot(scenario: &mut Scenario) {
@@ -50,13 +52,12 @@ fn enrollment(scenario: &mut Scenario) -> Enrolled {
     enrolled
 }
 
-fn running(scenario: &Scenario, enrolled: &Enrolled) {
+fn running(scenario: &Scenario, enrolled: &Enrolled) -> Status {
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
     assert_eq!(status.phase, "running");
     assert_eq!(status.node_id.as_deref(), Some(enrolled.node_id.as_str()));
     assert_eq!(status.slot, "a");
     assert_eq!(status.agent.root_processes, 1, "the agent is the only process of root");
-    assert!(status.agent.rss_bytes <= AGENT_LIMIT_BYTES, "{} bytes", status.agent.rss_bytes);
     assert!(status.alarms.is_empty(), "{:?}", status.alarms);
     for service in ["rqlite", "gateway"] {
         assert_eq!(status.services[service].state, ServiceState::Running, "{:?}", status.services);
@@ -66,6 +67,7 @@ fn running(scenario: &Scenario, enrolled: &Enrolled) {
         node::is_closed(scenario.network(), node::public_agent()),
         "the agent answers on its public address"
     );
+    status
 }
 
 fn through_the_gateway(scenario: &mut Scenario, enrolled: &Enrolled) {
@@ -129,12 +131,11 @@ fn second_boot(scenario: &mut Scenario) {
     assert!(scenario.enrollment_is_closed(), "port 9999 answers on an enrolled node");
 }
 
-fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) {
+fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) -> Status {
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
-    let unlock = status.unlock.expect("how the unlock went");
+    let unlock = status.unlock.as_ref().expect("how the unlock went");
     assert!(unlock.good >= 3 && unlock.needed == 3 && unlock.holders == 5, "{unlock:?}");
     assert_eq!(status.agent.root_processes, 1);
-    assert!(status.agent.rss_bytes <= AGENT_LIMIT_BYTES, "{} bytes", status.agent.rss_bytes);
     let answer = scenario
         .operator
         .database()
@@ -142,11 +143,12 @@ fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) {
         .query(enrolled.address, "SELECT name FROM survivors")
         .or_fail();
     assert!(answer.text().contains("written before the reboot"), "{}", answer.text());
+    status
 }
 
-fn a_cut_of_power_changes_nothing(scenario: &mut Scenario, enrolled: &Enrolled) {
+fn a_cut_of_power_changes_nothing(scenario: &mut Scenario, enrolled: &Enrolled) -> Status {
     scenario.machine.power_cut().or_fail();
     scenario.machine.power_on().or_fail();
     second_boot(scenario);
-    row_is_still_there(scenario, enrolled);
+    row_is_still_there(scenario, enrolled)
 }

@@ -1,7 +1,6 @@
 //! Everything that must not enroll a node, and everything that must not get an answer from one: bad invites,
 //! a wrong code, a second enrollment, malformed and oversized requests, missing and wrong tokens.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use qemu_tests::artifacts::Image;
@@ -64,7 +63,9 @@ fn wrong_code(scenario: &Scenario) {
 }
 
 fn post_enroll(scenario: &Scenario, token: &str, code: &str) -> u16 {
-    let body = serde_json::json!({"code": code, "token": token, "node_ip": "127.0.0.2"}).to_string();
+    let body =
+        serde_json::json!({"code": code, "token": token, "node_ip": scenario.machine.public_address()})
+            .to_string();
     scenario.operator.https("POST", "/v1/node/enroll", token, &body).or_fail()
 }
 
@@ -173,11 +174,4 @@ fn nonsense(path: &str) -> Vec<Vec<u8>> {
         long_header,
         oversized,
     ]
-}
-
-/// Addresses that the scenario relies on being different.
-#[test]
-fn public_and_overlay_addresses_differ() {
-    let overlay: SocketAddr = node::agent("10.0.0.2".parse().or_fail());
-    assert_ne!(overlay, node::public_agent());
 }

@@ -1,8 +1,6 @@
 //! Guardians that are down, frozen or lying: named in the status, and the rest still unlock. With only two shares
 //! the node waits, says who is missing, and unlocks when the third guardian comes back.
 
-use std::time::Duration;
-
 use orama_protocol::agent::Status;
 use qemu_tests::artifacts::Image;
 use qemu_tests::liar::Lie;
@@ -111,7 +109,6 @@ fn two_shares_only(scenario: &mut Scenario, enrolled: &Enrolled) {
         assert!(status.reason.contains(&address), "the missing {address} is not named: {}", status.reason);
     }
     // Through the first retries: it stays as it is, and nothing gives up.
-    std::thread::sleep(Duration::from_secs(10));
     waiting_still(scenario, enrolled);
     scenario.cluster.guardians()[3].resume().or_fail();
     scenario.machine.wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
@@ -124,7 +121,7 @@ fn waiting_still(scenario: &Scenario, enrolled: &Enrolled) {
     scenario
         .wait_status(&enrolled.node_id, "a later round with two shares", PROVISION_LIMIT, |status| {
             let waits = matches!(status.phase.as_str(), "waiting-for-peers" | "unlocking");
-            waits && status.unlock.as_ref().is_some_and(|unlock| unlock.good == 2 && unlock.attempts > 1)
+            waits && status.unlock.as_ref().is_some_and(|unlock| unlock.good == 2 && unlock.attempts > 3)
         })
         .or_fail();
 }

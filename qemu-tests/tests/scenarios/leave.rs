@@ -37,6 +37,8 @@ fn leave(scenario: &Scenario, node: &Enrolled) {
 
 /// The power goes when the order has just been taken, and once more while the next boot erases.
 fn cut_off_in_the_middle(scenario: &mut Scenario, node: &Enrolled) {
+    // The node waits for this guardian to delete its share, so it cannot finish before the cut.
+    scenario.cluster.guardians()[0].freeze().or_fail();
     std::thread::scope(|scope| {
         let operator = &scenario.operator;
         // The gateway lets it go whether it answers or not.
@@ -46,6 +48,7 @@ fn cut_off_in_the_middle(scenario: &mut Scenario, node: &Enrolled) {
         scenario.machine.power_cut().or_fail();
         leaving.join().expect("the leaving thread");
     });
+    scenario.cluster.guardians()[0].thaw().or_fail();
     let from = scenario.machine.console().position();
     scenario.machine.power_on().or_fail();
     scenario.machine.wait_for("orama: phase leaving", BOOT_LIMIT).or_fail();

@@ -73,7 +73,8 @@ fn run(scenario: &Scenario, folder: &Path, wallet: &str, arguments: &[&str]) -> 
 fn enrollment(scenario: &mut Scenario, folder: &Path) -> Kept {
     let (token, path) = (scenario.operator.invite("1h").or_fail(), folder.join("kept.toml"));
     let file = path.to_str().expect("text");
-    let arguments = ["node", "enroll", "--node-ip", "127.0.0.2", "--token", &token, "--recovery", file];
+    let public = scenario.machine.public_address().to_string();
+    let arguments = ["node", "enroll", "--node-ip", &public, "--token", &token, "--recovery", file];
     let stranger = run(scenario, folder, "other", &arguments);
     assert_eq!(stranger.status.code(), Some(4), "{}", text(&stranger));
     let enrolled = run(scenario, folder, "owner", &arguments);
@@ -111,8 +112,9 @@ fn kept_on_no_node(scenario: &mut Scenario, kept: &Kept) {
 fn unlock(scenario: &Scenario, folder: &Path, wallet: &str) -> Output {
     let path = folder.join("kept.toml");
     let file = path.to_str().expect("text");
+    let public = scenario.machine.public_address().to_string();
     let arguments =
-        ["node", "unlock", "--recovery", file, "--node-ip", "127.0.0.2", "--tunnel", "always", "--no-wait"];
+        ["node", "unlock", "--recovery", file, "--node-ip", &public, "--tunnel", "always", "--no-wait"];
     run(scenario, folder, wallet, &arguments)
 }
 

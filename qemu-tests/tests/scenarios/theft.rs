@@ -4,20 +4,23 @@
 use std::time::Duration;
 
 use qemu_tests::artifacts::Image;
+use qemu_tests::backend::Backend;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 
-/// More than one sign of life apart, so that a node that runs is never absent.
-const WINDOW: &str = "90s";
-/// The same and a bit.
-const AWAY: Duration = Duration::from_secs(95);
+/// How much longer than the window a node stays away.
+const BEYOND: Duration = Duration::from_secs(5);
 
 #[test]
 fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
-    let (mut scenario, enrolled) = Scenario::enrolled("theft", Image::Small).or_fail();
+    let mut scenario = Scenario::prepare("theft", Image::Small).or_fail();
+    scenario.machine.never_reboot();
+    scenario.machine.power_on().or_fail();
+    scenario.wait_enrollment_mode().or_fail();
+    let enrolled = scenario.enroll().or_fail();
     scenario.wait_healthy(&enrolled.node_id).or_fail();
     for guardian in scenario.cluster.guardians() {
-        guardian.set_window(WINDOW).or_fail();
+        guardian.set_window(&format!("{}s", Backend::current().heartbeat_window().as_secs())).or_fail();
     }
 
     // An orderly reboot is announced: the machine may be off for as long.
@@ -25,16 +28,16 @@ fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
         .operator
         .read::<serde_json::Value>(&["node", "command", "reboot", "--node-id", &enrolled.node_id])
         .or_fail();
-    scenario.machine.wait_for("orama: phase rebooting", BOOT_LIMIT).or_fail();
-    scenario.machine.wait_for("is PID 1", BOOT_LIMIT).or_fail();
-    let from = scenario.machine.console().position();
-    go_away(&mut scenario);
+    scenario.machine.wait_off(BOOT_LIMIT).or_fail();
+    let from = scenario.machine.console().to_end().or_fail();
+    stay_away(&mut scenario);
     scenario.machine.wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
     scenario.wait_healthy(&enrolled.node_id).or_fail();
     let console = scenario.machine.console().lines_from(from).or_fail();
     assert!(!console.iter().any(|line| line.contains("holds its share down")), "{console:?}");
 
-    go_away(&mut scenario);
+    scenario.machine.power_cut().or_fail();
+    stay_away(&mut scenario);
     held_and_told(&mut scenario, &enrolled);
     let answer: serde_json::Value =
         scenario.operator.read(&["node", "approve", "--node-id", &enrolled.node_id]).or_fail();
@@ -68,9 +71,8 @@ fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
     }
 }
 
-fn go_away(scenario: &mut Scenario) {
-    scenario.machine.power_cut().or_fail();
-    std::thread::sleep(AWAY);
+fn stay_away(scenario: &mut Scenario) {
+    std::thread::sleep(Backend::current().heartbeat_window() + BEYOND);
     scenario.machine.power_on().or_fail();
     scenario.machine.wait_for("is PID 1", BOOT_LIMIT).or_fail();
 }

@@ -23,8 +23,7 @@ const MEMORY_LIMIT_BYTES: u64 = 16 << 20;
 fn a_node_is_updated_and_a_broken_release_falls_back() {
     let artifacts = Artifacts::from_environment().or_fail();
     let mut scenario = Scenario::prepare("update", Image::Small).or_fail();
-    let publisher =
-        Publisher::start(scenario.network(), &artifacts, &artifacts.folder().join("runs/update")).or_fail();
+    let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
     // The firmware's boot loader counts the tries.
     scenario.machine.start_from(Start::Firmware);
     scenario.machine.power_on().or_fail();
@@ -67,7 +66,9 @@ fn becomes_newer(scenario: &mut Scenario, enrolled: &Enrolled) {
     let guardians = scenario.cluster.guardians();
     guardians[..3].iter_mut().for_each(Guardian::stop);
     scenario.machine.wait_for("orama: phase waiting-for-peers: 2 of 3", BOOT_LIMIT).or_fail();
-    std::thread::sleep(Duration::from_secs(40));
+    let log = || scenario.operator.logs(&enrolled.node_id, "agent", 500).map(|log| log.to_string());
+    let refunded = |_: &Status| log().is_ok_and(|log| log.contains("this boot does not count as a try"));
+    scenario.wait_status(&enrolled.node_id, "given its try back", PROVISION_LIMIT, refunded).or_fail();
     for guardian in scenario.cluster.guardians() {
         guardian.resume().or_fail();
     }

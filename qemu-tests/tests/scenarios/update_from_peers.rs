@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use orama_protocol::agent::Status;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::cluster::Plan;
 use qemu_tests::fleet::Fleet;
@@ -28,9 +29,16 @@ fn a_node_gives_its_release_to_another() {
         fleet.operator.wait_release(&node.node_id, "0.1.0", PROVISION_LIMIT).or_fail();
     }
 
-    let folder = artifacts.folder().join("runs/update-from-peers");
-    let publisher = Publisher::start(fleet.network(), &artifacts, &folder).or_fail();
+    let publisher = Publisher::start(fleet.network(), &artifacts, fleet.folder()).or_fail();
     publisher.publish(Image::Small).or_fail();
+    // After a check that succeeds, a node does not check by itself for an hour.
+    for node in &nodes {
+        fleet.operator.look_for_releases(&node.node_id).or_fail();
+        let checked = |status: &Status| {
+            status.os_update.as_ref().is_some_and(|update| update.checked_seconds_ago.is_some())
+        };
+        fleet.operator.wait_status(&node.node_id, "done with a check", PROVISION_LIMIT, checked).or_fail();
+    }
     publisher.publish(Image::Next).or_fail();
     fleet.operator.look_for_releases(&nodes[0].node_id).or_fail();
     fleet.machine(0).wait_for("orama: rebooting: into release 0.2.0", UPDATE_LIMIT).or_fail();

@@ -16,8 +16,7 @@ const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
     let artifacts = Artifacts::from_environment().or_fail();
     let mut scenario = Scenario::prepare("update-unwell", Image::Small).or_fail();
-    let folder = artifacts.folder().join("runs/update-unwell");
-    let publisher = Publisher::start(scenario.network(), &artifacts, &folder).or_fail();
+    let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
     publisher.publish(Image::BadPolicy).or_fail();
     let machine = &mut scenario.machine;
     machine.start_from(Start::Firmware);
@@ -27,19 +26,18 @@ fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
 
     let machine = &mut scenario.machine;
     machine.wait_for("orama: fetching release 0.4.0", UPDATE_LIMIT).or_fail();
-    std::thread::sleep(Duration::from_secs(5));
     machine.power_cut().or_fail();
     machine.power_on().or_fail();
     machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
-    machine.wait_for("slot b, root verified", BOOT_LIMIT).or_fail();
+    machine.wait_for("is PID 1, slot b", BOOT_LIMIT).or_fail();
     machine.power_cut().or_fail();
     machine.power_on().or_fail();
     for _ in 0..2 {
-        machine.wait_for("slot b, root verified", BOOT_LIMIT).or_fail();
+        machine.wait_for("is PID 1, slot b", BOOT_LIMIT).or_fail();
         let told = machine.wait_for("is on trial and not well", UPDATE_LIMIT).or_fail();
         assert!(told.contains("rqlite not healthy"), "{told}");
     }
-    machine.wait_for("slot a, root verified", BOOT_LIMIT).or_fail();
+    machine.wait_for("is PID 1, slot a", BOOT_LIMIT).or_fail();
     let told = machine.wait_for("release 0.4.0 failed in 3 boots", PROVISION_LIMIT).or_fail();
     assert!(told.contains("the last time in phase running"), "{told}");
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();

@@ -1,13 +1,14 @@
 //! A damaged disk: with a flipped bit in the root file system the kernel stops, with one that does not answer the machine is
 //! reset, and there is never a running node.
 
-use std::time::Duration;
-
 use qemu_tests::artifacts::Image;
 use qemu_tests::disk;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, machine_alone};
 use qemu_tests::vm::{PANIC, Start};
+
+/// The last line of a kernel that has panicked; it has saved its log by then.
+const LAST_WORDS: &str = "Rebooting in ";
 
 #[test]
 fn one_flipped_bit_in_the_first_block_is_a_panic() {
@@ -29,7 +30,7 @@ fn the_next_boot_tells_why_the_last_one_panicked() {
     disk::flip_bit(&machine.disk(), rootfs.offset).or_fail();
     machine.power_on().or_fail();
     machine.wait_for(PANIC, BOOT_LIMIT).or_fail();
-    std::thread::sleep(Duration::from_secs(5));
+    machine.wait_for(LAST_WORDS, BOOT_LIMIT).or_fail();
     machine.power_cut().or_fail();
     disk::flip_bit(&machine.disk(), rootfs.offset).or_fail();
     machine.power_on().or_fail();
@@ -58,8 +59,7 @@ fn boots_into_a_panic(name: &str, every_bytes: u64) {
     machine.power_on().or_fail();
     let line = machine.wait_for(PANIC, BOOT_LIMIT).or_fail();
     assert!(line.contains("verity"), "the panic is not about dm-verity: {line}");
-    // panic=10: whatever still lives would speak in this time.
-    std::thread::sleep(Duration::from_secs(5));
+    machine.wait_for(LAST_WORDS, BOOT_LIMIT).or_fail();
     let lines = machine.console().lines_from(0).or_fail();
     for never in ["is PID 1", "phase running", "registration code", "phase enrolling"] {
         assert!(!lines.iter().any(|line| line.contains(never)), "{never:?} after a damaged root");

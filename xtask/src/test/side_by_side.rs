@@ -40,7 +40,6 @@ pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, mut done: impl FnMut(Row))
 }
 
 struct Running<'scope> {
-    name: String,
     expected: Expected,
     thread: ScopedJoinHandle<'scope, Row>,
 }
@@ -48,7 +47,7 @@ struct Running<'scope> {
 impl<'scope> Running<'scope> {
     fn start<'a: 'scope>(scope: &'scope Scope<'scope, '_>, job: Job<'a>) -> Self {
         println!("-- {} begins", job.name);
-        Self { name: job.name, expected: job.expected, thread: scope.spawn(job.work) }
+        Self { expected: job.expected, thread: scope.spawn(job.work) }
     }
 }
 
@@ -61,9 +60,7 @@ fn next(jobs: &[Job<'_>], running: &[Running<'_>], room: u32) -> Option<usize> {
         return None;
     }
     let taken: u32 = running.iter().map(|row| row.expected.load()).sum();
-    // A scenario has one folder for its runs, whichever the backend.
-    let is_free = |job: &Job<'_>| !job.expected.alone && running.iter().all(|row| row.name != job.name);
-    jobs.iter().rposition(|job| is_free(job) && taken + job.expected.load() <= room)
+    jobs.iter().rposition(|job| !job.expected.alone && taken + job.expected.load() <= room)
 }
 
 #[cfg(test)]
@@ -106,11 +103,6 @@ mod tests {
         let place = |event: &str| events.iter().position(|found| found == event).unwrap();
         assert!(place("+waits") < place("-long"), "nobody waits for one that waits: {events:?}");
         assert!(place("-long") < place("+short"), "one processor carries one that works: {events:?}");
-    }
-
-    #[test]
-    fn a_scenario_does_not_run_on_both_backends_at_once() {
-        assert_eq!(events(&[("a", row(10, 0)), ("a", row(9, 0))], 2), ["+a", "-a", "+a", "-a"]);
     }
 
     #[test]

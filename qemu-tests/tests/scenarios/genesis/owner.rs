@@ -13,7 +13,7 @@ use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::overlay::Overlay;
 use qemu_tests::owned::{OTHER, OWNER};
-use qemu_tests::vm::{Machine, PUBLIC_ADDRESS};
+use qemu_tests::vm::Machine;
 
 const PASSWORD: &str = "correct horse battery staple\n";
 
@@ -64,7 +64,7 @@ impl Genesis {
 
     fn orama(&self, verb: &[&str], keystore: &str) -> Ran {
         let mut command = self.network.command(&self.program);
-        command.arg("--json").args(verb).args(["--node-ip", &PUBLIC_ADDRESS.to_string()]);
+        command.arg("--json").args(verb).args(["--node-ip", &self.machine.public_address().to_string()]);
         command.arg("--keystore").arg(self.folder.join(keystore));
         command.arg("--password-file").arg(self.folder.join("password"));
         // The namespace is all of the owner's machine that there is: no interface of WireGuard in it.

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{CustodyReport, KeyList};
 use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::backend::Backend;
 use qemu_tests::dns::{self, Over};
 use qemu_tests::node::PATIENCE;
 use qemu_tests::operator::OperatorError;
@@ -71,7 +72,10 @@ impl Six {
             ["cannot reach", "in time", "503: the registry"].iter().any(|words| last.contains(words))
         };
         self.owned.wait(what, || match order() {
-            Err(error) if error.message().lines().last().is_some_and(is_transient) => {
+            Err(error)
+                if Backend::current() == Backend::Qemu
+                    && error.message().lines().last().is_some_and(is_transient) =>
+            {
                 self.owned.told(&format!("again: {error}"));
                 Err(error)
             }

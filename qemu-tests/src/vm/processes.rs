@@ -1,0 +1,98 @@
+//! A [`Machine`] on the process backend: how it is started, and what can be done to it from outside that a virtual machine
+//! does not allow. `orama-dev machine` keeps a link to the running node's root folder beside the disk.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
+
+use super::{Machine, MachineError, Start, Uplink};
+use crate::artifacts::Artifacts;
+use crate::net::Namespace;
+use crate::segment::{BRIDGE, Port};
+
+const VOLUME: &str = "opt/orama/.orama";
+/// Takes up the free space of a full disk.
+const BALLAST: &str = "ballast";
+const BLOCK_BYTES: u64 = 4096;
+
+impl Machine {
+    pub(super) fn process_command(&self) -> Result<Command, MachineError> {
+        let unusual = matches!(self.start, Start::SecureFirmware)
+            || self.tpm.is_some()
+            || self.memory.is_some()
+            || self.disk_stalls
+            || !self.clock_ahead.is_zero();
+        let (Uplink::Segment(Port { interface, mac, .. }), false) = (&self.uplink, unusual) else {
+            return Err(MachineError::NeedsQemu);
+        };
+        let mut command = self.network.command(Artifacts::from_environment()?.program("orama-dev")?);
+        command
+            .args(["machine", "--bridge", BRIDGE, "--port", interface, "--mac", mac, "--disk"])
+            .arg(self.disk());
+        command.args((!self.reboots).then_some("--no-reboot"));
+        Ok(command)
+    }
+
+    /// Only the process backend has an inside; on QEMU every use of it fails.
+    pub fn inside(&self) -> Inside {
+        Inside(self.folder.join("root"))
+    }
+}
+
+/// A node on the process backend, in whichever boot it is.
+#[derive(Clone)]
+pub struct Inside(PathBuf);
+
+impl Inside {
+    /// The network as the node's services have it in this boot.
+    pub fn network(&self) -> Result<Namespace, MachineError> {
+        self.check()?;
+        Namespace::at(&self.0.join("proc/1/ns/net")).map_err(MachineError::Inside)
+    }
+
+    /// Stops all of its processes, or lets them go on.
+    pub fn set_frozen(&self, frozen: bool) -> Result<(), MachineError> {
+        self.check()?;
+        std::fs::write(self.0.join("sys/fs/cgroup/cgroup.freeze"), if frozen { "1" } else { "0" })
+            .map_err(MachineError::Inside)
+    }
+
+    /// Leaves services no room on the data volume. What ext4 reserves for root stays free.
+    pub fn fill_disk(&self) -> Result<(), MachineError> {
+        self.check()?;
+        let failed = |errno: Errno| MachineError::Inside(errno.into());
+        let ballast =
+            File::options().append(true).create(true).open(self.ballast()).map_err(MachineError::Inside)?;
+        let free = nix::sys::statvfs::fstatvfs(&ballast).map_err(failed)?.blocks_available() * BLOCK_BYTES;
+        let length = ballast.metadata().map_err(MachineError::Inside)?.len() + free.max(BLOCK_BYTES);
+        fallocate(&ballast, FallocateFlags::empty(), 0, length.cast_signed()).map_err(failed)
+    }
+
+    /// Durably, so that a power cut does not fill the disk again.
+    pub fn free_disk(&self) -> Result<(), MachineError> {
+        self.check()?;
+        std::fs::remove_file(self.ballast())
+            .and_then(|()| File::open(self.0.join(VOLUME))?.sync_all())
+            .map_err(MachineError::Inside)
+    }
+
+    /// Where a service's log files are while the volume is open.
+    pub fn logs(&self) -> PathBuf {
+        self.0.join(VOLUME).join("logs")
+    }
+
+    fn ballast(&self) -> PathBuf {
+        self.0.join(VOLUME).join(BALLAST)
+    }
+
+    /// For the first moments of a boot the link leads to the host's root, where nothing may be touched.
+    fn check(&self) -> Result<(), MachineError> {
+        let device =
+            |path: &std::path::Path| path.metadata().map(|found| found.dev()).map_err(|_| MachineError::Off);
+        if device(&self.0)? == device("/".as_ref())? { Err(MachineError::Off) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,53 @@
+//! A self-hosted cluster of processes under a seeded schedule of faults, while a client on every node writes to rqlite.
+//! After each round the faults heal and the cluster is checked. The seed fixes the schedule, not the timing.
+//! `cargo xtask chaos` sets the variables below; without them the rounds of [`GATE`] run.
+
+mod checks;
+mod clients;
+mod cluster;
+mod faults;
+mod schedule;
+
+use std::time::{Duration, Instant};
+
+use cluster::Cluster;
+use schedule::{Round, Schedule};
+
+const NODES: usize = 6;
+/// Seeds, and how many rounds of each. Between them they have every kind of fault; `rolling_update` has the update.
+const GATE: [(u64, usize); 2] = [(3, 4), (9, 3)];
+
+#[test]
+fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
+    let number = |name: &str| {
+        let text = std::env::var(format!("ORAMA_CHAOS_{name}")).ok()?;
+        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("ORAMA_CHAOS_{name} is no number: {text:?}")))
+    };
+    let Some(seed) = number("SEED") else {
+        let mut cluster = Cluster::start(NODES);
+        for (seed, rounds) in GATE {
+            cluster.endure(seed, Schedule::new(seed, NODES).take(rounds));
+        }
+        return cluster.summarize();
+    };
+    let nodes = number("NODES").map_or(NODES, |nodes| nodes as usize);
+    let mut cluster = Cluster::start(nodes);
+    let end = Instant::now() + Duration::from_secs(60 * number("MINUTES").unwrap_or(1));
+    cluster.endure(seed, Schedule::new(seed, nodes).take_while(|_| Instant::now() < end));
+    cluster.summarize();
+}
+
+impl Cluster {
+    fn endure(&mut self, seed: u64, rounds: impl Iterator<Item = Round>) {
+        for (number, round) in (1..).zip(rounds) {
+            self.note(format!("seed {seed}, round {number}: {round:?}"));
+            self.write_to_registry();
+            match round {
+                Round::Faults { faults, seconds } => self.suffer(&faults, Duration::from_secs(seconds)),
+                Round::Replace { node, dead } => self.replace(node, dead),
+                Round::Update => self.update(),
+            }
+            self.check();
+        }
+    }
+}

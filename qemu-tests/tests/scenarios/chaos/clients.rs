@@ -1,0 +1,106 @@
+//! A client on every node, which writes rows to that node's rqlite for as long as the node is a member, and the record of
+//! the rows that were acknowledged.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use qemu_tests::http::{Answer, HttpError};
+use qemu_tests::node::Database;
+use qemu_tests::vm::Inside;
+use serde_json::Value;
+
+pub const CREATE: &str = "CREATE TABLE IF NOT EXISTS rows (id INTEGER PRIMARY KEY, body TEXT)";
+/// A row's content follows from its id. With these, six clients fill the 4 MiB that cause a snapshot in about 15 s.
+const BODY: &str = "printf('%03000d', id)";
+const PACE: Duration = Duration::from_millis(150);
+
+#[derive(Default)]
+pub struct Ledger {
+    next: AtomicU64,
+    acknowledged: Mutex<BTreeSet<u64>>,
+}
+
+impl Ledger {
+    pub fn acknowledged(&self) -> BTreeSet<u64> {
+        self.acknowledged.lock().expect("no client panics").clone()
+    }
+}
+
+/// One node's rqlite, reached from inside that node.
+#[derive(Clone)]
+pub struct Replica {
+    pub inside: Inside,
+    pub address: Ipv4Addr,
+    pub password: String,
+}
+
+impl Replica {
+    pub fn ask(
+        &self,
+        request: impl Fn(&Database, Ipv4Addr) -> Result<Answer, HttpError>,
+    ) -> Result<Value, String> {
+        let network = self.inside.network().map_err(|error| error.to_string())?;
+        let answer = request(&Database::new(Arc::new(network), &self.password), self.address);
+        let answer = answer.map_err(|error| error.to_string())?;
+        let json = answer.json();
+        let failed = answer.status != 200 || json.get("error").or(json["results"][0].get("error")).is_some();
+        if failed { Err(format!("{}: {}", answer.status, answer.text())) } else { Ok(json) }
+    }
+
+    /// The rows that this copy has with the right content.
+    pub fn rows(&self) -> Result<BTreeSet<u64>, String> {
+        let query = format!("SELECT group_concat(id) FROM rows WHERE body = {BODY}");
+        let answer = self.ask(|database, address| database.query_replica(address, &query))?;
+        let ids = answer["results"][0]["values"][0][0].as_str().unwrap_or_default();
+        Ok(ids.split(',').filter_map(|id| id.parse().ok()).collect())
+    }
+
+    /// The index of the Raft entry up to which its last snapshot goes; 0 without one.
+    pub fn snapshot(&self) -> Result<u64, String> {
+        let status = self.ask(|database, address| database.get(address, "/status"))?;
+        status["store"]["raft"]["last_snapshot_index"].as_u64().ok_or_else(|| status.to_string())
+    }
+}
+
+pub struct Client {
+    stop: Arc<AtomicBool>,
+    /// When the last acknowledged write was sent.
+    served: Arc<Mutex<Option<Instant>>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Client {
+    pub fn start(replica: Replica, ledger: Arc<Ledger>) -> Self {
+        let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(None)));
+        let (stopped, last) = (Arc::clone(&stop), Arc::clone(&served));
+        let thread = std::thread::spawn(move || {
+            while !stopped.load(Ordering::Relaxed) {
+                let (sent, id) = (Instant::now(), ledger.next.fetch_add(1, Ordering::SeqCst));
+                let insert = format!("INSERT INTO rows SELECT id, {BODY} FROM (SELECT {id} AS id)");
+                let answer = replica.ask(|database, address| database.execute_soon(address, &insert));
+                if answer.is_ok_and(|answer| answer["results"][0]["rows_affected"] == 1) {
+                    ledger.acknowledged.lock().expect("no client panics").insert(id);
+                    *last.lock().expect("no client panics") = Some(sent);
+                }
+                std::thread::sleep(PACE.saturating_sub(sent.elapsed()));
+            }
+        });
+        Self { stop, served, thread: Some(thread) }
+    }
+
+    /// Whether a write that was sent after this moment has been acknowledged.
+    pub fn served_since(&self, moment: Instant) -> bool {
+        self.served.lock().expect("no client panics").is_some_and(|sent| sent > moment)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}

@@ -1,0 +1,222 @@
+//! The cluster of a chaos run: who is a member, who was removed, and what is printed when a check fails.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Instant;
+
+use orama_protocol::gateway::ServiceSecret;
+use orama_protocol::update::UpdateState;
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use qemu_tests::process::{TAIL_LINES, tail};
+use qemu_tests::publisher::Publisher;
+use qemu_tests::scenario::PROVISION_LIMIT;
+use serde_json::Value;
+
+use super::clients::{CREATE, Client, Ledger, Replica};
+
+/// Machines beyond the members: one for the next to join, and one for a dismissed node that keeps calling.
+const SPARE: usize = 2;
+const NEXT_VERSION: &str = "0.2.0";
+
+pub struct Member {
+    pub machine: usize,
+    pub id: String,
+    pub replica: Replica,
+    pub client: Client,
+}
+
+pub struct Removed {
+    pub machine: usize,
+    pub wireguard_key: String,
+    /// How far its console was when it was removed.
+    pub position: u64,
+}
+
+pub struct Cluster {
+    // Dropped in this order: the clients before their nodes.
+    pub members: Vec<Member>,
+    /// Oldest first; their machines stay on until one is needed again.
+    pub removed: VecDeque<Removed>,
+    unused: Vec<usize>,
+    pub ledger: Arc<Ledger>,
+    /// Names of API keys whose creation the registry acknowledged.
+    pub keys: BTreeSet<String>,
+    /// What is wrong and not yet enforced, and how often it was seen.
+    pub known_failures: BTreeMap<&'static str, usize>,
+    history: Vec<String>,
+    password: String,
+    publisher: Option<Publisher>,
+    artifacts: Artifacts,
+    pub owned: OwnedCluster,
+}
+
+impl Cluster {
+    /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
+    pub fn start(nodes: usize) -> Self {
+        assert!(nodes >= 6, "fewer than six nodes do not unlock each other after a power cut");
+        let artifacts = Artifacts::from_environment().or_fail();
+        let machines = u8::try_from(nodes + SPARE).or_fail();
+        let mut owned = OwnedCluster::prepare(&artifacts, "chaos", Image::Database, machines).or_fail();
+        let began = Instant::now();
+        owned.fleet.start_enrolling(0..nodes).or_fail();
+        owned.begins().or_fail();
+        let mut ids = vec!["node-10.0.0.1".to_owned()];
+        ids.extend((1..nodes).map(|machine| owned.joins(machine).or_fail()));
+        owned.told(&format!("{nodes} nodes were enrolled in {:.1} s", began.elapsed().as_secs_f64()));
+        let ServiceSecret { secret } = owned.orama(&["secret", "rqlite"]).or_fail();
+        let mut cluster = Self {
+            members: Vec::new(),
+            removed: VecDeque::new(),
+            unused: (nodes..nodes + SPARE).collect(),
+            ledger: Arc::default(),
+            keys: BTreeSet::new(),
+            known_failures: BTreeMap::new(),
+            history: Vec::new(),
+            password: secret.expose().to_owned(),
+            publisher: None,
+            artifacts,
+            owned,
+        };
+        ids.into_iter().enumerate().for_each(|(machine, id)| cluster.add(machine, id));
+        let first = &cluster.members[0].replica;
+        cluster.owned.wait("a table", || first.ask(|database, address| database.execute(address, CREATE)));
+        for member in &cluster.members {
+            let has_one = |index: u64| if index > 0 { Ok(()) } else { Err("none yet".to_owned()) };
+            cluster.owned.wait("a snapshot", || member.replica.snapshot().and_then(has_one));
+        }
+        cluster.check();
+        cluster
+    }
+
+    fn add(&mut self, machine: usize, id: String) {
+        let replica = Replica {
+            inside: self.owned.fleet.machine(machine).inside(),
+            address: id.trim_start_matches("node-").parse().or_fail(),
+            password: self.password.clone(),
+        };
+        let client = Client::start(replica.clone(), Arc::clone(&self.ledger));
+        self.members.push(Member { machine, id, replica, client });
+        self.ask_all_gateways();
+    }
+
+    pub fn ask_all_gateways(&mut self) {
+        self.owned.lead_through(self.members.iter().map(|member| member.machine));
+    }
+
+    pub fn note(&mut self, what: String) {
+        self.owned.told(&what);
+        self.history.push(what);
+    }
+
+    /// Just before a fault, so that the registry has something to lose too.
+    pub fn write_to_registry(&mut self) {
+        let name = format!("key-{}", self.keys.len());
+        self.owned.orama::<Value>(&["operator", "key", "create", &name, "--role", "read"]).or_fail();
+        self.keys.insert(name);
+    }
+
+    /// A blank machine joins, and then the member at this place leaves.
+    pub fn replace(&mut self, place: usize, dead: bool) {
+        let machine = self.unused.pop().unwrap_or_else(|| {
+            let machine = self.removed.pop_front().expect("a spare machine").machine;
+            self.owned.fleet.machine(machine).power_cut().or_fail();
+            self.owned
+                .fleet
+                .machine(machine)
+                .reflash(&self.artifacts.image(Image::Database).or_fail())
+                .or_fail();
+            machine
+        });
+        self.owned.fleet.start_enrolling(machine..machine + 1).or_fail();
+        let id = self.owned.joins(machine).or_fail();
+        self.add(machine, id);
+        if self.publisher.is_some() {
+            self.wait_updated();
+        }
+        self.check();
+
+        let Member { machine, id, .. } = self.members.remove(place);
+        self.ask_all_gateways();
+        let wireguard_key = self.owned.status(&id).or_fail().wireguard.expect("WireGuard").public_key;
+        if dead {
+            self.owned.fleet.machine(machine).power_cut().or_fail();
+            // It may have been the leader.
+            self.owned.wait("a gateway", || self.owned.orama::<Value>(&["node", "invite"]));
+            self.owned.with_wallet(&["node", "leave", &id, "--yes", "--force"]).or_fail();
+            self.owned.fleet.machine(machine).power_on().or_fail();
+        } else {
+            self.owned.with_wallet(&["node", "leave", &id, "--yes"]).or_fail();
+        }
+        let console = self.owned.fleet.machine(machine);
+        let position = if dead { console.console().position() } else { console.console().to_end().or_fail() };
+        if dead {
+            console.wait_for("orama: phase waiting-for-peers", PROVISION_LIMIT).or_fail();
+        }
+        self.removed.push_back(Removed { machine, wireguard_key, position });
+    }
+
+    /// Publishes the next release; the cluster does the rest.
+    pub fn update(&mut self) {
+        let fleet = &self.owned.fleet;
+        let publisher = Publisher::start(fleet.network(), &self.artifacts, fleet.folder()).or_fail();
+        publisher.publish(Image::Database).or_fail();
+        publisher.publish(Image::DatabaseNext).or_fail();
+        self.publisher = Some(publisher);
+        for member in &self.members {
+            self.owned.orama::<Value>(&["node", "update", &member.id, "--check"]).or_fail();
+        }
+        self.wait_updated();
+    }
+
+    fn wait_updated(&self) {
+        let is_updated = |member: &&Member| {
+            self.owned.status(&member.id).is_ok_and(|status| {
+                let idle = status.os_update.is_some_and(|update| update.state == UpdateState::Idle);
+                status.version == NEXT_VERSION && idle
+            })
+        };
+        // Each node has the whole limit.
+        for wanted in 1..=self.members.len() {
+            self.owned.wait("one more updated node", || {
+                match self.members.iter().filter(is_updated).count() {
+                    count if count >= wanted => Ok(()),
+                    _ => Err(format!("{:?}", self.owned.report())),
+                }
+            });
+        }
+    }
+
+    pub fn summarize(&self) {
+        let rows = self.ledger.acknowledged().len();
+        self.owned.told(&format!(
+            "{} rounds, {rows} acknowledged writes, all on every replica",
+            self.history.len()
+        ));
+        for (failure, times) in &self.known_failures {
+            println!("known failure, seen {times} times: {failure}");
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        for member in &self.members {
+            let console = self.owned.fleet.machine(member.machine).serial_log().to_owned();
+            println!("\n---- {}: {}\n{}", member.id, console.display(), tail(&console, TAIL_LINES));
+            // The volume goes with the machine.
+            for service in ["rqlite", "registry", "gateway"] {
+                let (name, logs) = (format!("{service}.log"), member.replica.inside.logs());
+                let kept = console.with_file_name(&name);
+                if std::fs::copy(logs.join(name), &kept).is_ok() {
+                    println!("---- {}\n{}", kept.display(), tail(&kept, TAIL_LINES / 4));
+                }
+            }
+        }
+        println!("\nthe run failed in the last of these rounds:\n{}", self.history.join("\n"));
+    }
+}

@@ -1,0 +1,164 @@
+//! Which faults a seed stands for. Pure. Kinds are drawn from a shuffled deck, so a long run leaves none out.
+//! Nodes are named by their place in the list of members.
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Round {
+    /// They begin in this order, last so long together, and heal.
+    Faults { faults: Vec<Fault>, seconds: u64 },
+    /// A new node joins, and this one leaves: in order, or by the owner's dismissal while it is off.
+    Replace { node: usize, dead: bool },
+    /// Every node gets the next release. There is only one.
+    Update,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Drops what these have not synced.
+    PowerCut(Vec<usize>),
+    /// These and the others do not hear each other.
+    Partition(Vec<usize>),
+    /// These hear the others and are not heard.
+    OneWayPartition(Vec<usize>),
+    FullDisk(usize),
+    Pause(usize),
+    /// It runs for a twentieth of the time.
+    Starve(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    CutOne,
+    CutSeveral,
+    CutAll,
+    Partition,
+    OneWayPartition,
+    FullDisk,
+    Pause,
+    Starve,
+    Leave,
+    Dismiss,
+    Update,
+}
+
+/// Faults that may last while another begins.
+const LASTING: [Kind; 5] =
+    [Kind::Partition, Kind::OneWayPartition, Kind::FullDisk, Kind::Pause, Kind::Starve];
+const OTHERS: [Kind; 5] = [Kind::CutOne, Kind::CutSeveral, Kind::CutAll, Kind::Leave, Kind::Dismiss];
+/// Longer than an election; the longest outlast the gateways' leader lease.
+const SECONDS: std::ops::Range<usize> = 6..20;
+
+pub struct Schedule {
+    state: u64,
+    nodes: usize,
+    deck: Vec<Kind>,
+}
+
+impl Schedule {
+    pub fn new(seed: u64, nodes: usize) -> Self {
+        let mut schedule = Self { state: seed, nodes, deck: Vec::new() };
+        schedule.deck = schedule.shuffled([&LASTING[..], &OTHERS, &[Kind::Update]].concat());
+        schedule
+    }
+
+    /// SplitMix64, which is the same in every version of every crate.
+    fn below(&mut self, limit: usize) -> usize {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % limit as u64) as usize
+    }
+
+    fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.below(last + 1));
+        }
+        items
+    }
+
+    /// Takes its nodes out of `free`, as a node that is off or paused cannot be given another fault.
+    fn fault(&mut self, kind: Kind, free: &mut Vec<usize>) -> Fault {
+        let mut side = self.shuffled((0..self.nodes).collect());
+        side.truncate(1 + self.below(self.nodes / 2));
+        match kind {
+            Kind::CutOne => Fault::PowerCut(vec![free.remove(0)]),
+            Kind::CutSeveral => Fault::PowerCut(free.drain(..2 + self.below(self.nodes - 3)).collect()),
+            Kind::CutAll => Fault::PowerCut(std::mem::take(free)),
+            Kind::Partition => Fault::Partition(side),
+            Kind::OneWayPartition => Fault::OneWayPartition(side),
+            Kind::FullDisk => Fault::FullDisk(free.remove(0)),
+            Kind::Pause => Fault::Pause(free.remove(0)),
+            Kind::Starve => Fault::Starve(free.remove(0)),
+            Kind::Leave | Kind::Dismiss | Kind::Update => unreachable!("{kind:?} is a round by itself"),
+        }
+    }
+}
+
+impl Iterator for Schedule {
+    type Item = Round;
+
+    fn next(&mut self) -> Option<Round> {
+        if self.deck.is_empty() {
+            self.deck = self.shuffled([LASTING, OTHERS].concat());
+        }
+        let first = self.deck.pop()?;
+        let mut free = self.shuffled((0..self.nodes).collect());
+        match first {
+            Kind::Update => return Some(Round::Update),
+            Kind::Leave | Kind::Dismiss => {
+                return Some(Round::Replace { node: free[0], dead: first == Kind::Dismiss });
+            }
+            _ => {}
+        }
+        let mut faults = vec![self.fault(first, &mut free)];
+        let joins =
+            |next: &mut Kind| LASTING.contains(next) || matches!(next, Kind::CutOne | Kind::CutSeveral);
+        if LASTING.contains(&first)
+            && let Some(second) = self.deck.pop_if(joins)
+        {
+            faults.push(self.fault(second, &mut free));
+        }
+        Some(Round::Faults { faults, seconds: (SECONDS.start + self.below(SECONDS.len())) as u64 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::chaos::{GATE, NODES};
+
+    fn kinds(round: Round) -> Vec<&'static str> {
+        let kind = |fault: &Fault| match fault {
+            Fault::PowerCut(nodes) if nodes.len() == 1 => "cut one",
+            Fault::PowerCut(nodes) if nodes.len() == NODES => "cut all",
+            Fault::PowerCut(_) => "cut several",
+            Fault::Partition(_) => "partition",
+            Fault::OneWayPartition(_) => "one-way partition",
+            Fault::FullDisk(_) => "full disk",
+            Fault::Pause(_) => "pause",
+            Fault::Starve(_) => "starve",
+        };
+        match round {
+            Round::Faults { faults, .. } => faults.iter().map(kind).collect(),
+            Round::Replace { dead, .. } => vec![if dead { "dismiss" } else { "leave" }],
+            Round::Update => vec!["update"],
+        }
+    }
+
+    #[test]
+    fn the_gate_has_every_kind_but_the_update() {
+        let rounds = GATE.into_iter().flat_map(|(seed, rounds)| Schedule::new(seed, NODES).take(rounds));
+        let found: BTreeSet<_> = rounds.flat_map(kinds).collect();
+        assert!(found.len() == LASTING.len() + OTHERS.len() && !found.contains("update"), "{found:?}");
+    }
+
+    #[test]
+    fn every_seed_has_every_kind_and_one_update() {
+        for seed in 0..200 {
+            let found: Vec<_> = Schedule::new(seed, NODES).take(40).flat_map(kinds).collect();
+            assert_eq!(BTreeSet::from_iter(&found[..11]).len(), 11, "seed {seed}: {found:?}");
+            assert_eq!(found.iter().filter(|kind| **kind == "update").count(), 1, "seed {seed}");
+        }
+    }
+}
