@@ -158,7 +158,9 @@ pub(crate) async fn get(
     limit: usize,
 ) -> Result<Option<Vec<u8>>, String> {
     let asked = async {
-        let mut response = client.get(url).timeout(time).send().await.map_err(|error| describe(&error))?;
+        // No connection is used twice: awc would reuse one that an HTTP/1.0 server is about to close.
+        let mut response =
+            client.get(url).force_close().timeout(time).send().await.map_err(|error| describe(&error))?;
         match response.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => return Ok(None),
@@ -199,6 +201,27 @@ fn resolve(base: &str, url: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// As Python's `http.server` does on a busy machine.
+    #[actix_rt::test]
+    async fn a_server_that_speaks_http_1_0_and_is_slow_to_close_is_asked_twice() {
+        use std::io::{BufRead as _, BufReader, Write as _};
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten().take(2) {
+                let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
+                lines.find(String::is_empty);
+                stream.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
+                // Closes only when the client does, or sends a second request.
+                lines.next();
+            }
+        });
+        let client = client().unwrap();
+        for _ in 0..2 {
+            assert_eq!(get(&client, &url, QUESTION_LIMIT, 2).await, Ok(Some(b"ok".to_vec())));
+        }
+    }
 
     #[test]
     fn manifests_are_on_the_server_that_was_asked() {
