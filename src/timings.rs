@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, newcomers};
+use orama_actors::service::departures::AGREE_LIMIT;
 use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
 
@@ -21,6 +22,8 @@ pub struct Timings {
     pub sweep_pause: Duration,
     /// Between two requests for the member list of another node.
     pub member_check: Duration,
+    /// How long a service may lack quorum after a departure before the remaining nodes recover it.
+    pub quorum_wait: Duration,
     /// From running to the first check for a release.
     pub first_update_check: Duration,
     /// Between two health checks of a release on trial. All limits of a trial are counted in these.
@@ -37,6 +40,7 @@ impl Timings {
             share_check: custody.verify_every,
             sweep_pause: SWEEP_PAUSE,
             member_check: newcomers::ASK_EVERY,
+            quorum_wait: AGREE_LIMIT,
             first_update_check: FIRST_CHECK,
             trial_check: trial::LOOK_EVERY,
         }

@@ -76,7 +76,8 @@ pub async fn run_on(
     if let Some(config) = config.logs.clone() {
         shipping::start(config, &logs, screen.log.clone(), facts.clone());
     }
-    let common = actors.start_services(platform.launcher(&policies, facts)?, logs, &policies, &roster)?;
+    let launcher = platform.launcher(&policies, facts)?;
+    let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
     tracing::info!("{} services have a policy, {} were refused", roster.plans.len(), roster.refused.len());
     let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);

@@ -36,7 +36,7 @@ impl Backend {
     pub fn settle_limit(self) -> Duration {
         Duration::from_secs(match self {
             Self::Qemu => 420,
-            Self::Process => 180,
+            Self::Process => 240,
         })
     }
 

@@ -76,6 +76,17 @@ impl Actors {
         policies: &[Arc<Policy>],
         roster: &Roster,
     ) -> std::io::Result<CommonServices> {
+        self.start_services_with(launcher, logs, policies, roster, Timings::standard())
+    }
+
+    pub(super) fn start_services_with(
+        &self,
+        launcher: Arc<dyn Launcher>,
+        logs: Logs,
+        policies: &[Arc<Policy>],
+        roster: &Roster,
+        timings: Timings,
+    ) -> std::io::Result<CommonServices> {
         let registry = &self.registry;
         let services = registry.services.clone();
         let restart = async move |name: &str| {
@@ -84,7 +95,7 @@ impl Actors {
             }
         };
         let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into());
-        actix_rt::spawn(departures::follow(common.clone(), None, restart));
+        actix_rt::spawn(departures::follow(common.clone(), Some(timings.quorum_wait), restart));
         let launch = LaunchThread::start_with(launcher, logs)?;
         registry.facts.refusals().open(policies, launch.logs().clone());
         let links = supervise_services(

@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_secs(15);
 /// For one answer.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// Much longer than a service needs to elect somebody who decides, and than a node needs to restart it.
-const AGREE_LIMIT: Duration = Duration::from_secs(150);
+pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
 /// Largest answer, bytes; each of 250 nodes takes some 200.
 const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
 

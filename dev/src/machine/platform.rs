@@ -43,6 +43,7 @@ const TIMINGS: Timings = Timings {
     share_check: Duration::from_secs(60),
     sweep_pause: Duration::from_secs(5),
     member_check: Duration::from_secs(3),
+    quorum_wait: Duration::from_secs(45),
     first_update_check: Duration::from_secs(2),
     trial_check: Duration::from_secs(1),
 };
