@@ -10,14 +10,14 @@ const UNSAFE_FILES: [&str; 24] = [
     "actors/tests/host_one_service/disk.rs",  // the ioctl that stops an ext4 as a power cut would
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
     "cluster/gateway/tests/gateway/program.rs", // hands that descriptor to the program under test
-    "cluster/cli/hostile/calls.rs",           // calls that must not work in a sandbox
-    "cluster/cli/hostile/files.rs",           // getppid and a signal, as above
+    "qemu-tests/probes/hostile/calls.rs",     // calls that must not work in a sandbox
+    "qemu-tests/probes/hostile/files.rs",     // getppid and a signal, as above
     "crates/initramfs/src/dm.rs",             // device-mapper ioctls
     "crates/initramfs/src/modules.rs",        // finit_module
     "crates/keyshare/src/page.rs",            // the locked page of the volume key
     "crates/mesh/src/userspace.rs",           // the signal mask around the userspace backend
-    "crates/sandbox/probe/main.rs",           // does in a sandbox what must not work there
-    "crates/sandbox/probe/refused.rs",        // refused calls, signals, forks
+    "qemu-tests/probes/sandbox/main.rs",      // does in a sandbox what must not work there
+    "qemu-tests/probes/sandbox/refused.rs",   // refused calls, signals, forks
     "crates/sandbox/src/child.rs",            // between clone and exec
     "crates/sandbox/src/spawn.rs",            // clone3
     "crates/sandbox/src/sys.rs",              // system calls that nix does not have
@@ -106,7 +106,7 @@ fn packages() -> Vec<Package> {
             "." => Layer::Agent,
             "dev" => Layer::Dev,
             "actors" => Layer::Actors,
-            "qemu-tests" | "qemu-tests/abuser" | "tools" | "xtask" => Layer::Tools,
+            "qemu-tests" | "qemu-tests/abuser" | "qemu-tests/probes" | "tools" | "xtask" => Layer::Tools,
             other if other.starts_with("crates/") => Layer::Crates,
             other if other.starts_with("cluster/") => Layer::Cluster,
             other => panic!("{other} is in no layer: ARCHITECTURE.md says which there are"),

@@ -52,6 +52,19 @@ pub fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, BuildError>
     Ok(workspace.target.join(TARGET).join("debug").join(name))
 }
 
+/// Compiles the programs that host tests start in the sandbox into [`probes_folder`]. They are the only ones that are linked
+/// dynamically, and so are compiled as xtask itself is.
+pub fn probes(workspace: &Workspace) -> Result<(), BuildError> {
+    let mut command = workspace::cargo();
+    command.current_dir(&workspace.root).args(["build", "--package", "orama-probes"]).stdin(Stdio::null());
+    let built = command.status().map_err(BuildError::Start)?.success();
+    built.then_some(()).ok_or_else(|| BuildError::Failed("the probes".into()))
+}
+
+pub fn probes_folder(workspace: &Workspace) -> PathBuf {
+    workspace.target.join("debug")
+}
+
 /// Compiles what plain `cargo test` would run.
 pub fn unit_tests(workspace: &Workspace) -> Result<Vec<Executable>, BuildError> {
     compile(workspace, &["--tests"], "the unit tests")

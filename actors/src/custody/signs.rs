@@ -37,7 +37,7 @@ pub(super) struct Signs {
 }
 
 impl Signs {
-    /// Stops heartbeats for good, including those under way.
+    /// Stops heartbeats permanently, including those under way.
     pub fn fall_silent(&mut self) {
         self.silent.send_replace(true);
     }

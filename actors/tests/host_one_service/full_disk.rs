@@ -1,4 +1,4 @@
-//! An rqlite node stops instead of skipping a committed entry, and no statement stops it for good.
+//! An rqlite node stops instead of skipping a committed entry, and no statement stops it permanently.
 
 use std::fs;
 use std::path::Path;

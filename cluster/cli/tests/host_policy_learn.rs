@@ -17,7 +17,9 @@ impl Rig {
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let folder = PathBuf::from(format!("/var/tmp/orama-learn-{}-{number}", std::process::id()));
         fs::create_dir_all(&folder).expect("make the folder");
-        fs::copy(env!("CARGO_BIN_EXE_policy-hostile"), folder.join("program")).expect("copy");
+        let hostile = std::env::var("ORAMA_TEST_PROBES").expect("run this with `cargo xtask test host`")
+            + "/policy-hostile";
+        fs::copy(hostile, folder.join("program")).expect("copy");
         let rig = Rig { folder };
         rig.write("bare.toml", &rig.profile(63_000 + number, "[]"));
         rig.write("base.toml", &rig.profile(63_000 + number, "[\"base\"]"));

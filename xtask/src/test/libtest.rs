@@ -38,7 +38,9 @@ impl Ran {
 /// A test program as root, with what such tests expect around them and the further variables.
 pub fn as_root(workspace: &Workspace, executable: &Executable, more: &[(&str, &OsStr)]) -> Command {
     let (path, packages) = (std::env::var_os("PATH").unwrap_or_default(), setup::unpacked_folder(workspace));
+    let probes = xtask::build::probes_folder(workspace);
     let variables = [
+        ("ORAMA_TEST_PROBES", probes.as_os_str()),
         ("CARGO_MANIFEST_DIR", executable.folder.as_os_str()),
         ("CARGO_TARGET_DIR", workspace.target.as_os_str()),
         ("ORAMA_TEST_PACKAGES", packages.as_os_str()),

@@ -105,6 +105,9 @@ fn compile(
     if selection.unit.is_some() || targets.iter().any(|target| target.package == DEV.0) {
         build::programs(workspace, &DEV.1)?;
     }
+    if selection.rows.iter().any(|row| row.tier == Tier::Host) {
+        build::probes(workspace)?;
+    }
     let separate = build::separate_tests(workspace, &targets)?;
     Ok((separate, if selection.unit.is_some() { build::unit_tests(workspace)? } else { Vec::new() }))
 }

@@ -81,7 +81,9 @@ impl Rig {
             open(&folder.join(path), mode);
         }
         let program = folder.join("hostile");
-        fs::copy(env!("CARGO_BIN_EXE_policy-hostile"), &program).expect("copy the program");
+        let hostile = std::env::var("ORAMA_TEST_PROBES").expect("run this with `cargo xtask test host`")
+            + "/policy-hostile";
+        fs::copy(hostile, &program).expect("copy the program");
         // Only the mount stands between it and its own binary.
         open(&program, 0o777);
         let tcp = TcpListener::bind("127.0.0.1:0").expect("bind the port");

@@ -71,7 +71,9 @@ impl Rig {
         let pid = std::process::id();
         let folder = PathBuf::from(format!("/var/tmp/orama-sandbox-{pid}-{number}"));
         fs::create_dir_all(&folder).expect("make the test folder");
-        fs::copy(env!("CARGO_BIN_EXE_sandbox-probe"), folder.join("probe")).expect("copy the probe");
+        let probe = std::env::var("ORAMA_TEST_PROBES").expect("run this with `cargo xtask test host`")
+            + "/sandbox-probe";
+        fs::copy(probe, folder.join("probe")).expect("copy the probe");
         Rig {
             folder,
             uid: 61_000 + number,
