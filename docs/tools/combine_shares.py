@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Rebuild an OramaOS volume key from stored key shares.
 
-Standard library only, and written from docs/formats.md alone: it shares no code with the agent or the guardian.
+Standard library only, and written from docs/reference/formats.md alone: it shares no code with the agent or the guardian.
 
 A share file is any of: a file of a vault-guardian's store, the JSON answer of GET /v2/vault/secrets/<name>, or
 the share envelope itself as raw bytes, hex or base64. "-" reads one share from standard input.

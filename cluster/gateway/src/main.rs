@@ -41,7 +41,7 @@ enum Command {
 
 #[derive(Args)]
 struct ConfigFile {
-    /// Configuration, TOML (docs/gateway.md)
+    /// Configuration, TOML (docs/reference/configuration.md)
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }

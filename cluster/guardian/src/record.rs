@@ -1,4 +1,4 @@
-//! One stored secret as text, as docs/formats.md says: a header line per field, the secret in base64 and a
+//! One stored secret as text, as docs/reference/formats.md says: a header line per field, the secret in base64 and a
 //! SHA-256 over it all, so that a torn, edited or misplaced file is an error and not a wrong share.
 
 use base64::Engine as _;

@@ -34,7 +34,7 @@ pub struct ImageArguments {
     /// Size of the data partition in MiB
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     pub data_mib: u32,
-    /// Also write the disk in these formats; docs/providers.md says who takes which
+    /// Also write the disk in these formats; docs/install/providers.md says who takes which
     #[arg(long, value_enum, value_delimiter = ',')]
     pub format: Vec<Format>,
     /// Which machines it has drivers for; all nodes of a cluster run the same

@@ -1,4 +1,4 @@
-//! The share envelope: what a guardian keeps for a node, byte for byte as docs/formats.md says. Owns its
+//! The share envelope: what a guardian keeps for a node, byte for byte as docs/reference/formats.md says. Owns its
 //! layout and bounds; knows nothing of guardians or headers.
 
 use rand_core::CryptoRng;

@@ -1,5 +1,5 @@
 //! What makes a kept share useless to whoever steals the guardian's disk: AES-256-GCM under a key that only
-//! the share's owner has. Byte for byte in docs/formats.md. Knows nothing of the envelope around it.
+//! the share's owner has. Byte for byte in docs/reference/formats.md. Knows nothing of the envelope around it.
 
 use aes_gcm::aead::AeadInOut;
 use aes_gcm::{Aes256Gcm, Key, KeyInit};
@@ -102,7 +102,7 @@ mod tests {
     fn the_key_is_the_documented_one() {
         let key = hex(ShareSeal::new(&[0x77; 32], VOLUME).key.as_slice());
         assert_eq!(key, "bc3be898b4193d0caa2d6040d9098f495693b708acbe68629cf71ae0f8164300");
-        let formats = include_str!("../../../docs/formats.md");
+        let formats = include_str!("../../../docs/reference/formats.md");
         assert!(formats.contains(&key), "formats.md lacks the key {key}");
     }
 

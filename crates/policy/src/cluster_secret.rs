@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(name(&key), "16Uiu2HAmEWQnHq2jLKJypwVnVoQeFCULuyop6atvq2eWjYSUjzNi");
     }
 
-    /// The example of docs/formats.md, computed by another implementation.
+    /// The example of docs/reference/formats.md, computed by another implementation.
     #[test]
     fn the_documented_secret_and_name() {
         let secret = Common::new(&"0".repeat(64), vec![]).of("ipfs");

@@ -9,7 +9,7 @@ use crate::names::{Capability, Device, Signal};
 use crate::rules::Seccomp;
 use crate::template::{JoinAs, Template, Variable, Variables};
 
-/// The fields of a [`crate::Policy`]. docs/policies.md describes each of them for authors.
+/// The fields of a [`crate::Policy`]. docs/reference/profiles.md describes each of them for authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Spec {
     /// Lower-case letters, digits and inner dashes, at most 32: also the name of its cgroup and log.

@@ -1,5 +1,5 @@
 //! The audit log: a hash chain of orders and their outcomes at the gateways, whose head every node follows. A node only ever
-//! extends its own head, so nobody makes it vouch for another past unnoticed. Byte for byte in docs/formats.md.
+//! extends its own head, so nobody makes it vouch for another past unnoticed. Byte for byte in docs/reference/formats.md.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

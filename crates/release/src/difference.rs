@@ -1,5 +1,5 @@
 //! A chunk as differences from other bytes, in the manner of bsdiff: where code moved, its addresses change, and most
-//! bytes stay. Bounded by what a chunk can have, whatever the stream says. Byte for byte in docs/formats.md.
+//! bytes stay. Bounded by what a chunk can have, whatever the stream says. Byte for byte in docs/reference/formats.md.
 
 mod moves;
 

@@ -1,6 +1,6 @@
 //! A release of OramaOS as a node and its publisher see it: the signed manifest, who may sign, and the recipes by
 //! which a node makes each chunk of it from the release that it runs and from fetched pieces. No network and no
-//! disks: a caller reads and writes. Making releases is behind the feature `make`. Formats: docs/formats.md.
+//! disks: a caller reads and writes. Making releases is behind the feature `make`. Formats: docs/reference/formats.md.
 
 #![forbid(unsafe_code)]
 

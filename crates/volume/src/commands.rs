@@ -32,7 +32,7 @@ impl Default for Programs {
     }
 }
 
-/// The command line of luksFormat. Every choice is written down in docs/formats.md.
+/// The command line of luksFormat. Every choice is written down in docs/reference/formats.md.
 pub(crate) fn luks_format<'a>(uuid: &'a str, device: &'a str) -> [&'a str; 26] {
     [
         "luksFormat",

@@ -1,6 +1,6 @@
 //! What a node's guardian keeps for others: shares by identity and name, a note of its own, and the digest of the
 //! operators' token. Lives in a header token of its own, so that it can be given out before the volume is open. Owns the
-//! bounds and the exact bytes (docs/formats.md); knows nothing of what a share is.
+//! bounds and the exact bytes (docs/reference/formats.md); knows nothing of what a share is.
 
 use std::collections::BTreeMap;
 

@@ -153,9 +153,12 @@ fn the_documented_example_is_what_is_written() {
     held.put(&ALICE, name, 1, share(83), 1_763_800_000_123_456_789).unwrap();
     let token = SealedRecord::seal_held(&held, &MacKey::from_bytes(Zeroizing::new([0x42; 32])));
     let token = String::from_utf8(token.token_json(HELD_TOKEN_TYPE).to_vec()).unwrap();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/formats.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/formats.md");
     let document = std::fs::read_to_string(path).unwrap();
     for expect in [hex(&held.encode()), token] {
-        assert!(document.lines().any(|line| line == expect), "docs/formats.md lacks this line:\n{expect}");
+        assert!(
+            document.lines().any(|line| line == expect),
+            "docs/reference/formats.md lacks this line:\n{expect}"
+        );
     }
 }

@@ -1,5 +1,5 @@
 //! The header tokens around an early state and around what is held for others: their exact JSON, and the MAC that is
-//! checked once the volume is open. Owns no storage. The format is written down byte for byte in docs/formats.md.
+//! checked once the volume is open. Owns no storage. The format is written down byte for byte in docs/reference/formats.md.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
     use crate::{PeerState, PrivateKeyText, WireguardState};
 
-    /// The example of docs/formats.md.
+    /// The example of docs/reference/formats.md.
     fn example() -> EarlyState {
         let holder = |x: u8| Holder {
             node_id: format!("node-10.0.0.{x}"),
@@ -246,13 +246,13 @@ mod tests {
     #[test]
     fn the_documented_example_is_what_is_written() {
         let sealed = SealedRecord::seal(&example(), &example_key()).unwrap();
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/formats.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/formats.md");
         let document = std::fs::read_to_string(path).unwrap();
         for expect in [&*sealed.payload, &*sealed.token_json(TOKEN_TYPE)] {
             let expect = std::str::from_utf8(expect).unwrap();
             assert!(
                 document.lines().any(|line| line == expect),
-                "docs/formats.md lacks this line:\n{expect}"
+                "docs/reference/formats.md lacks this line:\n{expect}"
             );
         }
     }

@@ -1,5 +1,5 @@
 //! Text files sealed to a wallet: backups and support bundles. The wallet opens only the archive's key, as it does a volume's, so any
-//! wallet that opens a node will do. That an archive opens says nothing about who made it. Byte for byte in docs/formats.md.
+//! wallet that opens a node will do. That an archive opens says nothing about who made it. Byte for byte in docs/reference/formats.md.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Text sealed between two parties that share a secret: AES-256-GCM under a key that is derived from the secret and
-//! from what both know. Whoever opens it knows that the other one sealed it. Byte for byte in docs/formats.md.
+//! from what both know. Whoever opens it knows that the other one sealed it. Byte for byte in docs/reference/formats.md.
 
 use aes_gcm::aead::AeadInOut;
 use aes_gcm::{Aes256Gcm, Key, KeyInit};

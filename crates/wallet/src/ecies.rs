@@ -155,13 +155,13 @@ pub fn sealed_from_text(text: &str) -> Result<Vec<u8>, SealedTextError> {
 mod tests {
     use super::*;
 
-    const DOCUMENT: &str = include_str!("../../../docs/formats.md");
+    const DOCUMENT: &str = include_str!("../../../docs/reference/formats.md");
 
     fn key(byte: u8) -> SecretKey {
         SecretKey::from_bytes(&[byte; 32]).unwrap()
     }
 
-    /// The example of docs/formats.md: with both random values given, every byte is known.
+    /// The example of docs/reference/formats.md: with both random values given, every byte is known.
     #[test]
     fn the_documented_example() {
         let (owner, ephemeral) = (key(0x11), key(0x22));
@@ -173,7 +173,7 @@ mod tests {
             owner.public_key().to_string(),
             owner.public_key().address().to_string(),
         ] {
-            assert!(DOCUMENT.contains(&part), "docs/formats.md lacks {part}");
+            assert!(DOCUMENT.contains(&part), "docs/reference/formats.md lacks {part}");
         }
     }
 

@@ -1,7 +1,7 @@
 //! The owner's EVM wallet ("rootwallet") as a node and the `orama` command see it: addresses, signatures
 //! (personal_sign), keys sealed to the wallet (ECIES), the statements it signs for us, and keystore files.
 //! Pure but for the kernel's random bytes: no files, no clock, no network. Which operations touch secrets, and
-//! what is constant time, is said in `secret_key.rs`; the formats are in docs/formats.md.
+//! what is constant time, is said in `secret_key.rs`; the formats are in docs/reference/formats.md.
 
 #![forbid(unsafe_code)]
 

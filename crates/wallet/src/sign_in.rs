@@ -130,16 +130,16 @@ mod tests {
         }
     }
 
-    /// The example of docs/formats.md.
+    /// The example of docs/reference/formats.md.
     #[test]
     fn the_text_is_that_of_the_document() {
         let key = SecretKey::from_bytes(&[0x11; 32]).unwrap();
         let owner = key.public_key().address();
         let sign_in =
             SignIn { wallet: owner, certificate: [0xcc; 32], nonce: [0x5a; 16], issued: at(1_800_000_000) };
-        let document = include_str!("../../../docs/formats.md");
+        let document = include_str!("../../../docs/reference/formats.md");
         for part in [format!("\n{sign_in}\n"), sign_in.credential(&key.sign(&sign_in.to_string()))] {
-            assert!(document.contains(&part), "docs/formats.md lacks {part}");
+            assert!(document.contains(&part), "docs/reference/formats.md lacks {part}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What the owner's wallet signs for us: each statement has one text, which a wallet shows before it signs, which
 //! names its purpose and every value it binds, and which parses back into the same values. Byte for byte in
-//! docs/formats.md. Does not sign, and does not judge: who signed, when, and for which node, the caller compares.
+//! docs/reference/formats.md. Does not sign, and does not judge: who signed, when, and for which node, the caller compares.
 
 mod values;
 

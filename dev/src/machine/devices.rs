@@ -23,7 +23,7 @@ pub const VOLUME: usize = 4;
 pub const ROOT: usize = 5;
 
 const SECTOR_BYTES: u64 = 512;
-/// Two header copies and the key slots (docs/formats.md).
+/// Two header copies and the key slots (docs/reference/formats.md).
 const HEADER_BYTES: u64 = 4 << 20;
 /// For the kernel to unmount what the node's processes held.
 const RELEASE_LIMIT: Duration = Duration::from_secs(60);

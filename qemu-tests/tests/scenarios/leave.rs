@@ -11,7 +11,7 @@ use qemu_tests::disk;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 
-/// Two header copies and the key slots, bytes (docs/formats.md).
+/// Two header copies and the key slots, bytes (docs/reference/formats.md).
 const HEAD_BYTES: usize = 4 << 20;
 const GUARDIANS: usize = 5;
 /// Three times the pause between two writes of a guardian's note.

@@ -1,4 +1,4 @@
-//! `orama policy`: exit codes and JSON, and docs/policies.md, whose profiles and outputs are the real ones.
+//! `orama policy`: exit codes and JSON, and docs/reference/profiles.md, whose profiles and outputs are the real ones.
 
 use std::path::PathBuf;
 
@@ -207,8 +207,8 @@ fn a_unit_that_gives_no_profile_is_a_usage_error() {
 /// without root: run, learn and test stand in other blocks.
 #[test]
 fn the_document_shows_what_the_tools_print() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/policies.md");
-    let document = std::fs::read_to_string(&path).expect("docs/policies.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/profiles.md");
+    let document = std::fs::read_to_string(&path).expect("docs/reference/profiles.md");
     let place = Orama::new();
     let (mut commands, mut profiles) = (0, 0);
     let mut rest = document.as_str();
@@ -233,7 +233,7 @@ fn the_document_shows_what_the_tools_print() {
             shown.push_str(&format!("$ orama {line}\n{}{}", ran.out, ran.err));
             commands += 1;
         }
-        assert_eq!(block.trim_end(), shown.trim_end(), "docs/policies.md shows something else");
+        assert_eq!(block.trim_end(), shown.trim_end(), "docs/reference/profiles.md shows something else");
     }
     assert!(commands >= 6 && profiles >= 4, "{commands} commands and {profiles} profiles found");
 }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use crate::client::{folder, identity, start};
 
 const TOOL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/tools/combine_shares.py");
-const FORMATS: &str = include_str!("../../../../docs/formats.md");
+const FORMATS: &str = include_str!("../../../../docs/reference/formats.md");
 const VOLUME: [u8; 16] =
     [0, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, 0xff];
 

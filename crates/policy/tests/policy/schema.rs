@@ -61,7 +61,8 @@ fn every_profile_in_use_and_the_documented_one_validate() {
 /// Every section, in force, and nothing for `check` to say; and every field of the schema has its place in the text.
 #[test]
 fn the_documentation_is_complete() {
-    let document = fs::read_to_string(root().join("docs/policies.md")).expect("docs/policies.md");
+    let document =
+        fs::read_to_string(root().join("docs/reference/profiles.md")).expect("docs/reference/profiles.md");
     let head = "```toml\n# A complete example: every section, most fields.\n";
     let (_, rest) = document.split_once(head).expect("the example");
     let (example, _) = rest.split_once("```").expect("its end");

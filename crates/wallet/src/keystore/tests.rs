@@ -1,10 +1,10 @@
-//! Keystores from inside: hostile files, wrong passwords, and the example of docs/formats.md.
+//! Keystores from inside: hostile files, wrong passwords, and the example of docs/reference/formats.md.
 
 use serde_json::{Value, json};
 
 use super::*;
 
-const DOCUMENT: &str = include_str!("../../../../docs/formats.md");
+const DOCUMENT: &str = include_str!("../../../../docs/reference/formats.md");
 
 fn secret(byte: u8) -> SecretKey {
     SecretKey::from_bytes(&[byte; 32]).unwrap()
@@ -30,10 +30,10 @@ fn the_documented_example() {
     let text = write_with(&secret(0x11), b"orama", Cost::Cheap, [0x44; 32], [0x55; 16], [0x66; 16]);
     let file: Value = serde_json::from_str(&text).unwrap();
     let derived = Derivation::scrypt(Cost::Cheap, vec![0x44; 32]).derive(b"orama");
-    assert!(DOCUMENT.contains(&text), "docs/formats.md lacks {text}");
+    assert!(DOCUMENT.contains(&text), "docs/reference/formats.md lacks {text}");
     let crypto = &file["crypto"];
     for part in [&crate::hex::encode(&*derived), crypto["mac"].as_str().unwrap()] {
-        assert!(DOCUMENT.contains(part), "docs/formats.md lacks {part}");
+        assert!(DOCUMENT.contains(part), "docs/reference/formats.md lacks {part}");
     }
 }
 

@@ -25,14 +25,14 @@ fn negated(s: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The example of docs/formats.md.
+/// The example of docs/reference/formats.md.
 #[test]
 fn the_documented_example() {
-    let document = include_str!("../../../../docs/formats.md");
+    let document = include_str!("../../../../docs/reference/formats.md");
     let signature = key(0x11).sign("OramaOS");
     let hash: String = orama_wallet::digest("OramaOS").iter().map(|byte| format!("{byte:02x}")).collect();
     for part in [signature.to_string(), hash] {
-        assert!(document.contains(&part), "docs/formats.md lacks {part}");
+        assert!(document.contains(&part), "docs/reference/formats.md lacks {part}");
     }
 }
 

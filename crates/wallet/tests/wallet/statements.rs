@@ -8,7 +8,7 @@ use orama_wallet::{Address, Signature};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-const DOCUMENT: &str = include_str!("../../../../docs/formats.md");
+const DOCUMENT: &str = include_str!("../../../../docs/reference/formats.md");
 
 fn node() -> impl Strategy<Value = NodeId> {
     "[A-Za-z0-9._-]{1,64}".prop_map(|text| text.parse().unwrap())
@@ -161,7 +161,7 @@ fn documented_unlock(kind: UnlockKind) -> Unlock {
     Unlock { kind, node: "node-10.0.0.1".parse().unwrap(), volume, challenge: [0x5a; 32] }
 }
 
-/// The examples of docs/formats.md, and the wallet's signatures over them.
+/// The examples of docs/reference/formats.md, and the wallet's signatures over them.
 #[test]
 fn the_documented_examples() {
     let wallet = orama_wallet::SecretKey::from_bytes(&[0x11; 32]).unwrap();
@@ -177,11 +177,11 @@ fn the_documented_examples() {
     let dismissal = Dismissal(documented_admission()).to_string();
     let certificate = Certificate([0xcc; 32]).to_string();
     for text in [genesis, unlock, recovery, wish.to_string(), gateway, admission, dismissal, certificate] {
-        assert!(DOCUMENT.contains(&format!("\n{text}\n")), "docs/formats.md lacks:\n{text}");
+        assert!(DOCUMENT.contains(&format!("\n{text}\n")), "docs/reference/formats.md lacks:\n{text}");
         let signature = wallet.sign(&text).to_string();
-        assert!(DOCUMENT.contains(&signature), "docs/formats.md lacks {signature} of\n{text}");
+        assert!(DOCUMENT.contains(&signature), "docs/reference/formats.md lacks {signature} of\n{text}");
         let hash: String = orama_wallet::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect();
-        assert!(DOCUMENT.contains(&hash), "docs/formats.md lacks the digest {hash} of\n{text}");
+        assert!(DOCUMENT.contains(&hash), "docs/reference/formats.md lacks the digest {hash} of\n{text}");
         let owner: Address = wallet.public_key().address();
         signature.parse::<Signature>().unwrap().verify(&text, &owner).unwrap();
     }

@@ -14,7 +14,7 @@ const ROUND_TRIPS: f64 = 4.0;
 /// Each one waits for the silent guardians' time limits in the background.
 const ROUNDS_MAX: u32 = 21;
 const CRYPTSETUP: &str = "/usr/sbin/cryptsetup";
-/// As docs/formats.md has it.
+/// As docs/reference/formats.md has it.
 const FORMAT: [&str; 14] = [
     "luksFormat",
     "--batch-mode",

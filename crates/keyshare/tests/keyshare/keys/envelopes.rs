@@ -1,11 +1,11 @@
-//! The envelope's bytes: the vector of docs/formats.md, and everything that is not an envelope.
+//! The envelope's bytes: the vector of docs/reference/formats.md, and everything that is not an envelope.
 
 use orama_keyshare::{Envelope, EnvelopeError, Share, Threshold, VolumeKey, combine, digest, secret_name};
 use proptest::prelude::*;
 
 use crate::keys::{NODE, VOLUME};
 
-const FORMATS: &str = include_str!("../../../../../docs/formats.md");
+const FORMATS: &str = include_str!("../../../../../docs/reference/formats.md");
 
 fn envelope(x: u8, value: u8, generation: u64) -> Envelope {
     let threshold = Threshold::for_guardians(5).unwrap();

@@ -1,4 +1,4 @@
-//! Envelopes of version 2: the vectors of docs/formats.md, made by Python's `cryptography` 48.0.0 (HKDF and
+//! Envelopes of version 2: the vectors of docs/reference/formats.md, made by Python's `cryptography` 48.0.0 (HKDF and
 //! AESGCM), everything that does not open, and what the collector says of it.
 
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use rand_core::{TryCryptoRng, TryRng};
 
 use crate::keys::{NODE, VOLUME, WIREGUARD, envelopes, sealed_envelopes, share_set};
 
-const FORMATS: &str = include_str!("../../../../../docs/formats.md");
+const FORMATS: &str = include_str!("../../../../../docs/reference/formats.md");
 /// In the examples: version, volume, node id, generation, x, k, n; then nonce, share, tag.
 const LABEL_BYTES: usize = 35;
 const ENVELOPE_BYTES: usize = LABEL_BYTES + 12 + 32 + 16;
