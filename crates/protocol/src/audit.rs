@@ -1,12 +1,11 @@
-//! The audit log: a hash chain of orders and their outcomes at the gateways, whose head every node follows. A node only ever
-//! extends its own head, so nobody makes it vouch for another past unnoticed. Byte for byte in docs/reference/formats.md.
+//! The audit log: a hash chain of requests and their outcomes. Every node keeps the head of the chain and only ever
+//! extends it, so a rewritten log is detected. docs/reference/formats.md has the exact bytes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::enroll::Admission;
-use crate::hex;
 
 pub const AUDIT_PATH: &str = "/v1/audit";
 pub const WITNESSES_PATH: &str = "/v1/audit/witnesses";
@@ -17,7 +16,7 @@ pub const PAGE_MAX: usize = 250;
 /// What a [`Witnessed`] is sealed under.
 pub const SEAL_INFO: &[u8] = b"orama audit witness 1";
 
-/// An order before it is carried out, or what became of one.
+/// A request, recorded before it is executed, or its outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Entry {
     /// From 1, without gaps.
@@ -26,11 +25,11 @@ pub struct Entry {
     pub at: String,
     pub who: String,
     pub from: String,
-    /// Path and fields of the order, or status and words of its answer.
+    /// The request's path and fields, or the response's status and error.
     pub what: String,
-    /// The number of the order whose outcome this is; 0 in an order.
+    /// The number of the request whose outcome this is; 0 in a request.
     pub answers: u64,
-    /// Of the log up to and with this entry.
+    /// Hash of the log up to and including this entry.
     pub hash: String,
 }
 
@@ -39,7 +38,9 @@ impl Entry {
     pub fn digest(&self) -> String {
         let Self { number, at, who, from, what, answers, hash: _ } = self;
         let fields = [&number.to_string(), at, who, from, what, &answers.to_string()];
-        hex(&Sha256::digest(fields.map(|field| format!("{}:{field},", field.len())).concat()))
+        base16ct::lower::encode_string(&Sha256::digest(
+            fields.map(|field| format!("{}:{field},", field.len())).concat(),
+        ))
     }
 
     pub fn head(&self) -> Head {
@@ -57,7 +58,7 @@ pub struct Head {
 impl Head {
     #[must_use]
     pub fn next(&self, digest: &str) -> Self {
-        let hash = hex(&Sha256::digest(format!("{}\n{digest}", self.hash)));
+        let hash = base16ct::lower::encode_string(&Sha256::digest(format!("{}\n{digest}", self.hash)));
         Self { number: self.number.saturating_add(1), hash }
     }
 }
@@ -121,11 +122,11 @@ pub struct Witnesses {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Witness {
     pub node_id: String,
-    /// Of WireGuard.
+    /// The node's WireGuard key.
     pub public_key: String,
-    /// The owner's word that this key is this node's.
+    /// The owner's signature that binds this key to this node.
     pub admission: Option<Admission>,
-    /// Null: it does not answer.
+    /// Null if the node is unreachable.
     pub sealed: Option<String>,
 }
 

@@ -1,20 +1,21 @@
-//! What a report of the fleet means, for the command and the fleet page alike: who is well, and how many may still fail.
+//! Summarizes a fleet report for the CLI and the fleet page: which nodes are healthy, and how many more may fail.
 
 use crate::gateway::{CustodyReport, FleetReport, NodeReport};
 use crate::peers::VOTERS;
+use crate::states::{Keeper, NodePhase, NodeRole};
 
 /// Hosts without an agent have no health of their own to report.
 pub fn is_node(node: &NodeReport) -> bool {
-    node.role != "peer"
+    node.role != NodeRole::Peer
 }
 
 pub fn is_well(node: &NodeReport) -> bool {
     node.reachable && node.healthy
 }
 
-/// Without those whose enrollment failed: there is no such node.
+/// Excludes hosts and failed enrollments.
 pub fn nodes(report: &FleetReport) -> impl Iterator<Item = &NodeReport> {
-    report.nodes.iter().filter(|node| is_node(node) && node.phase != "failed")
+    report.nodes.iter().filter(|node| is_node(node) && node.phase != NodePhase::Failed)
 }
 
 /// `5 of 6 nodes healthy, any one may fail`
@@ -29,36 +30,37 @@ pub fn verdict(report: &FleetReport) -> String {
     format!("{well} of {all} nodes healthy, {may_fail}")
 }
 
-/// So many more can be lost, whichever they are, and the services go on and every key is still there.
+/// How many more nodes, whichever they are, can fail without losing quorum or any node's key.
 pub fn may_fail(report: &FleetReport) -> usize {
     let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
     let voters = all.min(VOTERS);
-    // Whoever is down may be one that decides.
+    // Assume that every unhealthy node is a voter.
     let data = (voters + well).saturating_sub(all).saturating_sub(voters / 2 + 1);
-    let keys = nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == "guardians");
+    let keys =
+        nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == Keeper::Guardians);
     let keys = keys.map(|key| usize::from(key.reachable.saturating_sub(key.k)));
     keys.fold(data, usize::min)
 }
 
 pub const COLUMNS: [&str; 6] = ["NODE", "STATE", "UP", "VERSION", "KEY", "SERVICES"];
 
-/// With what the node says as it says it: whoever shows it makes it harmless.
+/// Contains text from the node, which the caller must escape.
 pub fn row(node: &NodeReport) -> [String; 6] {
     let name = node.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
     let state = match node {
-        _ if !node.reachable => "SILENT",
+        _ if !node.reachable => "UNREACHABLE",
         _ if node.leaving => "leaving",
-        _ if is_well(node) => "well",
-        _ => &node.phase,
+        _ if is_well(node) => "healthy",
+        _ => node.phase.as_str(),
     };
     let services = match node.unhealthy_services.as_slice() {
         _ if !node.reachable => "-".into(),
         [] => "all healthy".into(),
-        down => format!("down: {}", down.join(", ")),
+        down => format!("unhealthy: {}", down.join(", ")),
     };
     let key = match &node.custody {
         None => "-".into(),
-        Some(custody) if custody.keeper == "guardians" && custody.warnings.is_empty() => {
+        Some(custody) if custody.keeper == Keeper::Guardians && custody.warnings.is_empty() => {
             format!("{} of {}, {} needed", custody.reachable, custody.n, custody.k)
         }
         Some(custody) => key(custody),
@@ -67,10 +69,10 @@ pub fn row(node: &NodeReport) -> [String; 6] {
     [format!("{}{name}", node.node_id), state.into(), up, node.version.clone(), key, services]
 }
 
-/// Who keeps a node's key and how many of them answer, in a line.
+/// Who holds a node's key and how many of them are reachable, in one line.
 pub fn key(CustodyReport { reachable, n, k, keeper, warnings, .. }: &CustodyReport) -> String {
     let answer =
-        (keeper == "guardians").then(|| format!("{reachable} of {n} guardians answer, {k} are needed"));
+        (*keeper == Keeper::Guardians).then(|| format!("{reachable} of {n} guardians reachable, {k} needed"));
     answer.into_iter().chain(warnings.iter().cloned()).collect::<Vec<_>>().join("; ")
 }
 

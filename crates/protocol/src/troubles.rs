@@ -1,8 +1,10 @@
-//! What in a report of the fleet does not mend itself: node by node, so that each is told once, and in a few sentences for who looks. Pure.
+//! Derives from a fleet report the problems that need an operator: per node, so that each is notified once,
+//! and summarized with a next step for display. Pure.
 
 use std::collections::BTreeSet;
 
 use crate::gateway::{Alarm, CustodyReport, FleetReport, Need, NodeReport};
+use crate::states::{AlarmKind, Keeper, NodePhase, NodeRole};
 
 /// Below the 80 % at which a single service can write no more.
 const NEARLY_FULL_PERCENT: u8 = 75;
@@ -10,19 +12,19 @@ const NEARLY_FULL_PERCENT: u8 = 75;
 /// The most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Somebody asks for a key from where it is not expected.
+    /// A node's shares were requested from an unexpected address.
     Key,
     UpdateStopped,
     /// The registry is from a backup, and the nodes know other members.
     Restored,
-    /// Too few guardians answer for its key.
+    /// Too few of its guardians are reachable.
     Locked,
     Unwell,
-    /// One guardian fewer, and it does not open after a reboot.
+    /// If one more guardian fails, it cannot unlock.
     Scarce,
     RolledBack,
     Disk,
-    /// That of the public name ends soon.
+    /// The certificate for the public name expires soon.
     Certificate,
 }
 
@@ -39,7 +41,7 @@ impl Kind {
         Self::Certificate,
     ];
 
-    /// Whether it stands among a report's alarms, and cannot wait.
+    /// Whether it is one of a report's alarms, which are notified without delay.
     pub const fn is_alarm(self) -> bool {
         matches!(self, Self::Key | Self::UpdateStopped)
     }
@@ -58,61 +60,66 @@ impl Kind {
         }
     }
 
-    fn need(self, nodes: &[&str]) -> Need {
-        let (is, of) = (if let [_] = nodes { "is" } else { "are" }, nodes.join(", "));
+    /// `subjects` is not empty; `describe` turns one into the words for it.
+    fn need(self, subjects: &[&str], describe: impl Fn(&str) -> String) -> Need {
+        let of = subjects.iter().map(|subject| describe(subject)).collect::<Vec<_>>().join(", ");
+        let is = if let [_] = subjects { "is" } else { "are" };
         let (what, next) = match self {
             Self::Key => (
                 format!("alarm about {of}"),
-                "find out whether it was you; then `orama node approve ID` or `orama node revoke ID`",
+                "if this was expected, run `orama node approve ID`; otherwise `orama node revoke ID`",
             ),
             Self::UpdateStopped => (
                 format!("the update to {of} was stopped"),
-                "see `orama node update` for the nodes that fell back, and what they said last",
+                "`orama node update` shows which nodes rolled back, and their last console lines",
             ),
             Self::Restored => (
                 format!(
-                    "joining, leaving and updates wait, as the restored registry may be out of date: {of}"
+                    "joins, leaves and updates are blocked, as the restored registry may be out of date: {of}"
                 ),
-                "restore a newer backup; or revoke again who was revoked, then `orama cluster resume`",
+                "restore a newer backup, or repeat any revocations and then run `orama cluster resume`",
             ),
             Self::Locked => (
-                format!("too few guardians answer for the key of {of}"),
-                "bring the guardians back before anything reboots",
+                format!("too few guardians are reachable to unlock {of}"),
+                "bring the guardians back before rebooting any node",
             ),
             Self::Unwell => {
-                (format!("{of} {is} not healthy"), "see `orama node status --node-id ID` for the reason")
+                (format!("{of} {is} not healthy"), "`orama node status --node-id ID` shows the reason")
             }
             Self::RolledBack => (
-                format!("{of} fell back from the newest release"),
-                "`orama node update ID` says why; try again with --to VERSION, or give it up with --stop VERSION",
+                format!("{of} rolled back from the newest release"),
+                "`orama node update ID` shows the cause; retry with --to, or stop the release with --stop",
             ),
             Self::Disk => (
                 format!("the disk of {of} is nearly full"),
-                "delete data, or enroll a larger machine and then `orama node leave ID`",
+                "delete data, or enroll a larger machine and then run `orama node leave ID`",
             ),
             Self::Certificate => (
                 format!("the certificate for {of} has expired or is about to"),
-                "run `orama certificate` again; with --acme it says why the renewal fails",
+                "renew it with `orama certificate --name ID --acme`, which also reports why renewal fails",
             ),
             Self::Scarce => (
                 format!("no guardian to spare for the key of {of}"),
-                "bring one back or add one: with one fewer the node does not open after a reboot",
+                "bring a guardian back or add one: if another fails, the node cannot unlock after a reboot",
             ),
         };
-        match nodes {
-            // So that it can be pasted.
-            [only] => Need { what, next: next.replace("ID", only.split(' ').next().unwrap_or(only)) },
-            _ => Need { what, next: next.into() },
-        }
+        // Commands name the first node, so that they run as printed.
+        let others = if subjects.len() > 1 && next.contains("ID") { "; likewise for the others" } else { "" };
+        Need { what, next: next.replace("ID", subjects.first().map_or("", |first| node_of(first))) + others }
     }
 }
 
-/// Each with what it is about: a node, as a rule.
+/// The subject of a key alarm has details after the node id.
+fn node_of(subject: &str) -> &str {
+    subject.split(' ').next().unwrap_or(subject)
+}
+
+/// Each problem with its subject, usually a node id.
 pub type Troubles = BTreeSet<(Kind, String)>;
 
 pub fn of_alarm(alarm: &Alarm) -> (Kind, String) {
-    match &*alarm.kind {
-        "update-stopped" => (Kind::UpdateStopped, alarm.node_id.clone()),
+    match &alarm.kind {
+        AlarmKind::UpdateStopped => (Kind::UpdateStopped, alarm.node_id.clone()),
         // An old alarm about a node must not hide a new one.
         kind => {
             let from = alarm.address.as_ref().unwrap_or(&alarm.wg_ip);
@@ -124,12 +131,12 @@ pub fn of_alarm(alarm: &Alarm) -> (Kind, String) {
 pub fn of(report: &FleetReport) -> Troubles {
     // A host without an agent has no health, and an enrollment that failed left no node.
     let is_unwell = |node: &&NodeReport| {
-        node.role != "peer" && node.phase != "failed" && !(node.reachable && node.healthy)
+        node.role != NodeRole::Peer && node.phase != NodePhase::Failed && !(node.reachable && node.healthy)
     };
     let unwell = report.nodes.iter().filter(is_unwell).map(|node| (Kind::Unwell, &node.node_id));
     let of_key = |custody: &CustodyReport| match custody {
         _ if custody.reachable < custody.k => Some(Kind::Locked),
-        _ if custody.keeper == "guardians" && custody.reachable == custody.k => Some(Kind::Scarce),
+        _ if custody.keeper == Keeper::Guardians && custody.reachable == custody.k => Some(Kind::Scarce),
         _ => None,
     };
     let keys = report.nodes.iter().filter_map(|node| Some((of_key(node.custody.as_ref()?)?, &node.node_id)));
@@ -161,12 +168,39 @@ fn fell_back(report: &FleetReport, node: &NodeReport) -> bool {
         && !known.any(|release| release.sha256 == failed.sha256 && release.stopped.is_some())
 }
 
+/// One entry per kind, most urgent first.
 pub fn needs(troubles: &Troubles) -> Vec<Need> {
-    let nodes = |kind: Kind| -> Vec<&str> {
-        troubles.iter().filter(|(of, _)| *of == kind).map(|(_, node_id)| &**node_id).collect()
+    summarize(troubles, |_, subject| subject.to_owned())
+}
+
+/// Like [`needs`], with the nodes' names and unhealthy services from `report`.
+pub fn needs_in(report: &FleetReport, troubles: &Troubles) -> Vec<Need> {
+    summarize(troubles, |kind, subject| {
+        let id = node_of(subject);
+        let Some(node) = report.nodes.iter().find(|node| node.node_id == id) else { return subject.into() };
+        let cause = match &node.unhealthy_services[..] {
+            _ if kind != Kind::Unwell => None,
+            _ if !node.reachable => Some("unreachable".into()),
+            [] => None,
+            [service] => Some(format!("service {service}")),
+            services => Some(format!("services {}", services.join(", "))),
+        };
+        // The node chose these names: a backtick would make its text look like a suggested command.
+        let cause = cause
+            .map(|cause: String| format!("{cause:.200}").replace(|c: char| c.is_control() || c == '`', "?"));
+        match node.name.iter().cloned().chain(cause).collect::<Vec<_>>().join(": ") {
+            details if details.is_empty() => subject.into(),
+            details => subject.replacen(id, &format!("{id} ({details})"), 1),
+        }
+    })
+}
+
+fn summarize(troubles: &Troubles, describe: impl Fn(Kind, &str) -> String) -> Vec<Need> {
+    let need = |kind: Kind| {
+        let subjects: Vec<_> = troubles.iter().filter(|(of, _)| *of == kind).map(|(_, it)| &**it).collect();
+        (!subjects.is_empty()).then(|| kind.need(&subjects, |subject| describe(kind, subject)))
     };
-    let needs = Kind::ALL.into_iter().map(|kind| (kind, nodes(kind))).filter(|(_, nodes)| !nodes.is_empty());
-    needs.map(|(kind, nodes)| kind.need(&nodes)).collect()
+    Kind::ALL.into_iter().filter_map(need).collect()
 }
 
 #[cfg(test)]
@@ -192,12 +226,27 @@ mod tests {
     }
 
     #[test]
+    fn a_problem_names_the_node_and_the_service_and_suggests_a_complete_command() {
+        let mut sick = node(2, true, 5);
+        (sick["healthy"], sick["name"]) = (json!(false), json!("berlin"));
+        sick["unhealthy_services"] = json!(["rqlite", "`x`\n"]);
+        let report = json!({ "at": "", "nodes": [sick, node(3, false, 5)] });
+        let report: FleetReport = serde_json::from_value(report).unwrap();
+        let Need { what, next } = needs_in(&report, &of(&report)).remove(0);
+        assert_eq!(
+            what,
+            "node-10.0.0.2 (berlin: services rqlite, ?x??), node-10.0.0.3 (unreachable) are not healthy"
+        );
+        assert!(next.starts_with("`orama node status --node-id node-10.0.0.2`"), "{next}");
+    }
+
+    #[test]
     fn what_locks_nodes_comes_before_what_is_down() {
         assert_eq!(said(&[node(2, true, 5), node(3, true, 4)]), [""; 0]);
         assert_eq!(
             said(&[node(2, false, 2), node(3, true, 2), node(4, true, 3), node(5, false, 5)]),
             [
-                "too few guardians answer for the key of node-10.0.0.2, node-10.0.0.3",
+                "too few guardians are reachable to unlock node-10.0.0.2, node-10.0.0.3",
                 "node-10.0.0.2, node-10.0.0.5 are not healthy",
                 "no guardian to spare for the key of node-10.0.0.4",
             ]
