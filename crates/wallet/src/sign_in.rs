@@ -1,13 +1,13 @@
-//! Signing in with a wallet, in the words of EIP-4361: the wallet shows where and until when, and its signature is the
-//! credential. No gateway needs to remember it, so that it holds at all gateways with this certificate, and at no other.
+//! Wallet sign-in (EIP-4361). The signature is the credential, so gateways store nothing: it is valid at every gateway
+//! that has the certificate named in the text, and at no other.
 
 use std::fmt;
 
 use crate::secret_key::{RandomError, random};
 use crate::statement::UtcSeconds;
-use crate::{Address, Signature, hex};
+use crate::{Address, Signature};
 
-/// By this name all gateways of nodes are called.
+/// The name of all self-hosted gateways, and the domain of every sign-in from the CLI.
 const DOMAIN: &str = "gateway.orama.internal";
 /// What the credential begins with, and no API key.
 const PREFIX: &str = "wallet.";
@@ -25,16 +25,18 @@ pub struct SignIn {
     certificate: [u8; 32],
     nonce: [u8; NONCE_BYTES],
     issued: UtcSeconds,
+    /// `host[:port]` of the page that asks, for browser wallets, which reject any other domain.
+    origin: Option<String>,
 }
 
-/// Why a credential opens nothing.
+/// Why a credential is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignInError {
-    #[error("this is no credential of a wallet")]
+    #[error("this is not a wallet credential")]
     Malformed,
     #[error("you signed in more than 12 hours ago")]
     Ended,
-    #[error("the time at which you signed in is in the future: check the clocks")]
+    #[error("the sign-in time is in the future: check the clocks")]
     Early,
     #[error("this wallet did not sign in here")]
     Foreign,
@@ -44,7 +46,12 @@ impl SignIn {
     pub fn new(wallet: Address, certificate: [u8; 32], issued: UtcSeconds) -> Result<Self, RandomError> {
         let mut nonce = [0; NONCE_BYTES];
         nonce.copy_from_slice(&random()?[..NONCE_BYTES]);
-        Ok(Self { wallet, certificate, nonce, issued })
+        Ok(Self { wallet, certificate, nonce, issued, origin: None })
+    }
+
+    /// For the page at `origin`, which is `host[:port]`. `None` if it is not of that form.
+    pub fn at_origin(self, origin: &str) -> Option<Self> {
+        is_origin(origin).then(|| Self { origin: Some(origin.to_owned()), ..self })
     }
 
     /// Until when it holds.
@@ -54,8 +61,12 @@ impl SignIn {
 
     /// What stands behind `Authorization: Bearer`. Secret.
     pub fn credential(&self, signature: &impl fmt::Display) -> String {
-        let (nonce, issued) = (hex::encode(&self.nonce), self.issued.unix_seconds());
-        format!("{PREFIX}{}.{nonce}.{issued}.{signature}", self.wallet)
+        let (nonce, issued) = (base16ct::lower::encode_string(&self.nonce), self.issued.unix_seconds());
+        let origin = self
+            .origin
+            .as_ref()
+            .map(|origin| format!("@{}", base16ct::lower::encode_string(origin.as_bytes())));
+        format!("{PREFIX}{}.{nonce}{}.{issued}.{signature}", self.wallet, origin.unwrap_or_default())
     }
 
     /// Whether it could be a credential: all else is an API key.
@@ -63,17 +74,35 @@ impl SignIn {
         text.starts_with(PREFIX)
     }
 
-    /// Who signed in at the gateways with this certificate.
+    /// The wallet that signed in at the gateways with this certificate. Rejects a sign-in for a page's origin.
     pub fn check(credential: &str, certificate: [u8; 32], now: UtcSeconds) -> Result<Address, SignInError> {
+        match Self::check_with_origin(credential, certificate, now)? {
+            (wallet, None) => Ok(wallet),
+            (_, Some(_)) => Err(SignInError::Foreign),
+        }
+    }
+
+    /// Also returns the origin that was signed, if any. The caller must verify that it is one of its own: any site can
+    /// have a wallet sign a text that names that site's origin.
+    pub fn check_with_origin(
+        credential: &str,
+        certificate: [u8; 32],
+        now: UtcSeconds,
+    ) -> Result<(Address, Option<String>), SignInError> {
         let mut parts = credential.strip_prefix(PREFIX).ok_or(SignInError::Malformed)?.splitn(4, '.');
         let mut part = || parts.next().ok_or(SignInError::Malformed);
         let wallet: Address = part()?.parse().map_err(|_| SignInError::Malformed)?;
         let (digits, issued, signature) = (part()?, part()?, part()?);
+        let (digits, origin) = match digits.split_once('@') {
+            Some((digits, origin)) => (digits, Some(decode_origin(origin).ok_or(SignInError::Malformed)?)),
+            None => (digits, None),
+        };
         let mut nonce = [0; NONCE_BYTES];
         let signature: Signature = signature.parse().map_err(|_| SignInError::Malformed)?;
         let issued = issued.parse().ok().and_then(UtcSeconds::from_unix_seconds);
-        let issued = issued.filter(|_| hex::decode_into(digits.as_bytes(), &mut nonce));
-        let said = Self { wallet, certificate, nonce, issued: issued.ok_or(SignInError::Malformed)? };
+        let issued = issued
+            .filter(|_| base16ct::mixed::decode(digits, &mut nonce).is_ok_and(|it| it.len() == NONCE_BYTES));
+        let said = Self { wallet, certificate, nonce, issued: issued.ok_or(SignInError::Malformed)?, origin };
         let (now, issued) = (now.unix_seconds(), said.issued.unix_seconds());
         if issued > now.saturating_add(EARLY_SECONDS) {
             return Err(SignInError::Early);
@@ -81,18 +110,33 @@ impl SignIn {
         if now.saturating_sub(issued) >= LONGEST_SECONDS {
             return Err(SignInError::Ended);
         }
-        signature.verify(&said.to_string(), &wallet).map(|()| wallet).map_err(|_| SignInError::Foreign)
+        signature.verify(&said.to_string(), &wallet).map_err(|_| SignInError::Foreign)?;
+        Ok((wallet, said.origin))
     }
+}
+
+fn is_origin(text: &str) -> bool {
+    // A DNS name of 253 characters and a port.
+    (1..=259).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-:[]".contains(c))
+}
+
+fn decode_origin(digits: &str) -> Option<String> {
+    String::from_utf8(base16ct::lower::decode_vec(digits).ok()?).ok().filter(|text| is_origin(text))
 }
 
 impl fmt::Display for SignIn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{DOMAIN} wants you to sign in with your Ethereum account:\n{}\n", self.wallet)?;
+        let domain = self.origin.as_deref().unwrap_or(DOMAIN);
+        writeln!(f, "{domain} wants you to sign in with your Ethereum account:\n{}\n", self.wallet)?;
         writeln!(f, "Lead the OramaOS cluster whose gateways have this certificate.\n")?;
-        writeln!(f, "URI: https://{DOMAIN}\nVersion: 1\nChain ID: 1\nNonce: {}", hex::encode(&self.nonce))?;
+        writeln!(
+            f,
+            "URI: https://{domain}\nVersion: 1\nChain ID: 1\nNonce: {}",
+            base16ct::lower::encode_string(&self.nonce)
+        )?;
         writeln!(f, "Issued At: {}", self.issued)?;
         writeln!(f, "Expiration Time: {}", self.until().ok_or(fmt::Error)?)?;
-        write!(f, "Resources:\n- urn:sha256:{}", hex::encode(&self.certificate))
+        write!(f, "Resources:\n- urn:sha256:{}", base16ct::lower::encode_string(&self.certificate))
     }
 }
 
@@ -130,13 +174,34 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_page_origin_is_signed_and_is_accepted_only_by_a_caller_that_checks_it() {
+        let (key, now) = (SecretKey::from_bytes(&[0x11; 32]).unwrap(), at(1_800_000_000));
+        let plain = SignIn::new(key.public_key().address(), [7; 32], now).unwrap();
+        let sign_in = plain.clone().at_origin("a.example:8443").unwrap();
+        let text = sign_in.to_string();
+        assert!(text.starts_with("a.example:8443 wants") && text.contains("URI: https://a.example:8443\n"));
+        let credential = sign_in.credential(&key.sign(&text));
+        let (_, origin) = SignIn::check_with_origin(&credential, [7; 32], now).unwrap();
+        assert_eq!(origin.as_deref(), Some("a.example:8443"));
+        assert_eq!(SignIn::check(&credential, [7; 32], now), Err(SignInError::Foreign));
+        let moved = credential.replace("@61", "@62");
+        assert_eq!(SignIn::check_with_origin(&moved, [7; 32], now), Err(SignInError::Foreign));
+        assert_eq!(plain.at_origin("a.example\nURI: x"), None);
+    }
+
     /// The example of docs/reference/formats.md.
     #[test]
     fn the_text_is_that_of_the_document() {
         let key = SecretKey::from_bytes(&[0x11; 32]).unwrap();
         let owner = key.public_key().address();
-        let sign_in =
-            SignIn { wallet: owner, certificate: [0xcc; 32], nonce: [0x5a; 16], issued: at(1_800_000_000) };
+        let sign_in = SignIn {
+            wallet: owner,
+            certificate: [0xcc; 32],
+            nonce: [0x5a; 16],
+            issued: at(1_800_000_000),
+            origin: None,
+        };
         let document = include_str!("../../../docs/reference/formats.md");
         for part in [format!("\n{sign_in}\n"), sign_in.credential(&key.sign(&sign_in.to_string()))] {
             assert!(document.contains(&part), "docs/reference/formats.md lacks {part}");
