@@ -51,7 +51,7 @@ impl SignIn {
 
     /// For the page at `origin`, which is `host[:port]`. `None` if it is not of that form.
     pub fn at_origin(self, origin: &str) -> Option<Self> {
-        is_origin(origin).then(|| Self { origin: Some(origin.to_owned()), ..self })
+        is_origin(origin).then_some(Self { origin: Some(origin.to_owned()), ..self })
     }
 
     /// Until when it holds.
