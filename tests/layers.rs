@@ -1,6 +1,9 @@
 //! The rules of the house that a compiler does not hold: who may depend on whom, where unsafe code lives,
 //! how files begin. Reads manifests and sources as text; ARCHITECTURE.md explains the rules.
 
+#[path = "layers/modules.rs"]
+mod modules;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -33,8 +36,11 @@ const UNSAFE_FILES: [&str; 24] = [
 ];
 
 /// Workspace crates that programs around the node may use.
-const FOR_CLUSTER: [&str; 10] = [
+const FOR_CLUSTER: [&str; 13] = [
     "orama-failure",
+    "orama-files",
+    "orama-formats",
+    "orama-image",
     "orama-http",
     "orama-protocol",
     "orama-keyshare",
@@ -55,7 +61,7 @@ enum Layer {
     Cluster,
     /// qemu-tests, tools and xtask: they look at the product from outside.
     Tools,
-    /// Agent and cluster in one program. Nothing depends on it, so no image has its stand-ins.
+    /// Agent and cluster in one library. Only the CLI links it, and no image contains the CLI.
     Dev,
 }
 
@@ -195,6 +201,7 @@ fn dependencies_point_downwards() {
             let allowed = match package.layer {
                 Layer::Agent => matches!(below, Layer::Actors | Layer::Crates),
                 Layer::Actors | Layer::Crates => below == Layer::Crates,
+                Layer::Cluster if below == Layer::Dev => package.name == "orama",
                 Layer::Cluster => FOR_CLUSTER.contains(&dependency.as_str()),
                 Layer::Dev => below != Layer::Tools,
                 Layer::Tools => matches!(below, Layer::Crates | Layer::Tools),

@@ -1,5 +1,5 @@
-//! The HTTP surface: one table of routes, who may call each, and the shape of every error.
-//! The files below translate requests to the rest of the crate and back; they decide nothing else.
+//! The HTTP API: one table of routes, with the role that each requires.
+//! Handlers parse a request, call the registry or the controllers they name as arguments, and return a wire type.
 
 mod access;
 mod adopt;
@@ -8,15 +8,19 @@ mod alarms;
 mod audit;
 mod backup;
 mod certificate;
+mod description;
 mod dismissal;
 mod enroll;
+mod error;
 mod events;
-pub(crate) mod fleet;
+mod fleet;
 mod invite;
 mod label;
 mod leave;
 mod local;
+mod lookup;
 mod metrics;
+mod middleware;
 mod node;
 mod openapi;
 mod operator;
@@ -27,97 +31,28 @@ mod secret;
 mod sign_in;
 mod update;
 
-use std::sync::Arc;
+use std::sync::LazyLock;
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::middleware::{DefaultHeaders, from_fn};
 use actix_web::{HttpResponse, ResponseError, web};
-use orama_protocol::gateway::Problem;
 
 pub use access::Access;
+pub use error::ApiError;
+pub(crate) use middleware::count;
 pub use routes::{PUBLIC_ROUTES, Route};
-
-use crate::state::State;
-use crate::store::SqlError;
-
-/// Any failed request: a status and a sentence for a person.
-#[derive(Debug)]
-pub struct ApiError {
-    status: StatusCode,
-    message: String,
-}
-
-impl ApiError {
-    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
-    }
-
-    pub fn bad_request(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, message)
-    }
-
-    /// Strangers may read it, too: addresses stay in the log.
-    fn of_store(error: &SqlError) -> Self {
-        let SqlError::Unavailable { may_be_written, .. } = error else { return Self::internal(error) };
-        tracing::warn!(%error, "a request failed");
-        let message = match may_be_written {
-            true => "the registry lost its leader during a write, which may have happened; repeat the order",
-            false => "the registry has no leader; try again in a moment, and check that most nodes are up",
-        };
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
-    }
-
-    /// Logs what happened; the caller learns only that it was us.
-    pub fn internal(error: &dyn std::error::Error) -> Self {
-        tracing::error!(%error, "a request failed");
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the gateway failed; its log says why")
-    }
-}
-
-impl std::fmt::Display for ApiError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl ResponseError for ApiError {
-    fn status_code(&self) -> StatusCode {
-        self.status
-    }
-
-    fn error_response(&self) -> HttpResponse {
-        let mut response = HttpResponse::build(self.status);
-        if self.status == StatusCode::UNAUTHORIZED {
-            response.insert_header(("WWW-Authenticate", "Bearer"));
-        }
-        response.content_type("application/problem+json").json(Problem {
-            r#type: "about:blank".into(),
-            title: self.status.canonical_reason().unwrap_or_default().into(),
-            status: self.status.as_u16(),
-            detail: self.message.clone(),
-            error: self.message.clone(),
-        })
-    }
-}
-
-/// Reads or writes the store.
-pub(crate) async fn store<T: Send + 'static>(
-    state: &Arc<State>,
-    work: impl FnOnce(&State) -> Result<T, SqlError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let done = state.blocking(work).await.map_err(|error| ApiError::internal(&error))?;
-    done.map_err(|error| ApiError::of_store(&error))
-}
 
 /// Headers of every answer: nothing here is for a browser to guess at or for anybody to cache.
 pub fn headers() -> DefaultHeaders {
     DefaultHeaders::new().add(("Cache-Control", "no-store")).add(("X-Content-Type-Options", "nosniff"))
 }
 
-/// Configures one worker of the public listener.
-pub fn public(state: Arc<State>, config: &mut web::ServiceConfig) {
-    config.app_data(web::Data::from(state)).app_data(web::Data::new(events::Watchers::default()));
+/// The routes of the public listener. The caller provides the controllers as application data.
+pub fn public(config: &mut web::ServiceConfig) {
+    config
+        .app_data(web::Data::new(description::Description(LazyLock::new(openapi::text))))
+        .app_data(web::Data::new(events::Watchers::default()));
     for (index, route) in PUBLIC_ROUTES.iter().enumerate() {
         // All methods of a path are one resource, made at its first row.
         if PUBLIC_ROUTES[..index].iter().any(|earlier| earlier.path == route.path) {
@@ -131,7 +66,7 @@ pub fn public(state: Arc<State>, config: &mut web::ServiceConfig) {
         match route.access {
             Access::Key(_) => {
                 let path = route.path;
-                let check = move |request, next| access::require_key(path, request, next);
+                let check = move |request, next| middleware::require_key(path, request, next);
                 config.service(resource.wrap(from_fn(check)))
             }
             Access::Invite | Access::Anyone => config.service(resource),
@@ -142,8 +77,7 @@ pub fn public(state: Arc<State>, config: &mut web::ServiceConfig) {
 }
 
 /// Configures the loopback listener.
-pub fn local(state: Arc<State>, config: &mut web::ServiceConfig) {
-    config.app_data(web::Data::from(state));
+pub fn local(config: &mut web::ServiceConfig) {
     let routes = [
         ("POST", "/v1/node/health", web::post().to(local::health)),
         ("GET", "/healthz", web::get().to(local::alive)),

@@ -1,14 +1,17 @@
 //! The gateway's configuration file: what it may say and what is refused.
 //! Reads text only; opening sockets and files is left to those who use it.
 
+mod updates;
+
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::node::Node;
 use crate::overlay::Network;
-use crate::rollout::{Rules, UpdatesForm};
+pub use updates::{Rules, UpdatesForm};
 
 /// Largest configuration file, bytes.
 const FILE_LIMIT_BYTES: u64 = 64 * 1024;
@@ -61,6 +64,17 @@ pub struct Mesh {
     pub control: PathBuf,
     /// What new nodes put as Endpoint for this host. None: this host is a node of the cluster, of which the registry knows it.
     pub endpoint: Option<SocketAddrV4>,
+}
+
+/// Where this gateway runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ControlPlane {
+    /// On a node. Every node has a gateway, and the one with the leader lease serves.
+    SelfHosted,
+    /// On a separate host, whose WireGuard listens at `endpoint`.
+    External { endpoint: SocketAddrV4 },
+    /// On a host without `[mesh]`: it serves the API, but cannot enroll nodes or change their peers.
+    Detached,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -165,6 +179,20 @@ impl Default for AgentForm {
     }
 }
 
+impl ControlPlane {
+    /// The WireGuard endpoint of this gateway's machine. A self-hosted one does not know it before its node is adopted.
+    pub fn endpoint(self, own: Ipv4Addr, nodes: &[Node]) -> Option<SocketAddrV4> {
+        match self {
+            Self::External { endpoint } => Some(endpoint),
+            Self::SelfHosted => {
+                let node = nodes.iter().find(|node| node.wg_ip == own)?;
+                Some(SocketAddrV4::new(node.public_ip, node.wg_port))
+            }
+            Self::Detached => None,
+        }
+    }
+}
+
 impl Config {
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let read = |source| ConfigError::Read { path: path.to_owned(), source };
@@ -172,7 +200,10 @@ impl Config {
         if size > FILE_LIMIT_BYTES {
             return Err(ConfigError::TooLarge { path: path.to_owned() });
         }
-        Self::parse(&path.display().to_string(), &std::fs::read_to_string(path).map_err(read)?)
+        Self::parse(
+            &path.display().to_string(),
+            &orama_files::read_text(path, FILE_LIMIT_BYTES).map_err(read)?,
+        )
     }
 
     /// `file` only names the text in errors.
@@ -266,9 +297,17 @@ impl Config {
         })
     }
 
-    /// Whether this host is a node: each has a gateway, and one of them serves.
+    pub fn control_plane(&self) -> ControlPlane {
+        match self.mesh {
+            Some(Mesh { endpoint: None, .. }) => ControlPlane::SelfHosted,
+            Some(Mesh { endpoint: Some(endpoint), .. }) => ControlPlane::External { endpoint },
+            None => ControlPlane::Detached,
+        }
+    }
+
+    /// Whether the control plane is [`ControlPlane::SelfHosted`].
     pub fn takes_turns(&self) -> bool {
-        self.mesh.as_ref().is_some_and(|mesh| mesh.endpoint.is_none())
+        self.control_plane() == ControlPlane::SelfHosted
     }
 
     /// The folder of the store: keys and the self-signed certificate live there too.

@@ -1,9 +1,8 @@
 //! Files beside the store: the admin key, the cluster secret, the self-signed certificate.
 //! Every file appears whole or not at all, with its final mode.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use orama_protocol::Redacted;
@@ -12,6 +11,8 @@ use crate::token;
 
 pub const ADMIN_KEY: &str = "admin.key";
 const CLUSTER_SECRET: &str = "cluster.secret";
+/// Room for 64 hex digits in any encoding.
+const SECRET_LIMIT_BYTES: u64 = 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
@@ -48,27 +49,15 @@ pub fn ensure(folder: &Path) -> Result<(), FileError> {
         .map_err(|source| FileError::Folder { path: folder.to_owned(), source })
 }
 
-/// Temp, fsync, rename, fsync of the folder.
-pub fn write_atomically(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
-    let write = || -> std::io::Result<()> {
-        let temporary = path.with_extension("new");
-        match std::fs::remove_file(&temporary) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all()
-    };
-    write().map_err(|source| FileError::Write { path: path.to_owned(), source })
+pub fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
+    orama_files::replace(path, content, mode)
+        .map_err(|source| FileError::Write { path: path.to_owned(), source })
 }
 
-/// 64 hex digits that somebody else wrote.
+/// Reads a file that holds 64 hex digits.
 pub fn read_secret(path: &Path) -> Result<Redacted, FileError> {
-    let text =
-        std::fs::read_to_string(path).map_err(|source| FileError::Read { path: path.into(), source })?;
+    let text = orama_files::read_secret(path, SECRET_LIMIT_BYTES)
+        .map_err(|source| FileError::Read { path: path.into(), source })?;
     let secret = Redacted::new(text.trim_end().to_owned());
     if token::well_formed(&secret) { Ok(secret) } else { Err(FileError::Malformed { path: path.into() }) }
 }
@@ -79,7 +68,7 @@ pub fn cluster_secret(folder: &Path) -> Result<Redacted, FileError> {
     match read_secret(&path) {
         Err(FileError::Read { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
             let secret = token::generate()?;
-            write_atomically(&path, secret.expose().as_bytes(), 0o600)?;
+            write(&path, secret.expose().as_bytes(), 0o600)?;
             Ok(secret)
         }
         read => read,
@@ -104,13 +93,10 @@ mod tests {
     }
 
     #[test]
-    fn writing_replaces_and_leaves_no_temporary_behind() {
+    fn a_secret_written_on_windows_is_read() {
         let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.key");
-        std::fs::write(folder.path().join("a.new"), "left by a crash").unwrap();
-        write_atomically(&path, b"one", 0o600).unwrap();
-        write_atomically(&path, b"two", 0o600).unwrap();
-        assert_eq!(std::fs::read(&path).unwrap(), b"two");
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+        let (path, secret) = (folder.path().join("key"), "0f".repeat(32));
+        std::fs::write(&path, format!("\u{feff}{secret}\r\n")).unwrap();
+        assert_eq!(read_secret(&path).unwrap().expose(), secret);
     }
 }

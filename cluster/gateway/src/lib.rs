@@ -1,45 +1,49 @@
-//! The gateway: operator API over HTTPS, enrollment, and the way to the agents over WireGuard.
-//! A library as well, so that tests of other packages can start one in their own process.
+//! The gateway: the operator API over HTTPS, enrollment, and access to the agents over WireGuard.
+//! Imports point down this list, and `tests/layers.rs` in the repository's root enforces it.
+//!
+//! ```text
+//! server, wiring    the composition root
+//! api               HTTP in, wire types out; the page is one more view
+//! controllers       decisions and in-memory state
+//! registry          typed reads and writes, schema migrations
+//! clients           SQL store, agents, guardians, mesh, mail, webhooks
+//! the rest          leaves: configuration and plain types
+//! ```
 
 #![deny(unsafe_code)]
 
-mod acme;
-pub mod admin_key;
-mod adopt;
-mod agent;
-mod alarms;
-pub mod api;
-mod audit;
-mod backup;
-pub mod config;
-mod counters;
-mod custody;
-mod data_folder;
-pub mod enrollment;
-mod failures;
-mod guard;
-mod health;
-pub mod invite;
-mod leave;
-pub mod listener;
-mod look;
-pub mod mesh;
-mod mesh_client;
-pub mod node_config;
-mod outside;
-pub mod overlay;
-mod peers;
-mod public_certificate;
-mod recovery;
-pub mod registry;
-mod rollout;
-pub mod room;
 mod server;
-mod state;
-pub mod store;
-mod tls;
-pub mod token;
-mod turn;
+mod wiring;
 
+pub mod api;
+
+mod controllers;
+
+pub mod registry;
+
+mod clients;
+
+mod authority;
+mod clock;
+pub mod config;
+mod data_folder;
+pub mod listener;
+mod node;
+pub mod overlay;
+pub mod token;
+
+pub use clients::mesh;
 pub use config::Config;
+pub use controllers::enrollment::node_config;
+pub use controllers::membership::room;
+pub use controllers::{admin_key, enrollment};
+pub use registry::invite;
 pub use server::{Running, StartError, open_registry, start};
+
+/// The SQL stores and their schema.
+pub mod store {
+    pub use crate::clients::sql::{Row, Sql, SqlError, Statement, Value, rqlite, sqlite};
+    pub use crate::registry::copy::{CopyError, copy};
+    pub use crate::registry::migrate::migrate;
+    pub use crate::registry::schema::{ADDITIONS, MIGRATIONS};
+}

@@ -16,7 +16,7 @@ use orama_gateway::{Config, admin_key, listener, open_registry, store};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// The Orama gateway: operator API over HTTPS, enrollment of nodes, and the way to their agents.
+/// The Orama gateway: the operator API over HTTPS, node enrollment, and access to the agents.
 #[derive(Parser)]
 #[command(name = "orama-gateway", version)]
 struct Cli {
@@ -28,13 +28,13 @@ struct Cli {
 enum Command {
     /// Serve until SIGINT or SIGTERM
     Serve(ConfigFile),
-    /// The operators' API key
+    /// Manage the first API key
     #[command(subcommand)]
     AdminKey(AdminKey),
-    /// Hosts that exist without enrollment: guardians, Ubuntu nodes
+    /// Manage hosts that are not enrolled, such as guardians and Ubuntu nodes
     #[command(subcommand)]
     Peer(peer::Peer),
-    /// Where the registry is
+    /// Manage the registry's SQL store
     #[command(subcommand)]
     Store(Store),
 }
@@ -48,17 +48,17 @@ struct ConfigFile {
 
 #[derive(Subcommand)]
 enum AdminKey {
-    /// Make a new key; the old one stops working at once
+    /// Create a new key; the old one stops working immediately
     Rotate(ConfigFile),
 }
 
 #[derive(Subcommand)]
 enum Store {
-    /// Copy the registry from its SQLite file into an RQLite that no gateway has used yet. Stop the gateway before
+    /// Copy the registry from its SQLite file into an unused RQLite cluster. Stop the gateway first
     Copy {
         #[command(flatten)]
         file: ConfigFile,
-        /// One of the RQLite's addresses, like http://10.0.0.2:4001
+        /// Address of one RQLite node, such as http://10.0.0.2:4001
         #[arg(long, value_name = "URL")]
         to: String,
     },

@@ -1,6 +1,5 @@
 //! `orama-gateway peer add|remove|list`: changes the store; the gateway that runs beside tells the nodes.
 
-use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,7 +17,7 @@ use orama_protocol::Redacted;
 use crate::Failure;
 
 /// Largest token file that is read, bytes.
-const TOKEN_FILE_LIMIT_BYTES: u64 = 1024;
+const TOKEN_FILE_LIMIT_BYTES: u64 = 2048;
 /// How often a leave is looked at.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -26,11 +25,11 @@ const LOOK: Duration = Duration::from_millis(500);
 pub enum Peer {
     /// Add a host, or change the one with this id
     Add(Add),
-    /// Let a host leave that was added: the nodes split their keys anew without it, then it is removed
+    /// Remove a host, after the nodes have reshared their keys without it
     Remove(Remove),
-    /// Tell the gateway where a host or node is now. For a node that cannot call it, as both moved
+    /// Set the endpoint of a host or node, for when it and the gateway have both changed address
     Move(Move),
-    /// All hosts and nodes, tab-separated: id, mesh address, endpoint, public key, role, guardian
+    /// List all hosts and nodes, tab-separated: id, mesh address, endpoint, public key, role, guardian
     List(List),
 }
 
@@ -50,17 +49,17 @@ pub struct Add {
     /// WireGuard endpoint, ip:port
     #[arg(long)]
     endpoint: SocketAddrV4,
-    /// A vault-guardian listens there (the default)
+    /// The host runs vault-guardian (the default)
     #[arg(long, overrides_with = "no_guardian")]
     guardian: bool,
-    /// File with the token that its guardian takes from operators (its `operator_token_sha256` is the SHA-256 of it), so
-    /// that this gateway can tell of held shares and decide about them
+    /// File with the guardian's operator token (`operator_token_sha256` is its SHA-256). With it,
+    /// the gateway can report held key requests and approve or revoke them
     #[arg(long, value_name = "FILE", conflicts_with = "no_guardian")]
     guardian_token_file: Option<PathBuf>,
-    /// No vault-guardian listens there
+    /// The host does not run vault-guardian
     #[arg(long)]
     no_guardian: bool,
-    /// Do it although keys have shares at this address, or at the one that the host had
+    /// Proceed even if key shares are stored at this address or at the host's previous one
     #[arg(long)]
     force: bool,
 }
@@ -71,10 +70,10 @@ pub struct Remove {
     config: PathBuf,
     #[arg(long)]
     node_id: String,
-    /// Remove it at once. A node whose key has a share there may be locked for good after its next reboot
+    /// Remove it immediately. A node with a key share there may stay locked permanently after its next reboot
     #[arg(long)]
     force: bool,
-    /// Seconds to wait until no key needs it; the gateway goes on by itself
+    /// Seconds to wait for the reshares; the gateway continues after that
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     wait: u64,
 }
@@ -85,7 +84,7 @@ pub struct Move {
     config: PathBuf,
     #[arg(long)]
     node_id: String,
-    /// Its WireGuard endpoint now, ip:port
+    /// Its new WireGuard endpoint, ip:port
     #[arg(long)]
     endpoint: SocketAddrV4,
 }
@@ -208,8 +207,9 @@ fn remove(remove: &Remove) -> Result<(), Failure> {
         }
         let why = needed(&room, &host);
         if begun.elapsed().as_secs() >= remove.wait {
-            let next =
-                format!("the gateway goes on while it runs; `orama node leave {id}` says who is waited for");
+            let next = format!(
+                "the gateway continues while it runs; `orama node leave {id}` lists the nodes that it waits for"
+            );
             return Err(format!("{id} has not left yet: {why}; {next}").into());
         }
         if why != said {
@@ -238,10 +238,8 @@ fn needed(room: &Room, host: &Node) -> String {
 }
 
 fn read_token(path: &Path) -> Result<Redacted, Failure> {
-    let mut text = String::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take(TOKEN_FILE_LIMIT_BYTES).read_to_string(&mut text));
-    read.map_err(|error| format!("cannot read --guardian-token-file {}: {error}", path.display()))?;
+    let text = orama_files::read_secret(path, TOKEN_FILE_LIMIT_BYTES)
+        .map_err(|error| format!("cannot read --guardian-token-file {}: {error}", path.display()))?;
     let token = text.trim_end_matches(['\r', '\n']).to_owned();
     if !(16..=512).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let path = path.display();

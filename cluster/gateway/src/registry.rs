@@ -1,34 +1,42 @@
-//! What the gateway remembers, in words of its own: the admin key's digest, invites, nodes and failed enrollments.
-//! Owns the SQL; the store below only runs it. All calls block: use them inside `web::block`.
+//! Typed reads and writes of everything the gateway stores, and the schema. Owns the SQL; `clients::sql` only runs it.
+//! All calls block: async code reaches them through `Blocking`.
 
 mod admissions;
 mod alarms;
 mod audit;
 mod backup;
 mod beginning;
+mod blocking;
+pub(crate) mod copy;
+pub mod invite;
 mod invites;
 mod labels;
+mod leader;
 mod membership;
+pub(crate) mod migrate;
 mod nodes;
 mod operators;
 mod owner;
 mod revocations;
+pub(crate) mod schema;
 mod seal;
-mod turn;
+
 mod updates;
 
 pub use admissions::Admissions;
 pub use alarms::AlarmTarget;
 pub use backup::RestoreError;
+pub(crate) use blocking::Blocking;
+pub use leader::Turn;
 pub use membership::{Custodies, Leave, Leaving};
-pub use nodes::{Failure, Node, NodeKey, Role};
+pub use nodes::{Failure, NodeKey};
 pub use operators::{KeyRefused, Operator};
 pub use revocations::{Owners, Revocation};
 pub use seal::Seal;
-pub use turn::Turn;
 pub use updates::{Lease, Outcome, Rollout};
 
-use crate::store::{Sql, SqlError, Statement, Value};
+use crate::clients::sql::{Sql, SqlError, Statement, Value};
+pub use crate::node::{Node, Role};
 
 pub struct Registry {
     sql: Box<dyn Sql>,
@@ -39,9 +47,9 @@ pub struct Registry {
 impl Registry {
     /// Migrates the store first.
     pub fn new(sql: Box<dyn Sql>) -> Result<Self, SqlError> {
-        crate::store::migrate(&*sql)?;
+        migrate::migrate(&*sql)?;
         let registry = Self { sql, seal: None };
-        registry.begin_revisions(crate::state::now())?;
+        registry.begin_revisions(crate::clock::now())?;
         Ok(registry)
     }
 
@@ -52,18 +60,6 @@ impl Registry {
 
     fn query(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Vec<Value>>, SqlError> {
         self.sql.query(&Statement { sql, values })
-    }
-}
-
-impl From<&str> for Value {
-    fn from(text: &str) -> Self {
-        Value::Text(text.to_owned())
-    }
-}
-
-impl From<i64> for Value {
-    fn from(number: i64) -> Self {
-        Value::Integer(number)
     }
 }
 
@@ -107,7 +103,8 @@ impl Cells {
 
 #[cfg(test)]
 pub(crate) fn for_test(folder: &std::path::Path) -> Registry {
-    Registry::new(Box::new(crate::store::sqlite::Sqlite::open(&folder.join("gateway.db")).unwrap())).unwrap()
+    Registry::new(Box::new(crate::clients::sql::sqlite::Sqlite::open(&folder.join("gateway.db")).unwrap()))
+        .unwrap()
 }
 
 /// As an enrollment leaves it.

@@ -1,44 +1,34 @@
-//! Starts the listeners and what runs beside them, and stops them again.
+//! Opens the registry, starts the listeners and the background loops, and stops them again.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
 use actix_web::{App, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 
-use crate::acme;
-use crate::admin_key::{self, AdminKeyError};
-use crate::agent::Agents;
-use crate::alarms;
-use crate::config::Config;
+use crate::api;
+use crate::clients::sql::rqlite::Rqlite;
+use crate::clients::sql::sqlite::{OpenError, Sqlite};
+use crate::clients::sql::{Sql, SqlError};
+use crate::config::{Config, ControlPlane};
+use crate::controllers::admin_key::{self, AdminKeyError};
+use crate::controllers::backup;
+use crate::controllers::certificates::acme;
+use crate::controllers::certificates::tls::{self, Tls, TlsError};
+use crate::controllers::leader::LeaderLease;
 use crate::data_folder::{self, FileError};
-use crate::enrollment::place::Places;
-use crate::enrollment::waiting::WaitingNodes;
 use crate::listener::{self, ListenError};
-use crate::mesh::MeshControl;
-use crate::peers;
 use crate::registry::{Registry, Seal};
-use crate::rollout;
-use crate::state::State;
-use crate::store::rqlite::Rqlite;
-use crate::store::sqlite::{OpenError, Sqlite};
-use crate::store::{Sql, SqlError};
-use crate::tls::{self, TlsError};
-use crate::turn;
-use crate::{api, audit, backup, counters};
+use crate::wiring::Wiring;
 
 /// Connections at once: a whole cluster that waits for enrollment, and as many others. Whoever comes then still gets in, see
 /// [`Connections`]. Together they hold less than 100 MiB, of the 256 MiB that the service has on a node.
 const CONNECTIONS: usize = 512;
 /// The same on the loopback listener, which has one client.
 const LOCAL_CONNECTIONS: usize = 32;
-
-/// For the word that another gateway may serve from now on.
-const GIVE_BACK_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -73,8 +63,8 @@ pub struct Running {
     servers: Vec<(ServerHandle, tokio::task::JoinHandle<std::io::Result<()>>)>,
     /// What runs beside the listeners.
     tasks: Vec<tokio::task::JoinHandle<()>>,
-    /// On a node: it ends when another gateway serves.
-    turn: Option<(Arc<State>, tokio::task::JoinHandle<()>)>,
+    /// In a self-hosted cluster. The task ends when the lease is lost.
+    lease: Option<(LeaderLease, tokio::task::JoinHandle<()>)>,
 }
 
 impl Running {
@@ -97,15 +87,12 @@ impl Running {
                 }
             }
         };
-        match self.turn {
+        match self.lease {
             None => ended.await,
-            Some((state, lost)) => {
+            Some((lease, lost)) => {
                 let gives_back = tokio::select! { () = ended => true, _ = lost => false };
                 if gives_back {
-                    let own = state.config.overlay.address;
-                    let given = state.blocking(move |state| state.registry.give_turn_back(own));
-                    // The others find out by themselves.
-                    let _late = tokio::time::timeout(GIVE_BACK_LIMIT, given).await;
+                    lease.release().await;
                 }
             }
         }
@@ -132,7 +119,7 @@ pub fn open_registry(config: &Config) -> Result<Registry, StartError> {
     backup::take_in(&registry, config.data_folder())?;
     // All gateways of nodes have the same certificate, and all nodes the database.
     let key = config.public.as_ref().and_then(|public| public.identity.as_ref()).map(|(_, key)| key);
-    match key.filter(|_| config.takes_turns()) {
+    match key.filter(|_| config.control_plane() == ControlPlane::SelfHosted) {
         Some(key) => Ok(registry.sealed(Seal::of(&tls::private_key(key)?))),
         None => Ok(registry),
     }
@@ -154,33 +141,14 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     }
     // Gateways that share a registry give the same one to nodes: that of the first of them.
     registry.offer_cluster_secret(&data_folder::cluster_secret(config.data_folder())?)?;
-    let state = Arc::new(State {
-        registry,
-        mesh: config
-            .mesh
-            .as_ref()
-            .map(|mesh| Box::new(orama_mesh::control::Client::new(&mesh.control)) as Box<dyn MeshControl>),
-        connections: Connections::new(CONNECTIONS),
-        certificate: Default::default(),
-        waiting: Arc::new(WaitingNodes::default()),
-        places: Places::default(),
-        failures: Default::default(),
-        health: Default::default(),
-        membership: Default::default(),
-        recovery: Default::default(),
-        visits: Default::default(),
-        departures: Default::default(),
-        rollout: Default::default(),
-        watch: Default::default(),
-        decided: Default::default(),
-        alarmed: Default::default(),
-        auditing: Default::default(),
-        audited: Default::default(),
-        rejected: Default::default(),
-        counters: Default::default(),
-        finishing: Default::default(),
-        config,
-    });
+    let tls = config
+        .public
+        .as_ref()
+        .map(|public| tls::load(&config).map(|tls| (public.listen, tls)))
+        .transpose()?;
+    let identity = tls.as_ref().map(|(_, tls)| Arc::clone(&tls.identity));
+    let control_plane = config.control_plane();
+    let wiring = Arc::new(Wiring::new(config, registry, Connections::new(CONNECTIONS), identity));
 
     let mut running = Running {
         public: None,
@@ -189,89 +157,79 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         admin_key,
         servers: vec![],
         tasks: vec![],
-        turn: None,
+        lease: None,
     };
-    serve_local(&state, &mut running)?;
-    let mut inherited = inherited;
-    if let Some(public) = state.config.public.as_ref().filter(|_| state.config.takes_turns()) {
-        let socket = inherited.map_or_else(|| listener::bind(public.listen), Ok)?;
-        inherited = Some(turn::await_turn(&state, socket).await.map_err(StartError::Serve)?);
-        running.turn = Some((Arc::clone(&state), actix_web::rt::spawn(turn::keep_turn(Arc::clone(&state)))));
-    }
-    serve_public(&state, inherited, &mut running)?;
-    if let Some(mesh) = &state.config.mesh {
-        if let Some(endpoint) = mesh.endpoint {
-            state.registry.set_own_endpoint(&endpoint.to_string())?;
+    serve_local(&wiring, &mut running)?;
+    if let Some((listen, tls)) = tls {
+        let mut socket = inherited.map_or_else(|| listener::bind(listen), Ok)?;
+        if control_plane == ControlPlane::SelfHosted {
+            let lease =
+                LeaderLease { registry: Arc::clone(&wiring.registry), own: wiring.config.overlay.address };
+            socket = lease.acquire(socket).await.map_err(StartError::Serve)?;
+            running.lease = Some((lease.clone(), actix_web::rt::spawn(lease.keep())));
         }
-        let agents = Agents::new(&state.config);
-        running.tasks.push(actix_web::rt::spawn(alarms::run(Arc::clone(&state))));
-        let telling = alarms::tell::run(Arc::clone(&state), Agents::new(&state.config));
-        running.tasks.push(actix_web::rt::spawn(telling));
-        running.tasks.push(actix_web::rt::spawn(audit::run(Arc::clone(&state), Agents::new(&state.config))));
-        running
-            .tasks
-            .push(actix_web::rt::spawn(rollout::run(Arc::clone(&state), Agents::new(&state.config))));
-        running.tasks.push(actix_web::rt::spawn(peers::run(state, agents)));
+        serve_public(&wiring, socket, tls, &mut running)?;
+    }
+    match control_plane {
+        ControlPlane::SelfHosted => running.tasks.extend(wiring.run()),
+        ControlPlane::External { endpoint } => {
+            wiring.registry.set_own_endpoint(&endpoint.to_string())?;
+            running.tasks.extend(wiring.run());
+        }
+        ControlPlane::Detached => {}
     }
     Ok(running)
 }
 
 fn serve_public(
-    state: &Arc<State>,
-    inherited: Option<TcpListener>,
+    wiring: &Arc<Wiring>,
+    socket: TcpListener,
+    tls: Tls,
     running: &mut Running,
 ) -> Result<(), StartError> {
-    let Some(public) = &state.config.public else { return Ok(()) };
-    let identity = tls::identity(&state.config)?;
-    let socket = match inherited {
-        Some(socket) => socket,
-        None => listener::bind(public.listen)?,
-    };
+    let Tls { config, fingerprint, certificate, identity } = tls;
     let address = socket.local_addr().map_err(StartError::Serve)?;
-    match identity.shown.certificates.load(&state.registry) {
+    match identity.certificates.load(&wiring.registry) {
         Ok(Some(public)) => tracing::info!(name = public.name, sha256 = public.sha256, "has a public name"),
         Ok(None) => {}
         Err(error) => {
-            tracing::error!(%error, "the certificate for the public name cannot be used: give it again")
+            tracing::error!(%error, "cannot use the certificate for the public name: install it again")
         }
     }
-    let renewing = acme::renew(Arc::clone(state), Arc::clone(&identity.shown.certificates));
+    let renewing = acme::renew(Arc::clone(&wiring.registry), Arc::clone(&identity.certificates));
     running.tasks.push(actix_web::rt::spawn(renewing));
-    let _first = state.certificate.set(identity.shown);
-    let state = Arc::clone(state);
-    let connections = Arc::clone(&state.connections);
-    let terms =
-        Terms { connections, tls: Some(identity.config), signals: true, blocking_threads: BLOCKING_THREADS };
+    let wiring = Arc::clone(wiring);
+    let connections = Arc::clone(&wiring.connections);
+    let terms = Terms { connections, tls: Some(config), signals: true, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
-        let state = Arc::clone(&state);
         App::new()
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
-            .wrap(from_fn(counters::count))
-            .app_data(web::Data::new(Agents::new(&state.config)))
-            .configure(move |config| api::public(state, config))
+            .wrap(from_fn(api::count))
+            .configure(|app| wiring.provide(&identity, address.port(), app))
+            .configure(api::public)
     })
     .map_err(StartError::Serve)?;
-    tracing::info!(%address, sha256 = identity.fingerprint, certificate = %identity.certificate.display(), "serving operators and nodes");
+    tracing::info!(%address, sha256 = fingerprint, certificate = %certificate.display(), "serving operators and nodes");
     running.public = Some(address);
-    running.certificate = Some((identity.fingerprint, identity.certificate));
+    running.certificate = Some((fingerprint, certificate));
     running.servers.push((server.handle(), actix_web::rt::spawn(server)));
     Ok(())
 }
 
-fn serve_local(state: &Arc<State>, running: &mut Running) -> Result<(), StartError> {
-    let Some(address) = state.config.local else { return Ok(()) };
+fn serve_local(wiring: &Wiring, running: &mut Running) -> Result<(), StartError> {
+    let Some(address) = wiring.config.local else { return Ok(()) };
     let socket = listener::bind(address)?;
     let address = socket.local_addr().map_err(StartError::Serve)?;
-    let state = Arc::clone(state);
+    let fleet = web::Data::from(Arc::clone(&wiring.fleet));
     let connections = Connections::new(LOCAL_CONNECTIONS);
     let terms = Terms { connections, tls: None, signals: true, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
-        let state = Arc::clone(&state);
         App::new()
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
-            .configure(move |config| api::local(state, config))
+            .app_data(fleet.clone())
+            .configure(api::local)
     })
     .map_err(StartError::Serve)?;
     tracing::info!(%address, "serving the local agent");

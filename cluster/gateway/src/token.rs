@@ -1,7 +1,7 @@
 //! Bearer tokens: how they are made, read from a request and compared. Text is kept in `Redacted` throughout.
 
+pub use base16ct::lower::encode_string as hex;
 use orama_protocol::Redacted;
-pub use orama_protocol::hex;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;

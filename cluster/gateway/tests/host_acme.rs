@@ -71,7 +71,7 @@ async fn a_certificate_is_ordered_missed_when_it_ends_and_renewed_by_the_next_ga
         ("directory", json!("http://127.0.0.1:14000/dir"), 400, "not an https:// URL"),
         ("directory_ca", json!(null), 424, "UnknownIssuer"),
         // The gateway is at another port still.
-        ("name", json!(NAME), 424, "must lead to port 443"),
+        ("name", json!(NAME), 424, "must resolve to a gateway on port 443"),
     ] {
         let mut wrong = order.clone();
         wrong[field] = value;

@@ -489,6 +489,6 @@ fn a_registry_moves_from_sqlite_to_rqlite() {
 
     let again = gateway(&["store", "copy", "--to", &url], "");
     let error = String::from_utf8(again.stderr).unwrap();
-    assert!(!again.status.success() && error.contains("only an empty one is taken"), "{error}");
+    assert!(!again.status.success() && error.contains("has used this store already"), "{error}");
     assert_eq!(dump(&rqlite(&[9])), rows, "nothing changed");
 }

@@ -5,16 +5,16 @@ use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 
 use super::{ApiError, request};
-use crate::adopt::{self, AdoptError};
-use crate::state::State;
+use crate::controllers::membership::Membership;
+use crate::controllers::membership::adopt::AdoptError;
 
 pub async fn order(
     _: request::NoQuery,
-    state: web::Data<State>,
+    membership: web::Data<Membership>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked: AdoptRequest = request::json(&request::body(payload).await?)?;
-    let list = adopt::run(&state.into_inner(), asked).await.map_err(refused)?;
+    let list = membership.adopt(asked).await.map_err(refused)?;
     Ok(HttpResponse::Ok().json(AdoptResponse { status: "adopted".into(), list }))
 }
 
@@ -30,7 +30,6 @@ fn refused(error: AdoptError) -> ApiError {
         | AdoptError::List(_) => StatusCode::CONFLICT,
         AdoptError::NoMesh | AdoptError::Mesh(_) => StatusCode::SERVICE_UNAVAILABLE,
         AdoptError::Store(error) => return ApiError::of_store(error),
-        AdoptError::Lost(_) => return ApiError::internal(&error),
     };
     ApiError::new(status, error.to_string())
 }

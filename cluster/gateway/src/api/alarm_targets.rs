@@ -6,17 +6,17 @@ use orama_protocol::gateway::{AlarmForm, AlarmTest, NamedTarget, NewTarget, Show
 use ureq::http::Uri;
 
 use super::operator::check_name;
-use super::{ApiError, request, store};
-use crate::alarms::mail::Mail;
-use crate::alarms::tell::{self, Message};
-use crate::registry::AlarmTarget;
-use crate::state::State;
+use super::{ApiError, request};
+use crate::clients::mail::Mail;
+use crate::controllers::notifier::{self, Message, Notifier};
+use crate::registry::{AlarmTarget, Blocking as _, Registry};
 
 const URL_LIMIT_CHARS: usize = 1024;
 
 pub async fn put(
     _: request::NoQuery,
-    state: web::Data<State>,
+    notifier: web::Data<Notifier>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let NewTarget { name, form, url } = request::json(&request::body(payload).await?)?;
@@ -24,15 +24,15 @@ pub async fn put(
     // The text itself may be a secret, and is not repeated.
     let host = host(form, url.expose()).map_err(ApiError::bad_request)?;
     let target = AlarmTarget { name: name.clone(), form, url };
-    if !store(&state, move |state| state.registry.put_alarm_target(&target)).await? {
+    if !registry.store(move |registry| registry.put_alarm_target(&target)).await? {
         return Err(ApiError::new(StatusCode::CONFLICT, "there are ten alarm targets already: remove one"));
     }
-    state.alarmed.notify_one();
+    notifier.wake();
     Ok(HttpResponse::Ok().json(ShownTarget { name, form, host }))
 }
 
-pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
-    let targets = store(&state, |state| state.registry.alarm_targets()).await?;
+pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
+    let targets = registry.store(|registry| registry.alarm_targets()).await?;
     let shown = |target: AlarmTarget| ShownTarget {
         host: host(target.form, target.url.expose()).unwrap_or_default(),
         name: target.name,
@@ -43,12 +43,12 @@ pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpRe
 
 pub async fn remove(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let NamedTarget { name } = request::json(&request::body(payload).await?)?;
     let asked = name.clone();
-    if !store(&state, move |state| state.registry.remove_alarm_target(&asked)).await? {
+    if !registry.store(move |registry| registry.remove_alarm_target(&asked)).await? {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target of this name"));
     }
     Ok(HttpResponse::Ok().json(NamedTarget { name }))
@@ -56,23 +56,23 @@ pub async fn remove(
 
 pub async fn test(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
-    let targets = store(&state, |state| state.registry.alarm_targets()).await?;
-    let sent = targets.into_iter().map(|target| tell::send(target, Message::test()));
+    let targets = registry.store(|registry| registry.alarm_targets()).await?;
+    let sent = targets.into_iter().map(|target| notifier::send(target, Message::test()));
     let answers = futures_util::future::join_all(sent).await;
     Ok(HttpResponse::Ok().json(AlarmTest { answers }))
 }
 
 pub async fn acknowledge(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
-    store(&state, |state| state.registry.acknowledge_troubles()).await?;
+    registry.store(|registry| registry.acknowledge_troubles()).await?;
     Ok(HttpResponse::Ok().json(serde_json::json!({ "status": "acknowledged" })))
 }
 

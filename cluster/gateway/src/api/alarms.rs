@@ -2,38 +2,36 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::gateway::{Alarm, AlarmList, Decision, DecisionRequest};
+use orama_protocol::gateway::{AlarmList, Decision, DecisionRequest};
 
-use super::{ApiError, dismissal, node, request, store};
-use crate::alarms::{self, DecisionError, OwnerProblem};
-use crate::registry::Node;
-use crate::state::{State, now, rfc3339};
+use super::{ApiError, dismissal, lookup, request};
+use crate::controllers::alarms::{Alarms, DecisionError, OwnerProblem};
+use crate::controllers::fleet::Fleet;
+use crate::controllers::membership::Membership;
+use crate::registry::Registry;
 
-pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
-    let state = state.into_inner();
-    let nodes = store(&state, |state| state.registry.nodes()).await?;
-    Ok(HttpResponse::Ok().json(AlarmList { at: rfc3339(now()), alarms: all(&state, &nodes) }))
-}
-
-/// Also about updates that were stopped.
-pub(super) fn all(state: &State, nodes: &[Node]) -> Vec<Alarm> {
-    let mut alarms = state.watch.alarms(nodes);
-    alarms.extend(state.rollout.alarms());
-    alarms
+pub async fn list(_: request::NoQuery, fleet: web::Data<Fleet>) -> Result<HttpResponse, ApiError> {
+    let report = fleet.alarms_only().await?;
+    Ok(HttpResponse::Ok().json(AlarmList { at: report.at, alarms: report.alarms }))
 }
 
 pub async fn approve(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    alarms: web::Data<Alarms>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(approved(state, request::json(&request::body(payload).await?)?).await?))
+    let asked = request::json(&request::body(payload).await?)?;
+    Ok(HttpResponse::Ok().json(approved(&registry, &alarms, asked).await?))
 }
 
-pub async fn approved(state: web::Data<State>, asked: DecisionRequest) -> Result<Decision, ApiError> {
-    let node = node::find_agent(&state, Some(asked.node_id), None).await?;
-    let state = state.into_inner();
-    let guardians = alarms::approve(&state, &node, asked.address).await.map_err(refused)?;
+pub async fn approved(
+    registry: &web::Data<Registry>,
+    alarms: &web::Data<Alarms>,
+    asked: DecisionRequest,
+) -> Result<Decision, ApiError> {
+    let node = lookup::find_agent(registry, Some(asked.node_id), None).await?;
+    let guardians = alarms.approve(&node, asked.address).await.map_err(refused)?;
     if !guardians.iter().any(|answer| answer.done) {
         let said: Vec<String> =
             guardians.iter().map(|answer| format!("{}: {}", answer.node_id, answer.answer)).collect();
@@ -46,19 +44,26 @@ pub async fn approved(state: web::Data<State>, asked: DecisionRequest) -> Result
 
 pub async fn revoke(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    membership: web::Data<Membership>,
+    alarms: web::Data<Alarms>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(revoked(state, request::json(&request::body(payload).await?)?).await?))
+    let asked = request::json(&request::body(payload).await?)?;
+    Ok(HttpResponse::Ok().json(revoked(&registry, &membership, &alarms, asked).await?))
 }
 
-pub async fn revoked(state: web::Data<State>, asked: DecisionRequest) -> Result<Decision, ApiError> {
-    let node = node::find_former(&state, asked.node_id).await?;
-    let state = state.into_inner();
-    dismissal::take(&state, &node, asked.dismissal).await?;
-    let node_id = node.node_id.clone();
+pub async fn revoked(
+    registry: &web::Data<Registry>,
+    membership: &web::Data<Membership>,
+    alarms: &web::Data<Alarms>,
+    asked: DecisionRequest,
+) -> Result<Decision, ApiError> {
+    let node = lookup::find_former(registry, asked.node_id).await?;
+    dismissal::take(membership, &node, asked.dismissal).await?;
+    let (node_id, alarms) = (node.node_id.clone(), alarms.clone());
     // A task of its own: who asked may hang up.
-    let task = actix_web::rt::spawn(async move { alarms::revoke(&state, &node).await });
+    let task = actix_web::rt::spawn(async move { alarms.revoke(&node).await });
     let guardians =
         task.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match &error {
             DecisionError::Owner(_) => {
@@ -71,7 +76,7 @@ pub async fn revoked(state: web::Data<State>, asked: DecisionRequest) -> Result<
                 );
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
             }
-            DecisionError::Failed(_) => ApiError::internal(&error),
+            DecisionError::Store(_) => ApiError::internal(&error),
         })?;
     Ok(Decision { status: "revoked".into(), node_id, guardians })
 }
@@ -80,6 +85,6 @@ fn refused(error: DecisionError) -> ApiError {
     match &error {
         DecisionError::Owner(OwnerProblem::Address(_)) => ApiError::bad_request(error.to_string()),
         DecisionError::Owner(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
-        DecisionError::Mesh(_) | DecisionError::Failed(_) => ApiError::internal(&error),
+        DecisionError::Mesh(_) | DecisionError::Store(_) => ApiError::internal(&error),
     }
 }

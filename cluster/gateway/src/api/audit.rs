@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
 use futures_util::future::join_all;
 use orama_protocol::audit::{AuditPage, PAGE_MAX, Witness, Witnesses};
 use schemars::JsonSchema;
@@ -10,12 +11,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{ApiError, access, request, store};
-use crate::agent::Agents;
-use crate::audit::{self, Order};
-use crate::registry::Node;
-use crate::state::State;
-use crate::turn;
+use super::{ApiError, request};
+use crate::clients::agents::Agents;
+use crate::controllers::audit::{AuditLog, Order};
+use crate::controllers::leader::Forwarders;
+use crate::registry::{Blocking as _, Node, Registry};
 
 /// Only these: others are secrets, or may become one.
 const FIELDS: [&str; 16] = [
@@ -58,12 +58,19 @@ pub fn summary(target: &str, body: &[u8]) -> String {
 }
 
 pub async fn begin(request: &HttpRequest, who: String, what: String) -> Result<Order, ApiError> {
-    let (state, peer) = (access::state(request)?, access::peer(request));
-    let from = match turn::caller_behind(&state, request.peer_addr()).await {
+    let peer = request::peer(request);
+    let from = match request::data::<Forwarders>(request)?.caller_behind(request.peer_addr()).await {
         Some(caller) => format!("{caller} through {peer}"),
         None => peer.to_string(),
     };
-    Order::begin(&state, who, from, what).await
+    Ok(request::data::<AuditLog>(request)?.begin(who, from, what).await?)
+}
+
+/// Logs the outcome of a command and returns it.
+pub async fn finish<T>(order: Order, outcome: Result<T, ApiError>) -> Result<T, ApiError> {
+    let error = outcome.as_ref().err();
+    order.end(error.map_or(StatusCode::OK, ApiError::status_code), error.map(ToString::to_string)).await;
+    outcome
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -74,9 +81,9 @@ pub struct PageQuery {
     after: Option<u32>,
 }
 
-pub async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
+pub async fn list(registry: web::Data<Registry>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     let PageQuery { after } = request::query(&request)?;
-    let entries = store(&state, move |State { registry, .. }| match after {
+    let entries = registry.store(move |registry| match after {
         Some(after) => registry.audit_after(after.into()),
         None => registry.audit_after(registry.audit_head()?.number.saturating_sub(PAGE_MAX as u64)),
     });
@@ -92,7 +99,8 @@ pub struct Challenge {
 }
 
 pub async fn witnesses(
-    state: web::Data<State>,
+    log: web::Data<AuditLog>,
+    registry: web::Data<Registry>,
     agents: web::Data<Agents>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
@@ -100,12 +108,10 @@ pub async fn witnesses(
     challenge
         .parse::<orama_mesh::PublicKey>()
         .map_err(|error| ApiError::bad_request(format!("challenge: {error}")))?;
-    let (nodes, admissions) =
-        store(&state, |state| Ok((audit::witnesses(state)?, state.registry.admissions()?))).await?;
+    let nodes = log.store(AuditLog::witnesses).await?;
+    let admissions = registry.store(Registry::admissions).await?;
     let ask = async |node: Node| Witness {
-        sealed: audit::tell(&state, &agents, &node, Some(challenge.clone()))
-            .await
-            .and_then(|said| said.sealed),
+        sealed: log.advance(&agents, &node, Some(challenge.clone())).await.and_then(|said| said.sealed),
         admission: admissions.of(&node.public_key),
         node_id: node.node_id,
         public_key: node.public_key,

@@ -9,16 +9,18 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::enroll::{Admission, EnrollResponse, PlaceAnswer};
 use orama_protocol::gateway::INVITE_ID_CHARS;
 use orama_protocol::recovery::{RecoveryHandout, RecoveryRequest};
+use orama_protocol::states::RecoveryState;
 use orama_protocol::{Redacted, empty_is_absent};
 use serde::Deserialize;
 use subtle::ConstantTimeEq;
 
-use super::{ApiError, access, audit, request, store};
-use crate::enrollment::attempt::{self, AttemptError};
-use crate::enrollment::code::well_formed_code;
-use crate::enrollment::socket as enrollment_socket;
-use crate::invite::Unusable;
-use crate::state::{State, now};
+use super::{ApiError, access, audit, request};
+use crate::clock::now;
+use crate::controllers::enrollment::attempt::{self, AttemptError};
+use crate::controllers::enrollment::code::well_formed_code;
+use crate::controllers::enrollment::{Enrollment, socket as enrollment_socket};
+use crate::registry::invite::Unusable;
+use crate::registry::{Blocking as _, Registry};
 use crate::token;
 
 /// When the operator is answered at the latest; the client gives up after 60 s.
@@ -47,26 +49,26 @@ struct BodyToken {
 
 pub async fn enroll(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    enrollment: web::Data<Enrollment>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let state = state.into_inner();
     let bytes = request::body(payload).await?;
     let invite = invite(&request, &bytes)?;
     let digest = token::digest(&invite);
     let asked = digest.clone();
-    if let Err(why) = store(&state, move |state| state.registry.check_invite(&asked, now())).await? {
-        return Err(unusable(&state, &request, why));
+    if let Err(why) = registry.store(move |registry| registry.check_invite(&asked, now())).await? {
+        return Err(unusable(&request, why));
     }
 
     let who = format!("invite {digest:.INVITE_ID_CHARS$}");
     let order = audit::begin(&request, who, audit::summary(request.path(), &bytes)).await?;
-    order.ends_in(carry_out(state, &request, digest, &bytes).await).await
+    audit::finish(order, carry_out(enrollment.into_inner(), &request, digest, &bytes).await).await
 }
 
 async fn carry_out(
-    state: Arc<State>,
+    enrollment: Arc<Enrollment>,
     request: &HttpRequest,
     digest: String,
     bytes: &[u8],
@@ -88,13 +90,13 @@ async fn carry_out(
         caller: request.peer_addr(),
     };
     // A task of its own: when the operator hangs up, what was begun is still brought to an end.
-    let task = actix_web::rt::spawn(attempt::run(Arc::clone(&state), asked));
+    let task = actix_web::rt::spawn(enrollment.enroll(asked));
     let enrolled = match tokio::time::timeout(OPERATOR_LIMIT, task).await {
         Ok(Ok(result)) => result.map_err(|error| refuse(&error))?,
-        Ok(Err(error)) => return Err(ApiError::internal(&error)),
+        Ok(Err(error)) => return Err(refuse(&error.into())),
         Err(_) => return Err(refuse(&AttemptError::TooSlow)),
     };
-    tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %access::peer(request), "registered");
+    tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %request::peer(request), "registered");
     Ok(HttpResponse::Ok().json(EnrollResponse {
         status: "enrolled".into(),
         node_id: enrolled.node_id,
@@ -106,49 +108,45 @@ async fn carry_out(
 /// too: a gateway that does not know this path would enroll without one.
 pub async fn recovery(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    enrollment: web::Data<Enrollment>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let state = state.into_inner();
     let digest = token::digest(&invite(&request, b"")?);
-    if let Some(handout) = state.recovery.show(&digest, std::time::Instant::now()) {
+    if let Some(handout) = enrollment.recovery_key(&digest) {
         return Ok(HttpResponse::Ok().json(handout));
     }
-    match store(&state, move |state| state.registry.check_invite(&digest, now())).await? {
+    match registry.store(move |registry| registry.check_invite(&digest, now())).await? {
         Ok(()) | Err(Unusable::Used | Unusable::Reserved) => {
-            let needed = store(&state, attempt::needs_recovery).await?;
-            let handout = RecoveryHandout { state: "none".into(), needed, ..Default::default() };
+            let needed = enrollment.store(Enrollment::needs_recovery).await?;
+            let handout =
+                RecoveryHandout { state: RecoveryState::NotRequested, needed, ..Default::default() };
             Ok(HttpResponse::Ok().json(handout))
         }
-        Err(why @ (Unusable::Unknown | Unusable::Expired)) => Err(unusable(&state, &request, why)),
+        Err(why @ (Unusable::Unknown | Unusable::Expired)) => Err(unusable(&request, why)),
     }
 }
 
 /// What the owner's wallet must sign before a node can be enrolled with this invite.
 pub async fn place(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    enrollment: web::Data<Enrollment>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let state = state.into_inner();
     let digest = token::digest(&invite(&request, b"")?);
-    let found = store(&state, move |state| {
-        let usable = state.registry.check_invite(&digest, now())?;
-        Ok(usable.map(|()| attempt::place(state, &digest)))
-    });
-    match found.await? {
-        Ok(place) => {
-            let place = place.map_err(|error| refuse(&error))?;
-            Ok(HttpResponse::Ok().json(PlaceAnswer { place }))
-        }
-        Err(why) => Err(unusable(&state, &request, why)),
+    let asked = digest.clone();
+    if let Err(why) = registry.store(move |registry| registry.check_invite(&asked, now())).await? {
+        return Err(unusable(&request, why));
     }
+    let place = enrollment.blocking(move |enrollment| enrollment.place(&digest)).await;
+    Ok(HttpResponse::Ok().json(PlaceAnswer { place: place.map_err(|error| refuse(&error))? }))
 }
 
-fn unusable(state: &State, request: &HttpRequest, why: Unusable) -> ApiError {
+fn unusable(request: &HttpRequest, why: Unusable) -> ApiError {
     let error = access::unauthorized(why.to_string());
     match why {
-        Unusable::Unknown => access::wrong_credential(state, request, error),
+        Unusable::Unknown => access::wrong_credential(request, error),
         Unusable::Used | Unusable::Expired | Unusable::Reserved => error,
     }
 }
@@ -206,13 +204,13 @@ fn refuse(error: &AttemptError) -> ApiError {
 }
 
 pub async fn socket(
-    state: web::Data<State>,
+    enrollment: web::Data<Enrollment>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let peer = request.peer_addr().ok_or_else(|| ApiError::bad_request("this connection has no address"))?;
     let (response, session, messages) = actix_ws::handle(&request, payload)
         .map_err(|error| ApiError::bad_request(format!("this path takes a WebSocket: {error}")))?;
-    actix_web::rt::spawn(enrollment_socket::serve(state.into_inner(), peer, session, messages));
+    actix_web::rt::spawn(enrollment_socket::serve(enrollment.into_inner(), peer, session, messages));
     Ok(response)
 }

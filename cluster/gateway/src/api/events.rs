@@ -14,11 +14,11 @@ use orama_protocol::troubles::{self, Troubles};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, Semaphore};
 
-use super::request::NoQuery;
-use super::{ApiError, access, fleet, store};
-use crate::agent::Agents;
-use crate::registry::Operator;
-use crate::state::State;
+use super::request::{NoQuery, data};
+use super::{ApiError, access};
+use crate::clients::agents::Agents;
+use crate::controllers::fleet::Fleet;
+use crate::registry::{Blocking as _, Operator, Registry};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// An eighth of the connections: watchers never keep out who gives an order.
@@ -36,12 +36,12 @@ impl Default for Watchers {
 }
 
 impl Watchers {
-    async fn report(&self, state: &Arc<State>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
+    async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
         let mut last = self.last.lock().await;
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY) {
             return Ok(Arc::clone(report));
         }
-        let report = Arc::new(fleet::read(state, agents).await?);
+        let report = Arc::new(fleet.report(agents).await?);
         *last = Some((Instant::now(), Arc::clone(&report)));
         Ok(report)
     }
@@ -70,7 +70,7 @@ pub fn follow(
             let operator = access::identify(&request, credential(&request)).await.ok()?;
             let (watchers, agents) =
                 (request.app_data::<web::Data<Watchers>>()?, request.app_data::<web::Data<Agents>>()?);
-            let report = watchers.report(&access::state(&request).ok()?, agents).await.ok()?;
+            let report = watchers.report(data::<Fleet>(&request).ok()?, agents).await.ok()?;
             // A comment when nothing happened: both ends see that the other is there.
             let text = tell(&operator, &report).await? + ":\n\n";
             Some((text, (request, tell, place, LOOK_EVERY)))
@@ -83,10 +83,10 @@ pub fn follow(
 /// Begins with the verdict and the troubles that there are; `Last-Event-ID` brings the entries of the audit log that were missed.
 pub async fn of_fleet(
     _: NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let head = store(&state, |state| state.registry.audit_head()).await?.number;
+    let head = registry.store(|registry| registry.audit_head()).await?.number;
     let last = request.headers().get("Last-Event-ID").and_then(|id| id.to_str().ok()?.parse().ok());
     let (mut after, mut said, mut known) = (last.unwrap_or(head).min(head), String::new(), Troubles::new());
     follow(request, access::bearer, async move |_, report| {
@@ -110,7 +110,7 @@ pub async fn of_fleet(
             );
         }
         known = there;
-        for entry in store(&state, move |state| state.registry.audit_after(after)).await.ok()? {
+        for entry in registry.store(move |registry| registry.audit_after(after)).await.ok()? {
             after = entry.number;
             text += &format!("id: {after}\n{}", event("audit", &json!(entry)));
         }

@@ -4,16 +4,17 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 
-use super::{ApiError, request, store};
-use crate::invite::{LIFETIME_SECONDS, Unusable};
-use crate::state::{State, now, rfc3339};
+use super::{ApiError, request};
+use crate::clock::{now, rfc3339};
+use crate::registry::invite::{LIFETIME_SECONDS, Unusable};
+use crate::registry::{Blocking as _, Registry};
 use crate::token;
 
 const CREATED_BY_LIMIT_CHARS: usize = 64;
 
 pub async fn create(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked: InviteRequest = request::json(&request::body(payload).await?)?;
@@ -29,29 +30,28 @@ pub async fn create(
             format!("created_by is longer than {CREATED_BY_LIMIT_CHARS} characters or not printable");
         return Err(ApiError::bad_request(message));
     }
-    super::backup::refuse_while_behind(&state).await?;
+    super::backup::refuse_while_behind(&registry).await?;
     let token = token::generate().map_err(|error| ApiError::internal(&error))?;
     let digest = token::digest(&token);
     let now = now();
     let expires_at = now.saturating_add_unsigned(asked.expiry_seconds);
-    store(&state, move |state| state.registry.add_invite(&digest, &asked.created_by, expires_at, now))
-        .await?;
+    registry.store(move |registry| registry.add_invite(&digest, &asked.created_by, expires_at, now)).await?;
     Ok(HttpResponse::Ok().json(InviteResponse { token, expires: rfc3339(expires_at) }))
 }
 
-pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
-    let invites = store(&state, |state| state.registry.open_invites(now())).await?;
+pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
+    let invites = registry.store(|registry| registry.open_invites(now())).await?;
     Ok(HttpResponse::Ok().json(InviteList { invites }))
 }
 
 pub async fn withdraw(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let WithdrawnInvite { id } = request::json(&request::body(payload).await?)?;
     let asked = id.clone();
-    store(&state, move |state| state.registry.withdraw_invite(&asked, now())).await?.map_err(|why| {
+    registry.store(move |registry| registry.withdraw_invite(&asked, now())).await?.map_err(|why| {
         let status = if why == Unusable::Unknown { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
         ApiError::new(status, why.to_string())
     })?;

@@ -2,12 +2,14 @@
 
 use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{FleetReport, NodeReport};
+use orama_protocol::states::{Keeper, NodePhase, NodeRole};
 use orama_protocol::troubles::{self, Kind};
 
+use super::ApiError;
 use super::request::NoQuery;
-use super::{ApiError, fleet};
-use crate::agent::Agents;
-use crate::state::State;
+use crate::clients::agents::Agents;
+use crate::controllers::counters::Counters;
+use crate::controllers::fleet::Fleet;
 
 /// Name, help, and the value where it is known.
 type Gauge = (&'static str, &'static str, fn(&NodeReport) -> Option<f64>);
@@ -21,24 +23,26 @@ const OF_NODES: [Gauge; 6] = [
     }),
     ("node_disk_used_ratio", "Of its data volume.", |node| Some(f64::from(node.disk_percent?) / 100.0)),
     ("node_spare_guardians", "Guardians that answer beyond those that its key needs.", |node| {
-        let key = node.custody.as_ref().filter(|key| key.keeper == "guardians")?;
+        let key = node.custody.as_ref().filter(|key| key.keeper == Keeper::Guardians)?;
         Some(f64::from(key.reachable) - f64::from(key.k))
     }),
 ];
 
 pub async fn of_fleet(
     _: NoQuery,
-    state: web::Data<State>,
+    fleet: web::Data<Fleet>,
+    counters: web::Data<Counters>,
     agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
-    let report = fleet::read(&state, &agents).await?;
+    let report = fleet.report(&agents).await?;
     Ok(HttpResponse::Ok()
         .content_type("text/plain; version=0.0.4; charset=utf-8")
-        .body(render(&report) + &state.counters.render()))
+        .body(render(&report) + &counters.render()))
 }
 
 fn render(report: &FleetReport) -> String {
-    let nodes = || report.nodes.iter().filter(|node| node.role == "agent" && node.phase != "failed");
+    let nodes =
+        || report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.phase != NodePhase::Failed);
     let of_nodes = OF_NODES.map(|(name, help, value)| {
         family(name, help, "node", nodes().filter_map(|node| Some((&*node.node_id, value(node)?))))
     });
@@ -93,7 +97,7 @@ mod tests {
                     .trim_end_matches("[5m])")
             })
             .collect();
-        let text = text + &crate::counters::Counters::default().render();
+        let text = text + &Counters::default().render();
         let served: Vec<_> =
             text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
         assert_eq!(asked, served);

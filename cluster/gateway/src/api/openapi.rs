@@ -1,19 +1,14 @@
 //! `GET /v1/openapi.json`: OpenAPI 3.1, from the table of routes and the types that parse the requests.
 
-use std::sync::LazyLock;
-
-use actix_web::HttpResponse;
 use orama_protocol::gateway::Problem;
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use super::request::NoQuery;
 use super::{Access, PUBLIC_ROUTES, Route};
 
-pub async fn show(_: NoQuery) -> HttpResponse {
-    static TEXT: LazyLock<String> = LazyLock::new(|| description().to_string());
-    HttpResponse::Ok().content_type("application/json").body(TEXT.as_str())
+pub fn text() -> String {
+    description().to_string()
 }
 
 fn description() -> Value {

@@ -4,16 +4,16 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::{KeyList, KeyRequest, KeyResponse, WithdrawnKey};
 
-use super::{ApiError, access, request, store};
-use crate::registry::{KeyRefused, Operator};
-use crate::state::{State, now};
+use super::{ApiError, access, request};
+use crate::clock::now;
+use crate::registry::{Blocking as _, KeyRefused, Operator, Registry};
 use crate::token;
 
 const NAME_LIMIT_CHARS: usize = 32;
 
 pub async fn create(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
@@ -22,8 +22,8 @@ pub async fn create(
     let key = token::generate().map_err(|error| ApiError::internal(&error))?;
     let (digest, made_by) = (token::digest(&key), access::operator(&request));
     let operator = Operator { name: name.clone(), role };
-    let add = move |state: &State| state.registry.add_operator_key(&digest, &operator, &made_by, now());
-    store(&state, add).await?.map_err(refused)?;
+    let add = move |registry: &Registry| registry.add_operator_key(&digest, &operator, &made_by, now());
+    registry.store(add).await?.map_err(refused)?;
     Ok(HttpResponse::Ok().json(KeyResponse { name, role, key }))
 }
 
@@ -37,19 +37,19 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-pub async fn list(_: request::NoQuery, state: web::Data<State>) -> Result<HttpResponse, ApiError> {
-    let keys = store(&state, |state| state.registry.operator_keys()).await?;
+pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
+    let keys = registry.store(|registry| registry.operator_keys()).await?;
     Ok(HttpResponse::Ok().json(KeyList { keys }))
 }
 
 pub async fn withdraw(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let WithdrawnKey { name } = request::json(&request::body(payload).await?)?;
     let asked = name.clone();
-    store(&state, move |state| state.registry.withdraw_operator_key(&asked)).await?.map_err(refused)?;
+    registry.store(move |registry| registry.withdraw_operator_key(&asked)).await?.map_err(refused)?;
     Ok(HttpResponse::Ok().json(WithdrawnKey { name }))
 }
 

@@ -15,10 +15,15 @@ use orama_wallet::{SignIn, open_between, seal_between};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::{ApiError, access, alarms, audit, dismissal, events, fleet, node, request, store};
-use crate::agent::Agents;
-use crate::audit::Order;
-use crate::state::{State, now};
+use super::{ApiError, access, alarms, audit, events, lookup, request};
+use crate::clients::agents::Agents;
+use crate::clock::now;
+use crate::controllers::alarms::Alarms;
+use crate::controllers::audit::Order;
+use crate::controllers::certificates::Identity;
+use crate::controllers::fleet::Fleet;
+use crate::controllers::membership::Membership;
+use crate::registry::Registry;
 
 const COOKIE: &str = "__Host-orama=";
 /// As long as a wallet's sign-in.
@@ -81,8 +86,7 @@ fn credential(request: &HttpRequest) -> Option<Redacted> {
         cookies.split("; ").find_map(|cookie| cookie.strip_prefix(COOKIE))?.split_once('.')?;
     until.parse::<i64>().ok().filter(|until| now() < *until)?;
     let opened =
-        open_between(&access::state(request).ok()?.certificate.get()?.cookie_key, until.as_bytes(), sealed)
-            .ok()?;
+        open_between(&request::data::<Identity>(request).ok()?.cookie_key, until.as_bytes(), sealed).ok()?;
     Some(Redacted::new(str::from_utf8(&opened).ok()?.to_owned()))
 }
 
@@ -124,12 +128,12 @@ impl Form {
     }
 }
 
-async fn show(state: web::Data<State>, agents: web::Data<Agents>, request: HttpRequest) -> Answer {
+async fn show(fleet: web::Data<Fleet>, agents: web::Data<Agents>, request: HttpRequest) -> Answer {
     if credential(&request).is_none() {
         return Ok(page(StatusCode::OK, view::sign_in("")));
     }
     let operator = operator(&request).await?;
-    Ok(page(StatusCode::OK, view::home(&operator, &fleet::read(&state, &agents).await?)))
+    Ok(page(StatusCode::OK, view::home(&operator, &fleet.report(&agents).await.map_err(ApiError::from)?)))
 }
 
 async fn live(request: HttpRequest) -> Result<HttpResponse, ApiError> {
@@ -140,11 +144,14 @@ async fn live(request: HttpRequest) -> Result<HttpResponse, ApiError> {
 }
 
 /// What a wallet signs to sign in; the credential is complete with the signature behind it.
-async fn statement(state: web::Data<State>, wallet: web::Path<String>) -> Result<HttpResponse, ApiError> {
+async fn statement(
+    identity: web::Data<Identity>,
+    wallet: web::Path<String>,
+) -> Result<HttpResponse, ApiError> {
     let asked = || {
         SignIn::new(
             wallet.parse().ok()?,
-            state.certificate.get()?.sha256,
+            identity.sha256,
             UtcSeconds::from_unix_seconds(now().try_into().ok()?)?,
         )
         .ok()
@@ -153,14 +160,11 @@ async fn statement(state: web::Data<State>, wallet: web::Path<String>) -> Result
     Ok(HttpResponse::Ok().json(json!({ "text": sign_in.to_string(), "credential": sign_in.credential(&"") })))
 }
 
-async fn sign_in(state: web::Data<State>, request: HttpRequest, payload: web::Payload) -> Answer {
+async fn sign_in(identity: web::Data<Identity>, request: HttpRequest, payload: web::Payload) -> Answer {
     let key = Redacted::new(Form::read(&request, payload).await?.get("key").unwrap_or_default());
     access::identify(&request, Some(key.clone())).await?;
     let until = (now() + SESSION_SECONDS).to_string();
-    let sealed = state
-        .certificate
-        .get()
-        .and_then(|shown| seal_between(&shown.cookie_key, until.as_bytes(), key.expose().as_bytes()).ok());
+    let sealed = seal_between(&identity.cookie_key, until.as_bytes(), key.expose().as_bytes()).ok();
     let sealed =
         sealed.ok_or_else(|| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "cannot seal a cookie"))?;
     Ok(home(&format!("{until}.{sealed}"), SESSION_SECONDS))
@@ -184,25 +188,34 @@ async fn admit(
 }
 
 async fn approve(
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    alarms: web::Data<Alarms>,
     node: web::Path<String>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Answer {
     let form = Form::read(&request, payload).await?;
     let (order, asked) = admit("/v1/node/approve", &request, node.into_inner(), &form).await?;
-    Ok(page(StatusCode::OK, view::decision(&order.ends_in(alarms::approved(state, asked).await).await?)))
+    let decision = alarms::approved(&registry, &alarms, asked).await;
+    Ok(page(StatusCode::OK, view::decision(&audit::finish(order, decision).await?)))
 }
 
-async fn ask_to_revoke(state: web::Data<State>, node_id: web::Path<String>, request: HttpRequest) -> Answer {
+async fn ask_to_revoke(
+    registry: web::Data<Registry>,
+    membership: web::Data<Membership>,
+    node_id: web::Path<String>,
+    request: HttpRequest,
+) -> Answer {
     operator(&request).await?;
-    let node = node::find_former(&state, node_id.clone()).await?;
-    let statement = store(&state, move |state| dismissal::statement(&state.registry, &node)).await?;
-    Ok(page(StatusCode::OK, view::revoke(&node_id, statement.map(|(text, _)| text.to_string()))))
+    let node = lookup::find_former(&registry, node_id.clone()).await?;
+    let statement = membership.dismissal_text(&node).await.map_err(ApiError::from)?;
+    Ok(page(StatusCode::OK, view::revoke(&node_id, statement)))
 }
 
 async fn revoke(
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    membership: web::Data<Membership>,
+    alarms: web::Data<Alarms>,
     node: web::Path<String>,
     request: HttpRequest,
     payload: web::Payload,
@@ -212,5 +225,6 @@ async fn revoke(
         return Err(ApiError::bad_request(format!("nothing was revoked: you did not type {node}")).into());
     }
     let (order, asked) = admit("/v1/node/revoke", &request, node.into_inner(), &form).await?;
-    Ok(page(StatusCode::OK, view::decision(&order.ends_in(alarms::revoked(state, asked).await).await?)))
+    let decision = alarms::revoked(&registry, &membership, &alarms, asked).await;
+    Ok(page(StatusCode::OK, view::decision(&audit::finish(order, decision).await?)))
 }

@@ -1,6 +1,7 @@
 //! Reading bodies and query strings, bounded and with errors that name the field.
 
 use std::future::{Ready, ready};
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use actix_web::dev::Payload;
@@ -55,6 +56,18 @@ pub fn query<T: DeserializeOwned>(request: &HttpRequest) -> Result<T, ApiError> 
     web::Query::<T>::from_query(request.query_string())
         .map(web::Query::into_inner)
         .map_err(|error| ApiError::bad_request(format!("the query string is not understood: {error}")))
+}
+
+/// The address of the connection. Forwarding headers are not believed: nothing trusted stands in front.
+pub fn peer(request: &HttpRequest) -> IpAddr {
+    request.peer_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |address| address.ip())
+}
+
+/// A controller, for code that has only the request.
+pub fn data<T: 'static>(request: &HttpRequest) -> Result<&web::Data<T>, ApiError> {
+    request.app_data().ok_or_else(|| {
+        ApiError::internal(&std::io::Error::other(format!("{} is not wired", std::any::type_name::<T>())))
+    })
 }
 
 /// For handlers whose path takes no query string: one that is there would be ignored, and its sender would not know.

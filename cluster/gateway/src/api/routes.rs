@@ -16,8 +16,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::node::{LogsQuery, NodeQuery, RefusalsQuery};
 use super::{
-    Access, adopt, alarm_targets, alarms, audit, backup, certificate, dismissal, enroll, events, fleet,
-    invite, label, leave, metrics, node, openapi, operator, secret, sign_in, update,
+    Access, adopt, alarm_targets, alarms, audit, backup, certificate, description, dismissal, enroll, events,
+    fleet, invite, label, leave, metrics, node, operator, secret, sign_in, update,
 };
 
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -28,7 +28,7 @@ pub struct Route {
     pub method: &'static str,
     pub path: &'static str,
     pub access: Access,
-    pub(super) about: &'static str,
+    pub about: &'static str,
     pub(super) handler: fn() -> actix_web::Route,
     /// At most one each.
     pub(super) query: &'static [Describe],
@@ -157,5 +157,5 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Pause or resume updates, or one release
     POST "/v1/fleet/update", OPERATE, update::rollout(update::RolloutRequest) -> [RolloutReport];
     /// This description
-    GET "/v1/openapi.json", Access::Anyone, openapi::show() -> [Object];
+    GET "/v1/openapi.json", Access::Anyone, description::show() -> [Object];
 };

@@ -7,15 +7,15 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::{SecretRequest, ServiceSecret};
 
 use super::operator::check_name;
-use super::{ApiError, request, store};
-use crate::state::State;
+use super::{ApiError, request};
+use crate::registry::{Blocking as _, Registry};
 
 /// Whoever has one of these leads the cluster, and no command takes it back.
 const KEPT: [&str; 3] = ["gateway", "registry", "operator"];
 
 pub async fn show(
     _: request::NoQuery,
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let SecretRequest { service } = request::json(&request::body(payload).await?)?;
@@ -26,7 +26,7 @@ pub async fn show(
             format!("the secret of {service} stays on the nodes"),
         ));
     }
-    let cluster = store(&state, |state| state.registry.cluster_secret()).await?;
+    let cluster = registry.store(|registry| registry.cluster_secret()).await?;
     let secret = Common::new(cluster.expose(), Vec::new()).secret_of(&service);
     Ok(HttpResponse::Ok().json(ServiceSecret { secret: Redacted::new(secret.to_string()) }))
 }

@@ -1,4 +1,4 @@
-//! Orders for OS updates: of one node, passed on to its agent, `apply` past the guard; or for the rollout to all.
+//! Orders for OS updates: of one node, passed on to its agent, `apply` after the safety check; or for the rollout to all.
 
 use std::time::Duration;
 
@@ -7,40 +7,45 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::NodeUpdateRequest;
 use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
 
-use super::node::{NodeQuery, failed, find, go_down, pass};
-use super::{ApiError, request, store};
-use crate::agent::{Agents, Ask};
-use crate::registry::Node;
-use crate::state::State;
-use crate::{backup, look, rollout};
+use super::lookup::find;
+use super::node::{NodeQuery, pass};
+use super::{ApiError, request};
+use crate::clients::agents::{Agents, Ask};
+use crate::clients::status;
+use crate::controllers::backup::Backups;
+use crate::controllers::rollout::Rollouts;
+use crate::registry::{Blocking as _, Node, Registry};
 
 /// How long a node may take to say what it has ready.
 const LOOK_LIMIT: Duration = Duration::from_secs(3);
 
 pub async fn order(
-    state: web::Data<State>,
+    registry: web::Data<Registry>,
+    backups: web::Data<Backups>,
+    rollouts: web::Data<Rollouts>,
     agents: web::Data<Agents>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked: NodeQuery = request::query(&request)?;
     let NodeUpdateRequest { mut request, force } = request::json(&request::body(payload).await?)?;
-    let node = find(&state, asked.node_id, asked.wg_ip).await?;
+    let node = find(&registry, asked.node_id, asked.wg_ip).await?;
     let ask = |request: &UpdateRequest| {
         let body = serde_json::to_vec(request).map_err(|error| ApiError::internal(&error))?;
         Ok::<_, ApiError>(Ask::Post("/v1/agent/update", body.into()))
     };
     let reply = match request.order {
         UpdateOrder::Apply => {
-            let release = ready(&state, &agents, &node, force).await?;
+            let release = ready(&rollouts, &agents, &node, force).await?;
             request.version = request.version.or_else(|| Some(release.as_ref()?.version.clone()));
             if let Some(release) = release.clone() {
                 // Force is the way out when the update is what mends the backup.
-                store(&state, move |state| backup::before(state, &release))
+                backups
+                    .store(move |backups| backups.before_update(&release))
                     .await
                     .or_else(|error| force.then_some(()).ok_or(error))?;
             }
-            go_down(&state, &agents, &node, ask(&request)?, force, release).await?
+            rollouts.take_down(&agents, &node, ask(&request)?, force, release).await?
         }
         UpdateOrder::Check | UpdateOrder::Pause | UpdateOrder::Resume => {
             agents.ask(&node, ask(&request)?, None).await
@@ -59,28 +64,27 @@ pub async fn order(
 
 /// The release that the node would boot. 409 when nobody gets it, unless it is forced; 502 when the node does not say.
 async fn ready(
-    state: &web::Data<State>,
+    rollouts: &web::Data<Rollouts>,
     agents: &Agents,
     node: &Node,
     force: bool,
 ) -> Result<Option<Release>, ApiError> {
     // It may have a newer one since it was looked at, and a gateway that has just started knows nothing.
-    let looked = look::agent(agents, node, LOOK_LIMIT).await;
-    state.rollout.see(&node.node_id, looked.as_ref().ok());
+    let looked = status::agent(agents, node, LOOK_LIMIT).await;
+    rollouts.see(&node.node_id, looked.as_ref().ok());
     if let Err(why) = looked {
         let what = format!("cannot find out which release is ready: {why}");
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, what));
     }
-    let release = state.rollout.ready(&node.node_id);
-    if let Some(release) = release.as_ref().filter(|_| !force) {
-        let state = state.clone().into_inner();
-        if let Some(why) = rollout::stopped(&state, release).await.map_err(|why| failed(&why))? {
-            let version = &release.version;
-            let what = format!(
-                "release {version} is stopped: {why}; `orama node update --allow {version}` goes on with it; or force it"
-            );
-            return Err(ApiError::new(StatusCode::CONFLICT, what));
-        }
+    let release = rollouts.ready(&node.node_id);
+    if let Some(release) = release.as_ref().filter(|_| !force)
+        && let Some(why) = rollouts.stopped(release).await?
+    {
+        let version = &release.version;
+        let what = format!(
+            "release {version} is stopped: {why}; `orama node update --allow {version}` goes on with it; or force it"
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, what));
     }
     Ok(release)
 }
@@ -96,7 +100,7 @@ pub struct RolloutRequest {
 /// Pauses the reboots of all nodes or ends the pause; with a version it stops that release or goes on with it.
 pub async fn rollout(
     _: request::NoQuery,
-    state: web::Data<State>,
+    rollouts: web::Data<Rollouts>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let RolloutRequest { order, version } = request::json(&request::body(payload).await?)?;
@@ -108,16 +112,15 @@ pub async fn rollout(
             return Err(ApiError::bad_request(what));
         }
     };
-    let state = state.into_inner();
-    if state.mesh.is_none() {
+    if !rollouts.is_enabled() {
         let what = "this gateway reboots no nodes: it has no [mesh]";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what));
     }
     let one = version.clone();
-    let done = store(&state, move |state| match one {
-        Some(version) if paused => rollout::stop(state, &version),
-        Some(version) => rollout::allow(state, &version),
-        None => rollout::pause(state, paused).map(|()| true),
+    let done = rollouts.store(move |rollouts| match one {
+        Some(version) if paused => rollouts.stop(&version),
+        Some(version) => rollouts.allow(&version),
+        None => rollouts.pause(paused).map(|()| true),
     });
     if !done.await? {
         let version = version.unwrap_or_default();
@@ -129,5 +132,5 @@ pub async fn rollout(
         return Err(ApiError::new(StatusCode::NOT_FOUND, what));
     }
     tracing::info!(%order, version, "an operator decided about the nodes' updates");
-    Ok(HttpResponse::Ok().json(state.rollout.report()))
+    Ok(HttpResponse::Ok().json(rollouts.report()))
 }

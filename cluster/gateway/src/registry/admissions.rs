@@ -1,4 +1,4 @@
-//! The owner's word for each node, where the cluster's nodes want it. Rows are what nodes check, not what they believe.
+//! The owner's signed admissions and dismissals. Nodes verify these signatures; they do not trust the rows.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,14 @@ use orama_protocol::enroll::Admission;
 use orama_protocol::peers::{Dismissal, PEERS_MAX};
 
 use super::{Cells, Node, Registry};
-use crate::store::{SqlError, Statement};
+use crate::authority::Authority;
+use crate::clients::sql::{SqlError, Statement};
+use crate::config::ControlPlane;
 
 /// Of all nodes, and of hosts that have one.
 #[derive(Clone, Debug, Default)]
 pub struct Admissions {
-    /// WireGuard key of the cluster's first node. None: no word of the owner is wanted.
+    /// WireGuard key of the cluster's first node. [`Registry::authority`] says whether signatures are required.
     pub cluster: Option<String>,
     signatures: BTreeMap<String, String>,
 }
@@ -28,6 +30,11 @@ impl Admissions {
 }
 
 impl Registry {
+    pub fn authority(&self, control_plane: ControlPlane) -> Result<Authority, SqlError> {
+        let wallet = self.owner(None)?.map(|key| key.address());
+        Ok(Authority::new(control_plane, self.setting("cluster")?, wallet))
+    }
+
     pub fn admissions(&self) -> Result<Admissions, SqlError> {
         let cluster = self.setting("cluster")?;
         let rows = self.query("SELECT public_key, signature FROM admissions", vec![])?;

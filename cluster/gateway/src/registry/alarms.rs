@@ -7,7 +7,7 @@ use orama_protocol::gateway::AlarmForm;
 use orama_protocol::troubles::{Kind, Troubles};
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// More would be a mistake, and each costs time.
 const TARGETS_MAX: i64 = 10;
@@ -29,7 +29,7 @@ impl Registry {
             let mut cells = Cells::new(row);
             let (name, form) = (cells.text()?, cells.text()?);
             let form = AlarmForm::ALL.into_iter().find(|known| known.name() == form);
-            let form = form.ok_or_else(|| SqlError::Failed(format!("{name} takes no form that is known")))?;
+            let form = form.ok_or_else(|| SqlError::Failed(format!("{name} has an unknown format")))?;
             Ok(AlarmTarget { url: self.reveal(&url_of(&name), cells.text()?)?, name, form })
         };
         let skipped = |error: &SqlError| tracing::error!(%error, "an alarm target is skipped: add it again");

@@ -3,7 +3,7 @@
 use orama_protocol::audit::{Entry, Head, PAGE_MAX};
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Value};
+use crate::clients::sql::{SqlError, Value};
 
 /// Each one that fails was beaten by another gateway on the same store.
 const TRIES: usize = 20;

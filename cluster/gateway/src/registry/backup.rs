@@ -3,8 +3,9 @@
 use orama_protocol::Redacted;
 use orama_protocol::backup::{Backup, Cell, Dump};
 
+use super::schema::MIGRATIONS;
 use super::{Cells, Registry};
-use crate::store::{MIGRATIONS, SqlError, Statement, Value};
+use crate::clients::sql::{SqlError, Statement, Value};
 
 macro_rules! tables {
     ($($name:ident $places:literal,)+) => {
@@ -39,9 +40,9 @@ const TABLES: &[(&str, &str, &str)] = tables! {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("this registry knows nodes: a backup goes only into one that has lost them")]
+    #[error("cannot restore: this registry knows nodes, and a backup is restored only into an empty one")]
     InUse,
-    #[error("the backup is of a gateway with another certificate, or of another version")]
+    #[error("cannot restore: the backup is from a gateway with another certificate or schema version")]
     Foreign,
     #[error(transparent)]
     Store(#[from] SqlError),

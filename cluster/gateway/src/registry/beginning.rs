@@ -4,7 +4,7 @@ use orama_protocol::Redacted;
 use orama_protocol::peers::PEERS_MAX;
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// What it is called where it is sealed.
 pub(super) const SECRET: &str = "the cluster's secret";

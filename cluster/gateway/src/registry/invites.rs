@@ -2,10 +2,10 @@
 
 use orama_protocol::gateway::{INVITE_ID_CHARS, Invite as Shown};
 
+use super::invite::{Invite, RESERVATION_SECONDS, Unusable};
 use super::{Cells, Registry};
-use crate::invite::{Invite, RESERVATION_SECONDS, Unusable};
-use crate::state::rfc3339;
-use crate::store::{SqlError, Value};
+use crate::clients::sql::{SqlError, Value};
+use crate::clock::rfc3339;
 
 /// Invites are forgotten this long after they expired, seconds; until then their holder is told what happened.
 const FORGET_AFTER_SECONDS: i64 = 90 * 24 * 3600;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use orama_protocol::gateway::{NodeLabels, NodeName};
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Value};
+use crate::clients::sql::{SqlError, Value};
 
 impl Registry {
     /// By node id.

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use orama_protocol::peers::{CustodyStatus, PEERS_MAX};
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// A node or host that is on its way out of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +42,11 @@ impl Registry {
     pub fn peers_revision(&self) -> Result<u64, SqlError> {
         let rows = self.query("SELECT revision FROM peers_revision", vec![])?;
         let row = rows.into_iter().next();
-        let row = row.ok_or_else(|| SqlError::Failed("the revision of the list of peers is gone".into()))?;
+        let row = row.ok_or_else(|| {
+            SqlError::Failed("cannot read the peer list revision: the row is missing".into())
+        })?;
         u64::try_from(Cells::new(row).integer()?)
-            .map_err(|_| SqlError::Failed("the revision of the list of peers is negative".into()))
+            .map_err(|_| SqlError::Failed("cannot read the peer list revision: it is negative".into()))
     }
 
     /// Where nodes find this host stands in their lists: another endpoint makes a new revision.
@@ -131,8 +133,9 @@ impl Registry {
             let mut cells = Cells::new(row);
             let node_id = cells.text()?;
             let since = cells.integer()?;
-            let revision = u64::try_from(cells.integer()?)
-                .map_err(|_| SqlError::Failed(format!("{node_id} leaves from a negative revision on")))?;
+            let revision = u64::try_from(cells.integer()?).map_err(|_| {
+                SqlError::Failed(format!("cannot read the leave of {node_id}: negative revision"))
+            })?;
             let how = match cells.integer()? {
                 0 => Leave::Orderly,
                 1 => Leave::Forced,
@@ -172,7 +175,7 @@ impl Registry {
     /// Addresses whose guardians left after this time.
     pub fn former_guardians(&self, after: i64) -> Result<Vec<Ipv4Addr>, SqlError> {
         let rows = self.query("SELECT wg_ip FROM former_guardians WHERE left_at > ?", vec![after.into()])?;
-        let bad = || SqlError::Failed("the address of a former guardian is none".into());
+        let bad = || SqlError::Failed("cannot read a former guardian: invalid address".into());
         rows.into_iter().map(|row| Cells::new(row).text()?.parse().map_err(|_| bad())).collect()
     }
 
@@ -186,7 +189,7 @@ impl Registry {
     /// Keeps what a node told of its key, for the time when it is locked and tells nothing.
     pub fn see_custody(&self, node_id: &str, custody: &CustodyStatus, now: i64) -> Result<(), SqlError> {
         let text = serde_json::to_string(custody)
-            .map_err(|error| SqlError::Failed(format!("the custody of {node_id} is no JSON: {error}")))?;
+            .map_err(|error| SqlError::Failed(format!("cannot encode the custody of {node_id}: {error}")))?;
         self.execute(
             "INSERT INTO custody_seen (node_id, seen_at, custody)
              SELECT node_id, ?, ? FROM wireguard_peers WHERE node_id = ?

@@ -2,66 +2,14 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use orama_protocol::Redacted;
-
 use super::{Cells, Registry, beginning};
-use crate::store::{SqlError, Statement, Value};
+use crate::clients::sql::{SqlError, Statement, Value};
+use crate::node::{Node, Role};
 
 /// Failed enrollments that are kept for the report, newest first.
 const FAILURES_KEPT: i64 = 20;
 /// Longest detail or reason kept, characters: it comes from a node.
 const DETAIL_LIMIT_CHARS: usize = 300;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// An enrolled OramaOS node: it has an agent and a token.
-    Agent,
-    /// A host that exists without enrollment.
-    Peer,
-}
-
-#[derive(Clone, Debug)]
-pub struct Node {
-    pub node_id: String,
-    pub wg_ip: Ipv4Addr,
-    pub public_key: String,
-    pub public_ip: Ipv4Addr,
-    pub wg_port: u16,
-    pub agent_token: Option<Redacted>,
-    pub confirmed_at: Option<i64>,
-    pub guardian: bool,
-    pub role: Role,
-    /// `enrolling` until the volume is made, then `enrolled`; `peer` for a host without agent.
-    pub phase: String,
-    pub detail: String,
-}
-
-impl Node {
-    /// Whether others' shares may be stored there. Nothing is stored with a node that may yet fail to enroll.
-    pub fn keeps_shares(&self) -> bool {
-        self.guardian && (self.role == Role::Peer || self.confirmed_at.is_some())
-    }
-}
-
-#[cfg(test)]
-impl Node {
-    /// An enrolled node at 10.0.0.`last`.
-    pub fn example(last: u8) -> Self {
-        Self {
-            node_id: format!("node-10.0.0.{last}"),
-            wg_ip: Ipv4Addr::new(10, 0, 0, last),
-            public_key: format!("key {last}"),
-            public_ip: Ipv4Addr::new(192, 0, 2, last),
-            wg_port: 51820,
-            agent_token: None,
-            confirmed_at: Some(1),
-            guardian: true,
-            role: Role::Agent,
-            phase: String::new(),
-            detail: String::new(),
-        }
-    }
-}
 
 /// How a caller names a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

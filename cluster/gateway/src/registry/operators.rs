@@ -4,8 +4,8 @@
 use orama_protocol::gateway::{OperatorKey, OperatorRole, OperatorWallet};
 
 use super::{Cells, Registry};
-use crate::state::rfc3339;
-use crate::store::{SqlError, Value};
+use crate::clients::sql::{SqlError, Value};
+use crate::clock::rfc3339;
 use crate::token::same_digest;
 
 /// Name of the key that every gateway begins with.
@@ -23,13 +23,13 @@ pub struct Operator {
 /// Why a key was not made or not withdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyRefused {
-    #[error("there is a key of this name")]
+    #[error("a key with this name already exists")]
     Taken,
-    #[error("there are {KEYS_MAX} keys: withdraw some that nobody needs")]
+    #[error("there are {KEYS_MAX} keys: withdraw unused ones")]
     TooMany,
-    #[error("there is no key of this name")]
+    #[error("there is no key with this name")]
     Unknown,
-    #[error("it is the last key that may do everything: make another one first")]
+    #[error("cannot withdraw the last key with the role own: create another one first")]
     Last,
 }
 
@@ -177,7 +177,7 @@ fn role(name: &str) -> Result<OperatorRole, SqlError> {
     OperatorRole::ALL
         .into_iter()
         .find(|role| role.name() == name)
-        .ok_or_else(|| SqlError::Failed(format!("{name:?} is no role of an operator")))
+        .ok_or_else(|| SqlError::Failed(format!("{name:?} is not an operator role")))
 }
 
 #[cfg(test)]

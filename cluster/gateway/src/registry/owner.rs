@@ -3,9 +3,10 @@
 use std::net::Ipv4Addr;
 
 use orama_protocol::Redacted;
+use orama_wallet::PublicKey;
 
 use super::{Cells, Node, Registry, beginning};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// Who may sign in with his wallet.
 const OWNER: &str = "the owner's public key";
@@ -17,7 +18,12 @@ impl Registry {
         stored.map(|key| Ok(self.reveal(OWNER, key)?.expose().to_owned())).transpose()
     }
 
-    /// The owner's over the gateways' certificate.
+    /// The owner's wallet: the one in the configuration, or else the one that came with the first adopted node.
+    pub fn owner(&self, configured: Option<PublicKey>) -> Result<Option<PublicKey>, SqlError> {
+        Ok(configured.or(self.owner_public_key()?.and_then(|key| key.parse().ok())))
+    }
+
+    /// The owner's signature over the gateways' certificate.
     pub fn certificate_signature(&self) -> Result<Option<String>, SqlError> {
         self.setting("certificate_signature")
     }
@@ -26,7 +32,7 @@ impl Registry {
         self.set("certificate_signature", signature)
     }
 
-    /// With its key, as `public_certificate` writes it.
+    /// With its key, sealed by the certificate resolver.
     pub fn public_certificate(&self) -> Result<Option<String>, SqlError> {
         self.setting("public_certificate")
     }
@@ -38,7 +44,7 @@ impl Registry {
     /// Overlay addresses of owners' machines: no node gets one.
     pub fn operator_addresses(&self) -> Result<Vec<Ipv4Addr>, SqlError> {
         let rows = self.query("SELECT wg_ip FROM operators", vec![])?;
-        let bad = || SqlError::Failed("the address of an operator is none".into());
+        let bad = || SqlError::Failed("cannot read an operator's mesh address: invalid address".into());
         rows.into_iter().map(|row| Cells::new(row).text()?.parse().map_err(|_| bad())).collect()
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::Redacted;
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// An owner of a key that no guardian shall serve any more.
 #[derive(Clone, Debug, PartialEq, Eq)]

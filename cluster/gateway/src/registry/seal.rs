@@ -9,8 +9,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::Registry;
-use crate::store::SqlError;
-use crate::token;
+use crate::clients::sql::SqlError;
 
 pub struct Seal(Zeroizing<[u8; 32]>);
 
@@ -53,7 +52,7 @@ impl Registry {
             hmac.update(part.as_bytes());
             hmac.update(&[0]);
         }
-        token::hex(&hmac.finalize().into_bytes())
+        base16ct::lower::encode_string(&hmac.finalize().into_bytes())
     }
 }
 

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use orama_protocol::update::Release;
 
 use super::{Cells, Registry};
-use crate::store::{SqlError, Statement};
+use crate::clients::sql::{SqlError, Statement};
 
 /// Stops that are kept, the latest: nodes name the releases, and may lie.
 const STOPS_KEPT: i64 = 64;
@@ -87,7 +87,9 @@ impl Rollout {
 impl Registry {
     pub fn rollout(&self) -> Result<Rollout, SqlError> {
         let row = self.query("SELECT leases, paused FROM update_rollout", vec![])?.into_iter().next();
-        let mut cells = Cells::new(row.ok_or_else(|| SqlError::Failed("the rollout's row is gone".into()))?);
+        let mut cells = Cells::new(
+            row.ok_or_else(|| SqlError::Failed("cannot read the rollout: the row is missing".into()))?,
+        );
         let (revision, paused) = (cells.integer()?, cells.integer()? != 0);
         let sql = "SELECT node_id, release, version, taken_at, ended_at, outcome FROM update_leases";
         let leases = self.query(sql, vec![])?.into_iter().map(|row| {
@@ -122,7 +124,10 @@ impl Registry {
         let sql = "SELECT wg_ip FROM wireguard_peers
                    WHERE node_id IN (SELECT node_id FROM update_leases WHERE ended_at IS NULL)";
         let rows = self.query(sql, vec![])?.into_iter().map(|row| Cells::new(row).text());
-        rows.map(|ip| ip?.parse().map_err(|_| SqlError::Failed("a mesh address is none".into()))).collect()
+        rows.map(|ip| {
+            ip?.parse().map_err(|_| SqlError::Failed("cannot read an update lease: invalid address".into()))
+        })
+        .collect()
     }
 
     /// `revision`: only when nothing was decided since. None: whatever others do. Nothing for a node that is on its way into
@@ -258,7 +263,7 @@ mod tests {
             registry.take_lease("n1", &release, Some(seen), 10).unwrap()
         };
         assert!(!overtakes(&|| registry.pause_rollout()));
-        assert!(!overtakes(&|| registry.stop_release("aa", "1.1.0", "n2 fell back", 10)));
+        assert!(!overtakes(&|| registry.stop_release("aa", "1.1.0", "n2 rolled back", 10)));
         assert!(overtakes(&|| Ok(())));
     }
 

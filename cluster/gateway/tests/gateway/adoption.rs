@@ -100,7 +100,7 @@ async fn an_adopted_node_is_one_like_others() {
     gateway.mesh.refuse(Some("no"));
     let mut second = adoption(&gateway, 4, 4);
     let (status, body) = gateway.post("/v1/node/adopt", second.clone()).await;
-    assert!(status == 409 && body.to_string().contains("have begun their own"), "{body}");
+    assert!(status == 409 && body.to_string().contains("this node has its own"), "{body}");
     second["force"] = json!(true);
     assert_eq!(gateway.post("/v1/node/adopt", second).await.0, 503);
     assert_eq!(gateway.registry().nodes().unwrap().len(), 1, "nothing was stored on the way");

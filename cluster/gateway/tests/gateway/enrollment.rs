@@ -450,7 +450,7 @@ async fn malformed_and_oversized_frames_end_the_socket() {
         ("no JSON", text("hello"), "malformed message"),
         ("unknown type", text(r#"{"type":"hi"}"#), "malformed message"),
         ("missing field", text(r#"{"type":"hello","protocol":1}"#), "malformed message"),
-        ("out of turn", text(r#"{"type":"provisioned"}"#), "message out of turn"),
+        ("out of turn", text(r#"{"type":"provisioned"}"#), "unexpected message"),
         ("binary", vec![Message::Binary("{}".into())], "binary messages are not understood"),
         ("oversized", text(&big), "broken or oversized frame"),
         (

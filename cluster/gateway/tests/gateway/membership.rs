@@ -294,7 +294,7 @@ fn guardians(gateway: &Gateway) -> Vec<TcpListener> {
 }
 
 #[actix_web::test]
-async fn where_the_owner_admits_nodes_none_leaves_without_his_word() {
+async fn where_the_owner_admits_nodes_none_leaves_without_a_signature() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     let [wallet, stranger] = [7, 8].map(|byte| SecretKey::from_bytes(&[byte; 32]).unwrap());
     let store = rusqlite::Connection::open(gateway.folder.path().join("data/gateway.db")).unwrap();
@@ -307,10 +307,7 @@ async fn where_the_owner_admits_nodes_none_leaves_without_his_word() {
     let node_id = id(&gateway, 6);
     for path in ["/v1/node/leave", "/v1/node/revoke"] {
         let (status, body) = gateway.post(path, json!({ "node_id": node_id })).await;
-        assert!(
-            status == 403 && body.to_string().contains("it needs the word of the cluster's owner"),
-            "{body}"
-        );
+        assert!(status == 403 && body.to_string().contains("the owner's signature is missing"), "{body}");
     }
     let asked = gateway.get(&format!("/v1/node/dismissal?node_id={node_id}")).await;
     let text = asked.1["statement"].as_str().expect("a statement").to_owned();
@@ -326,7 +323,7 @@ async fn where_the_owner_admits_nodes_none_leaves_without_his_word() {
         (gateway.post("/v1/node/leave", order).await, signature)
     };
     let ((status, body), _) = leave(&stranger).await;
-    assert!(status == 403 && body.to_string().contains("this is not the word"), "{body}");
+    assert!(status == 403 && body.to_string().contains("the owner's signature is not valid"), "{body}");
     assert!(members[1].commands().is_empty());
     // The node that leaves and the one that stays are both told.
     let ((status, body), signature) = leave(&wallet).await;

@@ -28,8 +28,8 @@ async fn a_public_name_has_a_certificate_of_its_own_also_after_a_restart() {
         ("other.example.com", &certificate, &key, "is not for the name other.example.com"),
         ("localhost", &local.0, &local.1, "own certificate is for localhost"),
         (NAME, &certificate, &made(NAME).1, "do not belong together"),
-        (NAME, &key, &key, "no PEM text of X.509 certificates"),
-        (NAME, &certificate, &certificate, "no PEM text of a private key"),
+        (NAME, &key, &key, "not a PEM chain of X.509 certificates"),
+        (NAME, &certificate, &certificate, "not a private key in PEM format"),
         ("a name", &certificate, &key, "is not for the name a name"),
     ] {
         let (status, body) = give(&gateway, name, (certificate, key)).await;

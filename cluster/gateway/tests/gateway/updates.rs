@@ -77,9 +77,9 @@ async fn nodes_are_updated_one_after_another_until_one_falls_back() {
         async move { gateway.report_of(&id).await.unwrap().os_update.unwrap().why.unwrap_or_default() }
     };
     let other = usize::from(first == 0);
-    eventually("the others wait", || async { why(other).await.contains("is well again").then_some(()) })
+    eventually("the others wait", || async { why(other).await.contains("is healthy again").then_some(()) })
         .await;
-    assert!(why(4).await.contains("its owner must be there"));
+    assert!(why(4).await.contains("its owner must unlock it"));
 
     members[first].update("1.1.0", json!({ "state": "idle", "newest": new() }));
     let second = next(&gateway, &members).await;

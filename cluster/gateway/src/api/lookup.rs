@@ -1,0 +1,83 @@
+//! Finds the node that a request names by id, name or mesh address.
+
+use actix_web::http::StatusCode;
+use actix_web::web;
+
+use super::ApiError;
+use crate::registry::{Blocking as _, Node, NodeKey, Registry, Role};
+
+/// Longest node id.
+const NODE_ID_LIMIT_CHARS: usize = 64;
+
+/// Without a dot, so that it is no node's id or address.
+pub fn is_node_name(name: &str) -> bool {
+    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    name.len() <= 32 && name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(plain)
+}
+
+/// The enrolled node that the caller names, by id, name or address.
+pub async fn find(
+    registry: &web::Data<Registry>,
+    node_id: Option<String>,
+    wg_ip: Option<String>,
+) -> Result<Node, ApiError> {
+    let name = node_id.clone().filter(|name| is_node_name(name));
+    let Some(name) = name else { return find_agent(registry, node_id, wg_ip).await };
+    let names = registry.store(|registry| registry.names()).await?;
+    let named = names.into_iter().find(|(_, known)| *known == name).map(|(id, _)| id);
+    find_agent(registry, named.or(node_id), wg_ip).await
+}
+
+/// Not by name, which somebody may have given to another node: for what cannot be undone.
+pub async fn find_agent(
+    registry: &web::Data<Registry>,
+    node_id: Option<String>,
+    wg_ip: Option<String>,
+) -> Result<Node, ApiError> {
+    let node = find_any(registry, node_id, wg_ip).await?;
+    match node.role {
+        Role::Agent => Ok(node),
+        Role::Peer => {
+            let what = format!("{} is a host without an agent", node.node_id);
+            Err(ApiError::new(StatusCode::NOT_FOUND, what))
+        }
+    }
+}
+
+/// The same, or one that has left.
+pub async fn find_former(registry: &web::Data<Registry>, node_id: String) -> Result<Node, ApiError> {
+    let id = node_id.clone();
+    let former = registry.store(move |registry| registry.former_node(&id)).await?;
+    match former {
+        Some(former) => Ok(former),
+        None => find_agent(registry, Some(node_id), None).await,
+    }
+}
+
+/// The same, or a host.
+pub async fn find_any(
+    registry: &web::Data<Registry>,
+    node_id: Option<String>,
+    wg_ip: Option<String>,
+) -> Result<Node, ApiError> {
+    let key = match (node_id, wg_ip) {
+        (Some(id), None) => {
+            let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+            if id.is_empty() || id.len() > NODE_ID_LIMIT_CHARS || !id.chars().all(good) {
+                return Err(ApiError::bad_request("node_id is not a node id"));
+            }
+            NodeKey::Id(id)
+        }
+        (None, Some(address)) => {
+            let address =
+                address.parse().map_err(|_| ApiError::bad_request("wg_ip is not an IPv4 address"))?;
+            NodeKey::Address(address)
+        }
+        (None, None) | (Some(_), Some(_)) => {
+            return Err(ApiError::bad_request("exactly one of node_id and wg_ip is needed"));
+        }
+    };
+    let name = key.to_string();
+    let found = registry.store(move |registry| registry.node(&key)).await?;
+    found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no node {name}")))
+}

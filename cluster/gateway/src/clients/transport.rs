@@ -1,0 +1,65 @@
+//! Connections that go through WireGuard or not at all. Requests to agents and guardians carry tokens in cleartext,
+//! so while the interface is down they must fail instead of taking the default route.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::time::Duration;
+
+use actix_service::fn_service;
+use actix_tls::connect::{ConnectError, ConnectInfo, Connection};
+use awc::http::Uri;
+use orama_mesh::{away, interface_to};
+use tokio::net::{TcpSocket, TcpStream};
+
+/// `own` is this host's mesh address. Redirects are off: one would carry the token elsewhere.
+pub fn client(own: Ipv4Addr, timeout: Duration) -> awc::Client {
+    let connector = fn_service(move |asked: ConnectInfo<Uri>| async move {
+        let uri = asked.request().clone();
+        let address = uri.host().and_then(|host| host.parse().ok()).zip(uri.port_u16());
+        let (host, port) =
+            address.ok_or_else(|| ConnectError::Io(io::Error::other("not a mesh address with a port")))?;
+        let stream = connect(own, SocketAddrV4::new(host, port)).await.map_err(ConnectError::Io)?;
+        Ok(Connection::new(uri, stream))
+    });
+    let builder = awc::Client::builder().timeout(timeout).disable_redirects();
+    // Of its 100 connections silent nodes would take all, and the others would look silent, too.
+    builder.connector(awc::Connector::new().connector(connector).limit(0)).finish()
+}
+
+/// Through the mesh or not at all.
+pub async fn connect(own: Ipv4Addr, address: SocketAddrV4) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    if let Some(interface) = interface_to(own, *address.ip())? {
+        socket.bind_device(Some(interface.as_bytes()))?;
+    }
+    match socket.bind(SocketAddr::from((own, 0))) {
+        // In a node's sandbox, which allows listed ports only. The interface has one address there.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        bound => bound.map_err(|_| away(own))?,
+    }
+    let stream = socket.connect(SocketAddr::V4(address)).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[actix_web::test]
+    async fn nothing_is_sent_while_the_interface_is_away() {
+        let there = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = there.local_addr().unwrap().port();
+        // Documentation addresses, which no interface has; the second would be reached by the default route.
+        let own = Ipv4Addr::new(192, 0, 2, 1);
+        for host in ["127.0.0.1", "198.51.100.2"] {
+            let sent = client(own, Duration::from_secs(5)).get(format!("http://{host}:{port}/")).send().await;
+            let error = sent.expect_err("no answer").to_string();
+            assert!(error.contains("no WireGuard interface has the mesh address 192.0.2.1"), "{error}");
+        }
+        let accepted = tokio::time::timeout(Duration::from_millis(100), there.accept()).await;
+        assert!(accepted.is_err(), "a connection from somewhere else");
+        let stream = connect(Ipv4Addr::LOCALHOST, SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)).await;
+        assert!(stream.is_ok(), "{stream:?}");
+    }
+}

@@ -1,0 +1,26 @@
+//! The gateway's decisions. Each controller owns its in-memory state and receives only what it uses; `wiring` connects them.
+//! A controller calls only those below it. To wake one above it, it gets a [`Wake`].
+//!
+//! ```text
+//! notifier -> fleet -> alarms, rollout, certificates
+//! membership -> rollout -> safety, audit, backup
+//! backup, operators -> certificates
+//! ```
+
+pub mod admin_key;
+pub mod alarms;
+pub mod audit;
+pub mod backup;
+pub mod certificates;
+pub mod counters;
+pub mod enrollment;
+pub mod fleet;
+pub mod leader;
+pub mod membership;
+pub mod notifier;
+pub mod operators;
+pub mod rollout;
+pub mod safety;
+
+/// Ends the pause of one background loop. A signal sent while the loop is busy ends its next pause.
+pub type Wake = std::sync::Arc<tokio::sync::Notify>;

@@ -1,0 +1,206 @@
+//! Obtains and renews the certificate for the public name by ACME. TLS-ALPN-01 (RFC 8737) needs only port 443,
+//! and whichever node the authority connects to forwards the connection to the leader.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use instant_acme::{
+    Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
+};
+use orama_protocol::Redacted;
+use orama_protocol::gateway::{AcmeRequest, GivenCertificate, PublicCertificate};
+use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::CertifiedKey;
+use serde::{Deserialize, Serialize};
+use ureq::http::Request;
+use ureq::tls::{Certificate, RootCerts};
+
+use super::resolver::{Certificates, PublicCertificateError};
+use crate::clients::internet;
+use crate::clock::now;
+use crate::registry::{Blocking as _, Registry};
+
+/// For a whole order: the operator's command waits 60 s.
+const ORDER_LIMIT: Duration = Duration::from_secs(50);
+/// Between two looks at the certificate's age. Let's Encrypt allows five failures an hour.
+const LOOK_EVERY: Duration = Duration::from_secs(3600);
+/// Longest answer; a chain of four has about 8 KiB.
+const ANSWER_LIMIT_BYTES: u64 = 64 * 1024;
+
+/// What a renewal needs. Holds the account's key.
+#[derive(Serialize, Deserialize)]
+struct Subscription {
+    request: AcmeRequest,
+    account: AccountCredentials,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AcmeError {
+    #[error("{0}")]
+    Request(&'static str),
+    #[error("the certificate authority failed: {0}")]
+    Authority(String),
+    #[error(
+        "the certificate authority cannot verify the name, which must resolve to a gateway on port 443: {0}"
+    )]
+    Unproven(String),
+    #[error("the certificate authority took longer than {} s", ORDER_LIMIT.as_secs())]
+    Late,
+    #[error("cannot make a key or a certificate: {0}")]
+    Make(String),
+    #[error(transparent)]
+    Install(#[from] PublicCertificateError),
+}
+
+impl From<instant_acme::Error> for AcmeError {
+    fn from(error: instant_acme::Error) -> Self {
+        Self::Authority(error.to_string())
+    }
+}
+
+impl From<rcgen::Error> for AcmeError {
+    fn from(error: rcgen::Error) -> Self {
+        Self::Make(error.to_string())
+    }
+}
+
+/// Opens an account and orders the first certificate. Nothing changes unless there is one in the end.
+pub async fn subscribe(
+    registry: &Arc<Registry>,
+    certificates: &Arc<Certificates>,
+    request: AcmeRequest,
+) -> Result<PublicCertificate, AcmeError> {
+    certificates.check_name(&request.name)?;
+    let subscribed = async {
+        let _alone = certificates.changing.lock().await;
+        let new = NewAccount { contact: &[], terms_of_service_agreed: true, only_return_existing: false };
+        let builder = Account::builder_with_http(Client::to(&request)?);
+        let (_, account) = builder.create(&new, request.directory.clone(), None).await?;
+        let text = serde_json::to_string(&Subscription { request, account });
+        let text = text.map_err(|error| AcmeError::Make(error.to_string()))?;
+        obtain(registry, certificates, Redacted::new(text)).await
+    };
+    tokio::time::timeout(ORDER_LIMIT, subscribed).await.map_err(|_| AcmeError::Late)?
+}
+
+/// Runs as long as the gateway serves.
+pub async fn renew(registry: Arc<Registry>, certificates: Arc<Certificates>) {
+    loop {
+        let alone = certificates.changing.lock().await;
+        if let Some(subscription) = certificates.to_renew(now()) {
+            let renewed = tokio::time::timeout(ORDER_LIMIT, obtain(&registry, &certificates, subscription));
+            match renewed.await.unwrap_or(Err(AcmeError::Late)) {
+                Ok(public) => {
+                    tracing::info!(name = public.name, sha256 = public.sha256, "certificate renewed")
+                }
+                Err(error) => tracing::error!(%error, "cannot renew the certificate; next try in an hour"),
+            }
+        }
+        drop(alone);
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn obtain(
+    registry: &Arc<Registry>,
+    certificates: &Arc<Certificates>,
+    subscription: Redacted,
+) -> Result<PublicCertificate, AcmeError> {
+    let Subscription { request, account } =
+        serde_json::from_str(subscription.expose()).map_err(|_| PublicCertificateError::Sealed)?;
+    let account = Account::builder_with_http(Client::to(&request)?).from_credentials(account).await?;
+    let name = request.name;
+    let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(name.clone())])).await?;
+    prove(&mut order, &name, certificates).await?;
+
+    let key = KeyPair::generate()?;
+    let mut wanted = CertificateParams::new([name.clone()])?;
+    wanted.distinguished_name = DistinguishedName::new();
+    order.finalize_csr(wanted.serialize_request(&key)?.der()).await?;
+    let certificate = order.poll_certificate(&RetryPolicy::default()).await?;
+    let given = GivenCertificate { name, certificate, key: Redacted::new(key.serialize_pem()) };
+    let certificates = Arc::clone(certificates);
+    Ok(registry.blocking(move |registry| certificates.install(registry, &given, Some(subscription))).await?)
+}
+
+async fn prove(order: &mut Order, name: &str, certificates: &Certificates) -> Result<(), AcmeError> {
+    let unproven = |why: &str| AcmeError::Unproven(why.into());
+    let mut authorizations = order.authorizations();
+    let mut authorization = authorizations.next().await.ok_or_else(|| unproven("it asks for no proof"))??;
+    // Shown until the authority has decided; it remembers an earlier proof for some weeks.
+    let _shown;
+    if authorization.status != AuthorizationStatus::Valid {
+        let challenge = authorization.challenge(ChallengeType::TlsAlpn01);
+        let mut challenge = challenge.ok_or_else(|| unproven("it does not offer tls-alpn-01"))?;
+        _shown = certificates.prove(proof(name, challenge.key_authorization().digest().as_ref())?);
+        challenge.set_ready().await?;
+    }
+    let decided = order.poll_ready(&RetryPolicy::default()).await;
+    if matches!(decided, Ok(OrderStatus::Ready)) {
+        return Ok(());
+    }
+    // The order only says that it failed.
+    if let Some(Ok(mut authorization)) = order.authorizations().next().await
+        && let Some(problem) =
+            authorization.refresh().await?.challenges.iter().find_map(|it| it.error.as_ref())
+    {
+        return Err(unproven(&problem.to_string()));
+    }
+    Err(unproven(&format!("the order is {:?}", decided?)))
+}
+
+fn proof(name: &str, digest: &[u8]) -> Result<CertifiedKey, AcmeError> {
+    let key = KeyPair::generate()?;
+    let mut params = CertificateParams::new([name.to_owned()])?;
+    params.custom_extensions.push(CustomExtension::new_acme_identifier(digest));
+    let certificate = params.self_signed(&key)?;
+    let key = rustls::crypto::ring::sign::any_ecdsa_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into()));
+    // Not `from_der`: that parses the certificate, and refuses the critical extension.
+    Ok(CertifiedKey::new(vec![certificate.into()], key.map_err(|error| AcmeError::Make(error.to_string()))?))
+}
+
+/// The library's own would bring a second HTTP stack.
+struct Client(ureq::Agent);
+
+impl Client {
+    fn to(request: &AcmeRequest) -> Result<Box<dyn HttpClient>, AcmeError> {
+        if !request.directory.starts_with("https://") || request.directory.parse::<ureq::http::Uri>().is_err()
+        {
+            return Err(AcmeError::Request("the directory is not an https:// URL"));
+        }
+        let roots = match request.directory_ca.as_ref().map(|pem| Certificate::from_pem(pem.as_bytes())) {
+            Some(Ok(only)) => RootCerts::from([only]),
+            Some(Err(_)) => return Err(AcmeError::Request("the directory's CA is not a certificate in PEM")),
+            None => RootCerts::WebPki,
+        };
+        Ok(Box::new(Self(internet::client(roots))))
+    }
+}
+
+impl HttpClient for Client {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
+        let agent = self.0.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let Ok(body) = body.collect().await;
+            let answer = internet::call(move || {
+                let answer = match &body.to_bytes()[..] {
+                    [] => agent.run(Request::from_parts(head, ())),
+                    body => agent.run(Request::from_parts(head, body)),
+                };
+                let (parts, mut body) = answer?.into_parts();
+                let body = body.with_config().limit(ANSWER_LIMIT_BYTES).read_to_vec()?;
+                Ok(BytesResponse { parts, body: Box::new(Bytes::from(body)) })
+            });
+            answer.await.map_err(|error| instant_acme::Error::Other(error.into()))
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! Chooses the mesh address of a new node, and reserves it while the owner signs the admission.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use orama_protocol::{enroll, node_id};
+
+use super::Enrollment;
+use super::error::AttemptError;
+use super::waiting::HeldAddress;
+use crate::authority::Authority;
+use crate::clients::mesh::OwnInterface;
+use crate::clients::sql::SqlError;
+use crate::clients::status;
+use crate::clock::now;
+use crate::node::Node;
+
+/// How long the address of a guardian that left is given to nobody, seconds: a node that was off meanwhile has time to
+/// come back, hear of it and move its shares.
+const FORMER_SECONDS: i64 = 24 * 3600;
+
+impl Enrollment {
+    /// Reserves an address for this invite and returns what the owner must sign. `None` if the gateway is the authority.
+    pub fn place(&self, invite: &str) -> Result<Option<enroll::Place>, AttemptError> {
+        let cluster = match self.registry.authority(self.control_plane)? {
+            Authority::Owner { cluster, .. } => cluster,
+            Authority::Gateway => return Ok(None),
+            Authority::Unadopted => return Err(AttemptError::NotAdopted),
+        };
+        // One at a time, also when the owner is asked again.
+        drop(self.places.take(invite));
+        let own = self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
+        let address = self.free_address(&own, &self.members()?)?;
+        let node_id = node_id(address.address);
+        self.places.keep(invite, address, std::time::Instant::now());
+        Ok(Some(enroll::Place { node_id, cluster }))
+    }
+
+    /// Reserves the lowest free address.
+    pub(super) fn free_address(
+        &self,
+        own: &OwnInterface,
+        nodes: &[Node],
+    ) -> Result<HeldAddress, AttemptError> {
+        let (overlay, (mut taken, claims)) = (self.overlay, self.promised_addresses()?);
+        taken.extend(nodes.iter().map(|node| node.wg_ip));
+        taken.extend([overlay.address, overlay.network.operators()]);
+        taken.extend(own.taken());
+        let address = self.waiting.hold_address(|held| {
+            // One of them may lie, and claim holders everywhere: where fewer say so comes next, not never.
+            (1..=nodes.len() + 1).find_map(|many| {
+                let claimed = claims.iter().filter(|(_, count)| **count >= many).map(|(address, _)| address);
+                overlay.network.lowest_free(&taken.iter().chain(held).chain(claimed).copied().collect())
+            })
+        });
+        address.ok_or_else(|| AttemptError::Exhausted(overlay.network.to_string()))
+    }
+
+    /// Addresses that no row has and no new node may get: operators' own, and for a day those of guardians that left. Beside
+    /// them those where nodes say that shares of their keys are, and how many say so: a new node there would be taken for the
+    /// holder that it is not.
+    fn promised_addresses(&self) -> Result<(BTreeSet<Ipv4Addr>, BTreeMap<Ipv4Addr, usize>), SqlError> {
+        let mut promised: BTreeSet<Ipv4Addr> = self.registry.operator_addresses()?.into_iter().collect();
+        promised.extend(self.registry.former_guardians(now() - FORMER_SECONDS)?);
+        let mut claims = BTreeMap::new();
+        for (_, custody) in self.registry.custody_seen()?.values() {
+            for address in status::holders(custody).collect::<BTreeSet<_>>() {
+                *claims.entry(address).or_default() += 1;
+            }
+        }
+        // A node that was off during a leave later removes that address from its services.
+        let dismissed = self.registry.dismissals()?.into_iter().map(|dismissal| dismissal.node_id);
+        let gone: BTreeSet<String> = self.registry.gone()?.into_iter().chain(dismissed).collect();
+        for address in gone.iter().filter_map(|node_id| node_id.strip_prefix("node-")?.parse().ok()) {
+            *claims.entry(address).or_default() += 1;
+        }
+        Ok((promised, claims))
+    }
+}

@@ -1,0 +1,368 @@
+//! One attempt to enroll one node: invite, address, configuration, WireGuard peer, registry row, answer.
+//! If it fails before the node is told that it is registered, it releases everything it took.
+
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+
+use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
+use orama_protocol::enroll::{Admission, NodeConfig};
+
+use orama_protocol::Redacted;
+use orama_protocol::recovery::RecoveryRequest;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::Enrollment;
+use super::error::ANSWER_LIMIT;
+use super::node_config::{self, MeshHost, Place};
+use super::waiting::{Answer, Call, Claim, HeldAddress, NoClaim};
+use crate::authority::{Authority, Refusal};
+use crate::clients::sql::SqlError;
+use crate::clock::now;
+use crate::registry::invite::Unusable;
+use crate::registry::{Blocking as _, Node, Role};
+use crate::token;
+
+pub use super::error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
+pub use crate::node::mesh_peer;
+
+/// How long the socket may take for one message from us.
+const SOCKET_LIMIT: Duration = Duration::from_secs(5);
+
+pub struct Request {
+    /// SHA-256 of the invite token.
+    pub invite: String,
+    pub code: String,
+    pub node_ip: Ipv4Addr,
+    /// What the operator saw at the node; a caller that did not look names none.
+    pub wireguard_public_key: Option<String>,
+    /// Passed on to the node, which judges it.
+    pub recovery: Option<RecoveryRequest>,
+    pub admission: Option<Admission>,
+    /// Whose connection stays, however many strangers come.
+    pub caller: Option<SocketAddr>,
+}
+
+pub struct Enrolled {
+    pub node_id: String,
+    pub wg_ip: Ipv4Addr,
+}
+
+impl Enrollment {
+    /// Checks what can be checked without taking anything, then holds the invite for the time of the attempt.
+    pub async fn enroll(self: Arc<Self>, request: Request) -> Result<Enrolled, AttemptError> {
+        self.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
+        let (nodes, owner) =
+            self.store(|this| Ok((this.members()?, this.registry.owner_public_key()?))).await?;
+        keeper(&nodes, owner, request.recovery.is_some())?;
+        if !self.waiting.knows(&request.code) {
+            return Err(AttemptError::UnknownCode);
+        }
+
+        let attempt = token::generate()?.expose().to_owned();
+        let (invite, holder) = (request.invite.clone(), attempt.clone());
+        self.store(move |this| this.registry.reserve_invite(&invite, &holder, now())).await??;
+        // One invite protects one connection at a time.
+        let (caller, connections) = (request.caller, Arc::clone(&self.connections));
+        let protect = |time| caller.map(|caller| connections.protect(caller, time));
+        protect(ATTEMPT_LIMIT + ANSWER_LIMIT);
+        let (invite, holder) = (request.invite.clone(), attempt.clone());
+        let result = self.with_invite(request, attempt).await;
+        if result.is_err() {
+            protect(Duration::ZERO);
+            // Does nothing when the invite was spent.
+            let released = self.store(move |this| this.registry.release_invite(&invite, &holder)).await;
+            if let Err(error) = released {
+                tracing::error!(%error, "cannot release an invite; its reservation will expire");
+            }
+        }
+        result
+    }
+
+    async fn with_invite(
+        self: &Arc<Self>,
+
+        request: Request,
+        attempt: String,
+    ) -> Result<Enrolled, AttemptError> {
+        let deadline = Instant::now() + ATTEMPT_LIMIT;
+        let claim = self.waiting.claim(&request.code).map_err(|why| match why {
+            NoClaim::Unknown => AttemptError::UnknownCode,
+            NoClaim::Busy => AttemptError::Busy,
+        })?;
+        let shown = request.wireguard_public_key.as_ref();
+        if shown.is_some_and(|key| *key != claim.introduction.wireguard_public_key) {
+            return Err(AttemptError::OtherKey);
+        }
+        let wanted = request.recovery.is_some();
+        let offer = self.prepare(&claim, &request).await?;
+        // Held until the row is stored or the attempt is over.
+        let _address = offer.address;
+        let result = async {
+            let agent_token = Some(propose(&claim, offer.config, request.recovery).await?);
+            let node = Node { agent_token, ..offer.node };
+            if wanted {
+                // Before the node goes on: it brings the key within seconds.
+                self.recovery.expect(&request.invite, &node.node_id, std::time::Instant::now());
+            }
+            let admission = request.admission.map(|admission| admission.signature);
+            let hold = Hold { invite: request.invite, attempt, admission, deadline };
+            let registered = self.register(&claim, &node, &hold).await;
+            registered.inspect_err(|_| self.recovery.forget(&node.node_id))?;
+            Ok(Enrolled { node_id: node.node_id, wg_ip: node.wg_ip })
+        }
+        .await;
+        if let Err(error) = &result {
+            abort(&claim, error).await;
+        }
+        result
+    }
+
+    /// Chooses the address and composes what the node is told.
+    async fn prepare(self: &Arc<Self>, claim: &Claim, request: &Request) -> Result<Offer, AttemptError> {
+        let (key, invite) = (claim.introduction.wireguard_public_key.clone(), request.invite.clone());
+        let (own, nodes, address, (owner, admissions, authority), (cluster_secret, common_data)) = self
+            .blocking(move |this| {
+                // First, so that its old address is free again.
+                this.forget_unfinished(&key)?;
+                let own = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
+                let (nodes, registry) = (this.members()?, &this.registry);
+                let address = match this.places.take(&invite) {
+                    Some(address) => address,
+                    None => this.free_address(&own, &nodes)?,
+                };
+                let known = (
+                    registry.owner_public_key()?,
+                    registry.admissions()?,
+                    registry.authority(this.control_plane)?,
+                );
+                let common = (registry.cluster_secret()?, registry.has_common_data()?);
+                Ok::<_, AttemptError>((own, nodes, address, known, common))
+            })
+            .await?;
+        let (node_id, key) =
+            (node_config::node_id(address.address), &claim.introduction.wireguard_public_key);
+        authority.admit(&node_id, key, request.admission.as_ref()).map_err(|refusal| match refusal {
+            Refusal::Unsigned => AttemptError::NoAdmission,
+            Refusal::WrongSignature => AttemptError::OtherPlace(node_id.clone()),
+            Refusal::Unadopted => AttemptError::NotAdopted,
+        })?;
+        // Again: guardians may have gone since the first look.
+        let owner = keeper(&nodes, owner, request.recovery.is_some())?;
+        if own.public_key == *key {
+            return Err(AttemptError::KeyTaken("this gateway".into()));
+        }
+        if let Some(owner) = nodes.iter().find(|node| node.public_key == *key) {
+            return Err(AttemptError::KeyTaken(owner.node_id.clone()));
+        }
+
+        let overlay = self.overlay;
+        let place = Place {
+            wg_ip: address.address,
+            prefix: overlay.network.prefix(),
+            listen_port: claim.introduction.wireguard_port,
+        };
+        let endpoint = self.control_plane.endpoint(overlay.address, &nodes);
+        let endpoint = endpoint.ok_or(AttemptError::NotAdopted)?;
+        let mut hosts = mesh_hosts(&nodes, overlay.address, &own.public_key, endpoint);
+        let admission = match authority {
+            Authority::Gateway => None,
+            Authority::Owner { .. } | Authority::Unadopted => {
+                // The node would reject peers that the owner has not admitted.
+                hosts.retain(|host| admissions.signature(&host.public_key).is_some());
+                request.admission.clone()
+            }
+        };
+        let mut config = node_config::compose(place, cluster_secret, &hosts);
+        (config.owner_public_key, config.common_data, config.admission) = (owner, common_data, admission);
+        for (peer, host) in config.peers.iter_mut().zip(&hosts) {
+            peer.admission = admissions.signature(&host.public_key);
+        }
+        let node = Node {
+            node_id: config.node_id.clone(),
+            wg_ip: place.wg_ip,
+            public_key: key.clone(),
+            public_ip: request.node_ip,
+            wg_port: place.listen_port,
+            agent_token: None,
+            confirmed_at: None,
+            // Its own guardian holds nothing yet: it becomes one when keys are split anew.
+            guardian: false,
+            role: Role::Agent,
+            phase: "enrolling".into(),
+            detail: String::new(),
+        };
+        Ok(Offer { config: Box::new(config), node, address })
+    }
+
+    /// A node that says hello with the key of an unfinished enrollment is that node, at its beginning again.
+    fn forget_unfinished(&self, key: &str) -> Result<(), SqlError> {
+        for node in self.registry.nodes()? {
+            let unfinished = node.role == Role::Agent && node.confirmed_at.is_none();
+            if unfinished && node.public_key == key {
+                self.registry.fail_enrollment(&node.node_id, "the node restarted its enrollment", now())?;
+                self.remove_from_mesh(&node.public_key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a node that enrolls now needs a recovery file.
+    pub fn needs_recovery(&self) -> Result<bool, SqlError> {
+        let kept = keeper(&self.members()?, self.registry.owner_public_key()?, false);
+        Ok(matches!(kept, Err(AttemptError::NoRecoveryFile { .. })))
+    }
+
+    /// Peer, row, then the node's go-ahead; each is undone when the next fails. The peer is first because a mesh that
+    /// does not answer is the likely failure, and then nothing was stored.
+    async fn register(self: &Arc<Self>, claim: &Claim, node: &Node, hold: &Hold) -> Result<(), AttemptError> {
+        let (row, held) = (node.clone(), hold.clone());
+        self.blocking(move |this| {
+            let mesh = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
+            mesh.set_peer(mesh_peer(&row), held.admission.clone())?;
+            let stored = this.record(&row, &held);
+            if stored.is_err() {
+                this.remove_from_mesh(&row.public_key);
+            }
+            stored
+        })
+        .await?;
+
+        let (sent, confirmed) = oneshot::channel();
+        let go = Call::Register { node_id: node.node_id.clone(), public_key: node.public_key.clone(), sent };
+        let told = match call(claim, go).await {
+            Ok(()) => timeout(SOCKET_LIMIT, confirmed).await.is_ok_and(|sent| sent.is_ok()),
+            Err(_) => false,
+        };
+        if told {
+            return Ok(());
+        }
+        let (row, held) = (node.clone(), hold.clone());
+        self.store(move |this| {
+            this.registry.remove_agent(&row.node_id)?;
+            this.remove_from_mesh(&row.public_key);
+            this.membership_changed.notify_one();
+            this.registry.unspend_invite(&held.invite, &held.attempt)
+        })
+        .await?;
+        Err(AttemptError::NodeLeft)
+    }
+
+    fn record(&self, row: &Node, hold: &Hold) -> Result<(), AttemptError> {
+        if Instant::now() > hold.deadline {
+            return Err(AttemptError::TooSlow);
+        }
+        if let Some(signature) = &hold.admission {
+            self.registry.admit(&row.public_key, signature)?;
+        }
+        if self.registry.enroll(row, &hold.invite, &hold.attempt, now())? {
+            self.membership_changed.notify_one();
+            Ok(())
+        } else {
+            // Our reservation ran out and another attempt was quicker.
+            Err(AttemptError::Invite(Unusable::Used))
+        }
+    }
+}
+
+/// The attempt's hold on the invite, and until when it may end well.
+#[derive(Clone)]
+struct Hold {
+    invite: String,
+    attempt: String,
+    /// What is stored with the node.
+    admission: Option<String>,
+    deadline: Instant,
+}
+
+struct Offer {
+    config: Box<NodeConfig>,
+    node: Node,
+    address: HeldAddress,
+}
+
+/// Whether a new node's first shares go there. Enrolled nodes do not know the new one yet; they get shares when it
+/// splits its key anew, after it was told of them.
+fn is_first_guardian(node: &Node) -> bool {
+    node.guardian && node.role == Role::Peer
+}
+
+/// The owner whose wallet keeps a new node's key until five others can; none where it can be split at once. Nobody but the
+/// holder of a recovery file has a WireGuard tunnel to the new node, so without one no wallet would be of any use; where
+/// the five are there already, that is a matter of seconds and needs none.
+fn keeper(nodes: &[Node], owner: Option<String>, recovery: bool) -> Result<Option<String>, AttemptError> {
+    let have = nodes.iter().filter(|node| is_first_guardian(node)).count();
+    let soon = nodes.iter().filter(|node| node.keeps_shares()).count() >= GENESIS_GUARDIANS;
+    match owner {
+        _ if have >= GUARDIANS_NEEDED => Ok(None),
+        None => Err(AttemptError::TooFewGuardians { have }),
+        Some(_) if !recovery && !soon => Err(AttemptError::NoRecoveryFile { have }),
+        Some(owner) => Ok(Some(owner)),
+    }
+}
+
+/// Everybody whom a new node shall know, by address: this host, hosts without enrollment, confirmed nodes.
+fn mesh_hosts(
+    nodes: &[Node],
+    own_address: Ipv4Addr,
+    own_key: &str,
+    own_endpoint: SocketAddrV4,
+) -> Vec<MeshHost> {
+    let known = nodes.iter().filter(|node| node.role == Role::Peer || node.confirmed_at.is_some());
+    let mut hosts: Vec<MeshHost> = known
+        .map(|node| MeshHost {
+            node_id: node.node_id.clone(),
+            wg_ip: node.wg_ip,
+            public_key: node.public_key.clone(),
+            // Whatever was written down for addresses behind our own key, this is where we listen.
+            endpoint: if node.public_key == own_key {
+                own_endpoint.to_string()
+            } else {
+                format!("{}:{}", node.public_ip, node.wg_port)
+            },
+            guardian: is_first_guardian(node),
+        })
+        .collect();
+    if !hosts.iter().any(|host| host.wg_ip == own_address) {
+        hosts.push(MeshHost {
+            node_id: node_config::node_id(own_address),
+            wg_ip: own_address,
+            public_key: own_key.to_owned(),
+            endpoint: own_endpoint.to_string(),
+            guardian: false,
+        });
+    }
+    hosts.sort_by_key(|host| host.wg_ip);
+    hosts
+}
+
+/// Sends the configuration and waits for the node's word.
+async fn propose(
+    claim: &Claim,
+    config: Box<NodeConfig>,
+    recovery: Option<RecoveryRequest>,
+) -> Result<Redacted, AttemptError> {
+    let (sender, answer) = oneshot::channel();
+    call(claim, Call::Offer { config, recovery, answer: sender }).await?;
+    match timeout(ANSWER_LIMIT, answer).await {
+        Ok(Ok(Answer::Accepted(token))) => Ok(token),
+        Ok(Ok(Answer::Refused(reason))) => Err(AttemptError::Refused(reason)),
+        Ok(Err(_)) => Err(AttemptError::NodeLeft),
+        Err(_) => Err(AttemptError::NoAnswer),
+    }
+}
+
+async fn call(claim: &Claim, call: Call) -> Result<(), AttemptError> {
+    match timeout(SOCKET_LIMIT, claim.calls.send(call)).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(_)) | Err(_) => Err(AttemptError::NodeLeft),
+    }
+}
+
+async fn abort(claim: &Claim, error: &AttemptError) {
+    // A node that refused is waiting again, and one that left hears nothing.
+    if !matches!(error, AttemptError::Refused(_)) {
+        let _ = call(claim, Call::Abort { reason: error.to_string() }).await;
+    }
+}

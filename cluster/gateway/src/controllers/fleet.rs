@@ -1,0 +1,282 @@
+//! The fleet report: every node is asked in parallel. The API, the page, metrics and notifications all show this one report.
+
+mod custody;
+mod health;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use orama_protocol::agent::HealthReport;
+use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
+use orama_protocol::peers::CustodyStatus;
+use orama_protocol::states::{NodePhase, NodeRole};
+use orama_protocol::update::UpdateState;
+
+use super::Wake;
+use super::alarms::Alarms;
+use super::certificates::Identity;
+use super::rollout::Rollouts;
+use crate::clients::agents::Agents;
+use crate::clients::sql::SqlError;
+use crate::clients::status::{self, is_past_enrollment};
+use crate::clock::{now, rfc3339};
+use crate::registry::{Blocking as _, Custodies, Failure, Node, Registry, Role};
+use custody::Hosts;
+use health::HealthReports;
+
+/// How long one node may take, and so the report: all are asked at once.
+const NODE_LIMIT: Duration = Duration::from_secs(5);
+/// The same for a node that is enrolling: its agent is not up yet, and the operator waits for its next step.
+const ENROLLING_LIMIT: Duration = Duration::from_secs(1);
+
+pub struct Fleet {
+    registry: Arc<Registry>,
+    alarms: Arc<Alarms>,
+    rollouts: Arc<Rollouts>,
+    /// None without a public listener.
+    identity: Option<Arc<Identity>>,
+    membership_changed: Wake,
+    health: HealthReports,
+}
+
+impl Fleet {
+    pub fn new(
+        registry: Arc<Registry>,
+        alarms: Arc<Alarms>,
+        rollouts: Arc<Rollouts>,
+        identity: Option<Arc<Identity>>,
+        membership_changed: Wake,
+    ) -> Self {
+        Self { registry, alarms, rollouts, identity, membership_changed, health: HealthReports::default() }
+    }
+
+    /// Keeps a report of the local agent. False if too many nodes report here.
+    pub fn record_health(&self, report: HealthReport) -> bool {
+        self.health.record(report, Instant::now())
+    }
+
+    /// Held keys and stopped releases.
+    fn all_alarms(&self, nodes: &[Node]) -> Vec<Alarm> {
+        let mut alarms = self.alarms.current(nodes);
+        alarms.extend(self.rollouts.alarms());
+        alarms
+    }
+
+    pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
+        let Read { nodes, failures, leaving, last, labels, names, restored } =
+            self.registry.store(Read::all).await?;
+
+        let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
+        let asked = nodes.iter().cloned().map(|node| async move {
+            match node.role {
+                Role::Agent => self.ask_agent(agents, node).await,
+                Role::Peer => ask_peer(node).await,
+            }
+        });
+        let answers: Vec<Answer> = join_all(asked).await;
+
+        // A node whose socket was lost after it committed is recognised by its agent's first answer.
+        let confirmed: Vec<String> = answers
+            .iter()
+            .filter(|answer| answer.confirms)
+            .map(|answer| answer.report.node_id.clone())
+            .collect();
+        if !confirmed.is_empty() {
+            self.store(move |this| {
+                this.membership_changed.notify_one();
+                confirmed.iter().try_for_each(|node_id| this.registry.confirm(node_id, now()))
+            })
+            .await?;
+        }
+
+        let gives_shares = |answer: &&(Answer, &Node)| answer.0.gives_shares;
+        let answers: Vec<(Answer, &Node)> = answers.into_iter().zip(&nodes).collect();
+        let hosts = Hosts {
+            known: nodes.iter().map(|node| node.wg_ip).collect(),
+            reachable: answers.iter().filter(gives_shares).map(|(_, node)| node.wg_ip).collect(),
+            leaving: nodes
+                .iter()
+                .filter(|node| leaving.contains(&node.node_id))
+                .map(|node| node.wg_ip)
+                .collect(),
+        };
+        let complete = |(answer, node): (Answer, &Node)| NodeReport {
+            leaving: leaving.contains(&node.node_id),
+            name: names.get(&node.node_id).cloned(),
+            labels: labels.get(&node.node_id).cloned().unwrap_or_default(),
+            custody: match (&answer.custody, last.get(&node.node_id)) {
+                (Some(fresh), _) => Some(custody::report(fresh, None, &hosts)),
+                (None, Some((at, last))) => Some(custody::report(last, Some(*at), &hosts)),
+                (None, None) => None,
+            },
+            ..answer.report
+        };
+        let mut reports: Vec<NodeReport> = answers.into_iter().map(complete).collect();
+        let waiting = self.rollouts.waiting();
+        for report in &mut reports {
+            let ready = report.os_update.as_mut().filter(|update| update.state == UpdateState::Ready);
+            if let (Some(update), Some(why)) = (ready, waiting.get(&report.node_id)) {
+                update.why = Some(why.clone());
+            }
+        }
+        // A failure is news until a node with the same id is enrolled.
+        reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
+        let heard = self.health.fresh(Instant::now());
+        reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
+        let alarms = self.all_alarms(&nodes);
+        let rollout = self.rollouts.is_enabled().then(|| self.rollouts.report());
+        let expiring_certificate =
+            self.identity.as_ref().and_then(|identity| identity.certificates.expiring(now()));
+        Ok(FleetReport {
+            at: rfc3339(now()),
+            nodes: reports,
+            alarms,
+            rollout,
+            expiring_certificate,
+            restored,
+            cluster: None,
+        })
+    }
+
+    /// Without the nodes, of which a stolen one would take its time to answer.
+    pub async fn alarms_only(self: &Arc<Self>) -> Result<FleetReport, SqlError> {
+        let alarms = self.all_alarms(&self.store(|this| this.registry.nodes()).await?);
+        Ok(FleetReport {
+            at: rfc3339(now()),
+            nodes: vec![],
+            alarms,
+            rollout: None,
+            expiring_certificate: None,
+            restored: None,
+            cluster: None,
+        })
+    }
+
+    async fn ask_agent(&self, agents: &Agents, node: Node) -> Answer {
+        let enrolling = node.confirmed_at.is_none();
+        let mut report = blank(&node, NodeRole::Agent);
+        let limit = if enrolling { ENROLLING_LIMIT } else { NODE_LIMIT };
+        let looked = status::agent(agents, &node, limit).await;
+        // Whoever watches an update need not wait for the next visit.
+        self.rollouts.see(&node.node_id, looked.as_ref().ok());
+        match looked {
+            Err(why) => {
+                // The last step says more about a node that is enrolling than "unreachable", which it is meanwhile.
+                if report.detail.is_empty() {
+                    report.detail = why;
+                }
+                Answer { report, gives_shares: false, custody: None, confirms: false }
+            }
+            Ok(status) => {
+                let past = is_past_enrollment(&status);
+                let gives_shares = status::own_guardian(&status) != Some(false);
+                report.reachable = true;
+                report.healthy = status.healthy;
+                report.version = status.version;
+                report.disk_percent = status.disk_percent;
+                report.os_update = status.os_update;
+                report.uptime_seconds = Some(status.uptime_seconds);
+                let unhealthy = status.services.into_iter().filter(|(_, service)| !service.healthy);
+                report.unhealthy_services = unhealthy.map(|(name, _)| name).collect();
+                if !enrolling || past {
+                    report.phase = status.phase;
+                    report.detail = status.reason;
+                }
+                Answer { report, gives_shares, custody: status.custody, confirms: enrolling && past }
+            }
+        }
+    }
+}
+
+/// What the store knows, in one go.
+struct Read {
+    nodes: Vec<Node>,
+    failures: Vec<Failure>,
+    leaving: BTreeSet<String>,
+    last: Custodies,
+    labels: BTreeMap<String, Vec<String>>,
+    restored: Option<String>,
+    names: BTreeMap<String, String>,
+}
+
+impl Read {
+    fn all(registry: &Registry) -> Result<Self, SqlError> {
+        Ok(Self {
+            nodes: registry.nodes()?,
+            failures: registry.failures()?,
+            leaving: registry.leaving()?.into_keys().collect(),
+            last: registry.custody_seen()?,
+            labels: registry.labels()?,
+            names: registry.names()?,
+            restored: registry.restored()?,
+        })
+    }
+}
+
+struct Answer {
+    report: NodeReport,
+    /// It answers, and its guardian does.
+    gives_shares: bool,
+    custody: Option<CustodyStatus>,
+    /// The node was still enrolling, and its agent says that it is past that.
+    confirms: bool,
+}
+
+/// A host without agent: all that can be seen of it is whether its guardian takes connections.
+async fn ask_peer(node: Node) -> Answer {
+    let mut report = blank(&node, NodeRole::Peer);
+    if node.guardian {
+        match status::guardian(node.wg_ip, NODE_LIMIT).await {
+            Ok(()) => (report.reachable, report.healthy, report.phase) = (true, true, NodePhase::Guardian),
+            Err(why) => report.detail = why,
+        }
+    }
+    Answer { gives_shares: report.reachable, report, custody: None, confirms: false }
+}
+
+fn blank(node: &Node, role: NodeRole) -> NodeReport {
+    NodeReport {
+        node_id: node.node_id.clone(),
+        wg_ip: node.wg_ip.to_string(),
+        public_ip: node.public_ip.to_string(),
+        role,
+        phase: node.phase.as_str().into(),
+        detail: node.detail.clone(),
+        ..NodeReport::default()
+    }
+}
+
+fn failed(failure: &Failure) -> NodeReport {
+    NodeReport {
+        node_id: failure.node_id.clone(),
+        wg_ip: failure.wg_ip.clone(),
+        public_ip: failure.public_ip.clone(),
+        role: NodeRole::Agent,
+        phase: NodePhase::Failed,
+        detail: format!("{}: {}", rfc3339(failure.failed_at), failure.reason),
+        ..NodeReport::default()
+    }
+}
+
+/// A node that reports to this gateway but is not in its registry: a gateway on a node knows its own agent so.
+fn heard_of(report: &HealthReport) -> NodeReport {
+    NodeReport {
+        node_id: report.node_id.clone(),
+        role: NodeRole::Agent,
+        reachable: true,
+        healthy: report.healthy,
+        phase: NodePhase::Reporting,
+        version: report.version.clone(),
+        uptime_seconds: Some(report.uptime_seconds),
+        unhealthy_services: report
+            .services
+            .iter()
+            .filter(|(_, good)| !**good)
+            .map(|(name, _)| name.clone())
+            .collect(),
+        detail: format!("reported at {}", report.timestamp),
+        ..NodeReport::default()
+    }
+}

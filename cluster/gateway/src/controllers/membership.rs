@@ -1,0 +1,333 @@
+//! Sends every node its peer list after each change of membership, until its status shows that revision.
+//! Also adopts nodes and finishes leaves. `list` decides who is in the list, and `book` when each node is visited.
+
+pub mod adopt;
+mod book;
+mod cluster;
+pub mod dismissal;
+mod interface;
+pub mod leave;
+mod list;
+mod restored;
+pub mod room;
+mod seen;
+mod visit;
+mod whereabouts;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+use orama_protocol::agent::Status;
+use orama_protocol::peers::PeerList;
+
+use super::Wake;
+use super::rollout::Rollouts;
+use crate::clients::agents::Agents;
+use crate::clients::mesh::{MeshControl, MeshError, OwnInterface};
+use crate::clients::sql::SqlError;
+use crate::clients::status::{self, is_moving, is_past_enrollment};
+use crate::clock::now;
+use crate::config::{ControlPlane, Overlay};
+use crate::registry::{Blocking as _, Node, Registry};
+use book::{Book, Outcome};
+use cluster::Cluster;
+use list::OwnHost;
+use seen::{Seen, Visits};
+use visit::visit;
+use whereabouts::Whereabouts;
+
+/// Nodes visited at once.
+const AT_ONCE: usize = 32;
+/// Other processes change the store as well (`peer add`): it is read at least this often.
+const STORE_INTERVAL: Duration = Duration::from_secs(30);
+/// After the start the WireGuard peers are set and shake hands first. A change does not wait for that.
+const START_PAUSE: Duration = Duration::from_secs(5);
+/// More changes than one node can be ahead of another.
+const REVISIONS_UNSEEN: i64 = 3600;
+/// Pause when the store or the mesh does not answer.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// What one round leaves to the next.
+#[derive(Default)]
+struct Memory {
+    book: Book,
+    /// When the removal of a node was tried last.
+    finishing: BTreeMap<String, Instant>,
+    /// Some key named a guardian that was removed by force.
+    missed_guardians: bool,
+}
+
+pub struct Membership {
+    registry: Arc<Registry>,
+    /// None on a detached gateway.
+    mesh: Option<Arc<dyn MeshControl>>,
+    control_plane: ControlPlane,
+    overlay: Overlay,
+    /// Gets the status from every visit.
+    rollouts: Arc<Rollouts>,
+    /// Wakes this controller after a change of membership.
+    changed: Wake,
+    recheck_guardians: Wake,
+    visits: Visits,
+    /// Held while a member is removed.
+    finishing: tokio::sync::Mutex<()>,
+}
+
+impl Membership {
+    pub fn new(
+        registry: Arc<Registry>,
+        mesh: Option<Arc<dyn MeshControl>>,
+        control_plane: ControlPlane,
+        overlay: Overlay,
+        rollouts: Arc<Rollouts>,
+        changed: Wake,
+        recheck_guardians: Wake,
+    ) -> Self {
+        Self {
+            registry,
+            mesh,
+            control_plane,
+            overlay,
+            rollouts,
+            changed,
+            recheck_guardians,
+            visits: Visits::default(),
+            finishing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Starts the next round of visits now.
+    pub fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    fn cluster(&self) -> Result<Cluster, SqlError> {
+        Cluster::read(&self.registry, self.control_plane)
+    }
+
+    /// Runs as long as the gateway does. Only where there is a mesh: who has no say over WireGuard has no list to tell.
+    pub async fn run(self: Arc<Self>, agents: Agents) {
+        let mut memory = Memory::default();
+        if let Err(error) = self.reconcile().await {
+            tracing::warn!(%error, "the WireGuard peers of enrolled nodes are not set yet");
+        }
+        let _ = tokio::time::timeout(START_PAUSE, self.changed.notified()).await;
+        loop {
+            let pause = match self.round(&agents, &mut memory).await {
+                Ok(()) => {
+                    let next = memory.book.next().map(|due| due.saturating_duration_since(Instant::now()));
+                    next.unwrap_or(STORE_INTERVAL).min(STORE_INTERVAL)
+                }
+                Err(error) => {
+                    tracing::warn!( %error,
+                        retry_seconds = RETRY.as_secs(),
+                        "cannot send peer lists"
+                    );
+                    RETRY
+                }
+            };
+            // A change that comes meanwhile is remembered and ends the next wait at once.
+            let _ = tokio::time::timeout(pause, self.changed.notified()).await;
+        }
+    }
+
+    async fn round(self: &Arc<Self>, agents: &Agents, memory: &mut Memory) -> Result<(), ListError> {
+        let interface = self.reconcile().await?;
+        let book = &mut memory.book;
+        let cluster = self.store(Self::cluster).await?;
+        // Behind the nodes, which may have been restored this moment.
+        if self.store(|this| this.registry.restored()).await?.is_some() {
+            *book = Book::default();
+            return Ok(self.compare_restored(agents).await?);
+        }
+        self.visits.keep_only(&cluster.nodes);
+        self.rollouts.keep_only(&cluster.nodes);
+        let known = cluster.agents().map(|node| (node.node_id.as_str(), node.confirmed_at.is_some()));
+        book.plan(cluster.revision, known, Instant::now());
+        let due = book.due(Instant::now());
+        if !due.is_empty() {
+            let everybody = cluster.everybody(&self.own_host(&interface, &cluster)?);
+            let whereabouts = &Whereabouts::new(&interface, &cluster.nodes, &self.visits.all());
+            let visits = cluster.agents().filter(|node| due.contains(&node.node_id)).map(|node| {
+                let list = cluster.list_for(&node.node_id, &everybody);
+                async move { (node, visit(agents, node, list, whereabouts).await) }
+            });
+            let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
+            while let Some((node, (outcome, status))) = visits.next().await {
+                note(book, node, &outcome);
+                let moving =
+                    status.as_ref().and_then(|status| status.custody.as_ref()).is_some_and(is_moving);
+                self.learn(node, &outcome, status, cluster.revision).await?;
+                if moving {
+                    book.hurry(&node.node_id, Instant::now());
+                }
+            }
+        }
+        let misses = cluster.misses_guardians();
+        if std::mem::replace(&mut memory.missed_guardians, misses) && !misses {
+            // The nodes drop the last peers that are not in their lists when they get a new one.
+            self.store(|this| this.registry.raise_peers_revision(0)).await?;
+            self.changed.notify_one();
+        }
+        self.finish_leaves(agents, memory, &cluster).await;
+        Ok(())
+    }
+
+    /// Removes those whom nobody's key needs any more, and looks sooner at those who are waited for.
+    async fn finish_leaves(self: &Arc<Self>, agents: &Agents, memory: &mut Memory, cluster: &Cluster) {
+        for node in cluster.nodes.iter().filter(|node| cluster.leaving.contains_key(&node.node_id)) {
+            let waiting = leave::waiting(node, cluster, &self.visits.all());
+            for other in &waiting {
+                memory.book.hurry(&other.node_id, Instant::now());
+            }
+            let tried =
+                memory.finishing.get(&node.node_id).is_some_and(|at| at.elapsed() < leave::FINISH_PAUSE);
+            if waiting.is_empty() && !tried {
+                memory.finishing.insert(node.node_id.clone(), Instant::now());
+                if let Err(error) = self.finish_leave(agents, node).await {
+                    tracing::warn!(node_id = node.node_id, %error, "cannot remove a node yet");
+                }
+            }
+        }
+        memory.finishing.retain(|node_id, _| cluster.leaving.contains_key(node_id));
+    }
+
+    /// What this node is told of its peers now.
+    fn list_for(&self, node_id: &str) -> Result<PeerList, ListError> {
+        let (cluster, own) = (self.cluster()?, self.mesh.as_ref().ok_or(ListError::NoMesh)?.show()?);
+        Ok(cluster.list_for(node_id, &cluster.everybody(&self.own_host(&own, &cluster)?))?)
+    }
+
+    fn own_host(&self, own: &OwnInterface, cluster: &Cluster) -> Result<OwnHost, ListError> {
+        let address = self.overlay.address;
+        let endpoint =
+            self.control_plane.endpoint(address, &cluster.nodes).ok_or(ListError::Unknown(address))?;
+        Ok(OwnHost { address, public_key: own.public_key.clone(), endpoint: endpoint.to_string() })
+    }
+
+    /// Keeps what the visit showed, and what follows from it for the store.
+    async fn learn(
+        self: &Arc<Self>,
+        node: &Node,
+        outcome: &Outcome,
+        status: Option<Status>,
+        revision: u64,
+    ) -> Result<(), SqlError> {
+        let node_id = node.node_id.clone();
+        self.rollouts.see(&node_id, status.as_ref());
+        let Some(status) = status else {
+            let Outcome::Failed(why) = outcome else { return Ok(()) };
+            self.visits.record(&node_id, Seen::Silent(why.clone()));
+            return Ok(());
+        };
+        let seen = match outcome {
+            Outcome::UnknownRoute => Seen::Old,
+            Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::Failed(_) => {
+                Seen::Shown { revision: status.peers_revision, custody: status.custody.clone() }
+            }
+        };
+        let before = self.visits.record(&node_id, seen);
+        let custody = status.custody.clone().filter(|custody| match &before {
+            Some(Seen::Shown { custody: Some(last), .. }) => last != custody,
+            Some(Seen::Shown { .. } | Seen::Old | Seen::Silent(_)) | None => true,
+        });
+        let guardian = status::own_guardian(&status) == Some(true) && !node.guardian;
+        let confirmed = node.confirmed_at.is_none() && is_past_enrollment(&status);
+        let known = i64::try_from(status.peers_revision).unwrap_or(i64::MAX);
+        let behind = is_behind(revision, status.peers_revision, now());
+        if status.peers_revision > revision && !behind && matches!(outcome, Outcome::Failed(_)) {
+            let claimed = status.peers_revision;
+            tracing::error!(
+                node_id,
+                claimed,
+                revision,
+                "a node reports a peer list revision that was never issued"
+            );
+        }
+        if custody.is_none() && !guardian && !confirmed && !behind {
+            return Ok(());
+        }
+        let stored = self.store(move |this| {
+            if let Some(custody) = custody {
+                this.registry.see_custody(&node_id, &custody, now())?;
+            }
+            if guardian {
+                tracing::info!(node_id, "the node is now a guardian");
+                this.registry.mark_guardian(&node_id)?;
+            }
+            if confirmed {
+                this.registry.confirm(&node_id, now())?;
+            }
+            if behind {
+                tracing::warn!(
+                    node_id,
+                    "a node has a newer peer list than the registry, which may have been restored"
+                );
+                // Past what others may know, but not as far as a wrong clock: nodes reject lists of the future.
+                this.registry.raise_peers_revision(now().min(known.saturating_add(REVISIONS_UNSEEN)))?;
+            }
+            Ok(())
+        });
+        stored.await?;
+        if guardian || confirmed || behind {
+            self.changed.notify_one();
+        }
+        Ok(())
+    }
+}
+
+/// Why there is no list to tell.
+#[derive(Debug, thiserror::Error)]
+pub enum ListError {
+    #[error("there is no mesh")]
+    NoMesh,
+    #[error("this gateway does not know its own node {0} yet: adopt it with orama node adopt")]
+    Unknown(Ipv4Addr),
+    #[error(transparent)]
+    Mesh(#[from] MeshError),
+    #[error(transparent)]
+    TooMany(#[from] list::TooMany),
+    #[error(transparent)]
+    Store(#[from] SqlError),
+}
+
+fn note(book: &mut Book, node: &Node, outcome: &Outcome) {
+    let news = book.record(&node.node_id, outcome, Instant::now());
+    let node_id = &node.node_id;
+    match outcome {
+        Outcome::Settled | Outcome::Told if news => tracing::info!(node_id, "the node accepts peer lists"),
+        Outcome::UnknownRoute if news => {
+            tracing::warn!(
+                node_id,
+                "the agent does not support peer lists; it keeps the peers it enrolled with"
+            )
+        }
+        Outcome::Locked if news => tracing::info!(node_id, "the node waits for its key"),
+        Outcome::Failed(why) if news => tracing::warn!(node_id, why, "cannot send the peer list"),
+        Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::UnknownRoute | Outcome::Failed(_) => {}
+    }
+}
+
+/// Whether this store is older than a list that a node was told. Revisions begin at the time and grow more slowly, so
+/// one that is not of the past is a lie, and does not drive ours up.
+fn is_behind(revision: u64, claimed: u64, now: i64) -> bool {
+    claimed > revision && u64::try_from(now).is_ok_and(|now| claimed <= now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_behind;
+
+    #[test]
+    fn only_a_revision_of_the_past_is_believed() {
+        assert!(is_behind(100, 150, 200));
+        assert!(!is_behind(100, 100, 200));
+        assert!(!is_behind(100, 90, 200));
+        assert!(!is_behind(100, 201, 200));
+        assert!(!is_behind(100, u64::MAX, 200));
+        assert!(!is_behind(100, 150, -1));
+    }
+}

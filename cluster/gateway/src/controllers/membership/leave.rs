@@ -1,0 +1,303 @@
+//! How a node or host leaves: the others reshare their keys without it, and only then is it stopped and removed.
+//! Any step can be interrupted; the registry records the leave, and the next round continues it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::web::Bytes;
+use orama_protocol::gateway::{LeaveProgress, LeaveWait};
+use orama_protocol::peers::CustodyStatus;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::Membership;
+use super::cluster::Cluster;
+use super::seen::Seen;
+use crate::clients::agents::{Agents, Ask, AskError};
+use crate::clients::mesh::MeshError;
+use crate::clients::sql::SqlError;
+use crate::clients::status::{self, is_moving};
+use crate::clock::{now, rfc3339};
+use crate::registry::{Blocking as _, Leave, Leaving, Node, Role};
+
+/// How long a leaving node may take to answer, which it does when its shares are deleted; it is removed in any case.
+const STOP_LIMIT: Duration = Duration::from_secs(30);
+/// How often a node is told that cannot be reached, and the pause between.
+const TELL_TRIES: u32 = 3;
+const TELL_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between attempts to remove a node whose turn has come.
+pub const FINISH_PAUSE: Duration = Duration::from_secs(15);
+
+#[derive(Debug, thiserror::Error)]
+pub enum FinishError {
+    #[error(transparent)]
+    Mesh(#[from] MeshError),
+    #[error(transparent)]
+    Store(#[from] SqlError),
+}
+
+/// Who may still have a share of its key with the leaving node or host, and why that is not known to be over. Pure.
+pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, Seen>) -> Vec<LeaveWait> {
+    let Some(leaving) = cluster.leaving.get(&node.node_id) else { return vec![] };
+    // An order from before the owner had a say in it.
+    let is_dismissed = || cluster.dismissals.iter().any(|dismissal| dismissal.public_key == node.public_key);
+    if !cluster.authority.may_remove_unsigned(node) && !is_dismissed() {
+        let why = "needs the owner's signature: run `orama node leave` again".to_owned();
+        return vec![LeaveWait { node_id: node.node_id.clone(), why }];
+    }
+    // Nobody is ever told to store a share with a node that is no guardian; a host may have been one before.
+    if leaving.how != Leave::Orderly || (node.role == Role::Agent && !node.guardian) {
+        return vec![];
+    }
+    let others = cluster.agents().filter(|other| other.node_id != node.node_id);
+    let names = |custody: &CustodyStatus| status::holders(custody).any(|holder| holder == node.wg_ip);
+    let why = |other: &Node| match visits.get(&other.node_id) {
+        // Its first shares are with hosts.
+        _ if other.confirmed_at.is_none() => {
+            (node.role == Role::Peer).then(|| "is being enrolled, perhaps with a share there".to_owned())
+        }
+        None => Some("has not been contacted yet".to_owned()),
+        Some(Seen::Silent(why)) => Some(why.clone()),
+        Some(Seen::Old) => match cluster.last.get(&other.node_id) {
+            Some((_, custody)) => {
+                names(custody).then(|| "its agent is too old to move its shares".to_owned())
+            }
+            // It was never told of guardians among the nodes, but its first shares are with hosts.
+            None => (node.role == Role::Peer).then(|| {
+                "its agent is too old to report its guardians, which may include this host".to_owned()
+            }),
+        },
+        Some(Seen::Shown { revision, .. }) if *revision < leaving.revision => {
+            Some("does not know of the leave yet".to_owned())
+        }
+        Some(Seen::Shown { custody: None, .. }) => Some("does not report its guardians".to_owned()),
+        // A split that is under way may have been begun before it knew, and names nobody until it is committed.
+        Some(Seen::Shown { custody: Some(custody), .. }) if names(custody) || is_moving(custody) => {
+            Some(match &custody.why {
+                None => format!("moves its shares: {}", custody.state),
+                Some(failure) => format!("moves its shares: {}; last attempt: {failure}", custody.state),
+            })
+        }
+        Some(Seen::Shown { custody: Some(_), .. }) => None,
+    };
+    let mut waits: Vec<LeaveWait> = others
+        .filter_map(|other| why(other).map(|why| LeaveWait { node_id: other.node_id.clone(), why }))
+        .collect();
+    if cluster.enrolling && node.role == Role::Peer {
+        let why = "is being enrolled, perhaps with a share there".to_owned();
+        waits.push(LeaveWait { node_id: "a new node".to_owned(), why });
+    }
+    waits
+}
+
+impl Membership {
+    /// Records that the member leaves. From here on the controller finishes the leave, also after a restart.
+    pub async fn begin_leave(self: &Arc<Self>, node: &Node, how: Leave) -> Result<(), SqlError> {
+        let node_id = node.node_id.clone();
+        self.store(move |this| this.registry.begin_leaving(&node_id, how, now())).await?;
+        Ok(())
+    }
+
+    /// `None` if the member is not leaving, or is gone.
+    pub async fn leaving(self: &Arc<Self>, node: &Node) -> Result<Option<Leaving>, SqlError> {
+        Ok(self.store(|this| this.registry.leaving()).await?.remove(&node.node_id))
+    }
+
+    pub async fn leave_progress(
+        self: &Arc<Self>,
+        node: &Node,
+        leaving: Option<Leaving>,
+    ) -> Result<LeaveProgress, SqlError> {
+        let cluster = self.store(Self::cluster).await?;
+        Ok(LeaveProgress {
+            status: if leaving.is_some() { "leaving" } else { "staying" }.into(),
+            node_id: node.node_id.clone(),
+            wg_ip: node.wg_ip.to_string(),
+            since: leaving.map(|leaving| rfc3339(leaving.since)),
+            waiting_for: waiting(node, &cluster, &self.visits.all()),
+        })
+    }
+
+    /// Lets the node erase itself, and removes peer and row; nothing when somebody else did so already.
+    pub async fn finish_leave(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<(), FinishError> {
+        let _one_at_a_time = self.finishing.lock().await;
+        let id = node.node_id.clone();
+        match self.store(move |this| this.registry.leaving()).await?.get(&id) {
+            // Whoever revokes it also removes it.
+            None | Some(Leaving { how: Leave::Revoked, .. }) => return Ok(()),
+            Some(_) => {}
+        }
+        let enrolled = node.role == Role::Agent;
+        if enrolled {
+            let public_key = node.public_key.clone();
+            let dismissal = self.store(move |this| this.registry.dismissal(&public_key)).await?;
+            tell(agents, node, dismissal).await;
+        }
+        let (node_id, public_key) = (node.node_id.clone(), node.public_key.clone());
+        self.blocking(move |this| {
+            // The peer first: while the row is there it can be tried again. That of a host is not ours.
+            if let Some(mesh) = this.mesh.as_ref().filter(|_| enrolled) {
+                mesh.remove_peer(&public_key)?;
+            }
+            this.registry.remove_leaving(&node_id, now())?;
+            Ok::<_, FinishError>(())
+        })
+        .await?;
+        tracing::info!(node_id = node.node_id, "removed");
+        self.changed.notify_one();
+        // Guardians are told of one that was forced out.
+        self.recheck_guardians.notify_one();
+        Ok(())
+    }
+}
+
+/// Best effort: a dead node must be able to leave. One whose agent knows of no leave, or cannot do it, is stopped.
+async fn tell(agents: &Agents, node: &Node, dismissal: Option<String>) {
+    let leave = match dismissal {
+        Some(signature) => json!({ "action": "leave", "dismissal": signature }),
+        None => json!({ "action": "leave" }),
+    };
+    for order in [leave, json!({ "action": "stop" })] {
+        let order = Bytes::from(order.to_string());
+        let mut tries = 1..TELL_TRIES;
+        let answer = loop {
+            match agents.ask(node, Ask::Post("/v1/agent/command", order.clone()), Some(STOP_LIMIT)).await {
+                // A connection that ended just then must not leave a node behind that knows nothing of it.
+                Err(AskError::Unreachable { .. }) if tries.next().is_some() => sleep(TELL_PAUSE).await,
+                answer => break answer,
+            }
+        };
+        match answer {
+            Ok(reply) if reply.status.is_success() => return,
+            Ok(reply) => {
+                tracing::warn!(node_id = node.node_id, status = %reply.status, "a leaving node refused a command")
+            }
+            Err(error) => {
+                tracing::warn!(node_id = node.node_id, %error, "cannot send the leave command");
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::authority::Authority;
+    use crate::registry::Admissions;
+    use orama_protocol::peers::CustodyHolder;
+
+    fn shown(revision: u64, holders: &[u8]) -> Seen {
+        let holder = |last: &u8| CustodyHolder {
+            node_id: format!("node-10.0.0.{last}"),
+            wg_ip: format!("10.0.0.{last}"),
+            lost: false,
+        };
+        let custody = CustodyStatus {
+            keeper: "guardians".into(),
+            generation: 1,
+            begun: 1,
+            k: 3,
+            n: holders.len() as u8,
+            holders: holders.iter().map(holder).collect(),
+            state: if holders.contains(&2) { "storing" } else { "settled" }.into(),
+            why: None,
+            next_try_seconds: None,
+            stale: 0,
+        };
+        Seen::Shown { revision, custody: Some(custody) }
+    }
+
+    /// The first of these nodes leaves.
+    fn cluster(nodes: Vec<Node>, how: Leave) -> Cluster {
+        let leaving = BTreeMap::from([(nodes[0].node_id.clone(), Leaving { since: 0, revision: 7, how })]);
+        let (expelled, gone, last) = (vec![], vec![], BTreeMap::new());
+        let admissions = Admissions::default();
+        Cluster {
+            revision: 9,
+            nodes,
+            leaving,
+            expelled,
+            gone,
+            begins: None,
+            authority: Authority::Gateway,
+            admissions,
+            dismissals: vec![],
+            last,
+            enrolling: false,
+        }
+    }
+
+    fn reasons_of(cluster: &Cluster, visits: &BTreeMap<String, Seen>) -> Vec<String> {
+        let waits = waiting(&cluster.nodes[0], cluster, visits);
+        waits.into_iter().map(|wait| format!("{}: {}", wait.node_id, wait.why)).collect()
+    }
+
+    fn reasons(seen: Option<Seen>, told_last: &[u8]) -> Vec<String> {
+        let visits = seen.into_iter().map(|seen| ("node-10.0.0.3".to_owned(), seen)).collect();
+        let Seen::Shown { custody: Some(custody), .. } = shown(7, told_last) else { panic!("it shows one") };
+        let mut cluster = cluster(vec![Node::example(2), Node::example(3)], Leave::Orderly);
+        cluster.last.insert("node-10.0.0.3".to_owned(), (0, custody));
+        reasons_of(&cluster, &visits)
+    }
+
+    #[test]
+    fn only_a_node_that_knows_of_the_leave_and_names_others_lets_it_go() {
+        assert_eq!(reasons(Some(shown(7, &[3, 4, 5])), &[2]), [""; 0]);
+        assert_eq!(reasons(Some(shown(9, &[])), &[2]), [""; 0]);
+        assert_eq!(reasons(Some(Seen::Old), &[4, 5]), [""; 0]);
+        for (seen, expected) in [
+            (None, "has not been contacted yet"),
+            (Some(Seen::Silent("unreachable".into())), "unreachable"),
+            (Some(Seen::Old), "its agent is too old to move its shares"),
+            (Some(shown(6, &[3, 4, 5])), "does not know of the leave yet"),
+            (Some(Seen::Shown { revision: 7, custody: None }), "does not report its guardians"),
+            (Some(shown(7, &[2, 4, 5])), "moves its shares: storing"),
+        ] {
+            assert_eq!(reasons(seen, &[2, 4, 5]), [format!("node-10.0.0.3: {expected}")]);
+        }
+    }
+
+    #[test]
+    fn nobody_is_waited_for_by_force_or_without_a_guardian() {
+        let silent = BTreeMap::new();
+        for how in [Leave::Forced, Leave::Revoked] {
+            assert_eq!(reasons_of(&cluster(vec![Node::example(2), Node::example(3)], how), &silent), [""; 0]);
+        }
+        let plain = Node { guardian: false, ..Node::example(2) };
+        assert_eq!(reasons_of(&cluster(vec![plain, Node::example(3)], Leave::Orderly), &silent), [""; 0]);
+        let enrolling = Node { confirmed_at: None, ..Node::example(3) };
+        let others = vec![Node::example(2), enrolling, host()];
+        assert_eq!(reasons_of(&cluster(others, Leave::Orderly), &silent), [""; 0]);
+    }
+
+    fn host() -> Node {
+        Node { role: Role::Peer, ..Node::example(11) }
+    }
+
+    #[test]
+    fn a_host_leaves_when_no_key_needs_it_and_none_is_about_to() {
+        let seen = |shown: Seen| BTreeMap::from([("node-10.0.0.3".to_owned(), shown)]);
+        let mut cluster = cluster(vec![host(), Node::example(3)], Leave::Orderly);
+        assert_eq!(reasons_of(&cluster, &BTreeMap::new()), ["node-10.0.0.3: has not been contacted yet"]);
+        assert_eq!(
+            reasons_of(&cluster, &seen(shown(7, &[11, 4, 5]))),
+            ["node-10.0.0.3: moves its shares: settled"]
+        );
+        // A split over it may be committed after the node was last looked at.
+        let Seen::Shown { custody: Some(custody), .. } = shown(7, &[3, 4, 5]) else { panic!("it shows one") };
+        let moving = Some(CustodyStatus { state: "reading-back".into(), ..custody });
+        let moving = seen(Seen::Shown { revision: 7, custody: moving });
+        assert_eq!(reasons_of(&cluster, &moving), ["node-10.0.0.3: moves its shares: reading-back"]);
+        let settled = seen(shown(7, &[3, 4, 5]));
+        assert_eq!(reasons_of(&cluster, &settled), [""; 0]);
+        let old = "node-10.0.0.3: its agent is too old to report its guardians, which may include this host";
+        assert_eq!(reasons_of(&cluster, &seen(Seen::Old)), [old]);
+        cluster.enrolling = true;
+        assert_eq!(reasons_of(&cluster, &settled).len(), 1);
+        cluster.enrolling = false;
+        cluster.nodes[1].confirmed_at = None;
+        assert_eq!(reasons_of(&cluster, &settled).len(), 1, "its first shares are with hosts");
+    }
+}

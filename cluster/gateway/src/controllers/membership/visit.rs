@@ -1,0 +1,86 @@
+//! One visit to a node: read its status, correct its peers' endpoints, and send the peer list if it is out of date.
+
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use actix_web::web::Bytes;
+use orama_protocol::agent::Status;
+use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList};
+use orama_protocol::states::NodePhase;
+
+use super::book::Outcome;
+use super::list;
+use super::whereabouts::Whereabouts;
+use crate::clients::agents::{Agents, Ask};
+use crate::clients::status;
+use crate::node::Node;
+
+/// How long one request of a visit may take.
+pub const VISIT_LIMIT: Duration = Duration::from_secs(5);
+
+/// Looks first: a node that has the list already is not told again.
+pub async fn visit(
+    agents: &Agents,
+    node: &Node,
+    list: Result<PeerList, list::TooMany>,
+    whereabouts: &Whereabouts,
+) -> (Outcome, Option<Status>) {
+    let status = match status::agent(agents, node, VISIT_LIMIT).await {
+        Ok(status) => status,
+        Err(why) => return (Outcome::Failed(why), None),
+    };
+    if node.confirmed_at.is_none() {
+        return (Outcome::Settled, Some(status));
+    }
+    if let Some(interface) = &status.wireguard {
+        redirect(agents, node, whereabouts.missing_in(interface)).await;
+    }
+    let outcome = match list {
+        _ if is_locked(&status) => Outcome::Locked,
+        Ok(list) if list.revision == status.peers_revision => Outcome::Settled,
+        Ok(list) => tell(agents, node, &list).await,
+        Err(error) => Outcome::Failed(error.to_string()),
+    };
+    (outcome, Some(status))
+}
+
+/// Best effort: an older agent does not know the route, and the next visit looks again.
+async fn redirect(agents: &Agents, node: &Node, endpoints: Vec<PeerEndpoint>) {
+    if endpoints.is_empty() {
+        return;
+    }
+    tracing::info!(
+        node_id = node.node_id,
+        count = endpoints.len(),
+        "sending a node the endpoints of peers that it cannot reach"
+    );
+    if let Ok(body) = serde_json::to_vec(&Endpoints { endpoints }) {
+        let ask = Ask::Put("/v1/agent/endpoints", Bytes::from(body));
+        if let Err(error) = agents.ask(node, ask, Some(VISIT_LIMIT)).await {
+            tracing::debug!(node_id = node.node_id, %error, "cannot send the endpoints");
+        }
+    }
+}
+
+async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
+    let body = match serde_json::to_vec(list) {
+        Ok(body) => Bytes::from(body),
+        Err(error) => return Outcome::Failed(error.to_string()),
+    };
+    match agents.ask(node, Ask::Put("/v1/agent/peers", body), Some(VISIT_LIMIT)).await {
+        Ok(reply) if reply.status.is_success() => Outcome::Told,
+        Ok(reply) if matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => {
+            Outcome::UnknownRoute
+        }
+        Ok(reply) => {
+            let reason: String = String::from_utf8_lossy(&reply.body).chars().take(200).collect();
+            Outcome::Failed(format!("the list was refused with {}: {reason:?}", reply.status))
+        }
+        Err(error) => Outcome::Failed(error.to_string()),
+    }
+}
+
+/// It takes no list before its volume is open.
+fn is_locked(status: &Status) -> bool {
+    status.phase.is_locked() || status.phase == NodePhase::Mounting
+}

@@ -1,0 +1,216 @@
+//! Notifies the operator's alarm targets of a problem: when it appears, hourly until it is acknowledged, and when it is resolved.
+//! Only the leader sends. What was sent is in the registry, so that the next leader continues from there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use orama_protocol::gateway::{AlarmAnswer, AlarmForm, FleetReport, Need};
+use orama_protocol::troubles::{self, Kind, Troubles};
+
+use super::Wake;
+use super::counters::{Counter, Counters};
+use super::fleet::Fleet;
+use crate::clients::agents::Agents;
+use crate::clients::mail::Mail;
+use crate::clients::webhook::{self, Notification};
+use crate::clock::now;
+use crate::registry::{AlarmTarget, Blocking as _, Registry};
+
+/// Between two looks at the fleet; an alarm of the guardians ends the pause.
+const LOOK: Duration = Duration::from_secs(20);
+/// A reboot is over by then, and an update's as well.
+const PATIENCE: Duration = Duration::from_secs(300);
+const AGAIN_SECONDS: i64 = 3600;
+/// Longest reason of a failure, characters.
+const WORDS: usize = 200;
+
+pub struct Notifier {
+    registry: Arc<Registry>,
+    fleet: Arc<Fleet>,
+    counters: Arc<Counters>,
+    wake: Wake,
+}
+
+impl Notifier {
+    pub fn new(registry: Arc<Registry>, fleet: Arc<Fleet>, counters: Arc<Counters>, wake: Wake) -> Self {
+        Self { registry, fleet, counters, wake }
+    }
+
+    /// Sends pending alarms now.
+    pub fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Runs as long as the gateway does, where there is a mesh.
+    pub async fn run(self: Arc<Self>, agents: Agents) {
+        tokio::join!(self.keep_telling(None), self.keep_telling(Some(&agents)));
+    }
+
+    /// Without `agents` the alarms that cannot wait for a look at the nodes; with them all else.
+    async fn keep_telling(self: &Arc<Self>, agents: Option<&Agents>) {
+        let mut seen = BTreeMap::new();
+        loop {
+            if let Err(why) = self.round(agents, &mut seen).await {
+                tracing::warn!(why, "cannot send alarms");
+            }
+            tokio::select! {
+                () = tokio::time::sleep(LOOK) => {}
+                () = self.wake.notified(), if agents.is_none() => {}
+            }
+        }
+    }
+
+    /// Each target by itself: one that fails is tried again in the next round, whatever the others took.
+    async fn round(
+        self: &Arc<Self>,
+        agents: Option<&Agents>,
+        seen: &mut BTreeMap<String, Seen>,
+    ) -> Result<(), String> {
+        let targets =
+            self.store(|this| this.registry.alarm_targets()).await.map_err(|error| error.to_string())?;
+        seen.retain(|name, _| targets.iter().any(|target| target.name == *name));
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let report = match agents {
+            Some(agents) => self.fleet.report(agents).await,
+            None => self.fleet.alarms_only().await,
+        };
+        let report = &report.map_err(|error| error.to_string())?;
+        let is_ours = |(kind, _): &(Kind, String)| kind.is_alarm() == agents.is_none();
+        let (there, mut due) = (troubles::of(report).into_iter().filter(is_ours).collect(), Vec::new());
+        for target in targets {
+            let name = target.name.clone();
+            let seen = seen.entry(name.clone()).or_default();
+            let mut told = self
+                .store(move |this| this.registry.told_troubles(&name))
+                .await
+                .map_err(|error| error.to_string())?;
+            told.retain(|trouble, _| is_ours(trouble));
+            let (news, over) = seen.judge(&there, told, (Instant::now(), now()));
+            if news.is_empty() && over.is_empty() {
+                continue;
+            }
+            due.push(async move {
+                let AlarmAnswer { name, done, answer } =
+                    send(target, Message::new(report, &news, &over)).await;
+                self.counters.add(Counter::Alarms, format!("arrived=\"{done}\""), 1.0);
+                if !done {
+                    return Err(format!("{name}: {answer}"));
+                }
+                self.store(move |this| this.registry.tell_troubles(&name, &news, &over, now()))
+                    .await
+                    .map_err(|error| error.to_string())
+            });
+        }
+        futures_util::future::join_all(due).await.into_iter().collect()
+    }
+}
+
+/// What earlier looks of this gateway found.
+#[derive(Default)]
+struct Seen {
+    since: BTreeMap<(Kind, String), Instant>,
+    /// Told, and not there at the last look.
+    missing: Troubles,
+}
+
+impl Seen {
+    /// What is to be told now, and what is over. That takes two looks: a gateway that just got the turn has not heard the guardians yet.
+    fn judge(
+        &mut self,
+        there: &Troubles,
+        told: BTreeMap<(Kind, String), i64>,
+        (instant, seconds): (Instant, i64),
+    ) -> (Troubles, Troubles) {
+        self.since.retain(|trouble, _| there.contains(trouble));
+        let mut is_due = |trouble: &&(Kind, String)| {
+            let since = *self.since.entry((*trouble).clone()).or_insert(instant);
+            let lasts = trouble.0.is_alarm() || instant.duration_since(since) >= PATIENCE;
+            lasts && told.get(trouble).is_none_or(|at| seconds - at >= AGAIN_SECONDS)
+        };
+        let news = there.iter().filter(&mut is_due).cloned().collect();
+        let missing: Troubles = told.into_keys().filter(|trouble| !there.contains(trouble)).collect();
+        let over = missing.intersection(&self.missing).cloned().collect();
+        self.missing = missing;
+        (news, over)
+    }
+}
+
+/// What somebody reads who knows nothing yet.
+pub struct Message {
+    needs: Vec<Need>,
+    over: Vec<String>,
+}
+
+impl Message {
+    fn new(report: &FleetReport, news: &Troubles, over: &Troubles) -> Self {
+        // The guardians' alarms are sentences of their own, with all that is known.
+        let alarms = report.alarms.iter().filter(|alarm| news.contains(&troubles::of_alarm(alarm)));
+        let mut needs: Vec<Need> =
+            alarms.map(|alarm| Need { what: alarm.text.clone(), next: String::new() }).collect();
+        needs.extend(troubles::needs(&news.iter().filter(|(kind, _)| !kind.is_alarm()).cloned().collect()));
+        Self { needs, over: troubles::needs(over).into_iter().map(|need| need.what).collect() }
+    }
+
+    pub fn test() -> Self {
+        let what = "this is a test: alarms of your OramaOS cluster arrive here".to_owned();
+        Self { needs: vec![Need { what, next: String::new() }], over: vec![] }
+    }
+
+    fn text(&self) -> String {
+        let needs = self.needs.iter().map(|Need { what, next }| match &**next {
+            "" => what.clone(),
+            next => format!("{what}\n{next}"),
+        });
+        let again = (!self.needs.is_empty())
+            .then(|| "alarms come again each hour until `orama alarms ack`".to_owned());
+        needs
+            .chain(self.over.iter().map(|what| format!("over: {what}")))
+            .chain(again)
+            .collect::<Vec<_>>()
+            .join("\n\n")
+    }
+}
+
+pub async fn send(target: AlarmTarget, message: Message) -> AlarmAnswer {
+    let name = target.name.clone();
+    let sent = match target.form {
+        AlarmForm::Mail => async { Mail::parse(target.url.expose())?.send(message.text()).await }.await,
+        AlarmForm::Json | AlarmForm::Slack | AlarmForm::Ntfy => {
+            let (text, Message { needs, over }) = (message.text(), message);
+            webhook::post(target.form, target.url, Notification { text, needs, over }).await
+        }
+    };
+    let (done, answer) = match sent {
+        Ok(()) => (true, "arrived".to_owned()),
+        Err(why) => (false, why.chars().take(WORDS).collect()),
+    };
+    AlarmAnswer { name, done, answer }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_told_at_once_a_reboot_never_and_what_lasts_each_hour() {
+        let [key, unwell] = [Kind::Key, Kind::Unwell].map(|kind| (kind, "node-10.0.0.2".to_owned()));
+        let (mut seen, mut told, start) = (Seen::default(), BTreeMap::new(), Instant::now());
+        let mut look = |there: &[&(Kind, String)], at: u32| {
+            let there = there.iter().copied().cloned().collect();
+            let now = (start + Duration::from_secs(at.into()), at.into());
+            let (news, over) = seen.judge(&there, told.clone(), now);
+            told.extend(news.iter().map(|trouble| (trouble.clone(), now.1)));
+            told.retain(|trouble, _| !over.contains(trouble));
+            [news, over].map(|all| all.iter().map(|(kind, _)| kind.name()).collect::<String>())
+        };
+        assert_eq!(look(&[&key, &unwell], 0), ["key", ""]);
+        assert_eq!(look(&[], 100), ["", ""], "one look is not enough");
+        assert_eq!(look(&[&key, &unwell], 400), ["", ""]);
+        assert_eq!(look(&[&unwell], 700), ["unwell", ""]);
+        assert_eq!(look(&[&unwell], 720), ["", "key"]);
+        assert_eq!(look(&[&unwell], 700 + 3600), ["unwell", ""]);
+    }
+}

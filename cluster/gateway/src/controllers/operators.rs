@@ -1,0 +1,101 @@
+//! Authenticates operators by API key or wallet sign-in, and rate-limits wrong credentials.
+
+mod failures;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use orama_http::Connections;
+use orama_protocol::Redacted;
+use orama_protocol::gateway::{OperatorRole, OperatorWallet};
+use orama_wallet::statement::{Appointment, UtcSeconds};
+use orama_wallet::{Address, PublicKey, SignIn, SignInError};
+
+use super::certificates::Identity;
+use crate::clients::sql::SqlError;
+use crate::clock::now;
+use crate::registry::{Operator, Registry};
+use crate::token;
+use failures::Failures;
+
+/// How long an authenticated connection cannot be evicted: longer than any request takes.
+const PROTECTED: Duration = Duration::from_secs(120);
+
+pub struct Operators {
+    registry: Arc<Registry>,
+    configured_owner: Option<PublicKey>,
+    identity: Arc<Identity>,
+    connections: Arc<Connections>,
+    failures: Failures,
+}
+
+impl Operators {
+    pub fn new(
+        registry: Arc<Registry>,
+        configured_owner: Option<PublicKey>,
+        identity: Arc<Identity>,
+        connections: Arc<Connections>,
+    ) -> Self {
+        Self { registry, configured_owner, identity, connections, failures: Failures::default() }
+    }
+
+    /// The operator with this credential, or why it is not accepted. Blocks.
+    pub fn identify(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
+        if SignIn::is_credential(credential.expose()) {
+            return self.signed_in(credential);
+        }
+        Ok(self
+            .registry
+            .operator(&token::digest(credential))?
+            .ok_or_else(|| "the API key is wrong".to_owned()))
+    }
+
+    /// Who signed in with this credential, or why it opens nothing.
+    fn signed_in(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
+        let Some(owner) = self.owner()? else {
+            return Ok(Err("this gateway knows no owner: it takes API keys".into()));
+        };
+        let now = u64::try_from(now()).ok().and_then(UtcSeconds::from_unix_seconds);
+        let Some(now) = now else {
+            return Ok(Err(SignInError::Foreign.to_string()));
+        };
+        let wallet = match SignIn::check(credential.expose(), self.identity.sha256, now) {
+            Ok(wallet) => wallet,
+            Err(why) => return Ok(Err(format!("{why}; `orama login` signs in anew"))),
+        };
+        let address = wallet.to_string();
+        let role = if wallet == owner {
+            Some(OperatorRole::Own)
+        } else {
+            let row = self.registry.operator_wallets()?.into_iter().find(|row| row.address == address);
+            row.filter(|row| self.is_appointed(row, &owner)).map(|row| row.role)
+        };
+        Ok(role.map(|role| Operator { name: format!("wallet {address}"), role }).ok_or_else(|| {
+        format!("{address} is not an operator of this cluster; its owner adds one with `orama operator wallet add`")
+    }))
+    }
+
+    /// The address of the owner's wallet. Blocks.
+    pub fn owner(&self) -> Result<Option<Address>, SqlError> {
+        Ok(self.registry.owner(self.configured_owner)?.map(|key| key.address()))
+    }
+
+    /// Whether the owner signed this wallet's role, for this gateway's certificate.
+    pub fn is_appointed(&self, row: &OperatorWallet, owner: &Address) -> bool {
+        row.address.parse().is_ok_and(|wallet| {
+            Appointment { wallet, role: row.role.name(), certificate: self.identity.sha256 }
+                .is_signed(&row.signature, owner)
+        })
+    }
+
+    /// Keeps an authenticated connection open, however many others arrive.
+    pub fn protect(&self, peer: SocketAddr) {
+        self.connections.protect(peer, PROTECTED);
+    }
+
+    /// Counts a wrong credential. True if the address is over its limit.
+    pub fn record_failure(&self, address: IpAddr) -> bool {
+        self.failures.record(address, Instant::now())
+    }
+}

@@ -1,0 +1,434 @@
+//! Reboots nodes into the releases they have staged. Each node that is down has a lease in the registry,
+//! which other gateways respect. `machine` and the safety check decide which node may go, and when.
+
+mod machine;
+#[cfg(test)]
+mod machine_tests;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use actix_web::http::StatusCode;
+use futures_util::future::join_all;
+use orama_keyshare::lifecycle::guard::Going;
+use orama_protocol::agent::Status;
+use orama_protocol::gateway::{Alarm, RolloutReport};
+use orama_protocol::states::AlarmKind;
+use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
+use tokio::sync::Notify;
+
+use super::audit::AuditLog;
+use super::backup::Backups;
+use super::safety::{Departures, SafetyCheck, SafetyError, Survey};
+use crate::clients::agents::{Agents, Ask, AskError, Reply};
+use crate::clients::sql::SqlError;
+use crate::clock::now;
+use crate::config::{ControlPlane, Rules};
+use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
+use machine::{Plan, Sight, Sights, Trouble, View};
+
+/// Between two rounds, when no node shows anything new.
+const INTERVAL: Duration = Duration::from_secs(15);
+/// Nodes show things one after another: a round is for all of them.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How long a plan is good: this machine may have slept over it.
+const PLAN_SECONDS: i64 = 30;
+/// Why a release is stopped that no node failed on. That is no alarm.
+const ORDERED: &str = "an operator ordered it";
+
+#[derive(Default)]
+struct Seen {
+    sights: Sights,
+    waiting: BTreeMap<String, String>,
+    report: RolloutReport,
+}
+
+pub struct Rollouts {
+    registry: Arc<Registry>,
+    rules: Rules,
+    control_plane: ControlPlane,
+    /// This gateway's mesh address, for the audit log.
+    own: Ipv4Addr,
+    safety: Arc<SafetyCheck>,
+    backups: Arc<Backups>,
+    audit: Arc<AuditLog>,
+    /// What the nodes last reported. After a restart they are asked again.
+    seen: Mutex<Seen>,
+    news: Notify,
+}
+
+impl Rollouts {
+    pub fn new(
+        registry: Arc<Registry>,
+        rules: Rules,
+        control_plane: ControlPlane,
+        own: Ipv4Addr,
+        safety: Arc<SafetyCheck>,
+        backups: Arc<Backups>,
+        audit: Arc<AuditLog>,
+    ) -> Self {
+        Self {
+            registry,
+            rules,
+            control_plane,
+            own,
+            safety,
+            backups,
+            audit,
+            seen: Mutex::default(),
+            news: Notify::default(),
+        }
+    }
+
+    /// A detached gateway reboots no nodes on its own.
+    pub fn is_enabled(&self) -> bool {
+        self.control_plane != ControlPlane::Detached
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// None: it does not answer.
+    pub fn see(&self, node_id: &str, status: Option<&Status>) {
+        let sight = status.and_then(|status| {
+            Some(Sight {
+                at: now(),
+                version: status.version.clone(),
+                phase: status.phase.clone(),
+                healthy: status.healthy,
+                uptime: i64::try_from(status.uptime_seconds).unwrap_or(i64::MAX),
+                custody: status
+                    .custody
+                    .as_ref()
+                    .map(|custody| (custody.keeper.clone(), custody.state.clone())),
+                update: status.os_update.clone()?,
+                since: now(),
+            })
+        });
+        if self.lock().sights.see(node_id, Trouble::of(status), sight, now()) {
+            self.news.notify_one();
+        }
+    }
+
+    pub fn keep_only(&self, nodes: &[Node]) {
+        self.lock().sights.keep_only(&nodes.iter().map(|node| node.node_id.as_str()).collect());
+    }
+
+    /// The release that the node would boot next.
+    pub fn ready(&self, node_id: &str) -> Option<Release> {
+        self.lock().sights.shown.get(node_id)?.ready().cloned()
+    }
+
+    /// Why a node that is ready is not rebooted.
+    pub fn waiting(&self) -> BTreeMap<String, String> {
+        self.lock().waiting.clone()
+    }
+
+    pub fn report(&self) -> RolloutReport {
+        self.lock().report.clone()
+    }
+
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let stopped = self.report().releases.into_iter().filter_map(|release| {
+            let why = release.stopped.filter(|why| why != ORDERED)?;
+            Some(Alarm {
+                node_id: format!("release {}", release.version),
+                wg_ip: String::new(),
+                kind: AlarmKind::UpdateStopped,
+                address: None,
+                usual_address: None,
+                since: release.stopped_at.unwrap_or_default(),
+                until: None,
+                guardians: 0,
+                of_guardians: 0,
+                text: format!(
+                    "no more nodes get release {0}: {why}; `orama node update --allow {0}` resumes it",
+                    release.version
+                ),
+            })
+        });
+        stopped.collect()
+    }
+}
+
+impl Rollouts {
+    /// Runs as long as the gateway does, where there is a mesh.
+    pub async fn run(self: Arc<Self>, agents: Agents) {
+        loop {
+            let _ = tokio::time::timeout(INTERVAL, self.news.notified()).await;
+            tokio::time::sleep(PAUSE).await;
+            if let Err(error) = self.round(&agents).await {
+                tracing::warn!(%error, "cannot continue the rollout");
+            }
+        }
+    }
+
+    async fn round(self: &Arc<Self>, agents: &Agents) -> Result<(), SqlError> {
+        let (plan, revision) = self.store(Self::refresh).await?;
+        if plan.candidates.is_empty() || plan.free == 0 {
+            return Ok(());
+        }
+        let survey = self.safety.survey(agents, None).await?;
+        let taken = self.store(move |this| {
+            if this.registry.restored()?.is_some() {
+                return Ok(vec![]);
+            }
+            this.backups.before_update(&plan.candidates[0].1)?;
+            let at = (now(), Instant::now());
+            let (taken, waiting) =
+                take(&this.registry, this.safety.departures(), plan, revision, &survey, at)?;
+            this.lock().waiting.extend(waiting);
+            Ok(taken)
+        });
+        let taken = taken.await?;
+        let orders =
+            taken.iter().map(|(node, version, taken_at)| self.order(agents, node, version, *taken_at));
+        join_all(orders).await.into_iter().collect()
+    }
+
+    /// Looks at the store and at what the nodes showed; after an operator's decision as well.
+    fn refresh(&self) -> Result<(Plan, i64), SqlError> {
+        let sights = self.lock().sights.clone();
+        let decided = decide(&self.registry, &sights, &self.rules, now())?;
+        let mut seen = self.lock();
+        // What the safety check said of a candidate holds until it is asked again.
+        let candidates = decided.plan.candidates.iter();
+        let mut waiting = decided.plan.waiting.clone();
+        waiting.extend(candidates.filter_map(|(node_id, _)| seen.waiting.remove_entry(node_id)));
+        (seen.waiting, seen.report) = (waiting, decided.report);
+        Ok((decided.plan, decided.revision))
+    }
+
+    async fn order(
+        self: &Arc<Self>,
+        agents: &Agents,
+        node: &Node,
+        version: &str,
+        taken_at: i64,
+    ) -> Result<(), SqlError> {
+        let request =
+            UpdateRequest { order: UpdateOrder::Apply, version: Some(version.into()), signature: None };
+        let body = serde_json::to_vec(&request).map_err(|error| SqlError::Failed(error.to_string()))?.into();
+        let node_id = node.node_id.clone();
+        let what = format!("/v1/node/update node_id={node_id} order=\"apply\" version={version:?}");
+        let Ok(noted) = self.audit.begin("the rollout".into(), self.own.to_string(), what).await else {
+            return self.stays(node, Some(taken_at)).await;
+        };
+        let reply = agents.ask(node, Ask::Post("/v1/agent/update", body), None).await;
+        noted.end(reply.as_ref().map_or(StatusCode::BAD_GATEWAY, |reply| reply.status), None).await;
+        match reply {
+            Ok(reply) if reply.status.is_success() => {
+                tracing::info!(node_id, "the node reboots into its update");
+                return Ok(());
+            }
+            Ok(reply) => {
+                tracing::warn!(node_id, status = %reply.status, "a node refuses to reboot into its update")
+            }
+            Err(error @ AskError::NoAgent { .. }) => tracing::warn!(node_id, %error, "cannot update a node"),
+            Err(error) => {
+                tracing::warn!(node_id, %error, "the node may not have received the command to reboot into its update");
+                return Ok(());
+            }
+        }
+        self.stays(node, Some(taken_at)).await
+    }
+
+    /// Why nobody gets the release, when it is stopped.
+    pub async fn stopped(self: &Arc<Self>, release: &Release) -> Result<Option<String>, SqlError> {
+        let sha256 = release.sha256.clone();
+        let why = self.store(move |this| {
+            // A node may just have shown that it rolled back.
+            this.refresh()?;
+            let releases = this.report().releases;
+            Ok(releases.into_iter().find(|known| known.sha256 == sha256).and_then(|known| known.stopped))
+        });
+        why.await
+    }
+
+    /// An operator sends the node down: whatever others do, it counts as down from now on. Gives the time of the lease, unless
+    /// the node is on its way already.
+    async fn lease(self: &Arc<Self>, node: &Node, release: Release) -> Result<Option<i64>, SqlError> {
+        let (node_id, at) = (node.node_id.clone(), now());
+        let taken = self.store(move |this| this.registry.take_lease(&node_id, &release, None, at)).await?;
+        Ok(taken.then_some(at))
+    }
+
+    /// Sends a command that takes the node down, after the safety check unless forced. `release`: what it reboots into.
+    pub async fn take_down(
+        self: &Arc<Self>,
+        agents: &Agents,
+        node: &Node,
+        ask: Ask<'_>,
+        force: bool,
+        release: Option<Release>,
+    ) -> Result<Result<Reply, AskError>, SafetyError> {
+        if !force {
+            self.safety.check(agents, node, Going::Down).await?;
+        }
+        let lease = match release.filter(|_| self.is_enabled()) {
+            Some(release) => self.lease(node, release).await?,
+            None => None,
+        };
+        let reply = agents.ask(node, ask, None).await;
+        // After a timeout or a broken connection the node may still be going down.
+        let stays_up = match &reply {
+            Ok(reply) => !reply.status.is_success(),
+            Err(AskError::NoAgent { .. }) => true,
+            Err(AskError::Unreachable { .. } | AskError::Timeout { .. } | AskError::Answer { .. }) => false,
+        };
+        if stays_up {
+            self.stays(node, lease).await?;
+        }
+        Ok(reply)
+    }
+
+    /// It stays up after all.
+    async fn stays(self: &Arc<Self>, node: &Node, lease: Option<i64>) -> Result<(), SqlError> {
+        self.safety.departures().stays(node.wg_ip);
+        let Some(taken_at) = lease else { return Ok(()) };
+        let node_id = node.node_id.clone();
+        let ended =
+            self.store(move |this| this.registry.end_lease(&node_id, taken_at, Outcome::Stayed, now()));
+        ended.await
+    }
+
+    /// An operator pauses all of it, or ends the pause.
+    pub fn pause(&self, paused: bool) -> Result<(), SqlError> {
+        if paused {
+            self.registry.pause_rollout()?
+        } else {
+            self.registry.resume_rollout()?
+        }
+        self.decided()
+    }
+
+    /// An operator gives up a release for all nodes. False: nobody knows one with this version.
+    pub fn stop(&self, version: &str) -> Result<bool, SqlError> {
+        let mut releases = self.lock().sights.releases(version);
+        // Just after the start no node has shown anything yet.
+        let known = self.registry.rollout()?;
+        let known = known.releases().into_iter().filter(|(_, named)| *named == version);
+        releases.extend(known.map(|(release, _)| release.to_owned()));
+        for release in &releases {
+            self.registry.stop_release(release, version, ORDERED, now())?;
+        }
+        self.decided()?;
+        Ok(!releases.is_empty())
+    }
+
+    /// An operator goes on with a release that was stopped. False: none of this version was.
+    pub fn allow(&self, version: &str) -> Result<bool, SqlError> {
+        let known = self.registry.allow_release(version)?;
+        self.decided()?;
+        Ok(known)
+    }
+
+    /// What follows is shown, and done, at once.
+    fn decided(&self) -> Result<(), SqlError> {
+        self.refresh()?;
+        self.news.notify_one();
+        Ok(())
+    }
+}
+
+struct Decided {
+    plan: Plan,
+    report: RolloutReport,
+    /// Of the leases that the plan was made by.
+    revision: i64,
+}
+
+/// Writes down what became of nodes that were down, and which releases are stopped; then plans.
+fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Result<Decided, SqlError> {
+    let mut rollout = registry.rollout()?;
+    for lease in rollout.leases.iter_mut().filter(|lease| lease.ended_at.is_none()) {
+        let outcome = sights.shown.get(&lease.node_id).and_then(|sight| machine::outcome(lease, sight));
+        if let Some(outcome) = outcome {
+            tracing::info!(
+                node_id = lease.node_id,
+                version = lease.version,
+                ?outcome,
+                "a node is back from its update"
+            );
+            registry.end_lease(&lease.node_id, lease.taken_at, outcome, now)?;
+            (lease.ended_at, lease.outcome) = (Some(now), Some(outcome));
+        } else if lease.outcome.is_none() && sights.is_lost(lease, now) {
+            // In the store: a gateway that starts anew would need to see it for long again.
+            registry.lose_lease(&lease.node_id, lease.taken_at)?;
+            lease.outcome = Some(Outcome::Lost);
+        }
+    }
+    let nodes = staying(registry)?;
+    for (node_id, release) in
+        sights.shown.iter().filter_map(|(node_id, sight)| Some((node_id, sight.ready()?)))
+    {
+        let known = rollout.heard.get(node_id).is_some_and(|(heard, _)| *heard == release.sha256);
+        if !known && nodes.contains(node_id) {
+            registry.hear_of_release(node_id, &release.sha256, now)?;
+            rollout.heard.insert(node_id.clone(), (release.sha256.clone(), now));
+        }
+    }
+    for halt in (View { now, nodes: &nodes, sights, rollout: &rollout, rules }).halts() {
+        tracing::error!("ALARM: no more nodes get release {}: {}", halt.version, halt.why);
+        registry.stop_release(&halt.release, &halt.version, &halt.why, now)?;
+        // The plan is for what is there now: stopping counts as a decision.
+        rollout = registry.rollout()?;
+    }
+    let view = View { now, nodes: &nodes, sights, rollout: &rollout, rules };
+    Ok(Decided { plan: view.plan(), report: view.report(), revision: rollout.revision })
+}
+
+/// Enrolled nodes that nobody asked to leave.
+fn staying(registry: &Registry) -> Result<BTreeSet<String>, SqlError> {
+    let leaving = registry.leaving()?;
+    let nodes = registry.nodes()?.into_iter().filter(|node| {
+        node.role == Role::Agent && node.confirmed_at.is_some() && !leaving.contains_key(&node.node_id)
+    });
+    Ok(nodes.map(|node| node.node_id).collect())
+}
+
+/// Nodes with what they are to run and the times of their leases, and why others wait.
+type Taken = (Vec<(Node, String, i64)>, BTreeMap<String, String>);
+
+/// Takes a lease for each node that may go now, with the time of it; and says why others may not.
+fn take(
+    registry: &Registry,
+    departures: &Departures,
+    mut plan: Plan,
+    mut revision: i64,
+    survey: &Survey,
+    (now, clock): (i64, Instant),
+) -> Result<Taken, SqlError> {
+    let nodes: BTreeMap<String, Node> =
+        registry.nodes()?.into_iter().map(|node| (node.node_id.clone(), node)).collect();
+    let (mut taken, mut waiting) = (vec![], BTreeMap::new());
+    if now > plan.made_at + PLAN_SECONDS {
+        return Ok((taken, waiting));
+    }
+    for (node_id, release) in plan.candidates {
+        let Some(node) = nodes.get(&node_id) else { continue };
+        let room = plan.room.entry(release.sha256.clone()).or_default();
+        if plan.free == 0 || *room == 0 {
+            waiting.insert(node_id, "others go first".to_owned());
+            continue;
+        }
+        if let Err(refusal) = survey.let_go(departures, node.wg_ip, Going::Down, clock) {
+            waiting.insert(node_id, refusal.to_string());
+            continue;
+        }
+        if !registry.take_lease(&node_id, &release, Some(revision), now)? {
+            // Another gateway or an operator was quicker: all of this was decided without knowing of it.
+            departures.stays(node.wg_ip);
+            break;
+        }
+        (plan.free, *room, revision) = (plan.free - 1, *room - 1, revision + 1);
+        taken.push((node.clone(), release.version, now));
+    }
+    Ok((taken, waiting))
+}

@@ -1,0 +1,210 @@
+//! What the machine decides, case by case; and what of it is in the store when a gateway starts anew.
+
+use std::net::Ipv4Addr;
+
+use super::tests::{START, release};
+use super::*;
+use crate::clients::sql::sqlite::Sqlite;
+use crate::config::UpdatesForm;
+use crate::registry::Lease;
+
+fn sight(now: i64, version: &str, update: &str) -> Sight {
+    let custody = Some(("guardians".into(), "settled".into()));
+    let update = serde_json::from_str(update).unwrap();
+    Sight {
+        at: now,
+        version: version.into(),
+        phase: "running".into(),
+        healthy: true,
+        uptime: 9999,
+        since: 0,
+        custody,
+        update,
+    }
+}
+
+/// What `count` nodes get that are all ready, after `updated` of them run the release and `failed` rolled back from it.
+fn planned(count: usize, updated: usize, failed: usize, text: &str, now: i64) -> (Plan, Vec<machine::Halt>) {
+    let ready = format!(r#"{{"state":"ready","target":{}}}"#, serde_json::to_string(&release()).unwrap());
+    let nodes: BTreeSet<String> = (0..count).map(|number| format!("n{number:03}")).collect();
+    let lease = |(number, node_id): (usize, &String)| Lease {
+        node_id: node_id.clone(),
+        release: release().sha256,
+        version: "2".into(),
+        taken_at: START,
+        ended_at: Some(START + 600),
+        outcome: Some(if number < updated { Outcome::Updated } else { Outcome::RolledBack }),
+    };
+    let leases = nodes.iter().enumerate().take(updated + failed).map(lease).collect();
+    let mut sights = Sights::default();
+    for node in nodes.iter().skip(updated + failed) {
+        sights.see(node, None, Some(sight(now, "1", &ready)), now);
+    }
+    let heard = BTreeMap::from([("n000".to_owned(), (release().sha256, START))]);
+    let begins = Some("n007".into());
+    let rollout = crate::registry::Rollout { leases, heard, begins, ..Default::default() };
+    let rules = toml::from_str::<UpdatesForm>(text).unwrap().check().unwrap();
+    let view = View { now, nodes: &nodes, sights: &sights, rollout: &rollout, rules: &rules };
+    (view.plan(), view.halts())
+}
+
+#[test]
+fn a_nodes_image_may_narrow_the_window() {
+    let release = serde_json::to_string(&release()).unwrap();
+    let nodes = BTreeSet::from(["n".to_owned()]);
+    let (rollout, rules) = (Default::default(), UpdatesForm::default().check().unwrap());
+    // START is midnight.
+    for (window, goes) in [("22:00-03:00", true), ("01:00-05:00", false), ("at full moon", false)] {
+        let update = format!(r#"{{"state":"ready","target":{release},"window":"{window}"}}"#);
+        let mut sights = Sights::default();
+        sights.see("n", None, Some(sight(START, "1", &update)), START);
+        let view = View { now: START, nodes: &nodes, sights: &sights, rollout: &rollout, rules: &rules };
+        let plan = view.plan();
+        assert_eq!(plan.candidates.len(), usize::from(goes), "{window}: {:?}", plan.waiting);
+        assert!(goes || plan.waiting["n"].contains(window), "{:?}", plan.waiting);
+    }
+}
+
+#[test]
+fn the_node_with_which_new_data_begins_is_asked_first() {
+    let plan = planned(10, 0, 0, "", START + 700).0;
+    let asked: Vec<&str> = plan.candidates.iter().map(|(node, _)| node.as_str()).collect();
+    assert_eq!(asked[..3], ["n007", "n000", "n001"]);
+}
+
+#[test]
+fn waves_grow_with_a_pause_between_them() {
+    let room = |updated: usize, now: i64| planned(100, updated, 0, "", now).0.room[&release().sha256];
+    let (early, late) = (START + 700, START + 1200);
+    for (updated, now, expected) in [
+        (0, early, 1),
+        (1, early, 0),
+        (1, late, 9),
+        (4, early, 6),
+        (10, early, 0),
+        (10, late, 40),
+        (50, late, 50),
+    ] {
+        assert_eq!(room(updated, now), expected, "after {updated}");
+    }
+    assert_eq!(planned(100, 50, 0, "", late).0.free, 2);
+    let (plan, _) = planned(3, 0, 0, "minimum_age_hours = 1", late);
+    assert!(
+        plan.candidates.is_empty() && plan.waiting["n001"].contains("before 2026-01-01T01:00:00Z"),
+        "{plan:?}"
+    );
+}
+
+#[test]
+fn the_first_failure_stops_a_release_and_later_a_few_are_borne() {
+    for (updated, failed, stops) in [(0, 1, true), (1, 1, false), (20, 5, false), (20, 6, true)] {
+        let (_, halts) = planned(100, updated, failed, "", START + 1200);
+        assert_eq!(!halts.is_empty(), stops, "{failed} failed, {updated} updated");
+    }
+    let (_, halts) = planned(100, 0, 6, "", START + 1200);
+    assert_eq!(
+        halts[0].why,
+        "n000 rolled back; n001 rolled back; n002 rolled back; n003 rolled back; and 2 more nodes"
+    );
+}
+
+#[test]
+fn a_node_is_back_when_it_is_well_past_its_trial() {
+    let lease = Lease {
+        node_id: "n".into(),
+        release: release().sha256,
+        version: "2".into(),
+        taken_at: START,
+        ended_at: None,
+        outcome: None,
+    };
+    for (after, uptime, version, state, healthy, expected) in [
+        (0, 9, "2", "idle", true, None),
+        (100, 5000, "2", "idle", true, None),
+        (100, 60, "2", "trial", true, None),
+        // Its trial asks for what was well before.
+        (100, 60, "2", "idle", false, Some(Outcome::Updated)),
+        (100, 60, "2", "idle", true, Some(Outcome::Updated)),
+        (100, 60, "1", "idle", true, Some(Outcome::RolledBack)),
+        (100, 60, "1", "idle", false, None),
+        (100, 5000, "1", "ready", true, None),
+        (200, 5000, "1", "ready", true, Some(Outcome::Stayed)),
+    ] {
+        let mut sight = sight(START + after, version, &format!(r#"{{"state":"{state}"}}"#));
+        (sight.uptime, sight.healthy) = (uptime, healthy);
+        let just_so = Sight { since: sight.at, ..sight.clone() };
+        assert!(matches!(machine::outcome(&lease, &just_so), None | Some(Outcome::Stayed)));
+        assert_eq!(
+            machine::outcome(&lease, &sight),
+            expected,
+            "{after} {uptime} {version} {state} {healthy}"
+        );
+    }
+    // Its database stays sick: nobody waits for it, as a better release may be what it needs.
+    let release = serde_json::to_string(&release()).unwrap();
+    let back = format!(r#"{{"state":"idle","rolled_back":{{"release":{release},"boots":[]}}}}"#);
+    let sight = Sight { uptime: 60, healthy: false, ..sight(START + 100, "1", &back) };
+    assert_eq!(machine::outcome(&lease, &sight), Some(Outcome::RolledBack));
+}
+
+/// Two nodes, of which one runs the release and the other was sent down for it.
+fn waiting_for_one() -> Registry {
+    let registry = Registry::new(Box::new(Sqlite::in_memory())).unwrap();
+    for (node_id, last) in [("good", 2), ("n", 3)] {
+        crate::registry::enroll_for_test(&registry, node_id, Ipv4Addr::new(10, 0, 0, last));
+        registry.take_lease(node_id, &release(), None, START).unwrap();
+    }
+    registry.end_lease("good", START, Outcome::Updated, START + 1).unwrap();
+    registry
+}
+
+/// Why the release is stopped, after a gateway saw the node so for the last ten minutes.
+fn stopped(registry: &Registry, trouble: Option<Trouble>, minutes: i64) -> Option<String> {
+    // However many may fail: this one keeps the other from going down.
+    let rules = toml::from_str::<UpdatesForm>("failures_percent = 100").unwrap().check().unwrap();
+    let (now, mut sights) = (START + minutes * 60, Sights::default());
+    for at in [now - 600, now] {
+        let back = Sight { uptime: 700, ..sight(at, "1", r#"{"state":"idle"}"#) };
+        sights.see("n", trouble, trouble.is_none().then_some(back), at);
+    }
+    decide(registry, &sights, &rules, now).unwrap();
+    registry.rollout().unwrap().stops.remove(&release().sha256)?.why
+}
+
+#[test]
+fn a_lost_node_is_forgiven_once_whichever_gateway_sees_it() {
+    let registry = waiting_for_one();
+    assert_eq!(stopped(&registry, Some(Trouble::Unwell), 29), None);
+    assert_eq!(stopped(&registry, Some(Trouble::Unwell), 30).unwrap(), "n did not come back healthy");
+    registry.allow_release("2").unwrap();
+    assert_eq!(stopped(&registry, Some(Trouble::Unwell), 90), None, "the operator knew of it");
+    assert_eq!(stopped(&registry, None, 120), None, "and of its release");
+    assert_eq!(registry.down_for_update().unwrap().len(), 0);
+
+    registry.take_lease("n", &release(), None, START + 130 * 60).unwrap();
+    assert!(stopped(&registry, Some(Trouble::Unwell), 160).is_some(), "it failed once more");
+}
+
+#[test]
+fn a_node_that_never_gets_past_its_trial_stops_its_release() {
+    let status = |state: &str| {
+        let status = serde_json::json!({ "node_id": "n", "version": "2", "phase": "running", "reason": "", "healthy": true,
+            "uptime_seconds": 1, "slot": "b", "wireguard": null, "unlock": null, "alarms": [], "services": {}, "update": "",
+            "os_update": { "state": state },
+            "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
+        serde_json::from_value::<Status>(status).unwrap()
+    };
+    assert_eq!(Trouble::of(Some(&status("idle"))), None);
+    let registry = waiting_for_one();
+    let trouble = Trouble::of(Some(&status("trial")));
+    assert_eq!(stopped(&registry, trouble, 29), None);
+    assert_eq!(stopped(&registry, trouble, 30).unwrap(), "n did not come back healthy");
+}
+
+#[test]
+fn a_node_that_is_never_opened_stops_its_release_after_an_hour() {
+    let registry = waiting_for_one();
+    assert_eq!(stopped(&registry, Some(Trouble::Locked), 59), None);
+    let why = stopped(&registry, Some(Trouble::Locked), 60).unwrap();
+    assert_eq!(why, "n waits for its key since its reboot");
+}

@@ -1,0 +1,35 @@
+//! Runs registry and mesh calls on the blocking thread pool.
+
+use std::sync::Arc;
+
+use crate::clients::sql::SqlError;
+
+/// For the shared registry, and for any controller that holds it.
+pub trait Blocking<S> {
+    /// `work` runs to its end even if the caller is cancelled.
+    async fn blocking<T: Send + 'static, E: From<SqlError> + Send + 'static>(
+        &self,
+        work: impl FnOnce(&S) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E>;
+
+    /// The same, for work in which only the store can fail.
+    async fn store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&S) -> Result<T, SqlError> + Send + 'static,
+    ) -> Result<T, SqlError> {
+        self.blocking(work).await
+    }
+}
+
+impl<S: Send + Sync + 'static> Blocking<S> for Arc<S> {
+    async fn blocking<T: Send + 'static, E: From<SqlError> + Send + 'static>(
+        &self,
+        work: impl FnOnce(&S) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        let shared = Arc::clone(self);
+        let done = tokio::task::spawn_blocking(move || work(&shared)).await;
+        done.unwrap_or_else(|_| {
+            Err(SqlError::Failed("a blocking task panicked or was cancelled".into()).into())
+        })
+    }
+}

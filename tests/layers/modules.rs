@@ -1,0 +1,166 @@
+//! Which module of a crate may import which: the gateway's layers, and the actors around the key shares.
+//! Paths are read from the source text. Test code is exempt.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{code, sources};
+
+type Path = Vec<String>;
+/// Importer and imported module.
+type Imports = BTreeSet<(Path, Path)>;
+
+/// From the top. Every other module is a leaf, below them all.
+const GATEWAY_LAYERS: [&str; 6] = ["server", "wiring", "api", "controllers", "registry", "clients"];
+
+/// An actor module, and the modules that it must not import.
+const ACTOR_RULES: [(&str, &[&str]); 4] = [
+    (
+        "shares",
+        &["boot", "custody", "enroll", "facts", "held", "registry", "services", "unlock", "update", "wg"],
+    ),
+    ("wg", &["custody", "unlock", "shares", "registry"]),
+    ("unlock", &["custody", "registry"]),
+    ("custody", &["unlock"]),
+];
+
+/// The product code of each module of the library in `folder`.
+fn modules(folder: &str) -> BTreeMap<Path, String> {
+    let module = |(path, text): (String, String)| {
+        let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
+        let is_module = !name.ends_with("tests") && !["lib", "main"].contains(&name);
+        let product = text.split("#[cfg(test)]\nmod tests {").next()?;
+        is_module.then(|| (name.split('/').map(str::to_owned).collect(), code(product)))
+    };
+    sources().into_iter().filter_map(module).collect()
+}
+
+/// Every path in the code, with `use` groups expanded: `a::{b, c::d}` gives `a::b` and `a::c::d`.
+fn paths(code: &str) -> Vec<Path> {
+    let spaced = code.replace("::", " § ");
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let spaced: String =
+        spaced.chars().flat_map(|c| if is_word(c) { vec![c] } else { vec![' ', c, ' '] }).collect();
+    let (mut found, mut groups, mut path, mut continues) = (vec![], Vec::<Path>::new(), Path::new(), false);
+    for token in spaced.split_whitespace() {
+        if token == "§" {
+            continues = true;
+            continue;
+        }
+        if token == "{" && continues {
+            groups.push(std::mem::take(&mut path));
+        } else if !continues {
+            found.push(std::mem::take(&mut path));
+        }
+        if token == "}" {
+            groups.pop();
+        } else if token.starts_with(is_word) {
+            if !continues {
+                path = groups.last().cloned().unwrap_or_default();
+            }
+            path.push(token.to_owned());
+        }
+        continues = false;
+    }
+    found.push(path);
+    found.retain(|path| path.len() > 1);
+    found
+}
+
+/// The module in which `path`, written in `from`, is defined. Follows the names that a module imports for its children.
+fn resolve(modules: &BTreeMap<Path, Vec<Path>>, from: &Path, path: &[String], hops: u8) -> Path {
+    let mut at = from.clone();
+    for segment in path {
+        let child = [&at[..], std::slice::from_ref(segment)].concat();
+        match segment.as_str() {
+            "crate" => at.clear(),
+            "super" => drop(at.pop()),
+            "self" => {}
+            _ if modules.contains_key(&child) => at = child,
+            _ if at == *from || hops == 0 => break,
+            _ => {
+                let named =
+                    modules.get(&at).into_iter().flatten().filter(|path| path.last() == Some(segment));
+                let mut targets = named.map(|path| resolve(modules, &at, path, hops - 1));
+                return targets.find(|target| *target != at).unwrap_or_else(|| at.clone());
+            }
+        }
+    }
+    at
+}
+
+fn imports(modules: &BTreeMap<Path, String>) -> Imports {
+    let used = |code: &str| {
+        let starts = ["use ", "pub use ", "pub(crate) use "];
+        let items =
+            code.split(';').map(str::trim).filter(|item| starts.iter().any(|it| item.starts_with(it)));
+        items.flat_map(paths).collect()
+    };
+    let uses = modules.iter().map(|(name, code)| (name.clone(), used(code))).collect();
+    let mut imports = Imports::new();
+    for (name, code) in modules {
+        let targets = paths(code).into_iter().map(|path| resolve(&uses, name, &path, 3));
+        imports.extend(targets.filter(|target| !target.is_empty()).map(|target| (name.clone(), target)));
+    }
+    imports
+}
+
+/// Imports between sibling modules, at any depth, that are part of a cycle. A module includes its children.
+fn cycles(imports: &Imports) -> Vec<String> {
+    let siblings = |(from, to): &(Path, Path)| {
+        let fork = from.iter().zip(to).position(|(left, right)| left != right)?;
+        Some((from[..=fork].join("::"), to[..=fork].join("::")))
+    };
+    let mut edges: BTreeSet<(String, String)> = imports.iter().filter_map(siblings).collect();
+    loop {
+        let before = edges.clone();
+        edges.retain(|(from, to)| {
+            before.iter().any(|it| it.0 == *to) && before.iter().any(|it| it.1 == *from)
+        });
+        if edges == before {
+            return edges.iter().map(|(from, to)| format!("{from} -> {to}")).collect();
+        }
+    }
+}
+
+#[test]
+fn the_gateways_imports_point_down_and_form_no_cycle() {
+    let imports = imports(&modules("cluster/gateway/src/"));
+    let depth =
+        |module: &Path| GATEWAY_LAYERS.iter().position(|layer| *layer == module[0]).unwrap_or(usize::MAX);
+    for pair in GATEWAY_LAYERS.windows(2).filter(|pair| pair[0] != "wiring") {
+        let found = imports.iter().any(|(from, to)| from[0] == pair[0] && to[0] == pair[1]);
+        assert!(found, "no import from {} to {} was found: this test misreads the sources", pair[0], pair[1]);
+    }
+    for (from, to) in &imports {
+        assert!(depth(from) <= depth(to), "{} must not import {}", from.join("::"), to.join("::"));
+    }
+    assert_eq!(cycles(&imports), [""; 0], "these imports form a cycle");
+}
+
+#[test]
+fn shares_wg_unlock_and_custody_form_no_cycle() {
+    let imports = imports(&modules("actors/src/"));
+    for (module, forbidden) in ACTOR_RULES {
+        let of_module: Vec<_> = imports.iter().filter(|(from, _)| from[0] == module).collect();
+        assert!(!of_module.is_empty(), "actors/src has no module {module}");
+        for (from, to) in of_module {
+            assert!(!forbidden.contains(&&*to[0]), "{} must not import {}", from.join("::"), to.join("::"));
+        }
+    }
+}
+
+#[test]
+fn a_cycle_is_found_however_it_is_written() {
+    let check = |back: &str| {
+        let files =
+            [("a", "pub use x::X;"), ("a/x", "use super::y::Y;"), ("a/y", back), ("b", "use crate::a;")];
+        let module =
+            |(name, code): (&str, &str)| (name.split('/').map(str::to_owned).collect(), code.to_owned());
+        cycles(&imports(&files.map(module).into()))
+    };
+    assert_eq!(check("use std::{fmt, io::Read}; use super::Parent;"), [""; 0]);
+    for back in ["use super::x::X;", "use super::{Parent, X};", "fn f() { crate::a::x::g() }"] {
+        assert_eq!(check(back), ["a::x -> a::y", "a::y -> a::x"], "{back}");
+    }
+    assert_eq!(check("use crate::{a::{self}, b::B};"), ["a -> b", "b -> a"]);
+}
