@@ -1,4 +1,4 @@
-//! `orama alarms`: where people hear of what needs them, without looking.
+//! `orama alarms`: manages the webhooks and mail addresses that receive alarms.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::bounded::read_secret_or_stdin;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::output::Output;
+use crate::output::{Output, on_this_cluster};
 use crate::text::{printable, table};
 
 const URL_LIMIT_BYTES: u64 = 4096;
@@ -22,21 +22,21 @@ const URL_LIMIT_BYTES: u64 = 4096;
 pub enum AlarmsCommand {
     /// Sends alarms to a webhook or by mail; replaces the target of the same name.
     Add {
-        /// What you call it.
+        /// A name for the target.
         #[arg(value_name = "NAME")]
         name: String,
-        /// A file with the address, which is a secret as a rule; `-` reads it from standard input.
+        /// File with the URL, which is usually secret; `-` reads it from stdin.
         #[arg(long, value_name = "FILE")]
         url_file: PathBuf,
-        /// The format that it expects.
+        /// The message format.
         #[arg(long, value_enum, default_value = "json")]
         form: Form,
     },
-    /// Stops the hourly repeats of all that was sent so far; new alarms still come.
+    /// Acknowledges the current alarms, which stops their hourly repeats. New alarms are still sent.
     Ack,
-    /// Lists where alarms go.
+    /// Lists the alarm targets.
     List,
-    /// Sends a test everywhere, and says what became of it.
+    /// Sends a test alarm to every target and shows the results.
     Test,
     /// Stops sending alarms to a target.
     Remove {
@@ -52,11 +52,11 @@ pub enum AlarmsCommand {
 pub enum Form {
     /// `{"text", "needs": [{"what", "next"}], "over": [...]}`
     Json,
-    /// Slack, and what takes the same: Mattermost, Rocket.Chat, Google Chat.
+    /// Slack and compatible services: Mattermost, Rocket.Chat, Google Chat.
     Slack,
-    /// A topic of ntfy.sh, or of a server of your own.
+    /// A topic on ntfy.sh or on your own ntfy server.
     Ntfy,
-    /// The address is `smtps://USER:PASSWORD@HOST?from=A@B&to=C@D`; `smtp://` for STARTTLS, and `&tls=none` for a relay without.
+    /// The URL is `smtps://USER:PASSWORD@HOST?from=A@B&to=C@D`; `smtp://` for STARTTLS, and `&tls=none` for a relay without TLS.
     Mail,
 }
 
@@ -84,15 +84,16 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
             let body = gateway.post(ALARM_TARGETS_PATH, &target).map_err(failed)?;
             let shown: ShownTarget = gateway::decode(ALARM_TARGETS_PATH, &body).map_err(failed)?;
             let host = printable(&shown.host, 100);
-            output
-                .pass(&body, || format!("alarms go to {host} from now on; try it with `orama alarms test`"));
+            output.pass(&body, || {
+                on_this_cluster(&format!("alarms now go to {host}; test it with `orama alarms test`"))
+            });
         }
         AlarmsCommand::Ack => {
             let body = gateway
                 .post(ACKNOWLEDGE_PATH, &serde_json::json!({}))
                 .map_err(|error| error.into_failure("cannot acknowledge the alarms"))?;
             output.pass(&body, || {
-                "the alarms sent so far are not repeated; `orama status` shows them while they last".into()
+                on_this_cluster("alarms acknowledged; `orama status` shows them until they are resolved")
             });
         }
         AlarmsCommand::List => {
@@ -107,21 +108,27 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
             let body = gateway.post(&path, &serde_json::json!({})).map_err(failed)?;
             let test: AlarmTest = gateway::decode(&path, &body).map_err(failed)?;
             if test.answers.is_empty() {
-                return Err(Failure::new(Exit::NotFound, "there is no alarm target")
-                    .next("give an address with `orama alarms add NAME --url-file FILE`"));
+                return Err(Failure::new(
+                    Exit::NotFound,
+                    "cannot send a test alarm: there is no alarm target",
+                )
+                .next("add one with `orama alarms add NAME --url-file FILE`"));
             }
             let rows =
                 test.answers.iter().map(|it| vec![printable(&it.name, 32), printable(&it.answer, 200)]);
-            output.pass(&body, || table(&["NAME", "ANSWER"], &rows.collect::<Vec<_>>()));
+            output.pass(&body, || table(&["NAME", "RESULT"], &rows.collect::<Vec<_>>()));
             let silent = test.answers.iter().filter(|answer| !answer.done).count();
             if silent > 0 {
-                let what = format!("{silent} of {} did not take it", test.answers.len());
+                let what = format!(
+                    "cannot deliver the test alarm: {silent} of {} targets did not take it",
+                    test.answers.len()
+                );
                 return Err(Failure::new(Exit::Failed, what)
-                    .next("check the address, and give it again under its name"));
+                    .next("check the URL, then add the target again under the same name"));
             }
         }
         AlarmsCommand::Remove { name, consent } => {
-            consent.ask(&format!("{name} gets no more alarms"))?;
+            consent.ask(&format!("{name} will receive no more alarms"))?;
             let failed = |error: CallError| error.into_failure(&format!("cannot remove {name}"));
             let path = format!("{ALARM_TARGETS_PATH}/remove");
             let body = gateway.post(&path, &NamedTarget { name: name.clone() }).map_err(failed)?;
@@ -133,8 +140,9 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
 
 fn render(list: &TargetList) -> String {
     if list.targets.is_empty() {
-        return "there is no alarm target; give an address with `orama alarms add NAME --url-file FILE`"
-            .into();
+        return on_this_cluster(
+            "there is no alarm target; add one with `orama alarms add NAME --url-file FILE`",
+        );
     }
     let row = |target: &ShownTarget| {
         vec![printable(&target.name, 32), target.form.name().to_owned(), printable(&target.host, 100)]

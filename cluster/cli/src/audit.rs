@@ -1,4 +1,4 @@
-//! `orama audit`: who ordered what, from where, and what became of it.
+//! `orama audit`: who sent which command, from where, and with what outcome.
 
 mod verify;
 
@@ -12,20 +12,20 @@ use crate::output::Output;
 use crate::text::{printable, table};
 
 const READING: &str = "cannot read the audit log";
-/// Two million entries: a gateway cannot keep the command reading for ever.
+/// Two million entries: a gateway cannot keep the CLI reading forever.
 const PAGES_MAX: usize = 8000;
 
 #[derive(Subcommand)]
 pub enum AuditCommand {
-    /// Prints the last orders, each with its outcome.
+    /// Prints the most recent commands and their outcomes.
     Log {
-        /// How many; `export` has all.
+        /// How many to print; `export` prints all.
         #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=100))]
         lines: u8,
     },
-    /// Checks the hash chain, and asks the nodes whether it is the one that they have followed; exits with 1 if not.
+    /// Verifies the hash chain against the nodes' own records of it; exits with 1 on a mismatch.
     Verify(verify::VerifyArgs),
-    /// Prints every entry with its hash, one JSON object a line.
+    /// Prints every entry with its hash, one JSON object per line.
     Export,
 }
 
@@ -33,8 +33,7 @@ pub fn run(command: AuditCommand, gateway: &Gateway, output: &Output) -> Result<
     match command {
         AuditCommand::Verify(args) => verify::run(&args, gateway, output)?,
         AuditCommand::Export => {
-            let text = export(gateway, output)?;
-            output.pass(text.as_bytes(), || text.clone());
+            output.write(&export(gateway, output)?);
         }
         AuditCommand::Log { lines } => {
             let AuditPage { entries } = gateway.read(AUDIT_PATH, READING)?;
@@ -44,7 +43,7 @@ pub fn run(command: AuditCommand, gateway: &Gateway, output: &Output) -> Result<
                 let order = format!(
                     "{} -> {}",
                     what.trim_start_matches("/v1/"),
-                    outcome.unwrap_or("no outcome is known")
+                    outcome.unwrap_or("outcome unknown")
                 );
                 let cells = [&number.to_string(), at, who, from, &order].map(|cell| printable(cell, 3000));
                 (
@@ -56,7 +55,7 @@ pub fn run(command: AuditCommand, gateway: &Gateway, output: &Output) -> Result<
                 orders[orders.len().saturating_sub(lines.into())..].iter().map(shown).unzip();
             output.answer(
                 &json!({ "orders": json }),
-                &table(&["ENTRY", "TIME", "WHO", "FROM", "ORDER"], &rows),
+                &table(&["ENTRY", "TIME", "WHO", "FROM", "COMMAND"], &rows),
             );
         }
     }
@@ -67,7 +66,7 @@ pub fn export(gateway: &Gateway, output: &Output) -> Result<String, Failure> {
     Ok(behind(vec![], gateway, output)?.iter().map(|entry| format!("{}\n", json!(entry))).collect())
 }
 
-/// These, and all that follow them.
+/// Appends all later entries to `all`.
 fn behind(mut all: Vec<Entry>, gateway: &Gateway, output: &Output) -> Result<Vec<Entry>, Failure> {
     let last = |entries: &[Entry]| entries.last().map_or(0, |entry| entry.number);
     let end = last(&gateway.read::<AuditPage>(AUDIT_PATH, READING)?.entries);
@@ -80,5 +79,6 @@ fn behind(mut all: Vec<Entry>, gateway: &Gateway, output: &Output) -> Result<Vec
             return Ok(all);
         }
     }
-    Err(Failure::new(Exit::Failed, format!("{READING}: it does not end")))
+    Err(Failure::new(Exit::Failed, format!("{READING}: it has more than {} entries", PAGES_MAX * PAGE_MAX))
+        .next("check that this is the gateway of your cluster"))
 }

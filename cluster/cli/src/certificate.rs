@@ -1,4 +1,4 @@
-//! `orama certificate`: a public name for the cluster's gateways.
+//! `orama certificate`: installs a TLS certificate for the gateways' public name.
 
 use std::path::PathBuf;
 
@@ -19,17 +19,17 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 #[derive(Args)]
 pub struct CertificateArgs {
-    /// By which browsers and other programs call the gateways, for example orama.example.com.
+    /// The gateways' public DNS name, for example orama.example.com.
     #[arg(long, value_name = "NAME")]
     name: String,
-    /// The gateways get it from Let's Encrypt, or from this ACME directory, and renew it. With this you accept the authority's terms.
+    /// Obtain and renew the certificate from Let's Encrypt, or from this ACME directory. This accepts the CA's terms of service.
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = LETS_ENCRYPT)]
     #[arg(required_unless_present = "chain", conflicts_with_all = ["chain", "key"])]
     acme: Option<String>,
-    /// PEM file with the CA of the directory's own certificate, for a private authority.
+    /// PEM file with the CA that signed a private ACME directory's own certificate.
     #[arg(long, value_name = "FILE", conflicts_with = "chain")]
     acme_ca: Option<PathBuf>,
-    /// PEM file with the certificate for it and those that lead to its CA, as ACME clients write it (fullchain.pem).
+    /// PEM file with the certificate and its chain (fullchain.pem).
     #[arg(long, value_name = "FILE", requires = "key")]
     chain: Option<PathBuf>,
     /// PEM file with its private key.
@@ -57,6 +57,6 @@ pub fn run(args: &CertificateArgs, gateway: &Gateway, output: &Output) -> Result
         |error: CallError| error.into_failure(&format!("cannot set up a certificate for {}", args.name));
     let body = answer.map_err(failed)?;
     let shown: PublicCertificate = gateway::decode(PUBLIC_CERTIFICATE_PATH, &body).map_err(failed)?;
-    output.pass(&body, || format!("every gateway of the cluster answers for https://{} now", shown.name));
+    output.pass(&body, || format!("every gateway of the cluster now serves https://{}", shown.name));
     Ok(())
 }

@@ -1,15 +1,32 @@
-//! What a report of the fleet means: how many nodes may still fail, and what needs a person.
+//! Summarizes a fleet report for the terminal: which cluster it describes, and what needs an operator.
 
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
 use orama_protocol::gateway::{FleetReport, Need};
 use orama_protocol::troubles;
 
+use crate::output::on_this_cluster;
 use crate::text::printable;
 
-/// What needs a person, the most urgent first.
+/// The cluster's own name, which older gateways do not report, and how this machine reaches it.
+pub fn title(report: &FleetReport, route: &str) -> String {
+    match &report.cluster {
+        Some(cluster) => format!("cluster {} via {route}", printable(&cluster.name, 64)),
+        None => format!("cluster {route}"),
+    }
+}
+
+/// The alarms, one line each, with commands that act on this cluster.
+pub fn alarms(report: &FleetReport) -> impl Iterator<Item = String> {
+    report.alarms.iter().map(|alarm| format!("ALARM: {}", on_this_cluster(&printable(&alarm.text, 1000))))
+}
+
+/// What needs an operator, most urgent first.
 pub fn needs(report: &FleetReport) -> Vec<Need> {
-    let shown = |need: &Need| Need { what: printable(&need.what, 1000), next: printable(&need.next, 300) };
-    troubles::needs(&troubles::of(report)).iter().map(shown).collect()
+    let shown = |need: &Need| Need {
+        what: printable(&need.what, 1000),
+        next: on_this_cluster(&printable(&need.next, 300)),
+    };
+    troubles::needs_in(report, &troubles::of(report)).iter().map(shown).collect()
 }
 
 #[cfg(test)]

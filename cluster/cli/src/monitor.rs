@@ -2,24 +2,25 @@
 
 use clap::Subcommand;
 use orama_protocol::gateway::{CustodyReport, FleetReport, NodeReport};
+use orama_protocol::states::Keeper;
 
 use crate::failure::{Exit, Failure};
 use crate::fleet::{self, is_node, is_well, needs};
 use crate::gateway::{self, CallError, Gateway};
 use crate::node::update::words;
 use crate::output::Output;
+use crate::suggest;
 use crate::text::{printable, span, table};
 
 const REPORT_PATH: &str = "/v1/fleet/report";
 
 #[derive(Subcommand)]
 pub enum MonitorCommand {
-    /// Prints one line per node, and who keeps its key; exits with 1 when a node is not healthy, when a node would not
-    /// open again or would not with one guardian fewer, or when guardians raise an alarm.
+    /// Prints each node's health and key guardians. Exits with 1 if a node is unhealthy, if its key has no guardian to spare, or if there is an alarm.
     Report,
 }
 
-/// The report as received, and read. The gateway waits for every node that is silent.
+/// The report as received, and parsed. The gateway waits for each unreachable node to time out.
 pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
     let body = gateway.get(REPORT_PATH)?;
     let report = gateway::decode(REPORT_PATH, &body)?;
@@ -28,16 +29,19 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
 
 pub fn report(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let (body, report) = fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
-    output.pass(&body, || render(&report));
+    output.pass_as::<FleetReport>(&body, || render(&report, &fleet::title(&report, gateway.cluster())));
     match needs(&report).into_iter().next() {
         Some(need) => Err(Failure::new(Exit::Failed, need.what).next(need.next)),
         None => Ok(()),
     }
 }
 
-fn render(report: &FleetReport) -> String {
+fn render(report: &FleetReport, cluster: &str) -> String {
     if report.nodes.is_empty() {
-        return "the gateway knows no nodes; make an invite with `orama node invite`".to_owned();
+        return format!(
+            "{cluster} has no nodes; create an invite with `{}`",
+            suggest::command(&["node", "invite"])
+        );
     }
     let rows: Vec<Vec<String>> = report.nodes.iter().map(row).collect();
     let nodes = fleet::nodes(report).count();
@@ -50,17 +54,16 @@ fn render(report: &FleetReport) -> String {
     let keys = if keys.is_empty() {
         String::new()
     } else {
-        let head = ["KEY OF", "KEPT BY", "GENERATION", "NEEDED", "ANSWER", "STATE", "WARNINGS"];
+        let head = ["KEY OF", "HELD BY", "GENERATION", "THRESHOLD", "REACHABLE", "STATE", "WARNINGS"];
         format!("\n{}", table(&head, &keys))
     };
-    let alarms: String =
-        report.alarms.iter().map(|alarm| format!("ALARM: {}\n", printable(&alarm.text, 400))).collect();
+    let alarms: String = fleet::alarms(report).map(|alarm| alarm + "\n").collect();
     let behind = match words::behind(report) {
         behind if behind.is_empty() => behind,
         behind => format!("\n{behind}"),
     };
     format!(
-        "{alarms}{}{keys}{behind}\n{healthy} of {nodes} nodes healthy at {}",
+        "{alarms}{}{keys}{behind}\n{healthy} of {nodes} nodes healthy at {} in {cluster}",
         table(
             &["NODE", "WG IP", "PUBLIC IP", "REACHABLE", "PHASE", "VERSION", "SERVICES", "UP", "DETAIL"],
             &rows
@@ -70,7 +73,7 @@ fn render(report: &FleetReport) -> String {
 }
 
 fn key_row(node: &NodeReport, custody: &CustodyReport) -> Vec<String> {
-    let split = custody.keeper == "guardians";
+    let split = custody.keeper == Keeper::Guardians;
     let or_dash = |text: String| if split { text } else { "-".to_owned() };
     let mut warnings: Vec<String> = custody.warnings.iter().map(|warning| printable(warning, 200)).collect();
     if let Some(seen) = &custody.seen {
@@ -99,7 +102,7 @@ fn row(node: &NodeReport) -> Vec<String> {
         (false, _) => (or_dash(&node.phase, 32), "-".to_owned()),
         (true, []) if node.healthy => (phase, "all healthy".to_owned()),
         (true, []) => (phase, "-".to_owned()),
-        (true, down) => (phase, format!("down: {}", printable(&down.join(", "), 100))),
+        (true, down) => (phase, format!("unhealthy: {}", printable(&down.join(", "), 100))),
     };
     vec![
         or_dash(&node.node_id, 64),

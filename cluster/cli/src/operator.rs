@@ -1,4 +1,4 @@
-//! `orama operator`: who else may lead the cluster, and how far.
+//! `orama operator`: manages the API keys and wallets that have access to the cluster.
 
 mod wallet;
 
@@ -9,33 +9,34 @@ use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::suggest;
 use crate::text::{printable, table};
 
 #[derive(Subcommand)]
 pub enum OperatorCommand {
-    /// Makes, lists and withdraws API keys.
+    /// Creates, lists and withdraws API keys.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Adds, lists and withdraws wallets that may sign in beside the owner's.
+    /// Adds, lists and withdraws wallets that may sign in besides the owner's.
     #[command(subcommand)]
     Wallet(wallet::WalletCommand),
 }
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
-    /// Makes a key for a person or a program, and prints it. The gateway keeps its digest only.
+    /// Creates an API key and prints it once. The gateway stores only its hash.
     #[command(visible_alias = "add")]
     Create {
-        /// Whose it is; stands in the audit log beside every order.
+        /// Who uses the key; the audit log records this name with every command.
         #[arg(value_name = "NAME")]
         name: String,
-        /// What it is good for.
+        /// What the key may do.
         #[arg(long, value_enum)]
         role: Role,
     },
-    /// Lists the keys there are.
+    /// Lists the API keys.
     List,
-    /// Withdraws a key; it opens nothing from then on.
+    /// Withdraws an API key, effective immediately.
     Withdraw {
         /// Its name, from the list.
         #[arg(value_name = "NAME")]
@@ -47,11 +48,11 @@ pub enum KeyCommand {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Role {
-    /// Sees status, reports, logs and metrics.
+    /// Reads status, reports, logs and metrics.
     Read,
     /// Also restarts services, reboots and updates nodes.
     Operate,
-    /// May do everything: also invite, adopt and revoke nodes, approve that one gets its key, and make keys.
+    /// Full access: also invites, adopts, approves and revokes nodes, and creates keys.
     Own,
 }
 
@@ -75,12 +76,15 @@ pub fn run(command: OperatorCommand, gateway: &Gateway, output: &Output) -> Resu
 fn key(command: KeyCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     match command {
         KeyCommand::Create { name, role } => {
-            let failed = |error: CallError| error.into_failure(&format!("cannot make a key for {name}"));
+            let failed = |error: CallError| error.into_failure(&format!("cannot create a key for {name}"));
             let request = KeyRequest { name: name.clone(), role: role.into() };
             let body = gateway.post(KEYS_PATH, &request).map_err(failed)?;
             let made: KeyResponse = gateway::decode(KEYS_PATH, &body).map_err(failed)?;
-            output.progress("this key is shown once: keep it in a file, and name that in ORAMA_API_KEY_FILE");
-            output.pass(&body, || made.key.expose().to_owned());
+            let withdraw = suggest::command(&["operator", "key", "withdraw", &name]);
+            let next = format!("the key cannot be shown again: run `{withdraw}`, then create a new one");
+            output.secret(&body, || made.key.expose().to_owned(), "the new API key", &next)?;
+            output
+                .progress("this key is shown only once: save it to a file and pass that with --api-key-file");
         }
         KeyCommand::List => {
             let failed = |error: CallError| error.into_failure("cannot list the keys");
@@ -89,11 +93,12 @@ fn key(command: KeyCommand, gateway: &Gateway, output: &Output) -> Result<(), Fa
             output.pass(&body, || render(&list));
         }
         KeyCommand::Withdraw { name, consent } => {
-            consent.ask(&format!("the key of {name} opens nothing from now on"))?;
-            let failed = |error: CallError| error.into_failure(&format!("cannot withdraw the key of {name}"));
+            consent.ask(&format!("the API key {name} will stop working"))?;
+            let failed =
+                |error: CallError| error.into_failure(&format!("cannot withdraw the API key {name}"));
             let path = format!("{KEYS_PATH}/withdraw");
             let body = gateway.post(&path, &WithdrawnKey { name: name.clone() }).map_err(failed)?;
-            output.pass(&body, || format!("the key of {name} is withdrawn"));
+            output.pass(&body, || format!("the API key {name} is withdrawn"));
         }
     }
     Ok(())
@@ -103,5 +108,5 @@ fn render(list: &KeyList) -> String {
     let rows = list.keys.iter().map(|key| {
         [&key.name, key.role.name(), &key.made_by, &key.made_at].map(|text| printable(text, 64)).to_vec()
     });
-    table(&["NAME", "ROLE", "MADE BY", "MADE AT"], &rows.collect::<Vec<_>>())
+    table(&["NAME", "ROLE", "CREATED BY", "CREATED AT"], &rows.collect::<Vec<_>>())
 }

@@ -1,4 +1,4 @@
-//! `orama status`: the cluster in one look. In a terminal it stays and follows; elsewhere it is a text or JSON.
+//! `orama status`: an overview of the cluster. In a terminal it is a live view; otherwise it is printed once.
 
 mod live;
 
@@ -9,16 +9,16 @@ use orama_protocol::fleet::COLUMNS;
 use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use crate::failure::Failure;
-use crate::fleet::{may_fail, needs, nodes, verdict};
+use crate::fleet::{alarms, may_fail, needs, nodes, title, verdict};
 use crate::gateway::Gateway;
 use crate::monitor;
 use crate::node::update::words;
-use crate::output::Output;
+use crate::output::{Output, on_this_cluster};
 use crate::text::{printable, table};
 
 #[derive(Args)]
 pub struct StatusArgs {
-    /// Print it once, also in a terminal.
+    /// Print the status once, even in a terminal.
     #[arg(long)]
     once: bool,
 }
@@ -34,16 +34,16 @@ pub fn run(args: &StatusArgs, gateway: Gateway, output: &Output) -> Result<(), F
         .map(|need| serde_json::json!({ "what": need.what, "next": need.next }))
         .collect();
     let json = serde_json::json!({
-        "verdict": verdict(&report), "may_fail": may_fail(&report), "needs": needs, "report": report,
+        "cluster": report.cluster, "verdict": verdict(&report), "may_fail": may_fail(&report), "needs": needs,        "report": output.complete::<FleetReport>(serde_json::json!(report)),
     });
-    output.answer(&json, &text(&report));
+    output.answer(&json, &text(&report, &gateway));
     Ok(())
 }
 
-fn text(report: &FleetReport) -> String {
-    let mut text = format!("{}\n", verdict(report));
-    for alarm in &report.alarms {
-        text += &format!("\nALARM: {}\n", printable(&alarm.text, 400));
+fn text(report: &FleetReport, gateway: &Gateway) -> String {
+    let mut text = format!("{}\n{}\n", title(report, gateway.cluster()), on_this_cluster(&verdict(report)));
+    for alarm in alarms(report) {
+        text += &format!("\n{alarm}\n");
     }
     for need in needs(report) {
         text += &format!("\n{}\n  {}\n", need.what, need.next);

@@ -1,8 +1,11 @@
-//! Text for terminals: tables, spans of time, and foreign text made harmless.
+//! Text for terminals: tables, sizes, durations, and untrusted text without its control characters.
 
 pub use orama_protocol::fleet::span;
 
-/// Foreign text on one line: control characters (terminal escapes among them) become spaces.
+/// Three million years: far below what would overflow an `Instant`.
+const SPAN_MAX_SECONDS: f64 = 1e14;
+
+/// Untrusted text on one line: control characters (terminal escapes among them) become spaces.
 pub fn printable(text: &str, limit_chars: usize) -> String {
     let mut shown: String =
         text.chars().take(limit_chars).map(|c| if c.is_control() { ' ' } else { c }).collect();
@@ -12,7 +15,7 @@ pub fn printable(text: &str, limit_chars: usize) -> String {
     shown.trim().to_owned()
 }
 
-/// Foreign text of several lines, with every control character but newline and tab made visible.
+/// Untrusted text of several lines, with every control character but newline and tab made visible.
 pub fn printable_lines(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
@@ -83,28 +86,29 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// Seconds in a text such as `24h`, `90m`, `7d`, `1h30m` or `45s`.
+/// Seconds in a duration such as `24h`, `24H`, `1h 30m`, `1.5h` or `7 days`. `m` and `M` are both minutes.
 pub fn parse_span(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is not a span of time such as 24h, 90m, 7d or 1h30m");
-    let mut seconds: u64 = 0;
-    let mut digits = String::new();
-    for c in text.chars() {
-        let unit = match c {
-            '0'..='9' if digits.len() < 9 => {
-                digits.push(c);
-                continue;
-            }
-            's' => 1,
-            'm' => 60,
-            'h' => 3600,
-            'd' => 86_400,
+    let wrong = || format!("{text:?} is not a duration such as 45s, 90m, 24h, 7d or 1h30m");
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let lower = text.to_ascii_lowercase();
+    let (mut rest, mut seconds) = (lower.trim(), 0.0);
+    loop {
+        let (count, after) = rest.split_at(rest.find(|c| !is_numeric(c)).ok_or_else(wrong)?);
+        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
+        let unit_seconds = match unit.trim() {
+            "s" | "sec" | "secs" | "second" | "seconds" => 1.0,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60.0,
+            "h" | "hr" | "hrs" | "hour" | "hours" => 3600.0,
+            "d" | "day" | "days" => 86_400.0,
+            "w" | "week" | "weeks" => 604_800.0,
             _ => return Err(wrong()),
         };
-        let count: u64 = digits.parse().map_err(|_| wrong())?;
-        digits.clear();
-        seconds = seconds.checked_add(count * unit).ok_or_else(wrong)?;
+        seconds += count.parse::<f64>().map_err(|_| wrong())? * unit_seconds;
+        rest = after;
+        if rest.is_empty() {
+            return if seconds <= SPAN_MAX_SECONDS { Ok(seconds.round() as u64) } else { Err(wrong()) };
+        }
     }
-    if text.is_empty() || !digits.is_empty() { Err(wrong()) } else { Ok(seconds) }
 }
 
 #[cfg(test)]
@@ -117,7 +121,25 @@ mod tests {
         {
             assert_eq!(parse_span(text), Ok(seconds));
         }
-        for text in ["", "24", "h", "1w", "-1h", "1.5h", "99999999999h", "1h 30m", "٣h"] {
+        for text in ["1H30M", "1h 30m", " 1.5h ", "90 min", "1 Hour 30 Minutes", "5400S"] {
+            assert_eq!(parse_span(text), Ok(5400), "{text:?}");
+        }
+        assert_eq!((parse_span("24H"), parse_span("1w")), (Ok(86_400), Ok(604_800)));
+        for text in [
+            "",
+            "24",
+            "1h30",
+            "h",
+            "1mo",
+            "5ms",
+            "-1h",
+            "1,5h",
+            "1.2.3h",
+            "1e3s",
+            "1 2h",
+            "99999999999h",
+            "٣h",
+        ] {
             assert!(parse_span(text).is_err(), "{text:?}");
         }
         for (seconds, text) in [(0, "0s"), (59, "59s"), (61, "1m 1s"), (3660, "1h 1m"), (90_000, "1d 1h")] {

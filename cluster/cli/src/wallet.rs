@@ -1,5 +1,5 @@
-//! The owner's wallet at the operator's side: the program `rw` when there is one, else a keystore file. Signs
-//! statements and opens sealed keys. Never shows a key; whose wallet it is, the signatures tell.
+//! The operator's wallet: a keystore file or the program `rw`. Signs statements and decrypts sealed keys, and never
+//! prints a private key.
 
 mod password;
 mod rw;
@@ -18,15 +18,26 @@ use crate::output::Output;
 
 #[derive(Args)]
 pub struct WalletArgs {
-    /// Keystore file (Web3 Secret Storage version 3) of the owner's wallet, instead of the program rw [env: ORAMA_KEYSTORE].
+    /// Keystore file (Web3 Secret Storage version 3) of the owner's wallet, to use instead of the program rw [env: ORAMA_KEYSTORE].
     #[arg(long, value_name = "FILE", conflicts_with = "rw")]
     keystore: Option<PathBuf>,
-    /// File with the keystore's password, `-` for stdin; asked for on the terminal when absent [env: ORAMA_PASSWORD_FILE].
-    #[arg(long, value_name = "FILE", requires = "keystore")]
+    /// File with the keystore's password, `-` for stdin; without it, the CLI prompts for the password [env: ORAMA_PASSWORD_FILE].
+    #[arg(long, value_name = "FILE", conflicts_with = "rw")]
     password_file: Option<PathBuf>,
-    /// The wallet's program [default: rw from PATH].
+    /// The wallet program [default: rw from PATH].
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "rw")]
     rw: Option<PathBuf>,
+}
+
+impl WalletArgs {
+    /// The keystore of the flag, the variable or the environment, with the password file that the environment saved.
+    fn keystore(&self) -> Option<(PathBuf, Option<PathBuf>)> {
+        if self.rw.is_some() {
+            return None;
+        }
+        let named = self.keystore.clone().or_else(|| variable("ORAMA_KEYSTORE"));
+        named.map(|path| (path, None)).or_else(crate::connection::saved_wallet)
+    }
 }
 
 pub enum Wallet {
@@ -35,33 +46,31 @@ pub enum Wallet {
 }
 
 impl Wallet {
-    /// Finds the wallet; a keystore is opened at once, so that a wrong password stops a command before it began.
+    /// A keystore is opened immediately, so that a wrong password stops a command before it changes anything.
+    /// Each flag overrides its own variable.
     pub fn find(args: &WalletArgs) -> Result<Self, Failure> {
-        if args.keystore.is_none()
-            && args.rw.is_none()
-            && let Some(path) = variable("ORAMA_KEYSTORE")
-        {
-            return open_keystore(&path, variable("ORAMA_PASSWORD_FILE").as_deref()).map(Self::Keystore);
+        if let Some((path, saved_password_file)) = args.keystore() {
+            let password_file = args.password_file.clone().or_else(|| variable("ORAMA_PASSWORD_FILE"));
+            return open_keystore(&path, password_file.or(saved_password_file).as_deref())
+                .map(Self::Keystore);
         }
-        match (&args.keystore, &args.rw) {
-            (Some(path), _) => open_keystore(path, args.password_file.as_deref()).map(Self::Keystore),
-            (None, Some(program)) => rw::find(program).map(Self::Program).ok_or_else(|| {
-                Failure::new(Exit::Usage, format!("there is no program {}", program.display()))
-                    .next("give its path with --rw PATH, or a keystore with --keystore FILE")
-            }),
-            (None, None) => rw::find(Path::new("rw")).map(Self::Program).ok_or_else(|| {
-                Failure::new(Exit::Usage, "no wallet: the program rw is not in PATH")
-                    .next("give its path with --rw PATH, or a keystore with --keystore FILE")
-            }),
+        if args.password_file.is_some() {
+            return Err(Failure::new(Exit::Usage, "cannot use --password-file: no keystore is given")
+                .next("add --keystore FILE, or set ORAMA_KEYSTORE"));
         }
+        rw::find(args.rw.as_deref().unwrap_or(Path::new("rw"))).map(Self::Program).ok_or_else(|| {
+            let what = match &args.rw {
+                Some(program) => format!("cannot find the wallet program {}", program.display()),
+                None => "no wallet is configured, and the program rw is not in PATH".into(),
+            };
+            Failure::new(Exit::Usage, what)
+                .next("pass its path with --rw PATH, or a keystore with --keystore FILE")
+        })
     }
 
-    /// Whether one is named, or would be found.
+    /// Whether a wallet is configured, or `rw` is in PATH.
     pub fn is_there(args: &WalletArgs) -> bool {
-        args.keystore.is_some()
-            || args.rw.is_some()
-            || variable("ORAMA_KEYSTORE").is_some()
-            || rw::find(Path::new("rw")).is_some()
+        args.keystore().is_some() || args.rw.is_some() || rw::find(Path::new("rw")).is_some()
     }
 
     /// personal_sign over exactly this text.
@@ -72,33 +81,39 @@ impl Wallet {
         }
     }
 
-    /// A program tells it by a signature only.
+    /// Recovered from a signature, as `rw` has no command for it.
     pub fn public_key(&self) -> Result<PublicKey, Failure> {
         const TEXT: &str =
             "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
         self.sign(TEXT)?.recover(TEXT).map_err(|error| Failure::because(Exit::Failed, &error))
     }
 
-    /// Signs, if this is the wallet of the node's owner.
+    /// Signs, and fails unless this is the owner's wallet.
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
         let signature = self.sign(text)?;
         signature.verify(text, owner).map_err(|error| {
             let cause = Failure::because(Exit::Unauthorized, &error);
-            Failure::new(Exit::Unauthorized, format!("this is not the owner's wallet: {}", cause.what()))
-                .next("use the wallet whose address is in the node's image")
+            Failure::new(
+                Exit::Unauthorized,
+                format!("cannot sign: this is not the owner's wallet: {}", cause.what()),
+            )
+            .next("use the wallet whose address is in the node's image")
         })?;
         Ok(signature)
     }
 
-    /// The volume key in what was sealed to this wallet.
+    /// Decrypts a volume key that was sealed to this wallet.
     pub fn open_key(&self, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure> {
         match self {
             Self::Program(program) => rw::decrypt(program, sealed),
             Self::Keystore(key) => {
                 let failed = |error: &dyn std::error::Error| {
                     let cause = Failure::because(Exit::Failed, error);
-                    Failure::new(Exit::Failed, format!("the sealed key does not open: {}", cause.what()))
-                        .next("use the wallet that it was sealed to")
+                    Failure::new(
+                        Exit::Failed,
+                        format!("the sealed key does not open with this wallet: {}", cause.what()),
+                    )
+                    .next("use the wallet that it was sealed to")
                 };
                 let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
                 let opened = open(key, &sealed).map_err(|error| failed(&error))?;
@@ -122,10 +137,12 @@ fn variable(name: &str) -> Option<PathBuf> {
 fn open_keystore(path: &Path, password_file: Option<&Path>) -> Result<SecretKey, Failure> {
     let wrong = |error: &dyn std::error::Error| {
         let cause = Failure::because(Exit::Usage, error);
-        Failure::new(Exit::Usage, format!("keystore {}: {}", path.display(), cause.what()))
+        Failure::new(Exit::Usage, format!("cannot open the keystore {}: {}", path.display(), cause.what()))
     };
     let text = bounded::read_text(path, keystore::FILE_LIMIT_BYTES as u64).map_err(|error| wrong(&error))?;
     let keystore = Keystore::parse(text.as_bytes()).map_err(|error| wrong(&error))?;
     let password = password::read(password_file, path)?;
-    keystore.open(password.as_bytes()).map_err(|error| wrong(&error))
+    let next = password_file
+        .map_or("check the password".into(), |file| format!("check the password in {}", file.display()));
+    keystore.open(password.as_bytes()).map_err(|error| wrong(&error).next(next))
 }

@@ -1,5 +1,5 @@
-//! `orama audit verify` believes nothing that the gateway says. Each node vouches with its WireGuard key, for this run only; whose keys
-//! count, the owner's admissions say, and what this machine saw the last time.
+//! `orama audit verify` does not trust the gateway. Each node attests the log's head with its WireGuard key, for this
+//! run only. The keys that count are those that the owner admitted and those that this machine pinned earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -22,21 +22,21 @@ use crate::text::printable;
 
 #[derive(Args)]
 pub struct VerifyArgs {
-    /// Count only nodes that this wallet admitted. Without it, the first run on this machine takes their keys from the gateway.
+    /// Count only nodes that this wallet admitted. Without it, the first run on this machine pins the keys that the gateway lists.
     #[arg(long, value_name = "ADDRESS")]
     owner: Option<Address>,
-    /// You restored a backup, or replaced most nodes: check against the present state from now on.
+    /// Accept the current log and nodes as the new baseline, after a restore or after replacing most nodes.
     #[arg(long)]
     accept: bool,
 }
 
-/// Of the last run that found nothing wrong.
+/// The baseline from the last successful run.
 #[derive(Default, Serialize, Deserialize)]
 struct Known {
     head: Head,
     /// By WireGuard key.
     rewrites: BTreeMap<String, u64>,
-    /// The keys of the first run, and those that the owner admitted. Others would let a gateway add witnesses of its own until they are the most.
+    /// The keys of the first run, and those that the owner admitted. Pinning more would let a gateway add witnesses until it has a majority.
     pinned: BTreeSet<String>,
 }
 
@@ -47,7 +47,7 @@ impl Known {
         }
         serde_json::from_str(&archive::read(file)?).map_err(|error| {
             Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display()))
-                .next("delete it to begin anew")
+                .next("delete it to start from a new baseline")
         })
     }
 }
@@ -58,7 +58,7 @@ type Words = BTreeMap<String, (String, Witnessed)>;
 pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let challenge = PrivateKey::generate();
     let path = format!("{WITNESSES_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
-    // What was in the log before the nodes were asked, they must vouch for.
+    // The nodes must confirm every entry that existed before they were asked.
     let mut entries = super::behind(vec![], gateway, output)?;
     let due = entries.len() as u64;
     let Witnesses { nodes } = gateway.read(&path, "cannot ask the nodes")?;
@@ -68,14 +68,14 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         let id = printable(&node.node_id, 64);
         match word(node, &challenge, args.owner) {
             Ok(word) => drop(words.insert(node.public_key.clone(), (id, word))),
-            Err(why) => output.progress(&format!("{id} does not count: {why}")),
+            Err(why) => output.progress(&format!("ignoring {id}: {why}")),
         }
     }
     let file = config_folder()?.join("audit").join(gateway.cluster_name());
     let mut known = Known::read(&file)?;
     if known.pinned.is_empty() || args.accept {
         output.progress(&format!(
-            "the gateway names {} nodes: check that these are all; later runs on this machine expect them",
+            "pinning the {} nodes that the gateway lists: check that none is missing",
             nodes.len()
         ));
         (known.head, known.pinned) =
@@ -83,19 +83,19 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     }
     for key in known.pinned.iter().filter(|_| args.accept) {
         let count = known.rewrites.entry(key.clone()).or_default();
-        // One that is down hears of the new log later.
+        // A node that is down will see the rewrite later.
         *count = words.get(key).map_or(*count + 1, |(_, word)| word.rewrites);
     }
     let vouch = judge(&entries, due, &words, &known).map_err(|why| {
         Failure::new(Exit::Failed, format!("cannot trust the audit log: {why}"))
-            .next("if nodes are down, try again later; after a restore, give --accept; otherwise treat the gateway as taken over")
+            .next("if nodes are down, try again later; after a restore, add --accept; otherwise treat the gateway as compromised")
     })?;
     known.head = entries.last().map(Entry::head).unwrap_or_default();
     known.pinned.extend(words.keys().filter(|_| args.owner.is_some()).cloned());
     write_private(&file, json!(known).to_string().as_bytes())?;
     let json = json!({ "head": known.head, "vouched_up_to": due, "witnesses": vouch, "nodes": nodes.len() });
     let said = format!(
-        "the audit log is intact up to entry {due}: {vouch} nodes that this machine knows vouch for it, of {}",
+        "the audit log is intact up to entry {due}: {vouch} of {} nodes are pinned on this machine and confirm it",
         nodes.len()
     );
     output.answer(&json, &said);
@@ -113,7 +113,7 @@ fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Resul
         statement.is_signed(&admission.signature, &owner).then_some(())
     };
     owner.map_or(Some(()), is_admitted).ok_or("the owner did not admit it")?;
-    let sealed = node.sealed.as_ref().ok_or("it is down or locked")?;
+    let sealed = node.sealed.as_ref().ok_or("it is unreachable or locked")?;
     let opened = || {
         serde_json::from_slice(
             &open_between(&*challenge.agree(&node.public_key.parse().ok()?)?, SEAL_INFO, sealed).ok()?,
@@ -123,7 +123,7 @@ fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Resul
     opened().ok_or("its answer is forged or replayed")
 }
 
-/// Gives how many known nodes vouch for the first `due` entries.
+/// Returns how many pinned nodes confirm the first `due` entries.
 fn judge(entries: &[Entry], due: u64, words: &Words, known: &Known) -> Result<usize, String> {
     let mut heads = vec![Head::default()];
     for (before, entry) in entries.iter().enumerate() {
@@ -141,7 +141,7 @@ fn judge(entries: &[Entry], due: u64, words: &Words, known: &Known) -> Result<us
             return Err(format!("{id} has seen another history"));
         }
     }
-    // One that was off could have been told anything.
+    // Require a majority: a node that was offline could have been told anything.
     let answer = known
         .pinned
         .iter()
@@ -149,7 +149,7 @@ fn judge(entries: &[Entry], due: u64, words: &Words, known: &Known) -> Result<us
         .count();
     if 2 * answer <= known.pinned.len() {
         return Err(format!(
-            "only {answer} of the {} nodes that this machine knows vouch for it",
+            "only {answer} of the {} nodes pinned on this machine confirm it",
             known.pinned.len()
         ));
     }

@@ -1,4 +1,4 @@
-//! `orama node approve` and `orama node revoke`: the operator's answer to an alarm of the guardians.
+//! `orama node approve` and `orama node revoke`: the operator's responses to a guardian alarm.
 
 use std::net::IpAddr;
 
@@ -31,8 +31,8 @@ pub fn revoke(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    consent.ask(&format!(
-        "{node} is revoked for good: the shares of its key are deleted, and only a recovery key opens its data after that"
+    consent.ask_or_warn(&format!(
+        "{node} will be revoked permanently: its key shares are deleted, and only a recovery file can unlock its data"
     ))?;
     let doing = format!("cannot revoke {node} completely");
     let node_id = leave::id(node, gateway)?;
@@ -64,7 +64,7 @@ fn render(decision: &Decision) -> String {
         text.push_str(&format!("\n  {}: {}", printable(&answer.node_id, 64), printable(&answer.answer, 200)));
     }
     if decision.status == "revoked" && done < decision.guardians.len() {
-        text.push_str("\nthe gateway tells the others again until they have confirmed it");
+        text.push_str("\nthe gateway retries the others until they confirm");
     }
     text
 }

@@ -1,4 +1,4 @@
-//! The owner's word that a node leaves. Where he admits the cluster's nodes, none lets itself or another go without it.
+//! Dismissals: the owner's signed statement that a node is removed. A self-hosted cluster removes no node without one.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
 
-/// Gives an order by which this node goes, with the owner's word as far as it is `known`, and again with it if the gateway wants it.
+/// Sends a request that removes the node, with the `known` signature. If the gateway asks for one, signs and sends it again.
 pub fn order(
     (node, node_id): (&Node, &str),
     known: Option<String>,
@@ -26,7 +26,7 @@ pub fn order(
         Err(refused @ CallError::Status { status: 403, .. }) => refused,
         done => return Ok(done),
     };
-    // An address is the operator's word; which node is there, only the gateway says.
+    // Sign for the address that the operator typed, not for the id that the gateway maps it to.
     let meant = node.address().map(orama_protocol::node_id);
     Ok(match signed(meant.as_deref().unwrap_or(node_id), wallet, gateway, output)? {
         Some(signature) => give(Some(signature)),
@@ -34,24 +34,26 @@ pub fn order(
     })
 }
 
-/// Tells a node itself that another one is gone, and gives the owner's word for it. Its services then begin anew with those that are
-/// left, the gateways' database among them.
+/// Notifies a node directly that another one is removed, and returns the signature. The surviving nodes then recover quorum.
 pub fn tell(path: &Path, gone: &str, wallet: &Wallet, output: &Output) -> Result<Option<String>, Failure> {
     let file = file::read_path(path)?;
     let agent = NodeAgent::of(&file, TunnelMode::Auto)?;
     let failed =
-        |error: CallError| failure(error, &format!("cannot tell {} that {gone} is gone", file.node_id));
+        |error: CallError| failure(error, &format!("cannot notify {} that {gone} is removed", file.node_id));
     let cluster = adopt::common_of(&agent, &file.node_id)?.and_then(|common| common.cluster);
     let cluster = cluster.and_then(|key| key.parse().ok()).ok_or_else(|| {
-        Failure::new(Exit::Failed, format!("the cluster of {} is not led by its nodes", file.node_id))
-            .next("give the order without --at")
+        Failure::new(
+            Exit::Failed,
+            format!("cannot use --at: the cluster of {} is not self-hosted", file.node_id),
+        )
+        .next("run the command without --at")
     })?;
     let status = agent.status().map_err(failed)?;
     let address = gone.strip_prefix("node-").map(|address| format!("{address}/32")).unwrap_or_default();
     let peers = status.wireguard.map(|wireguard| wireguard.peers).unwrap_or_default();
     let peer = peers.into_iter().find(|peer| peer.allowed_ips.contains(&address));
     let Some(public_key) = peer.map(|peer| peer.public_key) else {
-        output.progress(&format!("{} does not know {gone} any more", file.node_id));
+        output.progress(&format!("{} has already dropped {gone}", file.node_id));
         return Ok(None);
     };
     let malformed = |error| Failure::because(Exit::Failed, &error);
@@ -63,20 +65,20 @@ pub fn tell(path: &Path, gone: &str, wallet: &Wallet, output: &Output) -> Result
     let signature = sign(&Dismissal(machine), wallet, output)?;
     let machine = peers::Dismissal { node_id: gone.to_owned(), public_key, signature };
     agent.post(DISMISSAL_PATH, &machine).map_err(failed)?;
-    output.progress(&format!("{} knows that {gone} is gone", file.node_id));
+    output.progress(&format!("{} has dropped {gone}", file.node_id));
     Ok(Some(machine.signature))
 }
 
 fn sign(dismissal: &Dismissal, wallet: &Wallet, output: &Output) -> Result<String, Failure> {
     let Dismissal(machine) = dismissal;
     output.progress(&format!(
-        "signing: the machine with WireGuard key {} is {} no more, in the cluster that began with {}",
+        "signing the removal of {1} (WireGuard key {0}) from the cluster with genesis key {2}",
         machine.wireguard, machine.node, machine.cluster
     ));
     Ok(wallet.sign(&dismissal.to_string())?.to_string())
 }
 
-/// None: it wants none, and says no for another reason.
+/// `None` if the gateway needs no signature, and refused for another reason.
 fn signed(
     node_id: &str,
     wallet: &WalletArgs,
@@ -86,14 +88,14 @@ fn signed(
     let path = format!("/v1/node/dismissal?node_id={node_id}");
     let Ok(answer) = gateway.get(&path) else { return Ok(None) };
     let answer: DismissalText = gateway::decode(&path, &answer)
-        .map_err(|error| error.into_failure(&format!("cannot take {node_id} out of the cluster")))?;
+        .map_err(|error| error.into_failure(&format!("cannot remove {node_id}")))?;
     let Some(text) = answer.statement else { return Ok(None) };
-    // The wallet signs what it was asked for, not whatever a gateway likes.
+    // The wallet signs only what the operator asked for, whatever the gateway sends.
     let asked = text.parse().ok().filter(|Dismissal(machine)| machine.node.to_string() == node_id);
     let Some(dismissal) = asked else {
         return Err(Failure::new(
             Exit::Failed,
-            format!("the gateway wants another text signed than that {node_id} leaves: nothing was signed"),
+            format!("cannot remove {node_id}: the gateway sent a different statement to sign, so nothing was signed"),
         )
         .next("check that this is the gateway of your cluster"));
     };

@@ -1,10 +1,11 @@
-//! Following a node from "taken" to "running" by the gateway's fleet report, printing each step once.
+//! Polls the fleet report until a newly enrolled node is running, and prints each step once.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use orama_protocol::enroll::EnrollResponse;
 use orama_protocol::gateway::NodeReport;
+use orama_protocol::states::NodePhase;
 
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
@@ -12,7 +13,7 @@ use crate::monitor;
 use crate::output::Output;
 use crate::text;
 
-/// Between two looks: a step of provisioning takes seconds.
+/// Between two polls: a provisioning step takes seconds.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Reports in a row without the node until it counts as gone.
 const ABSENCES_MAX: u32 = 2;
@@ -27,7 +28,7 @@ enum Sight {
     Absent,
 }
 
-/// Looks until the node runs and is healthy, has failed, or the time is over.
+/// Polls until the node is running and healthy, has failed, or `wait` has passed.
 pub fn until_running(
     enrolled: &EnrollResponse,
     wait: Duration,
@@ -64,7 +65,7 @@ pub fn until_running(
             let last = if last.is_empty() { "no step was reported" } else { &last };
             let what = format!("{node_id} is enrolled, but was not running after {waited}: {last}");
             return Err(Failure::new(Exit::Unfinished, what)
-                .next(format!("look again with `orama node status --node-id {node_id}`")));
+                .next(format!("check again with `orama node status --node-id {node_id}`")));
         }
         thread::sleep(PAUSE);
     }
@@ -79,10 +80,10 @@ fn sight(node: Option<NodeReport>) -> Sight {
     let Some(node) = node else { return Sight::Absent };
     let phase = text::printable(&node.phase, 64);
     let detail = text::printable(&node.detail, 300);
-    if phase == "failed" {
+    if node.phase == NodePhase::Failed {
         return Sight::Failed(if detail.is_empty() { "no reason given".to_owned() } else { detail });
     }
-    if phase == "running" && node.reachable && node.healthy {
+    if node.phase == NodePhase::Running && node.reachable && node.healthy {
         return Sight::Running(Box::new(node));
     }
     let mut step = phase;
@@ -102,7 +103,7 @@ fn failed(node_id: &str, reason: &str) -> Failure {
         .next("the node is back in enrollment mode with a new code: enroll it with a new invite")
 }
 
-/// Says a step when it is another one than the last.
+/// Prints a step unless it repeats the last one.
 fn say(output: &Output, last: &mut String, step: String) {
     if *last != step {
         output.progress(&step);

@@ -1,14 +1,15 @@
-//! `orama node label`: words on nodes, kept by the gateways.
+//! `orama node label` and `orama node name`. Both are stored in the registry.
 
 use std::collections::BTreeSet;
 
 use clap::Args;
+use orama_protocol::cluster::{LABEL_CHANGE_PATH, LabelChange};
 use orama_protocol::gateway::{LABEL_PATH, NAME_PATH, NodeLabels, NodeName};
 
 use super::several::Nodes;
 use super::{Node, leave};
 use crate::failure::Failure;
-use crate::gateway::Gateway;
+use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::text::{printable, table};
 
@@ -16,10 +17,10 @@ use crate::text::{printable, table};
 pub struct LabelArgs {
     #[command(flatten)]
     nodes: Nodes,
-    /// Labels to put on them, such as eu,rack-1.
+    /// Labels to add, such as eu,rack-1.
     #[arg(long, value_name = "LABEL", value_delimiter = ',')]
     add: Vec<String>,
-    /// Labels to take off.
+    /// Labels to remove.
     #[arg(long, value_name = "LABEL", value_delimiter = ',')]
     remove: Vec<String>,
 }
@@ -27,15 +28,17 @@ pub struct LabelArgs {
 pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let mut all = Vec::new();
     for node in args.nodes.reports(gateway)? {
-        let kept = node.labels.iter().filter(|label| !args.remove.contains(label));
-        let labels = kept.chain(&args.add).cloned().collect::<BTreeSet<_>>();
-        let now = NodeLabels { node_id: node.node_id, labels: labels.into_iter().collect() };
+        let mut now = NodeLabels { node_id: node.node_id, labels: node.labels };
         if !(args.add.is_empty() && args.remove.is_empty()) {
-            gateway
-                .post(LABEL_PATH, &now)
-                .map_err(|error| error.into_failure(&format!("cannot label {}", now.node_id)))?;
+            let changed = change(&now, args, gateway)
+                .map_err(|error| error.into_failure(&format!("cannot label {}", now.node_id)));
+            now = changed.inspect_err(|failure| output.record(&now.node_id, None, Some(failure)))?;
         }
+        output.record(&now.node_id, Some(&serde_json::json!(now)), None);
         all.push(now);
+    }
+    if output.lines() {
+        return Ok(());
     }
     let rows: Vec<_> = all
         .iter()
@@ -45,6 +48,22 @@ pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     Ok(())
 }
 
+/// The gateway applies the change atomically. An older one can only replace the whole list.
+fn change(before: &NodeLabels, args: &LabelArgs, gateway: &Gateway) -> Result<NodeLabels, CallError> {
+    let node_id = before.node_id.clone();
+    // A label in both lists is added.
+    let remove = args.remove.iter().filter(|label| !args.add.contains(label)).cloned().collect();
+    let change = LabelChange { node_id: node_id.clone(), add: args.add.clone(), remove };
+    match gateway.post(LABEL_CHANGE_PATH, &change) {
+        Err(CallError::Status { status: 404, .. }) => {}
+        answer => return gateway::decode(LABEL_CHANGE_PATH, &answer?),
+    }
+    let kept = before.labels.iter().filter(|label| !args.remove.contains(label));
+    let labels = kept.chain(&args.add).cloned().collect::<BTreeSet<_>>();
+    let after = NodeLabels { node_id, labels: labels.into_iter().collect() };
+    gateway.post(LABEL_PATH, &after).map(|_| after)
+}
+
 pub fn name(node: &Node, name: String, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let asked =
         NodeName { node_id: leave::id(node, gateway)?, name: Some(name).filter(|name| !name.is_empty()) };
@@ -52,9 +71,10 @@ pub fn name(node: &Node, name: String, gateway: &Gateway, output: &Output) -> Re
         .post(NAME_PATH, &asked)
         .map_err(|error| error.into_failure(&format!("cannot name {node}")))?;
     output.pass(&body, || {
-        asked
-            .name
-            .map_or_else(|| format!("{node} has no name now"), |name| format!("{node} is called {name} now"))
+        asked.name.map_or_else(
+            || format!("{node} no longer has a name"),
+            |name| format!("{node} is now named {name}"),
+        )
     });
     Ok(())
 }

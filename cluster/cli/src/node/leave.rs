@@ -1,9 +1,10 @@
-//! `orama node leave`: gives the order and follows it until the node has left.
+//! `orama node leave`: requests a node's removal and waits until it is complete.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::{LeaveProgress, LeaveRequest, LeaveResponse};
+use orama_protocol::states::NodeRole;
 use serde_json::Value;
 
 use super::{LeaveArgs, Node, dismissal};
@@ -11,27 +12,27 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
-use crate::text;
 use crate::wallet::Wallet;
+use crate::{suggest, text};
 
 const PATH: &str = "/v1/node/leave";
-/// Between two looks: moving a share takes seconds.
+/// Between two polls: a reshare takes seconds.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Nodes named in one line of progress; the rest are counted.
 const NAMED: usize = 4;
 
 pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let node_id = match args.node.address() {
-        // No gateway answers.
+        // No gateway is reachable.
         Some(address) if !args.at.is_empty() => orama_protocol::node_id(address),
         _ => id(&args.node, gateway)?,
     };
     let failed = |error: CallError| {
-        let forced = "a node named above may stay locked for good after its next reboot";
-        refused(error, &format!("cannot take {node_id} out of the cluster"), forced)
+        let forced = "a node named above may never unlock after its next reboot";
+        refused(error, &format!("cannot remove {node_id}"), forced)
     };
-    args.consent.ask(&format!(
-        "{node_id} leaves the cluster for good: its services stop, and its data is erased and cannot be recovered"
+    args.consent.ask_or_warn(&format!(
+        "{node_id} will leave the cluster permanently: its services stop, and its data is erased"
     ))?;
     let mut known = None;
     let end = Instant::now() + Duration::from_secs(args.wait);
@@ -45,7 +46,8 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
             output.answer(
                 &json,
                 &format!(
-                    "without {node_id} from now on; give the same order without --at when a gateway answers"
+                    "the nodes have dropped {node_id}; once a gateway is reachable, run `{}`",
+                    forced_leave(&node_id)
                 ),
             );
             return Ok(());
@@ -69,12 +71,12 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         until_led(&node_id, end, gateway, output)?;
         answer = order()?;
         if matches!(answer, Err(CallError::Status { status: 404, .. })) {
-            // The write that failed was carried out after all.
+            // The failed write was applied after all.
             return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
         }
     }
     let body = match answer {
-        // The node that leaves may be the one whose gateway was asked: another one goes on with it.
+        // The gateway may have been on the leaving node; another one continues the removal.
         Err(CallError::Unreachable(..) | CallError::Timeout(_)) if !args.no_wait => {
             return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
         }
@@ -85,41 +87,41 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         let left: LeaveResponse = gateway::decode(PATH, &body).map_err(failed)?;
         output.pass(&body, || {
             let status = text::printable(&left.status, 64);
-            format!("{node_id} is {status} and takes no part in the cluster any more")
+            format!("{node_id} is {status} and no longer part of the cluster")
         });
         return Ok(());
     }
     let progress: LeaveProgress = gateway::decode(PATH, &body).map_err(failed)?;
     if args.no_wait {
-        output.pass(&body, || format!("{node_id} leaves: {}", step(&progress)));
+        output.pass(&body, || format!("{node_id} is leaving: {}", step(&progress)));
         return Ok(());
     }
     follow(&node_id, Some(progress), Duration::from_secs(args.wait), gateway, output)
 }
 
-/// Until there is a gateway again that can be told, too.
+/// Waits until a gateway accepts requests again.
 fn until_led(node_id: &str, end: Instant, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    output
-        .progress("waiting for the gateway: without a majority its database begins anew after some minutes");
+    output.progress("waiting for the gateway: recovering the registry's quorum takes a few minutes");
     while let Err(error) = gateway.get(&format!("{PATH}?node_id={node_id}")) {
         let late = Instant::now() + PAUSE > end;
         match &error {
             CallError::Status { status: 404, .. } => return Ok(()),
-            CallError::Unreachable(..) | CallError::Timeout(_) | CallError::Status { status: 500.., .. }
-                if !late =>
+            _ if !late
+                && (error.is_transient() || matches!(error, CallError::Status { status: 500.., .. })) =>
             {
                 thread::sleep(PAUSE);
             }
             _ => {
-                return Err(error
-                    .into_failure(&format!("the nodes know that {node_id} is gone, the gateway does not")));
+                return Err(error.into_failure(&format!(
+                    "the nodes have dropped {node_id}, but cannot remove it from the registry"
+                )));
             }
         }
     }
     Ok(())
 }
 
-/// Until the gateway does not know the node any more.
+/// Waits until the gateway no longer knows the node.
 fn follow(
     node_id: &str,
     begun: Option<LeaveProgress>,
@@ -132,39 +134,48 @@ fn follow(
     let mut last = String::new();
     let wg_ip =
         begun.as_ref().map_or(node_id.trim_start_matches("node-"), |progress| &progress.wg_ip).to_owned();
-    say(output, &mut last, begun.as_ref().map_or("the gateway went away meanwhile".into(), step));
+    say(output, &mut last, begun.as_ref().map_or("lost the connection to the gateway".into(), step));
     while Instant::now() + PAUSE <= end {
         thread::sleep(PAUSE);
         let looked = gateway.get(&path).and_then(|body| gateway::decode::<LeaveProgress>(&path, &body));
         match looked {
             Ok(progress) if progress.status == "leaving" => say(output, &mut last, step(&progress)),
-            Ok(_) => return Err(Failure::new(Exit::Failed, format!("{node_id} does not leave any more"))),
+            Ok(_) => {
+                return Err(Failure::new(
+                    Exit::Failed,
+                    format!("cannot remove {node_id}: it is no longer leaving"),
+                )
+                .next("see `orama status`"));
+            }
             Err(CallError::Status { status: 404, .. }) => {
                 let json = serde_json::json!({ "status": "removed", "wg_ip": wg_ip });
-                output.answer(
-                    &json,
-                    &format!("{node_id} is removed and takes no part in the cluster any more"),
-                );
+                output.answer(&json, &format!("{node_id} is removed and no longer part of the cluster"));
                 return Ok(());
             }
-            // The gateway may be restarting: it goes on with the leave, and so do we.
+            // A gateway that restarts continues the removal.
             Err(error) if error.is_transient() => {
                 say(output, &mut last, Failure::because(Exit::Unreachable, &error).what().to_owned());
             }
             Err(error) => {
-                return Err(error.into_failure(&format!("{node_id} leaves, but cannot be followed")));
+                return Err(error.into_failure(&format!("{node_id} is leaving, but cannot be followed")));
             }
         }
     }
     let waited = text::span(wait.as_secs());
-    let next = "the gateway goes on with it: give the order again to look, or with --force when a node that is \
-                waited for is dead";
+    let next = format!(
+        "the removal continues in the background; if it is waiting for a dead node, run `{}`",
+        forced_leave(node_id)
+    );
     Err(Failure::new(Exit::Unfinished, format!("{node_id} had not left after {waited}: {last}")).next(next))
+}
+
+fn forced_leave(node_id: &str) -> String {
+    suggest::command(&["node", "leave", node_id, "--force"])
 }
 
 fn step(progress: &LeaveProgress) -> String {
     if progress.waiting_for.is_empty() {
-        return "nobody has shares with it any more; it is stopped and removed".to_owned();
+        return "it holds no more key shares, and is being stopped and removed".to_owned();
     }
     let name = |wait: &orama_protocol::gateway::LeaveWait| {
         format!("{}: {}", text::printable(&wait.node_id, 64), text::printable(&wait.why, 200))
@@ -184,7 +195,7 @@ fn say(output: &Output, last: &mut String, step: String) {
     }
 }
 
-/// A refusal for the sake of somebody's key has its own way out. `forced`: what `--force` does to the others.
+/// Explains a refusal by the safety check. `forced` is what `--force` would do to other nodes.
 pub fn refused(error: CallError, doing: &str, forced: &str) -> Failure {
     let guarded = matches!(error, CallError::Status { status: 409, .. });
     let failure = error.into_failure(doing);
@@ -200,13 +211,16 @@ pub(super) fn id(node: &Node, gateway: &Gateway) -> Result<String, Failure> {
     if let Some(id) = node.id() {
         return Ok(id.to_owned());
     }
-    let Some(address) = node.address() else { return Err(Failure::new(Exit::Usage, "no node is given")) };
+    let Some(address) = node.address() else { return Err(Failure::new(Exit::Usage, "no node is selected")) };
     let wg_ip = address.to_string();
     let failed = |error: CallError| error.into_failure(&format!("cannot find the node at {wg_ip}"));
     let (_, report) = monitor::fetch(gateway).map_err(failed)?;
-    let found = report.nodes.into_iter().find(|node| node.wg_ip == wg_ip && node.role == "agent");
+    let found = report.nodes.into_iter().find(|node| node.wg_ip == wg_ip && node.role == NodeRole::Agent);
     found.map(|node| node.node_id).ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("no node has the mesh address {wg_ip}"))
-            .next("see `orama monitor report` for the nodes there are")
+        Failure::new(
+            Exit::NotFound,
+            format!("cannot find the node at {wg_ip}: no node has this mesh address"),
+        )
+        .next("`orama monitor report` lists the nodes")
     })
 }

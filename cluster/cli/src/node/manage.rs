@@ -1,33 +1,36 @@
-//! What an operator asks of an enrolled node, through the gateway: status, logs, commands.
+//! `orama node status`, `command` and `restart`: requests to an enrolled node, through the gateway.
 
 use std::time::{Duration, Instant};
 
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse, Status};
 use orama_wallet::statement::Deed;
 
-use super::several::Nodes;
+use super::several::{self, Nodes};
 use super::signed::Signer;
 use super::{Node, leave, status};
+use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
-use crate::text;
 use crate::wallet::WalletArgs;
+use crate::{suggest, text};
 
 pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| error.into_failure(&format!("cannot get the status of {node}"));
     let path = format!("/v1/node/status?{}", node.query());
     let body = gateway.get(&path).map_err(failed)?;
     let status: Status = gateway::decode(&path, &body).map_err(failed)?;
-    output.pass(&body, || if network { status::render_network(&status) } else { status::render(&status) });
+    output.pass_as::<Status>(&body, || {
+        if network { status::render_network(&status) } else { status::render(&status) }
+    });
     if !output.json() && !network {
         output.pass(b"", || format!("key      {}", key(&status, gateway)));
     }
     healthy(node, &status)
 }
 
-/// What `orama monitor report` says of the node's key: a node does not know who answers now.
+/// From the fleet report, as a node does not know which of its guardians are reachable now.
 fn key(status: &Status, gateway: &Gateway) -> String {
     match monitor::fetch(gateway) {
         Ok((_, report)) => {
@@ -35,11 +38,11 @@ fn key(status: &Status, gateway: &Gateway) -> String {
             let found = nodes.find(|node| Some(&node.node_id) == status.node_id.as_ref());
             let custody = found.and_then(|node| node.custody);
             custody.map_or_else(
-                || "the node did not say who keeps it".to_owned(),
+                || "the node did not report its guardians".to_owned(),
                 |custody| text::printable(&orama_protocol::fleet::key(&custody), 600),
             )
         }
-        Err(error) => error.into_failure("not known").what().to_owned(),
+        Err(error) => error.into_failure("unknown").what().to_owned(),
     }
 }
 
@@ -47,11 +50,13 @@ fn healthy(node: &Node, status: &Status) -> Result<(), Failure> {
     if status.healthy {
         return Ok(());
     }
-    Err(Failure::new(Exit::Failed, format!("{node} is not healthy"))
-        .next("see its phase, alarms and services"))
+    Err(Failure::new(Exit::Failed, format!("{node} is not healthy")).next(format!(
+        "check its phase, alarms and services, then run `{}`",
+        suggest::command(&["node", "logs", &node.name()])
+    )))
 }
 
-/// All else in such a request was checked before it left.
+/// A 400 can only be about the service: the rest of the request was validated here.
 pub fn no_such_service(error: CallError, doing: &str) -> Failure {
     let unknown = matches!(error, CallError::Status { status: 400, .. });
     let mut failure = error.into_failure(doing);
@@ -61,31 +66,45 @@ pub fn no_such_service(error: CallError, doing: &str) -> Failure {
     failure
 }
 
+/// Asks before a command that takes the whole node out of service.
+pub fn confirm(node: &Node, request: &CommandRequest, consent: Consent) -> Result<(), Failure> {
+    if request.action == Action::Poweroff {
+        consent.ask_or_warn(&format!(
+            "{node} will power off, and only its provider's console can start it again"
+        ))?;
+    }
+    if request.action == Action::Stop && request.service.is_none() {
+        let start = suggest::command(&["node", "command", "start", &node.name()]);
+        consent.ask_or_warn(&format!("all services of {node} will stop until you run `{start}`"))?;
+    }
+    Ok(())
+}
+
 pub fn command(
     node: &Node,
-    order: CommandRequest,
+    request: CommandRequest,
     wallet: Option<&WalletArgs>,
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let action = order.action;
+    let action = request.action;
     if action == Action::Status {
         return status(node, false, gateway, output);
     }
-    let what = order.service.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
-    let doing = match &order.service {
+    let what = request.service.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+    let doing = match &request.service {
         Some(name) => format!("cannot {action} {name} on {node}"),
         None => format!("cannot {action} {node}"),
     };
     let failed = |error: CallError| match action {
         Action::Reboot | Action::Poweroff => {
-            let forced = "the nodes named above stay locked after a reboot until enough guardians are back";
+            let forced = "the nodes named above cannot unlock after a reboot until enough guardians are back";
             leave::refused(error, &doing, forced)
         }
         _ => error.into_failure(&doing),
     };
     let path = format!("/v1/node/command?{}", node.query());
-    let give = |signature| gateway.post(&path, &CommandRequest { signature, ..order.clone() });
+    let give = |signature| gateway.post(&path, &CommandRequest { signature, ..request.clone() });
     let answer = match wallet.filter(|_| action == Action::Poweroff) {
         Some(wallet) => Signer::new(wallet).order(node, Deed::PowerOff, gateway, output, give)?,
         None => give(None),
@@ -103,41 +122,41 @@ pub fn restart(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let order = |node: &Node| {
-        command(
-            node,
-            CommandRequest { service: Some(service.into()), ..Action::Restart.into() },
-            None,
-            gateway,
-            output,
-        )
-    };
-    let Some(wait) = wait else { return nodes.each(gateway, output, |node, _| order(node)) };
+    let request = CommandRequest { service: Some(service.into()), ..Action::Restart.into() };
+    let restart = |node: &Node, output: &Output| command(node, request.clone(), None, gateway, output);
+    let Some(wait) = wait else { return nodes.each_result(gateway, output, restart) };
     let nodes = nodes.reports(gateway)?;
-    for (done, node) in nodes.iter().map(|node| Node::named(&node.node_id)).enumerate() {
+    let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
+    for (done, id) in ids.iter().enumerate() {
+        let node = Node::named(id);
         let look = || {
-            gateway
-                .read::<Status>(&format!("/v1/node/status?{}", node.query()), "")
-                .ok()?
-                .services
-                .remove(service)
+            let status = gateway.read::<Status>(&format!("/v1/node/status?{}", node.query()), "");
+            status.ok()?.services.remove(service)
         };
         let (before, began) = (look().and_then(|service| service.pid), Instant::now());
-        order(&node)?;
-        while !look().is_some_and(|now| now.healthy && now.pid != before) {
-            if began.elapsed().as_secs() >= wait {
-                return Err(Failure::new(
-                    Exit::Unfinished,
-                    format!("{service} on {node} is not healthy after {}", text::span(wait)),
-                )
-                .next(format!(
-                    "no further node was told; see `orama node logs {node} --service {service}`"
-                )));
+        let mut is_restarted = false;
+        let ended = output.for_node(id, |output| {
+            restart(&node, output)?;
+            loop {
+                let now = look().filter(|now| now.pid != before);
+                is_restarted |= now.is_some();
+                if now.is_some_and(|now| now.healthy) {
+                    return Ok(());
+                }
+                if began.elapsed().as_secs() >= wait {
+                    let what = format!("{service} on {id} is not healthy after {}", text::span(wait));
+                    let logs = suggest::command(&["node", "logs", id, "--service", service]);
+                    return Err(Failure::new(Exit::Unfinished, what).next(format!("see `{logs}`")));
+                }
+                output.bar(done, ids.len(), "nodes");
+                std::thread::sleep(Duration::from_millis(500));
             }
-            output.bar(done, nodes.len(), "nodes");
-            std::thread::sleep(Duration::from_millis(500));
-        }
-        output.progress(&format!("{service} on {node} is healthy again"));
+        });
+        ended.map_err(|failure| {
+            let again = ["node", "restart", "--service", service, "--wait", &format!("{wait}s")];
+            several::resume(failure, &again, &ids[done + usize::from(is_restarted)..])
+        })?;
+        output.progress(&format!("{service} on {id} is healthy again"));
     }
     Ok(())
 }

@@ -1,18 +1,20 @@
-//! `orama node reboot`: one node after another, each healthy before the next. The gateway's guard watches over the keys.
+//! `orama node reboot`: reboots one node at a time, and waits until it is healthy before the next.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use orama_protocol::agent::{Action, CommandRequest};
-use orama_protocol::gateway::{FleetReport, NodeReport};
+use orama_protocol::gateway::FleetReport;
+use orama_protocol::states::Keeper;
+use serde_json::json;
 
 use super::Node;
-use super::several::Nodes;
+use super::several::{self, Nodes};
 use crate::failure::{Exit, Failure};
 use crate::fleet::{self, is_well};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
-use crate::{monitor, text};
+use crate::{monitor, suggest, text};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -20,10 +22,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub struct RebootArgs {
     #[command(flatten)]
     nodes: Nodes,
-    /// Needed for several nodes. It stops at the first that does not come back.
+    /// Required for several nodes. Stops at the first node that does not become healthy again.
     #[arg(long)]
     rolling: bool,
-    /// How long to wait until the cluster can spare a node, and again until that is back.
+    /// How long to wait until a node can safely reboot, and again until it is healthy.
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
     wait: u64,
 }
@@ -31,30 +33,33 @@ pub struct RebootArgs {
 pub fn run(args: &RebootArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let nodes = args.nodes.reports(gateway)?;
     if nodes.len() > 1 && !args.rolling {
-        return Err(Failure::new(Exit::Usage, format!("these are {} nodes", nodes.len()))
-            .next("give --rolling to reboot one after another"));
+        return Err(Failure::new(Exit::Usage, format!("cannot reboot {} nodes at once", nodes.len()))
+            .next("add --rolling to reboot them one at a time"));
     }
-    if let Some(NodeReport { node_id, .. }) =
-        nodes.iter().find(|node| node.custody.as_ref().is_some_and(|key| key.keeper == "wallet"))
+    if let Some(node) =
+        nodes.iter().find(|node| node.custody.as_ref().is_some_and(|key| key.keeper == Keeper::Wallet))
     {
-        return Err(Failure::new(
-            Exit::Failed,
-            format!("only the owner's wallet opens {node_id} after a reboot"),
-        )
-        .next(format!("use `orama node command reboot {node_id}`, then `orama node unlock`")));
+        let reboot = suggest::command(&["node", "command", "reboot", &node.node_id]);
+        let unlock = suggest::command(&["node", "unlock", "--genesis", "--node-ip", &node.public_ip]);
+        let what =
+            format!("cannot reboot {} unattended: only the owner's wallet can unlock it", node.node_id);
+        return Err(Failure::new(Exit::Failed, what).next(format!("run `{reboot}`, then `{unlock}`")));
     }
     let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
     for (done, id) in ids.iter().enumerate() {
         let watch = Watch { gateway, output, limit: Duration::from_secs(args.wait), done, of: ids.len() };
-        watch.reboot(id).map_err(|failure| match ids[done + 1..].join(" ") {
-            rest if rest.is_empty() => failure,
-            rest => failure.next(format!(
-                "see `orama node status {id}`; go on with `orama node reboot --rolling {rest}`"
-            )),
-        })?;
+        let mut has_rebooted = false;
+        let ended = watch.reboot(id, &mut has_rebooted).map_err(|failure| {
+            let again = ["node", "reboot", "--rolling", "--wait", &format!("{}s", args.wait)];
+            several::resume(failure, &again, &ids[done + usize::from(has_rebooted)..])
+        });
+        output.record(id, Some(&json!({ "rebooted": has_rebooted })), ended.as_ref().err());
+        ended?;
         output.progress(&format!("{id} is healthy again ({} of {})", done + 1, ids.len()));
     }
-    output.answer(&serde_json::json!({ "rebooted": ids }), &format!("rebooted {}", ids.join(", ")));
+    if !output.lines() {
+        output.answer(&json!({ "rebooted": ids }), &format!("rebooted {}", ids.join(", ")));
+    }
     Ok(())
 }
 
@@ -67,7 +72,8 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    fn reboot(&self, id: &str) -> Result<(), Failure> {
+    /// Sets `has_rebooted` only once the node's uptime proves it: an accepted command may still have no effect.
+    fn reboot(&self, id: &str, has_rebooted: &mut bool) -> Result<(), Failure> {
         let (node, mut ordered) = (Node::named(id), Instant::now());
         let order = CommandRequest::from(Action::Reboot);
         self.until(|report| {
@@ -87,16 +93,19 @@ impl Watch<'_> {
         })?;
         self.until(|report| {
             let now = node.find(report)?;
-            // Right after the order it is still healthy.
-            Ok(match now.uptime_seconds.is_some_and(|seconds| seconds <= ordered.elapsed().as_secs()) {
+            // Right after the command it is still healthy.
+            let is_new_boot =
+                now.uptime_seconds.is_some_and(|seconds| seconds <= ordered.elapsed().as_secs());
+            *has_rebooted |= is_new_boot;
+            Ok(match is_new_boot {
                 true if is_well(now) => None,
                 true => Some(format!("{id} is {}, and not healthy yet", text::printable(&now.phase, 32))),
-                false => Some(format!("{id} is rebooting")),
+                false => Some(format!("waiting for {id} to reboot")),
             })
         })
     }
 
-    /// Until `obstacle` names none. The gateway may be on the node that reboots.
+    /// Polls until `obstacle` returns `None`. The gateway may be on the node that reboots.
     fn until(
         &self,
         mut obstacle: impl FnMut(&FleetReport) -> Result<Option<String>, Failure>,
@@ -105,14 +114,14 @@ impl Watch<'_> {
         loop {
             let why = match monitor::fetch(self.gateway) {
                 Ok((_, report)) => obstacle(&report)?,
-                Err(error) if error.is_transient() => Some("no gateway answers".into()),
-                Err(error) => return Err(error.into_failure("cannot see the nodes")),
+                Err(error) if error.is_transient() => Some("no gateway is reachable".into()),
+                Err(error) => return Err(error.into_failure("cannot get the fleet report")),
             };
             let Some(why) = why else { return Ok(()) };
             if began.elapsed() >= self.limit {
                 return Err(Failure::new(
                     Exit::Unfinished,
-                    format!("after {}: {why}", text::span(self.limit.as_secs())),
+                    format!("timed out after {}: {why}", text::span(self.limit.as_secs())),
                 )
                 .next("see `orama status`"));
             }

@@ -1,4 +1,4 @@
-//! `orama node refusals`: what the profiles of a node's services did not allow, and the patches that would.
+//! `orama node refusals`: the system calls that a node's profiles denied, and patches that would allow them.
 
 use orama_protocol::refusals::{Refusal, Refusals};
 
@@ -16,7 +16,7 @@ pub fn run(node: &Node, service: Option<&str>, gateway: &Gateway, output: &Outpu
     let answer = ask(node, service, gateway);
     let (body, refusals) =
         answer.map_err(|error| no_such_service(error, &format!("cannot get the refusals of {node}")))?;
-    output.pass(&body, || render(&refusals));
+    output.pass_as::<Refusals>(&body, || render(&refusals));
     Ok(())
 }
 
@@ -43,7 +43,7 @@ fn render(answer: &Refusals) -> String {
     }
     for (service, patch) in &answer.patches {
         shown.push_str(&format!(
-            "\n# What would allow them, for the end of the profile of {}:\n",
+            "\n# To allow them, append this to the profile of {}:\n",
             printable(service, 32)
         ));
         shown.push_str(printable_lines(patch).trim_end());
@@ -58,7 +58,7 @@ fn row(refusal: &Refusal) -> Vec<String> {
         refusal.count.to_string(),
         printable(&refusal.action, 32),
         printable(&refusal.last_seen, 32),
-        refusal.rule.as_deref().map_or_else(|| "none names it".to_owned(), |rule| printable(rule, WORDS)),
+        refusal.rule.as_deref().map_or_else(|| "(no rule)".to_owned(), |rule| printable(rule, WORDS)),
         printable(&refusal.call, WORDS),
     ]
 }
@@ -91,11 +91,11 @@ mod tests {
         assert_eq!(
             render(&answer),
             "\
-SERVICE  COUNT  ACTION  LAST SEEN             PROFILE LINE   CALL
-rqlite   3      killed  2026-01-01T00:00:09Z  none names it  socket(AF_NETLINK, SOCK_RAW, 0) [31m
+SERVICE  COUNT  ACTION  LAST SEEN             PROFILE LINE  CALL
+rqlite   3      killed  2026-01-01T00:00:09Z  (no rule)     socket(AF_NETLINK, SOCK_RAW, 0) [31m
 rqlite: 7 more calls of kinds that are not listed
 
-# What would allow them, for the end of the profile of rqlite:
+# To allow them, append this to the profile of rqlite:
 [[seccomp.allow]]
 syscalls = [\"socket\"]
 "

@@ -1,4 +1,4 @@
-//! Commands for several nodes at once: by their names or labels, or all there are.
+//! How the command line selects several nodes (by name, by label or all), and running a command on each.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -10,8 +10,8 @@ use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
 use crate::fleet;
 use crate::gateway::Gateway;
-use crate::monitor;
 use crate::output::Output;
+use crate::{monitor, suggest};
 
 /// Which nodes.
 #[derive(Args)]
@@ -26,7 +26,7 @@ pub struct Nodes {
     /// A node's mesh address, for example 10.0.0.4.
     #[arg(long, value_name = "IP")]
     wg_ip: Vec<Ipv4Addr>,
-    /// The nodes with this label; given twice, those with both.
+    /// The nodes with this label; if repeated, the nodes with all of the labels.
     #[arg(long, value_name = "LABEL", conflicts_with_all = ["nodes", "node_id", "wg_ip", "all"])]
     label: Vec<String>,
     /// All nodes of the cluster.
@@ -43,7 +43,7 @@ impl Nodes {
         self.among(|| list(gateway))
     }
 
-    /// Names need no report.
+    /// Fetches the report only for `--all` and `--label`.
     fn among(&self, report: impl FnOnce() -> Result<FleetReport, Failure>) -> Result<Vec<Node>, Failure> {
         if self.all || !self.label.is_empty() {
             let report = report()?;
@@ -57,14 +57,14 @@ impl Nodes {
                     Exit::NotFound,
                     format!("no node has the label {}", self.label.join(" and ")),
                 )
-                .next("see `orama node label --all`")),
+                .next("`orama node label --all` lists the labels")),
             };
         }
         let by_name = self.nodes.iter().chain(&self.node_id).map(|name| Node::named(name));
         Ok(by_name.chain(self.wg_ip.iter().map(|ip| Node::at(*ip))).collect())
     }
 
-    /// What is known of each, once: a mistyped name is found before anything is done.
+    /// Each node's report, without duplicates. A mistyped name fails here, before anything is changed.
     pub fn reports(&self, gateway: &Gateway) -> Result<Vec<NodeReport>, Failure> {
         let report = list(gateway)?;
         let found = self.among(|| Ok(report.clone()))?.into_iter().map(|node| node.find(&report).cloned());
@@ -73,7 +73,7 @@ impl Nodes {
         Ok(found)
     }
 
-    /// Does it for one after the other, also when one fails, and ends with what failed. `work` hears whether there are several.
+    /// Runs `work` on each node in turn, even after a failure. Its second argument says whether the output must name the node.
     pub fn each(
         &self,
         gateway: &Gateway,
@@ -82,7 +82,7 @@ impl Nodes {
     ) -> Result<(), Failure> {
         let chosen = self.chosen(gateway)?;
         if let [only] = &chosen[..] {
-            return work(only, false);
+            return work(only, output.lines());
         }
         let mut failed = Vec::new();
         for node in &chosen {
@@ -94,9 +94,34 @@ impl Nodes {
         if failed.is_empty() {
             return Ok(());
         }
-        let what = format!("{} of {} nodes: {}", failed.len(), chosen.len(), failed.join(", "));
-        Err(Failure::new(Exit::Failed, what).next("see above what each of them said"))
+        let what = format!(
+            "the command failed on {} of {} nodes: {}",
+            failed.len(),
+            chosen.len(),
+            failed.join(", ")
+        );
+        Err(Failure::new(Exit::Failed, what).next("see the errors above"))
     }
+
+    /// Like [`Self::each`], for work with one result per node: see [`Output::for_node`].
+    pub fn each_result(
+        &self,
+        gateway: &Gateway,
+        output: &Output,
+        mut work: impl FnMut(&Node, &Output) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.each(gateway, output, |node, _| output.for_node(&node.name(), |output| work(node, output)))
+    }
+}
+
+/// Adds to the failure of a rolling operation the command that finishes it: `words`, then the remaining nodes.
+pub fn resume(failure: Failure, words: &[&str], remaining: &[&str]) -> Failure {
+    if remaining.is_empty() {
+        return failure;
+    }
+    let command = suggest::command(&[words, remaining].concat());
+    let first = failure.to_json()["next"].as_str().map(|next| format!("{next}; then ")).unwrap_or_default();
+    failure.next(format!("{first}resume with `{command}`"))
 }
 
 fn list(gateway: &Gateway) -> Result<FleetReport, Failure> {

@@ -1,4 +1,4 @@
-//! Orders that a node takes only from its owner. The wallet is asked once the node has said so, and signs what the operator typed.
+//! Commands that need the owner's signature. The wallet is used only if the node asks for one, and signs what the operator typed.
 
 use orama_protocol::agent::{NEEDS_OWNER, Status};
 use orama_wallet::statement::{Deed, Order};
@@ -32,7 +32,7 @@ impl<'a> Signer<'a> {
             Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {}
             answer => return Ok(answer),
         }
-        // Which node has a name, only the gateway says.
+        // A name is not signed for, as only the gateway maps it to a node.
         let id = node.address().map_or_else(|| node.to_string(), orama_protocol::node_id);
         let status: Status = gateway.read(
             &format!("/v1/node/status?{}", node.query()),
@@ -41,11 +41,11 @@ impl<'a> Signer<'a> {
         if status.node_id.as_ref() != Some(&id) || node_id(&id).and(node_id(&status.boot_id)).is_err() {
             return Err(Failure::new(
                 Exit::Usage,
-                format!("the owner signs for a node's id, and {node} is none"),
+                format!("cannot sign the command: the owner signs for a node's id, and {node} is not one"),
             )
-            .next("give the id that `orama status` shows"));
+            .next("use the id that `orama status` shows"));
         }
-        output.progress(&format!("signing: {id} shall {deed}"));
+        output.progress(&format!("signing the command for {id}: {deed}"));
         let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
         let signature =
             self.opened.insert(wallet).sign(&Order { node: &id, boot: &status.boot_id, deed }.to_string())?;

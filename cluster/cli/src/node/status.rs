@@ -1,8 +1,9 @@
-//! An agent's status as text for a person. Every word in it comes from a node and is made harmless first.
+//! Renders an agent's status as text. All of it comes from a node, so control characters are removed first.
 
 use orama_protocol::agent::{FirewallRule, ServiceStatus, Status, UnlockStatus, WireguardStatus};
 
 use super::update::words;
+use crate::output::on_this_cluster;
 use crate::text::{self, printable, size, span, table};
 
 /// Longest word or sentence of a node that is shown, in characters.
@@ -29,7 +30,7 @@ pub fn render(status: &Status) -> String {
     }
     let agent = &status.agent;
     let root = match agent.root_processes {
-        1 => "it is the only root process".to_owned(),
+        1 => "the only root process".to_owned(),
         count => format!("{count} ROOT PROCESSES"),
     };
     line(
@@ -46,11 +47,11 @@ pub fn render(status: &Status) -> String {
         render_unlock(&mut shown, unlock);
     }
     if let Some(held) = &status.held {
-        let only = if held.writable { "" } else { "; gives them out, takes none until the volume is open" };
-        line(&mut shown, "keeps", &format!("{} secrets of {} others{only}", held.secrets, held.owners));
+        let only = if held.writable { "" } else { "; read-only until the volume is unlocked" };
+        line(&mut shown, "guards", &format!("{} key shares for {} nodes{only}", held.secrets, held.owners));
     }
     for alarm in &status.alarms {
-        line(&mut shown, "ALARM", &printable(alarm, WORDS));
+        line(&mut shown, "ALARM", &on_this_cluster(&printable(alarm, WORDS)));
     }
     render_services(&mut shown, status);
     if let Some(wireguard) = &status.wireguard {
@@ -59,7 +60,7 @@ pub fn render(status: &Status) -> String {
     shown
 }
 
-/// What the packet filter lets through, and the mesh.
+/// The firewall rules and the mesh.
 pub fn render_network(status: &Status) -> String {
     let name = printable(status.node_id.as_deref().unwrap_or("the node"), WORDS);
     let row = |rule: &FirewallRule| {
@@ -68,10 +69,10 @@ pub fn render_network(status: &Status) -> String {
     };
     let rows: Vec<_> = status.firewall.iter().map(row).collect();
     let mut shown = match rows.is_empty() {
-        true => format!("{name} has no packet filter: update it\n"),
+        true => format!("{name} has no firewall: update the node\n"),
         false => format!(
-            "outside the mesh {name} lets through ICMP and:\n{}",
-            table(&["WAY", "PROTOCOL", "PORT", "FOR"], &rows)
+            "outside the mesh, {name} allows ICMP and:\n{}",
+            table(&["DIRECTION", "PROTOCOL", "PORT", "FOR"], &rows)
         ),
     };
     if let Some(wireguard) = &status.wireguard {
@@ -89,7 +90,7 @@ fn line(shown: &mut String, label: &str, value: &str) {
 /// `2 of 3 shares: node-10.0.0.4 refused: revoked; …`
 fn render_unlock(shown: &mut String, unlock: &UnlockStatus) {
     let mut sentence = format!(
-        "{} of {} shares since the boot, {} guardians, generation {}",
+        "{} of {} shares since boot, {} guardians, generation {}",
         unlock.good, unlock.needed, unlock.holders, unlock.generation
     );
     let trouble: Vec<String> = unlock
@@ -108,7 +109,7 @@ fn render_unlock(shown: &mut String, unlock: &UnlockStatus) {
         sentence.push_str(&trouble.join("; "));
     }
     if let Some(seconds) = unlock.next_try_seconds {
-        sentence.push_str(&format!(", next try in {}", span(seconds)));
+        sentence.push_str(&format!(", retry in {}", span(seconds)));
     }
     line(shown, "unlock", &sentence);
 }
@@ -140,14 +141,14 @@ fn service_row(name: &str, service: &ServiceStatus) -> Vec<String> {
     ]
 }
 
-/// Why it is as it is; a service that runs well may say something of itself.
+/// The reason for its state, and the service's own status message.
 fn said(service: &ServiceStatus) -> String {
     let reason = printable(&service.reason, WORDS);
     let message = printable(&service.message, WORDS);
     match (reason.is_empty(), message.is_empty()) {
         (_, true) => reason,
-        (true, false) => format!("says: {message}"),
-        (false, false) => format!("{reason}; says: {message}"),
+        (true, false) => format!("message: {message}"),
+        (false, false) => format!("{reason}; message: {message}"),
     }
 }
 
@@ -258,13 +259,13 @@ phase    waiting-for-peers: one share is missing
 up       1m 15s
 image    1.2.3 in slot a
 boot     Secure Boot is off
-agent    0.1.0, 8.0 MiB, it is the only root process
+agent    0.1.0, 8.0 MiB, the only root process
 update   no update source configured
-unlock   2 of 3 shares since the boot, 4 guardians, generation 1: node-10.0.0.3 refused: revoked [31m; node-10.0.0.5 timed-out, next try in 4s
+unlock   2 of 3 shares since boot, 4 guardians, generation 1: node-10.0.0.3 refused: revoked [31m; node-10.0.0.5 timed-out, retry in 4s
 ALARM    early state was edited
 
 SERVICE  STATE    HEALTHY  PID  RESTARTS  UP  SECCOMP  REFUSED  REASON
-rqlite   waiting  NO       -    0         -   audit    4        volume is closed; says: soon
+rqlite   waiting  NO       -    0         -   audit    4        volume is closed; message: soon
 "
         );
     }

@@ -1,11 +1,12 @@
-//! `orama node update`: where nodes are with their OS updates, and what they are told of them. Following them until they
-//! run the release is in `update/follow.rs`, how an update is put into words in `update/words.rs`.
+//! `orama node update`: shows the state of OS updates and sends update commands.
+//! `update/follow.rs` waits for nodes to finish; `update/words.rs` renders the text.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use orama_protocol::agent::{CommandResponse, Status};
 use orama_protocol::gateway::{FleetReport, NodeReport, NodeUpdateRequest, RolloutReport};
+use orama_protocol::states::{NodePhase, NodeRole};
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 use serde_json::{Value, json};
@@ -31,17 +32,17 @@ pub struct UpdateArgs {
     nodes: Nodes,
     #[command(flatten)]
     order: Order,
-    /// This release instead of the latest, also one that a node fell back from.
+    /// Install this release instead of the latest, even if a node rolled back from it.
     #[arg(long, value_name = "VERSION", value_parser = version)]
     #[arg(conflicts_with_all = ["watch", "pause", "resume", "stop", "allow"])]
     to: Option<String>,
-    /// Reboot although somebody's key would have too few guardians meanwhile, or the release is stopped.
+    /// Reboot even if the safety check fails or the release is stopped.
     #[arg(long, requires = "now")]
     force: bool,
-    /// How long to follow with --watch and --now.
+    /// How long to wait with --watch and --now.
     #[arg(long, value_name = "TIME", default_value = "2h", value_parser = text::parse_span)]
     wait: u64,
-    /// Where the image names an owner, his wallet signs --to.
+    /// If the image names an owner, the owner's wallet must sign --to.
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -49,26 +50,25 @@ pub struct UpdateArgs {
 #[derive(Args)]
 #[group(multiple = false)]
 struct Order {
-    /// Look for a release now.
+    /// Check for a new release now.
     #[arg(long)]
     check: bool,
-    /// Follow until it is done.
+    /// Follow the update until it is complete.
     #[arg(long)]
     watch: bool,
-    /// Fetch nothing until --resume; with --all: no node is rebooted for an update until then.
+    /// Stop downloading until --resume; with --all, pause the rollout's reboots instead.
     #[arg(long)]
     pause: bool,
-    /// End a pause. A release that is stopped stays so: see --allow.
+    /// End a pause. A stopped release stays stopped: see --allow.
     #[arg(long)]
     resume: bool,
-    /// Give up this release: no more nodes are rebooted into it. A newer one goes out as always.
+    /// Stop the rollout of this release. Newer releases still roll out.
     #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with_all = ["nodes", "node_id", "wg_ip", "label"])]
     stop: Option<String>,
-    /// Go on with this release after it was stopped, by --stop or because nodes failed on it.
+    /// Continue the rollout of a release that --stop or failing nodes stopped.
     #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with_all = ["nodes", "node_id", "wg_ip", "label"])]
     allow: Option<String>,
-    /// Look, fetch, and reboot into the release as soon as it is ready, one node after another. This waits for no
-    /// maintenance window, but for every key that needs the node.
+    /// Check, download and reboot now, one node at a time. Ignores the maintenance window, but not the safety check.
     #[arg(long)]
     now: bool,
 }
@@ -92,12 +92,10 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     };
     let all = args.nodes.is_all();
     let chosen = if all { vec![] } else { args.nodes.chosen(gateway)? };
-    let chosen: Vec<String> = chosen
-        .iter()
-        .map(|node| node.address().map_or_else(|| node.to_string(), |ip| ip.to_string()))
-        .collect();
+    let chosen: Vec<String> = chosen.iter().map(Node::name).collect();
     if order.is_some() && chosen.is_empty() && !all {
-        return Err(Failure::new(Exit::Usage, "no node is given").next("name the nodes, or give --all"));
+        return Err(Failure::new(Exit::Usage, "cannot update: no node is selected")
+            .next("name the nodes, or add --all"));
     }
     if order.is_none() && !watch {
         return show(&chosen, gateway, output);
@@ -115,7 +113,7 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     if !(watch || now) || names.is_empty() {
         return failed;
     }
-    // Said now, and once more at the end: that may be hours away.
+    // Reported now and again at the end, which may be hours away.
     if let Err(failure) = &failed {
         output.failure(failure);
     }
@@ -123,8 +121,7 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     follow.run(Duration::from_secs(args.wait), gateway, output).and(failed)
 }
 
-/// Every node gets the order, whatever others answer. Only those that took it stay in `names`; the last failure is not told
-/// yet.
+/// Sends the command to every node, even after a failure, and keeps in `names` those that accepted it. Returns the last failure, not yet printed.
 fn give(
     order: UpdateOrder,
     names: &mut Vec<String>,
@@ -144,20 +141,24 @@ fn give(
             None => give(None),
         };
         match answer {
-            // It is on trial, or paused: following it says so.
+            // It is on trial or paused, which following it will report.
             Err(CallError::Status { status: 409, error, .. }) if now => Ok(error),
             answer => answer
-                .map_err(|error| error.into_failure(&format!("cannot give {name} the order to {order}"))),
+                .map_err(|error| error.into_failure(&format!("cannot send the {order} command to {name}"))),
         }
     };
     names.retain(|name| match told(name) {
         Ok(said) => {
-            if !now {
-                output.answer_line(&json!({ "node": name, "status": said }), &format!("{name}: {said}"));
+            let result = json!({ "node": name, "status": said });
+            match (now, output.lines()) {
+                (false, false) => output.answer_line(&result, &format!("{name}: {said}")),
+                (false, true) => output.record(name, Some(&result), None),
+                (true, _) => {}
             }
             true
         }
         Err(failure) => {
+            output.record(name, None, Some(&failure));
             last.replace(failure).iter().for_each(|failure| output.failure(failure));
             false
         }
@@ -165,8 +166,7 @@ fn give(
     last
 }
 
-/// The reboots of all nodes are the gateway's; each goes on fetching. `version`: only those into this release. To resume
-/// without one ends a pause, and the answer tells what is stopped all the same.
+/// Pauses or resumes the gateway's reboots, for one `version` or for all. Nodes keep downloading.
 fn rollout(
     order: UpdateOrder,
     version: Option<&String>,
@@ -197,7 +197,7 @@ fn tell(name: &str, request: UpdateRequest, force: bool, gateway: &Gateway) -> R
     Ok(text::printable(&answer.status, 200))
 }
 
-/// Nodes with an agent, of one look.
+/// The nodes of one fleet report.
 struct Fleet {
     nodes: Vec<NodeReport>,
     /// The newest version that any node knows.
@@ -216,40 +216,52 @@ impl Fleet {
     fn of(names: &[String], report: FleetReport) -> Result<Self, Failure> {
         let newest = words::newest(&report).map(|release| release.version.clone());
         let mut nodes = report.nodes;
-        // An enrollment that failed is in the report as well, and no node.
-        nodes.retain(|node| node.role == "agent" && node.phase != "failed");
+        // The report also lists failed enrollments.
+        nodes.retain(|node| node.role == NodeRole::Agent && node.phase != NodePhase::Failed);
         let is = |node: &NodeReport, name: &String| node.is_called(name);
         if let Some(name) = names.iter().find(|name| !nodes.iter().any(|node| is(node, name))) {
-            return Err(Failure::new(Exit::NotFound, format!("no node {name}"))
-                .next("see `orama monitor report` for the nodes there are"));
+            return Err(Failure::new(
+                Exit::NotFound,
+                format!("cannot find {name}: the cluster has no such node"),
+            )
+            .next("`orama monitor report` lists the nodes"));
         }
         nodes.retain(|node| names.is_empty() || names.iter().any(|name| is(node, name)));
         Ok(Self { nodes, newest, rollout: report.rollout })
     }
 }
 
-/// All nodes in a table, or all that is known of those that are named.
+/// A table of all nodes, or the details of the named ones.
 fn show(names: &[String], gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let fleet = Fleet::look(names, gateway)?;
     if names.is_empty() {
         let node = |node: &NodeReport| words::json(&node.node_id, &node.version, &node.os_update);
+        if output.lines() {
+            fleet.nodes.iter().for_each(|each| output.record(&each.node_id, Some(&node(each)), None));
+            return Ok(());
+        }
         let nodes: Vec<Value> = fleet.nodes.iter().map(node).collect();
         let rollout = fleet.rollout.as_ref().map(words::rollout).unwrap_or_default();
         let json = json!({ "newest": fleet.newest, "nodes": nodes, "rollout": fleet.rollout });
         output.answer(&json, &format!("{}{rollout}", words::table(&fleet.nodes)));
         return Ok(());
     }
+    let mut last = None;
     for node in &fleet.nodes {
-        let id = text::printable(&node.node_id, 64);
-        let path = format!("/v1/node/status?node_id={id}");
-        let status = gateway.get(&path).and_then(|body| gateway::decode::<Status>(&path, &body));
-        let mut status =
-            status.map_err(|error| error.into_failure(&format!("cannot get the status of {id}")))?;
-        // The gateway knows why a node that is ready must wait.
-        let why = node.os_update.as_ref().and_then(|update| update.why.clone());
-        status.os_update.iter_mut().for_each(|update| update.why = update.why.take().or(why.clone()));
-        let json = words::json(&id, &status.version, &status.os_update);
-        output.answer_line(&json, &words::whole(&id, &status));
+        if let Err(failure) = output.for_node(&node.node_id, |output| show_node(node, gateway, output)) {
+            last.replace(failure).iter().for_each(|failure| output.failure(failure));
+        }
     }
+    last.map_or(Ok(()), Err)
+}
+
+fn show_node(node: &NodeReport, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let id = text::printable(&node.node_id, 64);
+    let mut status: Status =
+        gateway.read(&format!("/v1/node/status?node_id={id}"), &format!("cannot get the status of {id}"))?;
+    // Only the gateway knows why a node that is ready must wait.
+    let why = node.os_update.as_ref().and_then(|update| update.why.clone());
+    status.os_update.iter_mut().for_each(|update| update.why = update.why.take().or(why.clone()));
+    output.answer_line(&words::json(&id, &status.version, &status.os_update), &words::whole(&id, &status));
     Ok(())
 }

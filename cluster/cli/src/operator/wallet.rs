@@ -1,4 +1,4 @@
-//! `orama operator wallet`: people who sign in with a wallet of their own.
+//! `orama operator wallet`: manages operators who sign in with their own wallet.
 
 use clap::Subcommand;
 use orama_protocol::gateway::{
@@ -11,14 +11,14 @@ use super::Role;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::login;
 use crate::output::Output;
 use crate::text::{printable, table};
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{login, suggest};
 
 #[derive(Subcommand)]
 pub enum WalletCommand {
-    /// Lets a wallet sign in, or changes its role. The owner's wallet signs that.
+    /// Lets a wallet sign in, or changes its role. Needs the owner's signature.
     Add {
         /// 0x and 40 hexadecimal digits.
         address: Address,
@@ -30,7 +30,7 @@ pub enum WalletCommand {
     },
     /// Lists the wallets and their roles.
     List,
-    /// Withdraws a wallet; its sessions end at once.
+    /// Withdraws a wallet; its sessions end immediately.
     Withdraw {
         /// Its address, from the list.
         address: Address,
@@ -53,12 +53,13 @@ pub fn run(command: WalletCommand, gateway: &Gateway, output: &Output) -> Result
             output.pass(&body, || table(&["WALLET", "ROLE"], &rows.collect::<Vec<_>>()));
         }
         WalletCommand::Withdraw { address, consent } => {
-            consent.ask(&format!("{address} can no longer sign in"))?;
+            consent.ask(&format!("{address} will no longer be able to sign in"))?;
             let withdrawn = WithdrawnWallet { address: address.to_string() };
             let body = gateway.post(&format!("{WALLETS_PATH}/withdraw"), &withdrawn);
             let body = body.map_err(|error| error.into_failure(&format!("cannot withdraw {address}")))?;
             output.pass(&body, || {
-                format!("{address} is withdrawn; keys that it made stay: `orama operator key list`")
+                let list = suggest::command(&["operator", "key", "list"]);
+                format!("{address} is withdrawn; API keys that it created remain valid: see `{list}`")
             });
         }
     }
@@ -76,14 +77,21 @@ fn add(
     let known = gateway::decode(CLUSTER_PATH, &gateway.get(CLUSTER_PATH).map_err(failed)?).map_err(failed)?;
     let (certificate, owner) = login::vouched(known)?;
     let certificate = gateway::fingerprint(certificate.as_bytes())?;
-    if gateway.own().is_some_and(|(_, trusted)| trusted != certificate) {
-        return Err(Failure::new(Exit::Unauthorized, "the gateway names the certificate of another cluster"));
+    let own = gateway.own();
+    if own.is_some_and(|(_, trusted)| trusted != certificate) {
+        return Err(Failure::new(
+            Exit::Unauthorized,
+            format!("cannot add {address}: the gateway sent the certificate of another cluster"),
+        )
+        .next("check that this is the gateway of your cluster"));
     }
-    output.progress(&format!("signing: {address} may {} this cluster", role.name()));
+    output.progress(&format!("signing the role {} for {address}", role.name()));
     let text = Appointment { wallet: address, role: role.name(), certificate }.to_string();
     let signature = wallet.sign_as(&owner, &text)?.to_string();
     let row = OperatorWallet { address: address.to_string(), role, signature };
     let body = gateway.post(WALLETS_PATH, &row).map_err(failed)?;
-    output.pass(&body, || format!("{address} signs in with: orama login --gateway URL --owner {owner}"));
+    let url = own.map_or("URL", |(url, _)| url);
+    let login = suggest::local_command(&["login", "--gateway", url, "--owner", &owner.to_string()]);
+    output.pass(&body, || format!("{address} can now sign in with `{login}`"));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The same look, in a terminal that stays: what is old says so, and a key opens a node, its log or its refusals.
+//! The live view of `orama status`. It marks stale data, and opens a node's status, log or refusals on a key press.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
@@ -13,9 +13,10 @@ use ratatui::{DefaultTerminal, Frame};
 
 use super::{COLUMNS, row};
 use crate::failure::{Exit, Failure};
-use crate::fleet::{is_well, needs, nodes, verdict};
+use crate::fleet::{alarms, is_well, needs, nodes, title, verdict};
 use crate::gateway::Gateway;
 use crate::monitor;
+use crate::output::on_this_cluster;
 use crate::text::{printable_lines, span};
 
 const FETCH_EVERY: Duration = Duration::from_secs(3);
@@ -45,6 +46,8 @@ enum News {
 
 #[derive(Default)]
 struct View {
+    /// How this machine reaches the cluster.
+    route: String,
     report: Option<(FleetReport, Instant)>,
     problem: Option<String>,
     table: TableState,
@@ -53,13 +56,14 @@ struct View {
 }
 
 pub fn run(gateway: Gateway) -> Result<(), Failure> {
+    let route = gateway.cluster().to_owned();
     let (wishes, asked) = channel();
     let (tells, news) = channel();
     let failed = |error| Failure::new(Exit::Failed, format!("cannot draw on this terminal: {error}"));
     let mut terminal = ratatui::try_init().map_err(failed)?;
     // Ends with the process: nobody waits for an answer that no one will read.
     std::thread::spawn(move || fetch(&gateway, asked, tells));
-    let ended = show(&mut terminal, &wishes, &news);
+    let ended = show(&mut terminal, route, &wishes, &news);
     ratatui::restore();
     ended.map_err(failed)
 }
@@ -68,7 +72,7 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
         let report = monitor::fetch(gateway).map(|(_, report)| report);
-        let report = report.map_err(|error| error.into_failure("no news").what().to_owned());
+        let report = report.map_err(|error| error.into_failure("cannot refresh").what().to_owned());
         if tells.send(News::Report(report)).is_err() {
             return;
         }
@@ -81,7 +85,7 @@ fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
             };
             let text = match gateway.get(&path) {
                 Ok(body) => readable(&body),
-                Err(error) => error.into_failure("no answer").what().to_owned(),
+                Err(error) => error.into_failure(&format!("cannot get the {name}")).what().to_owned(),
             };
             if tells.send(News::Page(format!("{node_id}: {name}"), text)).is_err() {
                 return;
@@ -109,8 +113,13 @@ fn readable(body: &[u8]) -> String {
     printable_lines(&text)
 }
 
-fn show(terminal: &mut DefaultTerminal, wishes: &Sender<Wish>, news: &Receiver<News>) -> std::io::Result<()> {
-    let mut view = View::default();
+fn show(
+    terminal: &mut DefaultTerminal,
+    route: String,
+    wishes: &Sender<Wish>,
+    news: &Receiver<News>,
+) -> std::io::Result<()> {
+    let mut view = View { route, ..View::default() };
     loop {
         for told in news.try_iter() {
             view.hear(told);
@@ -183,20 +192,20 @@ impl View {
 
     fn draw(&mut self, frame: &mut Frame) {
         let bold = Style::new().add_modifier(Modifier::BOLD);
-        if let Some((title, text, scrolled)) = &self.page {
-            let block = Block::bordered().title(title.as_str()).title_bottom("Esc back   ↑ ↓ scroll");
+        if let Some((heading, text, scrolled)) = &self.page {
+            let block = Block::bordered().title(heading.as_str()).title_bottom("Esc back   ↑ ↓ scroll");
             let page = Paragraph::new(text.as_str()).block(block).scroll((*scrolled, 0));
             return frame.render_widget(page, frame.area());
         }
         let Some((report, at)) = &self.report else {
-            let text = self.problem.as_deref().unwrap_or("asking the gateway …");
+            let text = self.problem.as_deref().unwrap_or("connecting to the gateway …");
             return frame.render_widget(Paragraph::new(text).wrap(Wrap { trim: true }), frame.area());
         };
         let needs = needs(report);
         let color = if needs.is_empty() { Color::Green } else { Color::Yellow };
-        let mut top = Text::from(Line::styled(verdict(report), bold.fg(color)));
-        let alarms = report.alarms.iter().map(|alarm| printable_lines(&alarm.text).replace('\n', " "));
-        top.extend(alarms.map(|alarm| Line::styled(alarm, bold.fg(Color::Red))));
+        let mut top = Text::from(Line::styled(title(report, &self.route), bold));
+        top.push_line(Line::styled(on_this_cluster(&verdict(report)), bold.fg(color)));
+        top.extend(alarms(report).map(|alarm| Line::styled(alarm, bold.fg(Color::Red))));
         top.extend(needs.into_iter().map(|need| {
             Line::from(vec![Span::styled(need.what, bold), Span::raw(": "), Span::raw(need.next)])
         }));
@@ -250,11 +259,12 @@ mod tests {
 
     #[test]
     fn a_key_opens_the_selected_node_and_news_replace_what_is_old() {
-        let mut view = View::default();
-        assert!(screen(&mut view, 90).contains("asking the gateway"));
+        let mut view = View { route: "devnet".into(), ..View::default() };
+        assert!(screen(&mut view, 90).contains("connecting to the gateway"));
         view.hear(News::Report(Ok(report(3, 1, 4))));
         let shown = screen(&mut view, 90);
-        assert!(shown.contains("2 of 3 nodes healthy") && shown.contains("SILENT"), "{shown}");
+        assert!(shown.contains("cluster devnet"), "{shown}");
+        assert!(shown.contains("2 of 3 nodes healthy") && shown.contains("UNREACHABLE"), "{shown}");
         assert!(view.press(KeyCode::Down).is_none());
         let wish = view.press(KeyCode::Char('l'));
         assert!(matches!(wish, Some(Wish::Page(Page::Log, node)) if node == "node-10.0.0.1"));
@@ -262,9 +272,9 @@ mod tests {
         let shown = screen(&mut view, 90);
         assert!(shown.contains("==> rqlite <==") && shown.contains("two"), "{shown}");
         view.press(KeyCode::Esc);
-        view.hear(News::Report(Err("no news: the gateway is down".into())));
+        view.hear(News::Report(Err("cannot refresh: the gateway is down".into())));
         let shown = screen(&mut view, 90);
-        assert!(shown.contains("0s old: no news") && shown.contains("2 of 3"), "{shown}");
+        assert!(shown.contains("0s old: cannot refresh") && shown.contains("2 of 3"), "{shown}");
         assert!(matches!(view.press(KeyCode::Char('q')), Some(Wish::End)));
     }
 

@@ -1,4 +1,4 @@
-//! A password from a file, from stdin, or typed on the terminal without being shown. Never from an argument.
+//! Reads a password from a file, from stdin, or from the terminal without echo. Never from an argument.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read as _, Write as _};
@@ -21,10 +21,10 @@ pub fn read(file: Option<&Path>, keystore: &Path) -> Result<Zeroizing<String>, F
             .map_err(|error| format!("cannot read the password from stdin: {error}")),
         Some(path) => bounded::read_secret(path, limit)
             .map_err(|error| format!("cannot read the password file {}: {error}", path.display())),
-        None => prompt(keystore).map_err(|error| format!("cannot ask for the password: {error}")),
+        None => prompt(keystore).map_err(|error| format!("cannot prompt for the password: {error}")),
     };
     let mut password = read.map_err(|what| {
-        Failure::new(Exit::Usage, what).next("give a file with --password-file FILE, or - for stdin")
+        Failure::new(Exit::Usage, what).next("use --password-file FILE, or --password-file - for stdin")
     })?;
     if password.ends_with('\n') {
         password.pop();
@@ -37,7 +37,7 @@ pub fn read(file: Option<&Path>, keystore: &Path) -> Result<Zeroizing<String>, F
 
 fn prompt(keystore: &Path) -> io::Result<Zeroizing<String>> {
     let mut terminal = OpenOptions::new().read(true).write(true).open("/dev/tty")?;
-    write!(terminal, "password of {}: ", keystore.display())?;
+    write!(terminal, "password for {}: ", keystore.display())?;
     terminal.flush()?;
     let shown = tcgetattr(&terminal)?;
     let mut hidden = shown.clone();

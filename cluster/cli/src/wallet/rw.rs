@@ -1,5 +1,5 @@
 //! The wallet's own program: `rw sign TEXT --chain evm` and `rw decrypt TEXT --purpose genesis-luks --chain evm`.
-//! It talks to its owner on the terminal; its answer is taken from stdout, bounded in size and time.
+//! It prompts the user on the terminal; its result is read from stdout, with limits on size and time.
 
 use std::env;
 use std::io::Read as _;
@@ -50,8 +50,7 @@ pub fn decrypt(program: &Path, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Fail
         .ok_or_else(|| unusable(program, "decrypt", "one key of 64 hex digits"))
 }
 
-/// The one word of the answer that is what it should be: programs put labels around. Two would be a choice that is
-/// not ours.
+/// The only word that parses, as programs print labels around it. Two candidates are ambiguous.
 fn only<T>(answer: &[u8], parse: impl Fn(&str) -> Option<T>) -> Option<T> {
     let text = std::str::from_utf8(answer).ok()?;
     let mut found = text.split_ascii_whitespace().filter_map(parse);
@@ -61,7 +60,7 @@ fn only<T>(answer: &[u8], parse: impl Fn(&str) -> Option<T>) -> Option<T> {
 
 fn unusable(program: &Path, verb: &str, expected: &str) -> Failure {
     let what = format!("{} {verb} did not answer with {expected}", program.display());
-    Failure::new(Exit::Failed, what).next("run the same command by hand to see what it says")
+    Failure::new(Exit::Failed, what).next("run the same command by hand to see its output")
 }
 
 /// What the program wrote to stdout. Only the operator's terminal sees the rest of what it says.
@@ -79,16 +78,16 @@ fn run(program: &Path, arguments: &[&str]) -> Result<Zeroizing<Vec<u8>>, Failure
         // At its final size from the start: a vector that grows leaves copies behind.
         let mut bytes = Zeroizing::new(Vec::with_capacity(ANSWER_LIMIT_BYTES + 1));
         let read = stdout.take(ANSWER_LIMIT_BYTES as u64 + 1).read_to_end(&mut bytes);
-        // Nobody waits any more when the time was over.
+        // The receiver is gone after a timeout.
         let _ = sender.send(read.map(|_| bytes));
     });
     let status = wait(&mut child).map_err(failed)?;
     match answer.recv_timeout(DRAIN) {
-        // First: what follows from not being read to the end is no failure of its own.
+        // Checked first, as the program fails when its output is cut off.
         Ok(Ok(bytes)) if bytes.len() > ANSWER_LIMIT_BYTES => {
             Err(failed(format!("said more than {ANSWER_LIMIT_BYTES} bytes")))
         }
-        _ if !status.success() => Err(failed(format!("failed ({status})")).next("see what it said above")),
+        _ if !status.success() => Err(failed(format!("failed ({status})")).next("see its output above")),
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(error)) => Err(failed(format!("cannot be read: {error}"))),
         Err(_) => Err(failed("ended, but something keeps its output open".into())),

@@ -26,16 +26,13 @@ fn the_report_is_a_table_and_its_exit_code_the_health_of_the_fleet() {
     let gateway = FakeGateway::answering(report(&format!("{PEER},{GOOD}")));
     let ran = Orama::new().at(&gateway, &["monitor", "report"]);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""));
-    assert_eq!(
-        ran.out,
-        "\
+    let expected = "\
 NODE           WG IP     PUBLIC IP  REACHABLE  PHASE     VERSION  SERVICES     UP     DETAIL
 host-1         10.0.0.1  192.0.2.1  -          no agent  -        -            -
 node-10.0.0.4  10.0.0.4  192.0.2.4  yes        running   1.0.0    all healthy  1h 1m
 
-1 of 1 nodes healthy at 2026-01-01T00:00:00Z
-"
-    );
+1 of 1 nodes healthy at 2026-01-01T00:00:00Z in cluster ";
+    assert!(ran.out.starts_with(expected) && ran.out.contains(&gateway.url()), "{ran:?}");
     let gateway = FakeGateway::answering(report(&format!("{DOWN_GUARDIAN},{GOOD}")));
     let ran = Orama::new().at(&gateway, &["monitor", "report"]);
     assert_eq!(ran.code, 0, "a host is not a node: {ran:?}");
@@ -44,7 +41,11 @@ node-10.0.0.4  10.0.0.4  192.0.2.4  yes        running   1.0.0    all healthy  1
     let gateway = FakeGateway::answering(report(&format!("{GOOD},{BAD}")));
     let ran = Orama::new().at(&gateway, &["monitor", "report"]);
     assert_eq!(ran.code, 1);
-    assert!(ran.out.contains("down: rqlite") && ran.err.contains("node-10.0.0.5 is not healthy"), "{ran:?}");
+    assert!(
+        ran.out.contains("unhealthy: rqlite")
+            && ran.err.contains("node-10.0.0.5 (service rqlite) is not healthy"),
+        "{ran:?}"
+    );
     let ran = Orama::new().at(&gateway, &["--json", "monitor", "report"]);
     assert_eq!(ran.code, 1);
     let json: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
@@ -90,7 +91,7 @@ fn status_is_passed_through_in_json_and_rendered_for_people() {
         ran.out.starts_with("node     node-10.0.0.4, healthy\nphase    running\nup       10s\n"),
         "{ran:?}"
     );
-    let key = "key      2 of 5 guardians answer, 3 are needed; LOCKED OUT at the next reboot\n";
+    let key = "key      2 of 5 guardians reachable, 3 needed; LOCKED OUT at the next reboot\n";
     assert!(ran.out.ends_with(key), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "status", "--wg-ip", "10.0.0.4", "--json"]);
     assert_eq!(ran.out.trim_end(), STATUS, "as received, with fields this command does not know");
@@ -111,18 +112,26 @@ fn status_is_passed_through_in_json_and_rendered_for_people() {
 }
 
 #[test]
-fn what_destroys_or_stops_everything_wants_a_yes() {
-    let gateway = FakeGateway::answering(ok(r#"{"status":"stopped"}"#));
+fn without_a_terminal_destructive_node_commands_proceed_with_a_warning() {
+    let done = ok(r#"{"status":"done","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","guardians":[]}"#);
     let orama = Orama::new();
     for (command, consequence) in [
         (&["node", "leave", "node-10.0.0.4"][..], "its data is erased"),
-        (&["node", "revoke", "node-10.0.0.4"], "the shares of its key are deleted"),
-        (&["node", "command", "stop", "node-10.0.0.4"], "all services of node-10.0.0.4 stop"),
+        (&["node", "revoke", "node-10.0.0.4"], "its key shares are deleted"),
+        (&["node", "command", "poweroff", "node-10.0.0.4"], "will power off"),
+        (&["node", "command", "stop", "node-10.0.0.4"], "all services of node-10.0.0.4 will stop"),
     ] {
+        let gateway = FakeGateway::answering(done.clone());
         let ran = orama.at(&gateway, command);
-        assert!(ran.code == 2 && ran.err.contains(consequence) && ran.err.contains("--yes"), "{ran:?}");
+        assert!(ran.code == 0 && ran.err.contains(consequence) && ran.err.contains("warning"), "{ran:?}");
+        assert!(
+            gateway.only_request().line.starts_with("POST") && ran.err.contains(&gateway.url()),
+            "{ran:?}"
+        );
+        assert!(!orama.at(&gateway, &[command, &["--yes"]].concat()).err.contains("warning"));
     }
-    assert!(gateway.requests().is_empty());
+    let gateway = FakeGateway::answering(done);
+    assert_eq!(orama.at(&gateway, &["operator", "key", "withdraw", "ci"]).code, 2);
     assert_eq!(orama.at(&gateway, &["node", "command", "stop", "n", "--yes"]).code, 0);
     assert_eq!(orama.at(&gateway, &["node", "command", "stop", "n", "--service", "rqlite"]).code, 0);
     assert_eq!(orama.at(&gateway, &["node", "command", "start", "n"]).code, 0);
@@ -142,7 +151,7 @@ fn open_invites_are_listed_and_withdrawn() {
     });
     let orama = Orama::new();
     let ran = orama.at(&gateway, &["node", "invite", "list"]);
-    let table = "ID            EXPIRES               MADE BY\n0123456789ab  2026-01-02T00:00:00Z  ann\n";
+    let table = "ID            EXPIRES               CREATED BY\n0123456789ab  2026-01-02T00:00:00Z  ann\n";
     assert_eq!((ran.code, ran.out.as_str()), (0, table), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "invite", "withdraw", "0123456789ab"]);
     assert_eq!((ran.code, ran.out.as_str()), (0, "invite 0123456789ab is withdrawn\n"), "{ran:?}");
@@ -153,7 +162,9 @@ fn open_invites_are_listed_and_withdrawn() {
 #[test]
 fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     let gateway = FakeGateway::start(|request, _| {
-        if request.line.contains("service=") {
+        if request.line.contains("/logs/search") {
+            error(404, "no such path")
+        } else if request.line.contains("service=") {
             ok(r#"{"rqlite":"one\ntwo\u001b[31m\n"}"#)
         } else {
             ok(r#"{"agent":"a\n","rqlite":"r\n"}"#)
@@ -161,10 +172,11 @@ fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     });
     let orama = Orama::new();
     let ran = orama.at(&gateway, &["node", "logs", "--node-id", "n", "--service", "rqlite", "--lines", "5"]);
-    assert_eq!((ran.code, ran.out.as_str()), (0, "one\ntwo\u{fffd}[31m\n"));
+    assert_eq!((ran.code, ran.out.as_str()), (0, "one\ntwo\n"));
     let ran = orama.at(&gateway, &["node", "logs", "--node-id", "n"]);
     assert_eq!(ran.out, "==> agent <==\na\n==> rqlite <==\nr\n");
-    let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
+    let lines = gateway.requests().into_iter().map(|request| request.line);
+    let lines: Vec<String> = lines.filter(|line| !line.contains("/search")).collect();
     assert_eq!(
         lines,
         ["GET /v1/node/logs?node_id=n&service=rqlite&lines=5", "GET /v1/node/logs?node_id=n&lines=100"]
@@ -176,6 +188,7 @@ fn several_nodes_are_asked_at_once_and_each_line_says_whose_it_is() {
     let gateway = FakeGateway::start(|request, _| match &request.line {
         line if line.contains("fleet/report") => report(&format!("{GOOD},{BAD},{PEER}")),
         line if line.contains("10.0.0.5") => error(502, "no answer"),
+        line if line.contains("/logs/search") => error(404, "no such path"),
         _ => ok(r#"{"agent":"a\n","rqlite":"one\ntwo\n"}"#),
     });
     let ran = Orama::new().at(&gateway, &["node", "logs", "--all", "--grep", "o"]);
@@ -195,7 +208,7 @@ fn refusals_are_a_table_with_patches_or_the_answer_as_received() {
     let ran = orama.at(&gateway, &["node", "refusals", "--node-id", "n", "--service", "rqlite"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.out.contains("rqlite   12     errno EPERM  2026-01-01T00:00:09Z  rqlite.toml:40"), "{ran:?}");
-    assert!(ran.out.ends_with("for the end of the profile of rqlite:\n# seen 12 times\n"), "{ran:?}");
+    assert!(ran.out.ends_with("append this to the profile of rqlite:\n# seen 12 times\n"), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "refusals", "--wg-ip", "10.0.0.4", "--json"]);
     assert_eq!(ran.out.trim_end(), answer);
     let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
@@ -252,7 +265,7 @@ fn leave_names_the_node_by_id_and_finds_it_by_address() {
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "--node-id", "node-10.0.0.4"]);
     assert_eq!(
         (ran.code, ran.out.as_str()),
-        (0, "node-10.0.0.4 is removed and takes no part in the cluster any more\n")
+        (0, "node-10.0.0.4 is removed and no longer part of the cluster\n")
     );
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "--wg-ip", "10.0.0.4"]);
     assert_eq!(ran.code, 0, "{ran:?}");
@@ -269,7 +282,7 @@ fn leave_names_the_node_by_id_and_finds_it_by_address() {
 }
 
 #[test]
-fn where_the_owner_admits_nodes_his_wallet_signs_that_one_leaves_and_nothing_else() {
+fn the_owners_wallet_signs_the_removal_and_nothing_else() {
     const TEXT: &str = "OramaOS dismissal 1\nnode node-10.0.0.4\nwireguard AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=\n\
         cluster AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
     let owner = || SecretKey::from_bytes(&[7; 32]).unwrap();
@@ -293,7 +306,7 @@ fn where_the_owner_admits_nodes_his_wallet_signs_that_one_leaves_and_nothing_els
     for order in [["node", "leave", "--yes", "node-10.0.0.4"], ["node", "revoke", "--yes", "node-10.0.0.4"]] {
         let ran = orama.at(&good, &[&order[..], &wallet].concat());
         assert_eq!(ran.code, 0, "{ran:?}");
-        assert!(ran.err.contains("is node-10.0.0.4 no more"), "{ran:?}");
+        assert!(ran.err.contains("signing the removal of node-10.0.0.4"), "{ran:?}");
     }
     for wrong in [TEXT.replace("10.0.0.4", "10.0.0.5"), TEXT.replace("dismissal", "admission")] {
         let gateway = gateway(wrong);
@@ -316,7 +329,7 @@ fn a_leave_that_takes_time_is_followed_until_the_gateway_forgets_the_node() {
     let orama = Orama::new();
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert_eq!(ran.out, "node-10.0.0.4 is removed and takes no part in the cluster any more\n");
+    assert_eq!(ran.out, "node-10.0.0.4 is removed and no longer part of the cluster\n");
     assert_eq!(ran.err.matches("node-10.0.0.5: moves its shares: storing").count(), 1, "{ran:?}");
     let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
     let look = "GET /v1/node/leave?node_id=node-10.0.0.4";
@@ -343,12 +356,12 @@ fn a_guarded_reboot_says_what_to_do_and_force_is_passed_on() {
         (
             &["node", "command", "reboot", "node-10.0.0.4"][..],
             "cannot reboot node-10.0.0.4: ",
-            "with --force the nodes named above stay locked after a reboot until enough guardians are back",
+            "with --force the nodes named above cannot unlock after a reboot until enough guardians are back",
         ),
         (
             &["node", "leave", "--yes", "node-10.0.0.4"],
-            "cannot take node-10.0.0.4 out of the cluster: ",
-            "with --force a node named above may stay locked for good after its next reboot",
+            "cannot remove node-10.0.0.4: ",
+            "with --force a node named above may never unlock after its next reboot",
         ),
     ] {
         let ran = orama.at(&gateway, command);
@@ -377,9 +390,9 @@ fn the_report_shows_who_keeps_each_key() {
     let ran = Orama::new().at(&gateway, &["monitor", "report"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     let keys = "\
-KEY OF         KEPT BY    GENERATION  NEEDED  ANSWER  STATE    WARNINGS
-node-10.0.0.4  guardians  4           3 of 5  5       settled  -
-node-10.0.0.5  wallet     -           -       -       settled  only the owner's wallet opens this node; as of 2026-01-01T00:00:00Z
+KEY OF         HELD BY    GENERATION  THRESHOLD  REACHABLE  STATE    WARNINGS
+node-10.0.0.4  guardians  4           3 of 5     5          settled  -
+node-10.0.0.5  wallet     -           -          -          settled  only the owner's wallet opens this node; as of 2026-01-01T00:00:00Z
 ";
     assert!(ran.out.contains(keys) && ran.out.contains("running, leaving"), "{}", ran.out);
 
@@ -387,7 +400,7 @@ node-10.0.0.5  wallet     -           -       -       settled  only the owner's 
     let gateway = FakeGateway::answering(report(&with(4, &locked)));
     let ran = Orama::new().at(&gateway, &["monitor", "report"]);
     assert_eq!(ran.code, 1);
-    assert!(ran.err.contains("too few guardians answer for the key of node-10.0.0.4"), "{ran:?}");
+    assert!(ran.err.contains("too few guardians are reachable to unlock node-10.0.0.4"), "{ran:?}");
 
     let scarce = good.replace("\"reachable\":5", "\"reachable\":3");
     let gateway = FakeGateway::answering(report(&with(4, &scarce)));
@@ -437,10 +450,7 @@ fn an_alarm_is_shown_and_answered() {
     let ran = orama.at(&gateway, &["node", "approve", "node-10.0.0.4", "--address", "198.51.100.7"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     let ran = orama.at(&gateway, &["node", "revoke", "--yes", "--node-id", "node-10.0.0.4"]);
-    assert!(
-        ran.out.ends_with("the gateway tells the others again until they have confirmed it\n"),
-        "{ran:?}"
-    );
+    assert!(ran.out.ends_with("the gateway retries the others until they confirm\n"), "{ran:?}");
     let sent: Vec<(String, String)> =
         gateway.requests().into_iter().map(|request| (request.line, request.body)).collect();
     let sent: Vec<(&str, &str)> = sent.iter().map(|(line, body)| (line.as_str(), body.as_str())).collect();

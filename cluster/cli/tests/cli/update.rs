@@ -44,15 +44,15 @@ fn all_nodes_are_a_table_and_one_is_told_whole() {
     assert_eq!(
         ran.out,
         "\
-NODE           RUNS   STATE     UPDATE
-node-10.0.0.4  1.0.0  fetching  fetching 1.1.0, 40 %, 1m 5s left
-node-10.0.0.5  1.1.0  idle      newest known is 1.1.0
-node-10.0.0.6  1.0.0  idle      fell back from 1.1.0
+NODE           VERSION  STATE     UPDATE
+node-10.0.0.4  1.0.0    fetching  fetching 1.1.0, 40 %, 1m 5s left
+node-10.0.0.5  1.1.0    idle      newest known is 1.1.0
+node-10.0.0.6  1.0.0    idle      rolled back from 1.1.0
 ",
         "{ran:?}"
     );
     let ran = orama.at(&gateway, &["node", "update", "10.0.0.4"]);
-    let told = "  2.0 KiB fetched, 1.0 MiB taken from the running release\n  2.0 KiB from node-10.0.0.5, asked no more: lied\n";
+    let told = "  2.0 KiB fetched, 1.0 MiB reused from the running release\n  2.0 KiB from node-10.0.0.5, no longer used: lied\n";
     assert!(ran.out.starts_with("node-10.0.0.4 runs 1.0.0\n") && ran.out.contains(told), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "update", "node-10.0.0.6"]);
     assert!(ran.out.contains("boot 1 ended in phase kernel\n    | no  root"), "{ran:?}");
@@ -61,7 +61,7 @@ node-10.0.0.6  1.0.0  idle      fell back from 1.1.0
     let ran = orama.at(&gateway, &["node", "status", "node-10.0.0.4"]);
     assert!(ran.out.contains("update   fetching 1.1.0, 40 %"), "{ran:?}");
     let ran = orama.at(&gateway, &["monitor", "report"]);
-    assert!(ran.out.contains("\nnode-10.0.0.6 runs 1.0.0, not 1.1.0: fell back from 1.1.0\n"), "{ran:?}");
+    assert!(ran.out.contains("\nnode-10.0.0.6 runs 1.0.0, not 1.1.0: rolled back from 1.1.0\n"), "{ran:?}");
     assert!(!ran.out.contains("node-10.0.0.5 runs"), "{ran:?}");
 }
 
@@ -119,12 +119,12 @@ fn all_together_are_paused_at_the_gateway() {
     });
     let ran = Orama::new().at(&gateway, &["node", "update", "--all", "--pause"]);
     assert!(
-        ran.out.starts_with("1.1.0: 3 of 9 nodes updated, 0 down for it, 1 failed\n1.1.0 is stopped: node-"),
+        ran.out.starts_with("1.1.0: 3 of 9 nodes updated, 0 rebooting, 1 failed\n1.1.0 is stopped: node-"),
         "{ran:?}"
     );
-    assert!(ran.out.contains("`orama node update --all --resume` ends the pause\n"), "{ran:?}");
+    assert!(ran.out.contains(" node update --all --resume`\n"), "{ran:?}");
     let ran = Orama::new().at(&gateway, &["node", "update", "--all", "--resume"]);
-    let next = "fell back; `orama node update --allow 1.1.0` goes on with it\n";
+    let next = " node update --allow 1.1.0`\n";
     assert!(ran.out.starts_with("updates are not paused\n1.1.0: ") && ran.out.contains(next), "{ran:?}");
     assert_eq!(Orama::new().at(&gateway, &["node", "update", "--stop", "1.1.0"]).code, 0);
     assert_eq!(Orama::new().at(&gateway, &["node", "update", "--allow", "1.1.0"]).code, 0);
@@ -217,7 +217,7 @@ fn now_leads_nobody_into_a_release_that_a_node_fell_back_from() {
         _ => ok(r#"{"status":"done"}"#),
     });
     let ran = Orama::new().at(&gateway, &["node", "update", "--all", "--now", "--wait", "20s"]);
-    assert!(ran.code == 1 && ran.err.contains("no other node is told to reboot"), "{ran:?}");
+    assert!(ran.code == 1 && ran.err.contains("the remaining nodes were not rebooted"), "{ran:?}");
     assert_eq!(rebooted(&gateway), ["POST /v1/node/update?node_id=node-10.0.0.4"]);
 }
 
@@ -233,7 +233,7 @@ fn now_ends_where_the_release_is_stopped() {
         _ => ok(r#"{"status":"done"}"#),
     });
     let ran = Orama::new().at(&gateway, &["node", "update", "--all", "--now", "--wait", "20s"]);
-    assert!(ran.code == 1 && ran.err.contains("it is stopped: it does not boot"), "{ran:?}");
+    assert!(ran.code == 1 && ran.err.contains("the release is stopped: it does not boot"), "{ran:?}");
     assert!(rebooted(&gateway).is_empty());
 }
 

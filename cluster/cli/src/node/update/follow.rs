@@ -1,10 +1,11 @@
-//! Follows nodes until each runs the release, or cannot; orders their reboots when it is asked to.
+//! Follows nodes until each runs the release or has failed. With `--now`, also reboots them one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::{FleetReport, NodeReport, RolloutReport};
+use orama_protocol::states::NodePhase;
 use orama_protocol::update::{UpdateOrder, UpdateRequest, UpdateState, UpdateStatus};
 use orama_release::version::compare;
 use serde_json::json;
@@ -14,62 +15,62 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
-use crate::text;
+use crate::{suggest, text};
 
-/// Between two looks at the fleet.
+/// Between two polls of the fleet report.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Until a reboot that the guard refused is asked for again: it asks the whole cluster each time.
+/// Before retrying a reboot that the safety check refused; each check polls the whole cluster.
 const GUARD_PAUSE: Duration = Duration::from_secs(15);
 
 /// Nodes that are followed until each runs the release, or cannot.
 pub struct Follow {
     nodes: BTreeSet<String>,
     to: Option<String>,
-    /// That, or the newest that was ever seen: a node that has just booted knows none.
+    /// `to`, or the newest version seen so far: a node that has just booted knows none.
     wanted: Option<String>,
-    /// From before the nodes were told to look for it.
+    /// Taken before the nodes were asked to check for the release.
     since: Instant,
-    /// What each ran at first.
+    /// Each node's version at the start.
     ran: BTreeMap<String, String>,
     apply: Option<Apply>,
-    /// What is wrong with nodes that ended otherwise.
+    /// One message per node that was not updated.
     failed: Vec<String>,
     last: BTreeSet<String>,
 }
 
-/// Reboots are ordered as well, one node after another.
+/// The state of `--now`, which reboots one node at a time.
 struct Apply {
     force: bool,
-    /// Since when.
-    on_its_way: Option<(String, Instant)>,
-    /// Nodes that must wait: when that was said, and why.
+    /// The node that is rebooting, and since when.
+    rebooting: Option<(String, Instant)>,
+    /// Nodes that must wait: when the reboot was refused, and why.
     refused: BTreeMap<String, (Instant, String)>,
 }
 
-/// What a node is to come to.
+/// The release that a node should end up running.
 #[derive(Clone, Copy, Default)]
 struct Aim<'a> {
     wanted: Option<&'a str>,
-    /// Somebody named it.
+    /// The operator named it with `--to`.
     is_named: bool,
-    /// Seconds since the node was told to look for it. None: it looks when it is time.
+    /// Seconds since the node was asked to check for it. `None`: it checks on its own schedule.
     told: Option<u64>,
-    /// The node runs something else than at first.
+    /// The node's version has changed since the start.
     is_changed: bool,
 }
 
-/// How a node that is followed ended.
+/// A node's outcome.
 #[derive(Debug, PartialEq)]
 enum End {
     Updated(String),
-    FellBack(String),
+    RolledBack(String),
     Failed(String),
 }
 
 impl Follow {
-    /// `now`: also order the reboots, by force or not.
+    /// `now`: also reboot the nodes; its value is `--force`.
     pub fn new(names: Vec<String>, to: Option<String>, now: Option<bool>, since: Instant) -> Self {
-        let apply = now.map(|force| Apply { force, on_its_way: None, refused: BTreeMap::new() });
+        let apply = now.map(|force| Apply { force, rebooting: None, refused: BTreeMap::new() });
         let nodes = names.into_iter().collect();
         Self {
             nodes,
@@ -101,13 +102,19 @@ impl Follow {
                 return match self.failed.as_slice() {
                     [] => Ok(()),
                     failed => Err(Failure::new(Exit::Failed, failed.join("; "))
-                        .next("see `orama node update NODE` for the reason")),
+                        .next("`orama node update` shows the state of each node")),
                 };
             }
             if Instant::now() + PAUSE > end {
+                let mut again =
+                    vec!["node", "update", if self.apply.is_some() { "--now" } else { "--watch" }];
+                again.extend(self.to.iter().filter(|_| self.apply.is_some()).flat_map(|to| ["--to", to]));
                 let open: Vec<String> = self.nodes.into_iter().collect();
+                let watch = suggest::command(
+                    &[&again[..], &open.iter().map(String::as_str).collect::<Vec<_>>()].concat(),
+                );
                 let what = format!("not updated after {}: {}", text::span(wait.as_secs()), open.join(", "));
-                return Err(Failure::new(Exit::Unfinished, what).next("nothing is lost; look again later"));
+                return Err(Failure::new(Exit::Unfinished, what).next(format!("resume with `{watch}`")));
             }
             output.bar(all - self.nodes.len(), all, "nodes");
             thread::sleep(PAUSE);
@@ -142,14 +149,14 @@ impl Follow {
                 Some(end) => {
                     self.nodes.retain(|name| !node.is_called(name));
                     if let Some(apply) = &mut self.apply {
-                        apply.on_its_way.take_if(|(other, _)| *other == node.node_id);
+                        apply.rebooting.take_if(|(other, _)| *other == node.node_id);
                     }
-                    is_bad |= matches!(end, End::FellBack(_));
+                    is_bad |= matches!(end, End::RolledBack(_));
                     let (done, text) = match end {
                         End::Updated(version) => (true, format!("{id} runs {version}")),
-                        End::FellBack(why) | End::Failed(why) => (false, format!("{id} {why}")),
+                        End::RolledBack(why) | End::Failed(why) => (false, format!("{id} {why}")),
                     };
-                    output.answer_line(&json!({ "node": id, "updated": done, "status": text }), &text);
+                    report_end(&id, done, &text, output);
                     if !done {
                         self.failed.push(text);
                     }
@@ -158,9 +165,9 @@ impl Follow {
         }
         if let Some(apply) = &mut self.apply {
             if is_bad && !open.is_empty() {
-                // They run a release that works.
+                // Leave the remaining nodes on the release that works.
                 self.nodes.clear();
-                self.failed.push("no other node is told to reboot".to_owned());
+                self.failed.push("the remaining nodes were not rebooted".to_owned());
                 return Ok(());
             }
             apply.next(&open, self.to.as_ref(), gateway)?;
@@ -170,7 +177,7 @@ impl Follow {
         Ok(())
     }
 
-    /// Only what is new.
+    /// Prints only the steps that have changed.
     fn say(&mut self, output: &Output, steps: BTreeSet<String>) {
         steps.difference(&self.last).for_each(|step| output.progress(step));
         self.last = steps;
@@ -178,17 +185,17 @@ impl Follow {
 }
 
 impl Apply {
-    /// Orders the next reboot, when no other is on its way. `to`: only into this release.
+    /// Reboots the next node, unless one is rebooting. `to`: only into this release.
     fn next(&mut self, nodes: &[&NodeReport], to: Option<&String>, gateway: &Gateway) -> Result<(), Failure> {
         let ready: BTreeSet<&String> =
             nodes.iter().filter(|node| ready(node).is_some()).map(|node| &node.node_id).collect();
-        // One that is still ready so long after the order did not go down.
-        self.on_its_way.take_if(|(id, at)| at.elapsed() >= GUARD_PAUSE && ready.contains(id));
+        // A node that is still ready this long after the command did not reboot.
+        self.rebooting.take_if(|(id, at)| at.elapsed() >= GUARD_PAUSE && ready.contains(id));
         self.refused.retain(|id, _| ready.contains(id));
-        if self.on_its_way.is_some() {
+        if self.rebooting.is_some() {
             return Ok(());
         }
-        // One that must wait is in nobody's way: who was not asked yet comes first, then who was asked longest ago.
+        // A refused node must not block the others: take untried nodes first, then the least recently tried.
         let asked = |id: &String| self.refused.get(id).map(|(at, _)| *at);
         let next = ready.into_iter().min_by_key(|id| asked(id));
         let Some(id) = next.filter(|id| asked(id).is_none_or(|at| at.elapsed() >= GUARD_PAUSE)) else {
@@ -200,19 +207,29 @@ impl Apply {
             self.force,
             gateway,
         ) {
-            // The guard: its turn comes when the others are back.
+            // The safety check: it is retried when the others are back.
             Err(CallError::Status { status: 409, error, .. }) => {
                 let why = format!("{} must wait: {error}", text::printable(id, 64));
                 self.refused.insert(id.clone(), (Instant::now(), why));
             }
-            // Without an answer it may go down all the same.
+            // It may reboot even though no response arrived.
             Ok(_) | Err(CallError::Timeout(_) | CallError::Status { status: 502 | 503, .. }) => {
                 self.refused.remove(id);
-                self.on_its_way = Some((id.clone(), Instant::now()));
+                self.rebooting = Some((id.clone(), Instant::now()));
             }
             Err(error) => return Err(error.into_failure(&format!("cannot reboot {id}"))),
         }
         Ok(())
+    }
+}
+
+fn report_end(id: &str, is_updated: bool, text: &str, output: &Output) {
+    let result = json!({ "node": id, "updated": is_updated, "status": text });
+    if output.lines() {
+        let failure = (!is_updated).then(|| Failure::new(Exit::Failed, text));
+        output.record(id, Some(&result), failure.as_ref());
+    } else {
+        output.answer_line(&result, text);
     }
 }
 
@@ -221,48 +238,51 @@ fn ready(node: &NodeReport) -> Option<&UpdateStatus> {
     node.os_update.as_ref().filter(|update| node.reachable && update.state == UpdateState::Ready)
 }
 
-/// The node has looked for this release and did not take it.
+/// The node has a different release ready than `to`.
 fn another(node: &NodeReport, to: &str) -> Option<End> {
     let target = ready(node)?.target.as_ref().filter(|target| target.version != to)?;
     Some(End::Failed(format!("has {} ready, not {to}", text::printable(&target.version, 32))))
 }
 
-/// Nobody gets the release that the node has ready.
+/// The release that the node has ready is stopped.
 fn stopped(node: &NodeReport, rollout: &RolloutReport) -> Option<End> {
     let target = ready(node)?.target.as_ref()?;
     let release = rollout.releases.iter().find(|release| release.sha256 == target.sha256)?;
     let why = text::printable(release.stopped.as_ref()?, 600);
-    Some(End::Failed(format!("does not get {}: it is stopped: {why}", text::printable(&target.version, 32))))
+    Some(End::Failed(format!(
+        "cannot install {}: the release is stopped: {why}",
+        text::printable(&target.version, 32)
+    )))
 }
 
-/// Whether nothing more is to come of it.
+/// The node's outcome, or `None` while the update is in progress.
 fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
     let update = match &node.os_update {
         Some(update) => update,
         None if node.reachable && node.healthy => {
-            return Some(End::Failed("knows nothing of updates: its agent is older than them".into()));
+            return Some(End::Failed("cannot be updated: its agent is too old".into()));
         }
         None => return None,
     };
     let version = text::printable(&node.version, 32);
-    let wanted = text::printable(aim.wanted.unwrap_or("release"), 32);
+    let wanted = text::printable(aim.wanted.unwrap_or("a release"), 32);
     let gave_up = update.rolled_back.as_ref().map(|back| back.release.version.as_str());
     let looked = update.checked_seconds_ago.is_some_and(|ago| aim.told.is_none_or(|told| ago <= told));
     match update.state {
         UpdateState::Paused => Some(End::Failed("is paused".into())),
-        // Its volume is not open yet.
-        UpdateState::Idle if node.phase != "running" => None,
+        // Its volume is still locked.
+        UpdateState::Idle if node.phase != NodePhase::Running => None,
         UpdateState::Idle if Some(node.version.as_str()) == aim.wanted => {
-            // The newest that others know of may not be all that there is.
+            // Until the node has checked, a newer release may exist than the other nodes know.
             let is_sure = looked || aim.is_changed || aim.is_named || aim.told.is_none();
             is_sure.then_some(End::Updated(version))
         }
         UpdateState::Idle if gave_up.is_some() && gave_up == aim.wanted => {
-            Some(End::FellBack(format!("fell back from {wanted} to {version}")))
+            Some(End::RolledBack(format!("rolled back from {wanted} to {version}")))
         }
         UpdateState::Idle if looked && (aim.told.is_some() || aim.wanted.is_none()) => {
             let why = update.why.as_ref().map(|why| format!(": {}", text::printable(why, 300)));
-            Some(End::Failed(format!("finds no {wanted}{}", why.unwrap_or_default())))
+            Some(End::Failed(format!("cannot find {wanted}{}", why.unwrap_or_default())))
         }
         UpdateState::Idle
         | UpdateState::Checking
@@ -295,8 +315,8 @@ mod tests {
             ("1", r#"{"state":"idle"}"#, None),
             ("1", r#"{"state":"dreaming"}"#, None),
             ("1", r#"{"state":"paused"}"#, Some(End::Failed("is paused".into()))),
-            ("1", back, Some(End::FellBack("fell back from 2 to 1".into()))),
-            ("1", "null", Some(End::Failed("knows nothing of updates: its agent is older than them".into()))),
+            ("1", back, Some(End::RolledBack("rolled back from 2 to 1".into()))),
+            ("1", "null", Some(End::Failed("cannot be updated: its agent is too old".into()))),
         ] {
             let aim = Aim { wanted: Some("2"), ..Aim::default() };
             assert_eq!(end(&node(version, update), aim), expected, "{version} {update}");
@@ -304,7 +324,7 @@ mod tests {
         let aim = Aim { wanted: Some("3"), ..Aim::default() };
         assert_eq!(end(&node("1", back), aim), None, "that was another release");
         let looked = node("1", r#"{"state":"idle","checked_seconds_ago":1}"#);
-        assert_eq!(end(&looked, Aim::default()), Some(End::Failed("finds no release".into())));
+        assert_eq!(end(&looked, Aim::default()), Some(End::Failed("cannot find a release".into())));
     }
 
     #[test]
@@ -323,8 +343,8 @@ mod tests {
         assert_eq!(end(&before, Aim { is_changed: true, ..aim("1") }), Some(End::Updated("1".into())));
         // Mistyped, for instance.
         assert_eq!(end(&before, aim("2")), None);
-        assert_eq!(end(&since, aim("2")), Some(End::Failed("finds no 2: 1 is the newest".into())));
-        // One service is sick, as it was before: the trial asked for no more.
+        assert_eq!(end(&since, aim("2")), Some(End::Failed("cannot find 2: 1 is the newest".into())));
+        // A service that was unhealthy before the update does not fail the trial.
         let sick = NodeReport { healthy: false, ..since };
         assert_eq!(end(&sick, aim("1")), Some(End::Updated("1".into())));
     }

@@ -1,0 +1,47 @@
+//! Makes the commands suggested in a message act on the same cluster as this run. Working on the finished text
+//! also covers hints from the gateway, which cannot know how this machine selects the cluster.
+
+use crate::suggest;
+
+#[cfg(test)]
+mod tests;
+
+/// The subcommands that act on a cluster.
+const CLUSTER_COMMANDS: [&str; 11] = [
+    "alarms",
+    "audit",
+    "bundle",
+    "certificate",
+    "cluster",
+    "login",
+    "monitor",
+    "node",
+    "operator",
+    "secret",
+    "status",
+];
+/// A command with one of these selects its own cluster, or creates one.
+const SELECTORS: [&str; 5] = [" --env ", " --gateway ", " --ca ", " --api-key-file ", " enroll --genesis"];
+
+/// Adds the flags that select this run's cluster to each `orama …` in the text that lacks them.
+pub fn on_this_cluster(text: &str) -> String {
+    with_prefix(text, &suggest::command(&[]))
+}
+
+fn with_prefix(text: &str, prefix: &str) -> String {
+    const PROGRAM: &str = "orama ";
+    let (mut result, mut copied) = (String::new(), 0);
+    for (at, _) in text.match_indices(PROGRAM) {
+        let arguments = &text[at + PROGRAM.len()..];
+        let command = text[at..].split(['`', '\n']).next().unwrap_or_default();
+        let subcommand = arguments.split([' ', '`', '\n']).next().unwrap_or_default();
+        if text[..at].chars().next_back().is_none_or(|before| before == '`' || before.is_whitespace())
+            && CLUSTER_COMMANDS.contains(&subcommand)
+            && !SELECTORS.iter().any(|selector| command.contains(selector))
+        {
+            result.extend([&text[copied..at], prefix.trim_end(), " "]);
+            copied = at + PROGRAM.len();
+        }
+    }
+    result + &text[copied..]
+}
