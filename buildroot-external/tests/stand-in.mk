@@ -66,6 +66,7 @@ endef
 
 include external.mk
 ORAMA_AGENT_PROGRAMS += orama
+ORAMA_AGENT_CARGO_BUILD_OPTS = --no-default-features --features orama/sandbox
 ORAMA_BOOT_LOADER_DL_DIR = $(OUT)
 
 # With a shell, which must not reach the image.

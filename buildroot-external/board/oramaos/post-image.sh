@@ -1,5 +1,5 @@
 #!/bin/sh
-# Hands what Buildroot has built to the image builder, the one behind `cargo xtask image`.
+# Hands what Buildroot has built to `orama image`.
 # BR2_ROOTFS_POST_IMAGE_SCRIPT_ARGS are further options for it, with absolute paths.
 set -eu
 shift
@@ -7,7 +7,7 @@ shift
 SOURCE_DATE_EPOCH=$(git -C "$(dirname "$0")" log -1 --format=%ct || echo 0)
 export SOURCE_DATE_EPOCH
 cd "${HOST_DIR}/share/orama"
-exec "${HOST_DIR}/bin/orama-image" \
+exec "${HOST_DIR}/bin/orama" image \
     --system-root "${TARGET_DIR}" \
     --kernel "${BINARIES_DIR}/bzImage" \
     --init "${BINARIES_DIR}/orama-init" \

@@ -12,7 +12,7 @@ const GATEWAY_CA: &str = "/etc/orama/gateway-ca.pem";
 
 #[derive(Debug, thiserror::Error)]
 pub enum AgentTomlError {
-    #[error("the agent would not start with this configuration")]
+    #[error("cannot use this agent configuration")]
     Config(#[from] ConfigError),
     #[error("{}: gateway.ca {} is not in the image ({GATEWAY_CA} comes from --gateway-ca)", path.display(), ca.display())]
     NoAuthority { path: PathBuf, ca: PathBuf },
@@ -59,7 +59,7 @@ mod tests {
             ("ca = \"/etc/orama/gateway-ca.pem\"", false, "is not in the image"),
             ("ca = \"/home/me/ca.pem\"", true, "is not in the image"),
             ("", true, "exactly one"),
-            ("fingerprint = \"sha256:00\"\n[update]\nwindow = \"at night\"", true, "no time for reboots"),
+            ("fingerprint = \"sha256:00\"\n[update]\nwindow = \"at night\"", true, "is not a reboot window"),
             ("fingerprint = \"sha256:00\"\n[owner]\nwalet = \"0x11\"", true, "unknown field `walet`"),
         ] {
             let said = refused(&with(rest), has_gateway_ca).unwrap();

@@ -15,7 +15,7 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 pub enum BackportsError {
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("this machine knows no Debian mirror yet: run `apt-get update`")]
+    #[error("cannot find a Debian mirror: run `apt-get update`")]
     NoMirror,
     #[error(transparent)]
     Apt(#[from] ToolError),

@@ -9,7 +9,7 @@ use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk, PARTITION_NAMES};
 use sha2::{Digest, Sha256};
 
 use super::BUILD_TIME;
-use super::manifest::{hex, sha256};
+use super::manifest::sha256;
 use super::secure_boot::Signer;
 use super::tool::{ToolError, run, tool};
 
@@ -153,7 +153,7 @@ pub fn uuid_from(purpose: &str, seed: &str) -> String {
     bytes.copy_from_slice(&Sha256::digest(format!("{purpose}:{seed}"))[..16]);
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
-    let text = hex(&bytes);
+    let text = base16ct::lower::encode_string(&bytes);
     format!("{}-{}-{}-{}-{}", &text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..])
 }
 
@@ -162,7 +162,7 @@ fn seed(contents: &Contents<'_>) -> Result<String, DiskError> {
     for path in [contents.rootfs, contents.uki] {
         hash.update(sha256(path).map_err(|source| DiskError::Read { path: path.into(), source })?);
     }
-    Ok(hex(&hash.finalize()))
+    Ok(base16ct::lower::encode_string(&hash.finalize()))
 }
 
 fn partition_script(seed: &str, data_mib: u64, sectors: Sectors) -> String {

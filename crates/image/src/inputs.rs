@@ -1,4 +1,4 @@
-//! What decides an image: the command line of `cargo xtask image`, checked.
+//! What decides an image: the options of `orama image`, validated.
 
 use std::path::{Path, PathBuf};
 
@@ -10,34 +10,40 @@ use super::kernel::Flavour;
 use super::programs::Purpose;
 use super::secure_boot::Signer;
 
-/// Arguments of `cargo xtask image`.
+/// The options that describe an image.
 #[derive(Args, Debug, Clone)]
 pub struct ImageArguments {
-    /// Configuration of the agent; replaces image/agent.toml
+    /// The agent's configuration: owner, gateway, update server
     #[arg(long, value_name = "FILE")]
     pub agent_toml: Option<PathBuf>,
     /// Certificate (PEM) that the gateway's TLS certificate must chain to
     #[arg(long, value_name = "FILE")]
     pub gateway_ca: Option<PathBuf>,
-    /// Service profiles to install [default: policies]
+    /// Configuration of the node's gateway, instead of the self-hosted one that its profile writes
+    #[arg(long, value_name = "FILE")]
+    pub gateway_toml: Option<PathBuf>,
+    /// Service profiles to install [default: those of OramaOS]
     #[arg(long, value_name = "FOLDER")]
     pub policies: Option<PathBuf>,
-    /// Where the image goes [default: target/image]
+    /// Output folder [default: target/image in a checkout, otherwise oramaos-image]
     #[arg(long, value_name = "FOLDER")]
     pub out: Option<PathBuf>,
     /// Version of the image; names sort as systemd-boot sorts versions
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     pub version: String,
-    /// Leave out the services that are not built from this workspace
+    /// Leave out the third-party services (rqlite, Olric, IPFS, CoreDNS)
     #[arg(long)]
     pub without_services: bool,
     /// Size of the data partition in MiB
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     pub data_mib: u32,
-    /// Also write the disk in these formats; docs/install/providers.md says who takes which
+    /// Also write the disk in these formats; docs/install/providers.md lists what each provider needs
     #[arg(long, value_enum, value_delimiter = ',')]
     pub format: Vec<Format>,
-    /// Which machines it has drivers for; all nodes of a cluster run the same
+    /// The same as --format qcow2
+    #[arg(long)]
+    pub qcow2: bool,
+    /// Driver set; all nodes of a cluster must use the same
     #[arg(long, value_enum, default_value = "cloud")]
     pub flavour: Flavour,
     /// Sign boot loader and kernel image with this RSA key (PEM), for Secure Boot
@@ -46,7 +52,7 @@ pub struct ImageArguments {
     /// Its certificate (PEM), which a machine in setup mode enrolls at its first boot
     #[arg(long, value_name = "FILE", requires = "secure_boot_key")]
     pub secure_boot_certificate: Option<PathBuf>,
-    /// Logical sector size of the disks that it is written to; releases are the same for both
+    /// Logical sector size of the target disks; releases are the same for both
     #[arg(long, value_enum, default_value = "512")]
     pub sector_bytes: Sectors,
     #[command(flatten)]
@@ -69,20 +75,24 @@ pub struct Prebuilt {
     /// Where systemd-bootx64.efi and linuxx64.efi.stub are
     #[arg(long, value_name = "FOLDER")]
     pub boot_loader: Option<PathBuf>,
-    /// What these are made of, for the bill of materials: name and version on each line
+    /// Packages for the SBOM, with a name and a version on each line
     #[arg(long, value_name = "FILE")]
     pub packages: Option<PathBuf>,
+    /// The exported parts that all of the above are in, if any.
+    #[arg(skip)]
+    pub parts: Option<PathBuf>,
 }
 
 /// Everything that decides an image.
 #[derive(Debug, Clone)]
 pub struct ImageOptions {
-    /// Root of the workspace.
+    /// Root of the workspace, or a folder of exported parts: both have `image` and `policies`.
     pub workspace: PathBuf,
     /// Cargo's target folder; builds and downloads are kept below `image/` in it.
     pub target: PathBuf,
     pub agent_toml: Option<PathBuf>,
     pub gateway_ca: Option<PathBuf>,
+    pub gateway_toml: Option<PathBuf>,
     pub policies: Option<PathBuf>,
     pub out: Option<PathBuf>,
     pub version: String,
@@ -103,25 +113,29 @@ pub struct ImageOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum InputsError {
     #[error(
-        "version {version:?} is not made of digits, letters, dots and ~, starting with a digit (a release candidate is 1.2.0~rc1: with a hyphen it would sort as newer than 1.2.0)"
+        "cannot use version {version:?}: it must start with a digit and have at most 32 digits, letters, dots and ~; write a release candidate as 1.2.0~rc1, because a hyphen sorts after 1.2.0"
     )]
     Version { version: String },
-    #[error("data partition of {mib} MiB is outside 32 to 1048576")]
+    #[error("cannot make a data partition of {mib} MiB: choose --data-mib between 32 and 1048576")]
     DataSize { mib: u32 },
-    #[error("{} is not a file", path.display())]
+    #[error("cannot use {}: it is not a file", path.display())]
     NotAFile { path: PathBuf },
     #[error(transparent)]
     AgentToml(#[from] agent_toml::AgentTomlError),
-    #[error("{} is not a folder", path.display())]
+    #[error("cannot use {}: it is not a folder", path.display())]
     NotAFolder { path: PathBuf },
 }
 
 impl ImageArguments {
     /// The options for this workspace and target folder.
-    pub fn options(self, workspace: &Path, target: &Path) -> ImageOptions {
+    pub fn options(mut self, workspace: &Path, target: &Path) -> ImageOptions {
+        if self.qcow2 && !self.format.contains(&Format::Qcow2) {
+            self.format.push(Format::Qcow2);
+        }
         ImageOptions {
             agent_toml: self.agent_toml,
             gateway_ca: self.gateway_ca,
+            gateway_toml: self.gateway_toml,
             policies: self.policies,
             out: self.out,
             version: self.version,
@@ -148,6 +162,7 @@ impl ImageOptions {
             target: target.into(),
             agent_toml: None,
             gateway_ca: None,
+            gateway_toml: None,
             policies: None,
             out: None,
             version: env!("CARGO_PKG_VERSION").into(),
@@ -201,9 +216,11 @@ impl ImageOptions {
             return Err(InputsError::DataSize { mib: self.data_mib });
         }
         let signer = self.secure_boot.iter().flat_map(|signer| [&signer.key, &signer.certificate]);
-        let Prebuilt { system_root, init, kernel, boot_loader, packages } = &self.prebuilt;
-        for path in
-            [&self.agent_toml, &self.gateway_ca, init, kernel, packages].into_iter().flatten().chain(signer)
+        let Prebuilt { system_root, init, kernel, boot_loader, packages, parts: _ } = &self.prebuilt;
+        for path in [&self.agent_toml, &self.gateway_ca, &self.gateway_toml, init, kernel, packages]
+            .into_iter()
+            .flatten()
+            .chain(signer)
         {
             if !path.is_file() {
                 return Err(InputsError::NotAFile { path: path.clone() });
@@ -247,6 +264,6 @@ mod tests {
     fn files_that_are_not_there_are_named() {
         let mut options = ImageOptions::new(&workspace(), "/t".as_ref());
         options.gateway_ca = Some("/no/such.pem".into());
-        assert_eq!(options.validate().unwrap_err().to_string(), "/no/such.pem is not a file");
+        assert_eq!(options.validate().unwrap_err().to_string(), "cannot use /no/such.pem: it is not a file");
     }
 }

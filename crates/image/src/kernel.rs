@@ -13,7 +13,6 @@ use sha2::{Digest, Sha256};
 pub use self::modules::{Module, Need};
 use super::backports::{Backports, BackportsError};
 use super::inputs::ImageOptions;
-use super::manifest::hex;
 use super::tool::{ToolError, run, tool};
 
 /// The pinned kernel. To move it: name a version here that does not exist. The image is then built with the newest and
@@ -26,7 +25,7 @@ const METAL_SHA256: &str = "5e524b782be67cb0d6a2e7b51816a2ac519e573ef7324b9a63a4
 const SOURCE_PACKAGE: &str = "linux-source-6.12";
 const SOURCE_SHA256: &str = "a7fe4673af74236c99dad9766eca714a198e50a07e5d659e63ec312ae6afccfe";
 
-/// Which machines an image has drivers for.
+/// The set of drivers in an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Flavour {
     /// VirtIO, NVMe, AWS, Google, Azure, VMware, Xen
@@ -53,7 +52,7 @@ pub enum KernelError {
     Backports(#[from] BackportsError),
     #[error("cannot fetch a kernel package")]
     Fetch(#[source] ToolError),
-    #[error("Debian's backports name no kernel package")]
+    #[error("cannot find a kernel package in Debian's backports")]
     Meta,
     #[error("{} has SHA-256 {found}, not the pinned {wanted}", path.display())]
     Digest { path: PathBuf, found: String, wanted: &'static str },
@@ -63,7 +62,7 @@ pub enum KernelError {
     Incomplete { what: &'static str },
     #[error("{} does not hold exactly one name", folder.display())]
     NotOne { folder: PathBuf },
-    #[error("{} is no bzImage that UEFI can start", path.display())]
+    #[error("cannot use {}: it is not a bzImage with an EFI stub", path.display())]
     NoKernel { path: PathBuf },
     #[error("kernel has no module {name}")]
     NoModule { name: String },
@@ -80,6 +79,13 @@ pub struct Kernel {
     pub modules: Vec<Module>,
     /// What a builder should know.
     pub notes: Vec<String>,
+}
+
+impl Kernel {
+    /// The folder of modules.dep, if the kernel has modules.
+    pub fn modules_folder(&self) -> Option<&Path> {
+        self.modules.first()?.path.ancestors().find(|folder| folder.join("modules.dep").is_file())
+    }
 }
 
 pub fn prepare(options: &ImageOptions) -> Result<Kernel, KernelError> {
@@ -163,7 +169,7 @@ pub fn source(folder: &Path) -> Result<PathBuf, KernelError> {
 
 fn verified(path: PathBuf, wanted: &'static str) -> Result<PathBuf, KernelError> {
     let bytes = fs::read(&path).map_err(|source| KernelError::File { path: path.clone(), source })?;
-    match hex(&Sha256::digest(bytes)) {
+    match base16ct::lower::encode_string(&Sha256::digest(bytes)) {
         found if found == wanted => Ok(path),
         found => Err(KernelError::Digest { path, found, wanted }),
     }

@@ -1,4 +1,4 @@
-//! `cargo xtask image`: the GPT disk image of a node, built without root, loop devices or device-mapper,
+//! `orama image`: the GPT disk image of a node, built without root, loop devices or device-mapper,
 //! byte for byte the same from the same inputs. This file is the order of the steps and what they share;
 //! it does not know how any of them works.
 
@@ -7,6 +7,7 @@
 mod agent_toml;
 mod backports;
 pub mod buildroot;
+mod configuration;
 mod disk;
 mod elf;
 mod initramfs;
@@ -14,8 +15,10 @@ mod inputs;
 mod kernel;
 pub mod listing;
 mod manifest;
+mod parts;
 mod profiles;
 mod programs;
+mod request;
 mod rootfs;
 mod sbom;
 mod secure_boot;
@@ -38,6 +41,7 @@ pub use inputs::{ImageArguments, ImageOptions};
 pub use kernel::{Flavour, source as kernel_source};
 pub use manifest::Artifact;
 pub use programs::Purpose;
+pub use request::{Request, RequestError};
 pub use secure_boot::Signer;
 pub use workspace::{Folders, FoldersError};
 
@@ -79,7 +83,7 @@ pub enum ImageError {
     Inputs(#[from] inputs::InputsError),
     #[error("cannot get the programs of the image")]
     Programs(#[from] programs::ProgramsError),
-    #[error("cannot tell which programs the profiles name")]
+    #[error("cannot read the programs of the profiles")]
     Profiles(#[from] profiles::ProfilesError),
     #[error("cannot build the services of the image")]
     Services(#[from] services::ServicesError),
@@ -87,7 +91,7 @@ pub enum ImageError {
     Kernel(#[from] kernel::KernelError),
     #[error("cannot make the root file system")]
     Rootfs(#[from] rootfs::RootfsError),
-    #[error("root file system holds what it must not")]
+    #[error("cannot accept the contents of the root file system")]
     Listing(#[from] listing::ListingError),
     #[error(
         "root file system without services has {bytes} bytes, more than {ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES}"
@@ -101,7 +105,7 @@ pub enum ImageError {
     Sign(#[source] tool::ToolError),
     #[error("cannot make the disk")]
     Disk(#[from] disk::DiskError),
-    #[error("cannot list what the image is made of")]
+    #[error("cannot write the SBOM")]
     Sbom(#[from] sbom::SbomError),
     #[error("cannot write the manifest")]
     Manifest(#[from] manifest::ManifestError),
@@ -111,17 +115,30 @@ pub enum ImageError {
     Folder { path: PathBuf, source: io::Error },
 }
 
-/// `cargo xtask image`: builds and says what came out.
+impl Image {
+    /// Sizes, notes, root hash and the paths of the disks, for people.
+    pub fn summary(&self) -> String {
+        let mut text = manifest::table(&self.artifacts);
+        text.extend(self.notes.iter().map(|note| format!("note: {note}\n")));
+        text += &format!("root hash {}\n", self.root_hash);
+        let converted = self.converted.iter().filter(|path| **path != self.disk);
+        text.extend([&self.disk].into_iter().chain(converted).map(|path| format!("{}\n", path.display())));
+        text
+    }
+
+    /// The same for programs.
+    pub fn to_json(&self) -> serde_json::Value {
+        let converted: Vec<_> = self.converted.iter().map(|path| path.to_string_lossy()).collect();
+        serde_json::json!({
+            "version": self.version, "root_hash": self.root_hash, "disk": self.disk.to_string_lossy(),
+            "converted": converted, "artifacts": self.artifacts, "notes": self.notes,
+        })
+    }
+}
+
+/// Builds an image and prints its summary.
 pub fn run(options: &ImageOptions) -> Result<(), ImageError> {
-    let image = build(options)?;
-    print!("{}", manifest::table(&image.artifacts));
-    for note in &image.notes {
-        println!("note: {note}");
-    }
-    println!("root hash {}", image.root_hash);
-    for path in [&image.disk].into_iter().chain(image.converted.iter().filter(|path| **path != image.disk)) {
-        println!("{}", path.display());
-    }
+    print!("{}", build(options)?.summary());
     Ok(())
 }
 
@@ -234,9 +251,10 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("disk");
 
     let mut notes = kernel.notes.clone();
+    notes.extend(configuration::notes(options, &work.join("rootfs")));
     if options.agent_toml.is_none() {
         notes.push(
-            "built without --agent-toml: the image boots, but there is no gateway it could enroll with"
+            "built without --agent-toml: the image boots, but it names no owner and no real gateway, so it cannot be enrolled"
                 .into(),
         );
     }

@@ -52,6 +52,7 @@ pub const FILES: &[&str] = &[
     "etc/orama/coredns/Corefile",
     "etc/orama/coredns/orama.internal",
     "etc/orama/gateway-ca.pem",
+    "etc/orama/gateway.toml",
     "etc/orama/olric/olric.yaml",
     "etc/os-release",
     "etc/passwd",

@@ -1,4 +1,4 @@
-//! The image builder as a program, which `cargo xtask image` and Buildroot's post-image script run. Installs nothing.
+//! `orama image` as a program of its own, which `cargo xtask image` runs because it compiles much sooner than the CLI.
 
 #![forbid(unsafe_code)]
 
@@ -6,27 +6,24 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use orama_failure::chain;
-use orama_image::{Folders, ImageArguments};
 
-/// Build the disk image of a node.
+/// Builds the disk image of a node.
 #[derive(Parser)]
 #[command(name = "orama-image", bin_name = "cargo xtask image")]
 struct Arguments {
     #[command(flatten)]
-    image: ImageArguments,
+    request: orama_image::Request,
 }
 
 fn main() -> ExitCode {
-    match build(Arguments::parse().image) {
-        Ok(()) => ExitCode::SUCCESS,
+    match Arguments::parse().request.build() {
+        Ok(image) => {
+            print!("{}", image.summary());
+            ExitCode::SUCCESS
+        }
         Err(error) => {
-            eprintln!("error: {}", chain(error.as_ref()));
+            eprintln!("error: {}", chain(&error));
             ExitCode::FAILURE
         }
     }
-}
-
-fn build(arguments: ImageArguments) -> Result<(), Box<dyn std::error::Error>> {
-    let folders = Folders::find()?;
-    Ok(orama_image::run(&arguments.options(&folders.root, &folders.target))?)
 }

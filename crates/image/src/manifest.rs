@@ -71,7 +71,7 @@ pub fn write(
 fn artifact(path: &Path) -> Result<Artifact, ManifestError> {
     let read = |source| ManifestError::Read { path: path.into(), source };
     let bytes = fs::metadata(path).map_err(read)?.len();
-    let sha256 = hex(&sha256(path).map_err(read)?);
+    let sha256 = base16ct::lower::encode_string(&sha256(path).map_err(read)?);
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     Ok(Artifact { name, bytes, sha256 })
 }
@@ -97,9 +97,4 @@ pub fn table(artifacts: &[Artifact]) -> String {
         format!("{:width$}  {mib:8.2} MiB  {}\n", artifact.name, &artifact.sha256[..16])
     };
     artifacts.iter().map(line).collect()
-}
-
-/// Lowercase hex digits.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use super::configuration;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ProfilesError {
     #[error("cannot read {}", path.display())]
@@ -50,7 +52,7 @@ fn read(folder: &Path) -> Result<BTreeMap<String, Profile>, ProfilesError> {
     for entry in fs::read_dir(folder).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         if let Some(name) = program_name(&path).strip_suffix(".toml") {
-            let text = fs::read(&path).map_err(|source| ProfilesError::Read { path, source })?;
+            let text = configuration::text(&path).map_err(|source| ProfilesError::Read { path, source })?;
             let profile = toml::from_str(&String::from_utf8_lossy(&text));
             profiles.extend(profile.ok().map(|profile| (name.to_owned(), profile)));
         }

@@ -22,16 +22,18 @@ pub const ABUSER: &str = "orama-abuser";
 /// Boots an image as processes; in no image itself.
 const PROCESS_BACKEND: &str = "orama-dev";
 
-/// Static programs, by package: those of an image, and the operator's command, which is released beside it.
+/// Static programs, by package: those of an image, and the CLI for benchmarks and scenarios.
 const PACKAGES: [&str; 5] = ["orama-agent", "orama-gateway", "vault-guardian", "orama-init", "orama"];
+/// Without the CLI's feature `dev`: cargo would turn its stand-ins on in the agent too.
+const FEATURES: [&str; 3] = ["--no-default-features", "--features", "orama/sandbox"];
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramsError {
-    #[error("cargo could not build {}", packages.join(", "))]
+    #[error("cannot compile {}", packages.join(", "))]
     Cargo { packages: Vec<&'static str>, source: ToolError },
     #[error("cannot strip {}", path.display())]
     Strip { path: PathBuf, source: ToolError },
-    #[error("there is no program {}", path.display())]
+    #[error("cannot find the program {}", path.display())]
     NotThere { path: PathBuf },
     #[error("{} is not a static program: {what}", path.display())]
     NotStatic { path: PathBuf, what: &'static str },
@@ -69,7 +71,7 @@ pub fn build(options: &ImageOptions) -> Result<Programs, ProgramsError> {
         return Ok(Programs { agent, init, services: Vec::new(), for_hosts: Vec::new() });
     }
     let built = match options.purpose {
-        Purpose::Release => release(options, "programs", &PACKAGES, &[])?,
+        Purpose::Release => release(options, "programs", &PACKAGES, &FEATURES)?,
         Purpose::Test => options.target.join(TARGET).join("debug"),
     };
     let program = |name: &str| {
@@ -161,5 +163,29 @@ pub(super) fn checked(path: PathBuf) -> Result<PathBuf, ProgramsError> {
             Err(ProgramsError::NotStatic { path, what: "it needs shared libraries" })
         }
         Ok(_) => Ok(path),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FOR_DEVELOPMENT: [&str; 3] = ["stand-in", "cheap-keystores", "loopback"];
+
+    /// Those of [`FOR_DEVELOPMENT`] that cargo enables in one build of these packages.
+    fn enabled(packages: &[&str], more: &[&str]) -> Vec<&'static str> {
+        let mut command = cargo();
+        command.args(["tree", "--offline", "--target", TARGET, "--edges", "normal", "--format", "{f}"]);
+        command.args(["--prefix", "none"]).args(more);
+        let tree = run(command.args(packages.iter().flat_map(|name| ["--package", name]))).unwrap();
+        let has = |name: &&str| tree.split([',', ' ', '\n']).any(|feature| feature == *name);
+        FOR_DEVELOPMENT.into_iter().filter(has).collect()
+    }
+
+    #[test]
+    fn no_stand_in_is_compiled_into_a_release() {
+        assert_eq!(enabled(&["orama-dev"], &[]), FOR_DEVELOPMENT, "this test looks for the wrong names");
+        assert_eq!(enabled(&PACKAGES, &FEATURES), [""; 0]);
+        assert_eq!(enabled(&Programs::IN_IMAGE, &[]), [""; 0], "as Buildroot compiles them");
     }
 }

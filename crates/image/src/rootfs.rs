@@ -8,10 +8,11 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::BUILD_TIME;
+use super::configuration::{self, ConfigurationError};
 use super::elf::{self, ElfError};
 use super::inputs::ImageOptions;
 use super::listing::{FOLDERS, LIBRARY_FOLDER, LINKS, LOADER};
-use super::manifest::{hex, sha256};
+use super::manifest::sha256;
 use super::profiles::{self, ProfilesError};
 use super::programs::Purpose;
 use super::tool::{ToolError, run, tool};
@@ -23,14 +24,11 @@ const BLOCK_BYTES: u64 = 4096;
 const STORED: [&str; 5] = ["-noI", "-noD", "-noF", "-noX", "-no-fragments"];
 
 /// Programs of the system root that an image carries, and where.
-const SYSTEM_PROGRAMS: [(&str, &str); 2] =
+pub(super) const SYSTEM_PROGRAMS: [(&str, &str); 2] =
     [("cryptsetup", "usr/sbin/cryptsetup"), ("mke2fs", "usr/sbin/mkfs.ext4")];
 
 /// Loaded by name at run time, so no program lists it as needed.
 const LOADED_BY_NAME: [&str; 1] = ["libgcc_s.so.1"];
-
-/// Configuration that is the same on every node, below image/ and below /etc/orama/.
-const SERVICE_FILES: [&str; 3] = ["coredns/Corefile", "coredns/orama.internal", "olric/olric.yaml"];
 
 const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
 
@@ -48,13 +46,15 @@ pub enum RootfsError {
     Write { path: PathBuf, source: io::Error },
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} is no program we can ship", path.display())]
+    #[error("cannot use {} as a program", path.display())]
     Program { path: PathBuf, source: ElfError },
     #[error("the system root {} has no {name}", root.display())]
     Missing { root: PathBuf, name: String },
-    #[error("cannot tell which users the profiles name")]
+    #[error(transparent)]
+    Configuration(#[from] ConfigurationError),
+    #[error("cannot read the users of the profiles")]
     Users(#[from] ProfilesError),
-    #[error("the image's own programs cannot format a volume")]
+    #[error("cannot format a test volume with the image's own programs")]
     CannotFormat(#[source] ToolError),
     #[error("cannot run the image's agent")]
     Agent(#[source] ToolError),
@@ -62,7 +62,7 @@ pub enum RootfsError {
     Pack(#[source] ToolError),
     #[error("cannot make the hash tree")]
     Verity(#[source] ToolError),
-    #[error("veritysetup named no root hash")]
+    #[error("veritysetup printed no root hash")]
     NoRootHash,
 }
 
@@ -84,14 +84,16 @@ pub struct Verified {
 
 /// The text of /etc/os-release and of the UKI's .osrel section. systemd-boot sorts by IMAGE_VERSION.
 pub fn os_release(options: &ImageOptions) -> String {
-    OS_RELEASE
-        .replace("@VERSION@", &options.version)
-        .replace("@DATE@", &source_date(&options.workspace).to_string())
+    OS_RELEASE.replace("@VERSION@", &options.version).replace("@DATE@", &source_date(options).to_string())
 }
 
 /// No node sets its clock before this, so a date in the future is not taken.
-fn source_date(workspace: &Path) -> u64 {
-    let commit = || run(tool("git").current_dir(workspace).args(["log", "-1", "--format=%ct"])).ok();
+fn source_date(options: &ImageOptions) -> u64 {
+    let workspace = &options.workspace;
+    let commit = || match &options.prebuilt.parts {
+        Some(parts) => super::parts::source_date(parts),
+        None => run(tool("git").current_dir(workspace).args(["log", "-1", "--format=%ct"])).ok(),
+    };
     let date =
         std::env::var("SOURCE_DATE_EPOCH").ok().or_else(commit).and_then(|text| text.trim().parse().ok());
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
@@ -184,24 +186,13 @@ impl Tree<'_> {
     }
 
     fn configuration(&self, root: &Path) -> Result<(), RootfsError> {
-        let fixed = self.options.workspace.join("image");
         let (passwd, group) = profiles::accounts(&self.options.policies_folder())?;
         write(&root.join("etc/passwd"), &passwd)?;
         write(&root.join("etc/group"), &group)?;
         install(&find(self.options, "ca-certificates.crt")?, &root.join(CERTIFICATES), 0o644)?;
         let os_release_path = root.join("etc/os-release");
         write(&os_release_path, &os_release(self.options))?;
-        let orama = root.join("etc/orama");
-        install(&self.options.agent_toml_file(), &orama.join("agent.toml"), 0o644)?;
-        if let Some(authority) = &self.options.gateway_ca {
-            install(authority, &orama.join("gateway-ca.pem"), 0o644)?;
-        }
-        for file in SERVICE_FILES {
-            install(&fixed.join(file), &orama.join(file), 0o644)?;
-        }
-        let policies = self.options.policies_folder();
-        install_policies(&policies, &orama.join("policies"))?;
-        install_policies(&policies.join("sets"), &orama.join("policies/sets"))
+        Ok(configuration::install(self.options, root)?)
     }
 }
 
@@ -242,21 +233,6 @@ fn install_libraries(
     Ok(())
 }
 
-/// All `*.toml` of a folder; no folder means none.
-fn install_policies(from: &Path, to: &Path) -> Result<(), RootfsError> {
-    let entries = match fs::read_dir(from) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(|source| RootfsError::Read { path: from.into(), source })?,
-    };
-    for entry in entries {
-        let path = entry.map_err(|source| RootfsError::Read { path: from.into(), source })?.path();
-        if path.is_file() && path.extension().is_some_and(|extension| extension == "toml") {
-            install(&path, &to.join(path.file_name().unwrap_or_default()), 0o644)?;
-        }
-    }
-    Ok(())
-}
-
 /// mksquashfs pads to 4096 bytes, which are verity's blocks too.
 fn pack(root: &Path, to: &Path, more: &[&str]) -> Result<(), RootfsError> {
     let time = BUILD_TIME.to_string();
@@ -277,7 +253,9 @@ fn size(path: &Path) -> Result<u64, RootfsError> {
 /// Root hash and salt. The salt is the hash of the file system: it differs between images and is the same
 /// for the same one.
 fn append_hash_tree(path: &Path, blocks: u64) -> Result<(String, String), RootfsError> {
-    let salt = hex(&sha256(path).map_err(|source| RootfsError::Read { path: path.into(), source })?);
+    let salt = base16ct::lower::encode_string(
+        &sha256(path).map_err(|source| RootfsError::Read { path: path.into(), source })?,
+    );
     let uuid = super::disk::uuid_from("verity", &salt);
     let text = run(tool("veritysetup")
         .arg("format")

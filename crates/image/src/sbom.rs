@@ -13,13 +13,13 @@ use super::inputs::Prebuilt;
 use super::tool::{ToolError, run, tool};
 use crate::workspace::cargo;
 
-const FILE: &str = "sbom.cdx.json";
+pub const FILE: &str = "sbom.cdx.json";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SbomError {
-    #[error("cannot ask what the image is made of")]
+    #[error("cannot list the image's components")]
     Ask(#[from] ToolError),
-    #[error("cargo's description of the workspace is not what we know")]
+    #[error("cannot parse the output of cargo metadata")]
     Metadata,
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
@@ -54,10 +54,10 @@ pub struct Contents<'a> {
 
 /// Writes the file into the image's folder.
 pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
-    let mut all = crates(contents)?;
-    for service in contents.services {
-        all.extend(modules(&run(tool("go").args(["version", "-m"]).arg(service))?));
-    }
+    let mut all = match &contents.prebuilt.parts {
+        Some(parts) => inherited(&parts.join(FILE), !contents.services.is_empty())?,
+        None => compiled(contents)?,
+    };
     if contents.prebuilt.system_root.is_none() {
         all.extend(debian(contents.root)?);
     }
@@ -75,6 +75,28 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
     let path = folder.join(FILE);
     let text = format!("{:#}\n", document(contents.version, &all));
     fs::write(&path, text).map_err(|source| SbomError::Write { path, source })
+}
+
+fn compiled(contents: &Contents<'_>) -> Result<BTreeSet<Component>, SbomError> {
+    let mut all = crates(contents)?;
+    for service in contents.services {
+        all.extend(modules(&run(tool("go").args(["version", "-m"]).arg(service))?));
+    }
+    Ok(all)
+}
+
+/// The components of the image that parts were exported from, except its kernel, which depends on the flavour.
+fn inherited(path: &Path, with_services: bool) -> Result<BTreeSet<Component>, SbomError> {
+    let read = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice::<Value>(&bytes)?));
+    let document = read.map_err(|source| SbomError::Read { path: path.into(), source })?;
+    let component = |value: &Value| {
+        let text = |pointer| value.pointer(pointer)?.as_str().map(str::to_owned);
+        let license = text("/licenses/0/expression");
+        Some(Component { purl: text("/purl")?, name: text("/name")?, version: text("/version")?, license })
+    };
+    let all = document["components"].as_array().into_iter().flatten().filter_map(component);
+    let all = all.filter(|component| !component.name.starts_with("linux-image-"));
+    Ok(all.filter(|component| with_services || !component.purl.starts_with("pkg:golang/")).collect())
 }
 
 fn document(version: &str, components: &BTreeSet<Component>) -> Value {
@@ -212,6 +234,19 @@ mod tests {
         assert_eq!(names, ["agent", "used"]);
         assert_eq!(found.iter().next().unwrap().license.as_deref(), Some("MIT OR Apache-2.0"));
         assert_eq!(document("1.0.0", &found)["components"][1]["purl"], "pkg:cargo/used@1.0.0");
+    }
+
+    #[test]
+    fn an_image_from_parts_inherits_only_what_it_contains() {
+        let library = Component { license: Some("MIT".into()), ..debian_package("libc6", "2.36") };
+        let mut all = modules("\tdep\tgithub.com/a/b\tv1.2.3\n");
+        all.extend([library, debian_package("linux-image-6.12-cloud-amd64", "6.12")]);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, document("1.0.0", &all).to_string()).unwrap();
+        all.retain(|component| component.version != "6.12");
+        assert_eq!(inherited(file.path(), true).unwrap(), all);
+        all.retain(|component| component.name == "libc6");
+        assert_eq!(inherited(file.path(), false).unwrap(), all);
     }
 
     #[test]

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::manifest::hex;
 use super::tool::{ToolError, run, run_visibly, tool};
 
 struct Service {
@@ -87,7 +86,7 @@ const SERVICES: [Service; 5] = [
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServicesError {
-    #[error("no usable Go toolchain (https://go.dev/dl)")]
+    #[error("cannot run Go (install it from https://go.dev/dl)")]
     Toolchain(#[source] ToolError),
     #[error("cannot read {}", path.display())]
     Read { path: PathBuf, source: io::Error },
@@ -95,7 +94,7 @@ pub enum ServicesError {
     Write { path: PathBuf, source: io::Error },
     #[error("cannot patch the source of {binary}")]
     Patch { binary: &'static str, source: io::Error },
-    #[error("go could not build {binary}")]
+    #[error("cannot compile {binary}")]
     Build { binary: &'static str, source: ToolError },
 }
 
@@ -193,5 +192,5 @@ fn stamp(service: &Service, module: &Path) -> Result<String, ServicesError> {
         hash.update((bytes.len() as u64).to_le_bytes());
         hash.update(bytes);
     }
-    Ok(hex(&hash.finalize()))
+    Ok(base16ct::lower::encode_string(&hash.finalize()))
 }

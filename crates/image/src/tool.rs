@@ -22,10 +22,18 @@ pub enum ToolError {
 pub fn tool(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env("LC_ALL", "C").env("TZ", "UTC").stdin(Stdio::null());
-    // Tools of the administrator live there; a user's path often lacks them.
-    let path = std::env::var("PATH").unwrap_or_default();
-    command.env("PATH", format!("{path}:/usr/local/go/bin:/usr/sbin:/sbin"));
+    command.env("PATH", search_path());
     command
+}
+
+/// A user's path often lacks the folders of Go and of the administrator's tools.
+fn search_path() -> String {
+    format!("{}:/usr/local/go/bin:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
+}
+
+/// Whether [`tool`] would find this program.
+pub(crate) fn exists(program: &str) -> bool {
+    std::env::split_paths(&search_path()).any(|folder| folder.join(program).is_file())
 }
 
 /// Runs it and gives its standard output.

@@ -27,7 +27,7 @@ pub enum UkiError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot read the sections of {STUB}")]
     Sections,
-    #[error("cannot put the image together")]
+    #[error("cannot add the sections to the stub")]
     Objcopy(#[from] ToolError),
 }
 
@@ -64,8 +64,9 @@ pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
         (".initrd", parts.initrd.to_path_buf()),
     ];
     let stub = parts.boot_loader.join(STUB);
-    let mut address =
-        end_of_sections(&run(tool("objdump").arg("-h").arg(&stub))?).ok_or(UkiError::Sections)?;
+    let bytes = fs::read(&stub).map_err(|source| UkiError::Read { path: stub.clone(), source })?;
+    let ends = orama_formats::pe::sections(&bytes).into_iter().flatten().map(|section| section.end_address);
+    let mut address = ends.max().ok_or(UkiError::Sections)?;
     let mut objcopy = tool("objcopy");
     for (name, path) in &sections {
         address = address.next_multiple_of(SECTION_ALIGNMENT_BYTES);
@@ -79,35 +80,9 @@ pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
     Ok(())
 }
 
-/// Where the last section of `objdump -h` ends.
-fn end_of_sections(text: &str) -> Option<u64> {
-    let number = |text: &str| u64::from_str_radix(text, 16).ok();
-    text.lines()
-        .filter_map(|line| {
-            let columns: Vec<&str> = line.split_whitespace().collect();
-            match columns.as_slice() {
-                [index, _, size, address, ..] if index.parse::<u32>().is_ok() => {
-                    Some(number(address)? + number(size)?)
-                }
-                _ => None,
-            }
-        })
-        .max()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_end_of_the_stub_is_the_end_of_its_last_section() {
-        let text = "Idx Name Size VMA LMA File off Algn\n\
-             0 .text 0000bff0 0000000000004000 0000000000004000 00000400 2**4\n\
-             \u{20}CONTENTS, ALLOC, LOAD, READONLY, CODE\n\
-             1 .sdmagic 00000034 0000000000019100 0000000000019100 00011200 2**2\n";
-        assert_eq!(end_of_sections(text), Some(0x19134));
-        assert_eq!(end_of_sections("nothing"), None);
-    }
 
     #[test]
     fn the_command_line_is_what_the_initramfs_reads() {

@@ -1,6 +1,6 @@
 //! The cargo that compiles an image's programs, and the folders that it works in.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde::Deserialize;
@@ -27,7 +27,12 @@ pub enum FoldersError {
 impl Folders {
     /// Those of the workspace around the current folder.
     pub fn find() -> Result<Self, FoldersError> {
-        Ok(serde_json::from_str(&run(cargo().args(["metadata", "--format-version", "1", "--no-deps"]))?)?)
+        Self::around(Path::new("."))
+    }
+
+    pub(crate) fn around(folder: &Path) -> Result<Self, FoldersError> {
+        let arguments = ["metadata", "--format-version", "1", "--no-deps"];
+        Ok(serde_json::from_str(&run(cargo().current_dir(folder).args(arguments))?)?)
     }
 }
 

@@ -46,7 +46,8 @@ fn an_image_is_the_same_on_every_build_and_holds_nothing_but_a_node() {
     let folder = tempfile::tempdir().unwrap();
     let first = image(&folder.path().join("first"), &[]);
     sleep(BETWEEN_BUILDS);
-    let second = image(&folder.path().join("second"), &[]);
+    let parts = folder.path().join("parts");
+    let second = image(&folder.path().join("second"), &["--export-parts", parts.to_str().unwrap()]);
     let names: Vec<&String> = first.keys().collect();
     assert_eq!(names, second.keys().collect::<Vec<_>>());
     assert!(names.iter().any(|name| name.ends_with("-amd64.img")), "{names:?}");
@@ -65,6 +66,11 @@ fn an_image_is_the_same_on_every_build_and_holds_nothing_but_a_node() {
     assert!(other["cmdline"] != first["cmdline"], "another root file system has the same root hash");
 
     lists_nothing_unexpected(&folder.path().join("first/rootfs.squashfs"));
+
+    let from_parts = image(&folder.path().join("from-parts"), &["--parts", parts.to_str().unwrap()]);
+    for (name, digest) in first.iter().filter(|(name, _)| !name.ends_with(".json")) {
+        assert!(from_parts[name] == *digest, "{name} differs when it is built from exported parts");
+    }
 }
 
 /// A second opinion on the list that the build checks: by name and mode, not by that list.
