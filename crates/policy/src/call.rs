@@ -4,7 +4,7 @@
 pub(crate) mod classes;
 pub(crate) mod table;
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::rules::namespace_flags;
 use table::{Kind, arguments};

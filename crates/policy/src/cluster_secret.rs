@@ -69,10 +69,7 @@ impl Common {
 
 impl Secret {
     fn hex(&self) -> Zeroizing<String> {
-        let digits = self.0.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let mut text = Zeroizing::new(String::with_capacity(64));
-        text.extend(digits.map(|digit| char::from_digit(digit.into(), 16).unwrap_or('0')));
-        text
+        Zeroizing::new(base16ct::lower::encode_string(&*self.0))
     }
 
     fn key(&self, node_id: &str) -> SecretKey {

@@ -104,9 +104,7 @@ fn life(spec: &Spec) -> Vec<String> {
         lines.push(format!("has `{words}` instead where five other nodes decide about their data"));
     }
     if let Some(Membership { members, remove, raft, .. }) = &spec.cluster.membership {
-        lines.push(format!(
-            "is asked at {members} with whom it counts, and told at {remove} who of them has left"
-        ));
+        lines.push(format!("lists its members at {members}; departed nodes are removed at {remove}"));
         if let Some(raft) = raft {
             lines.push(format!("begins anew from {} when too few are left to agree", raft.file));
         }

@@ -37,7 +37,7 @@ pub use cluster_secret::{Common, OtherNode};
 pub use diff::{Change, Direction, diff};
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
-pub use lint::{Finding, Severity, Source, lint};
+pub use lint::{Finding, Severity, Source, lint, lint_with_upgrade_advice};
 pub use load::{Loaded, Refused, load_dir, read_bounded};
 pub use names::{Capability, Device, Signal};
 pub use patch::{Observed, patch};

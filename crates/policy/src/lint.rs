@@ -1,18 +1,20 @@
-//! What is wrong with profile files and what is odd about them: errors as a node would refuse them, and lints, which
-//! are warnings. Looks at texts only; whether a path exists is known where the service will run.
+//! Checks profile files: errors, for which a node would refuse the service, and lints, which are warnings and notes.
+//! Reads only the texts; whether a path exists is known only where the service runs.
 
 mod across;
 mod needs;
 mod profile;
 mod seccomp;
 mod sockets;
+mod upgrade;
 
 use std::ops::Range;
 
 use crate::error::{PolicyError, deserialize, position, width};
-use crate::{MAX_FILE_BYTES, Policy, Sets, raw, sets};
+use crate::load::{Undecodable, decode};
+use crate::{Policy, Sets, raw, sets};
 
-/// How bad it is.
+/// How serious a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// A node refuses the service.
@@ -60,20 +62,31 @@ pub struct Source {
     pub set: Option<String>,
 }
 
-/// Everything found in these files, each for itself and against each other, file by file in the order of the text.
+/// Checks each file, and the files against each other. Findings are ordered by file, then by position.
 pub fn lint(sources: &[Source]) -> Vec<Finding> {
+    findings(sources, |_, _| ())
+}
+
+/// Like [`lint`], and also reports where a profile may rely on a default that a later release has tightened.
+pub fn lint_with_upgrade_advice(sources: &[Source]) -> Vec<Finding> {
+    findings(sources, upgrade::lint)
+}
+
+fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>)) -> Vec<Finding> {
+    let texts: Vec<_> = sources.iter().map(text).collect();
     let mut findings = Vec::new();
     let mut good = Vec::new();
-    for source in sources {
+    for (source, text) in sources.iter().zip(&texts) {
         let mut list = Findings::new(&source.file, "");
-        match text(source) {
-            Err(error) => list.found.push(of_error(error)),
+        match text {
+            Err(error) => list.found.push(of_error(error.clone())),
             Ok(text) => {
                 list.text = text;
                 if let Some(stem) = &source.set {
                     let errors = sets::check(stem, &source.file, text).err().unwrap_or_default();
                     list.found.extend(errors.into_iter().map(of_error));
                 } else if let Some(profile) = one(&mut list, source, text) {
+                    also(&mut list, &profile);
                     good.push(profile);
                 }
             }
@@ -117,28 +130,16 @@ fn one<'a>(list: &mut Findings<'a>, source: &'a Source, text: &'a str) -> Option
     Some(profile)
 }
 
-/// Bounded, and UTF-8, or where it is not.
-fn text(source: &Source) -> Result<&str, PolicyError> {
-    let error = |line, column, what| PolicyError {
-        file: source.file.clone(),
-        line,
-        column,
-        width: 1,
-        what,
-        suggestion: None,
-    };
-    if source.bytes.len() > MAX_FILE_BYTES {
-        return Err(error(1, 1, format!("larger than {MAX_FILE_BYTES} bytes")));
-    }
-    std::str::from_utf8(&source.bytes).map_err(|wrong| {
-        let at = wrong.valid_up_to();
-        let good = String::from_utf8_lossy(&source.bytes[..at]);
-        let (line, column) = position(&good, at);
-        let byte = source.bytes.get(at).copied().unwrap_or_default();
-        PolicyError {
-            suggestion: Some("save the file as UTF-8".to_owned()),
-            ..error(line, column, format!("byte {byte:#04x} is not UTF-8"))
-        }
+fn text(source: &Source) -> Result<String, PolicyError> {
+    decode(&source.bytes).map_err(|error| {
+        let ((line, column), what, suggestion) = match error {
+            Undecodable::TooLarge => ((1, 1), format!("larger than {} bytes", crate::MAX_FILE_BYTES), None),
+            Undecodable::NotText { offset, at } => {
+                let what = format!("byte {:#04x} is not UTF-8", source.bytes[offset]);
+                (at, what, Some("save the file as UTF-8".to_owned()))
+            }
+        };
+        PolicyError { file: source.file.clone(), line, column, width: 1, what, suggestion }
     })
 }
 

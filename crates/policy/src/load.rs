@@ -205,12 +205,36 @@ fn read(path: &Path) -> Result<String, Unreadable> {
     let file = fs::File::open(path).map_err(failed)?;
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() > MAX_FILE_BYTES {
-        return Err(whole(format!("larger than {MAX_FILE_BYTES} bytes")));
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
-        let at = position(&String::from_utf8_lossy(&error.as_bytes()[..good]), good);
-        Unreadable { at, what: format!("not UTF-8 at byte {good}") }
+    decode(&bytes).map_err(|error| match error {
+        Undecodable::TooLarge => whole(format!("larger than {MAX_FILE_BYTES} bytes")),
+        Undecodable::NotText { offset, at } => Unreadable { at, what: format!("not UTF-8 at byte {offset}") },
     })
+}
+
+pub(crate) enum Undecodable {
+    TooLarge,
+    /// The offset of the first bad byte, and its line and column.
+    NotText {
+        offset: usize,
+        at: (u32, u32),
+    },
+}
+
+/// The text of a profile or set. Nodes and `policy check` both decode here, so they accept the same encodings.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, Undecodable> {
+    match orama_files::read_secret_from(bytes, MAX_FILE_BYTES as u64) {
+        // Binary data can pass for UTF-16 without a byte order mark, but TOML starts with an ASCII character.
+        Ok(mut text) if !bytes.contains(&0) || text.chars().next().is_some_and(|first| first.is_ascii()) => {
+            Ok(std::mem::take(&mut *text))
+        }
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(Undecodable::TooLarge),
+        Ok(_) | Err(_) => {
+            let invalid = str::from_utf8(bytes).err().map(|error| error.valid_up_to());
+            let offset = invalid.or_else(|| bytes.iter().position(|byte| *byte == 0)).unwrap_or(0);
+            Err(Undecodable::NotText {
+                offset,
+                at: position(&String::from_utf8_lossy(&bytes[..offset]), offset),
+            })
+        }
+    }
 }

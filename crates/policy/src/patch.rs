@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::call::classes::{Class, danger};
 use crate::call::{Call, INT, Shape, table, telling};

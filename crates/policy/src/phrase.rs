@@ -1,6 +1,6 @@
 //! Argument conditions in words: `domain is AF_INET, type is SOCK_STREAM`.
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::call::table::{Kind, Names, arguments, socket_options};
 use crate::names::CLONE_NEW_ANY;

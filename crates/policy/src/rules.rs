@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::spanned::Spanned;
-pub use syscalls::Sysno;
+pub use syscalls::x86_64::Sysno;
 
 use crate::error::{Report, did_you_mean};
 use crate::verdict::always;

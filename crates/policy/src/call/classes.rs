@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 /// What a group of calls lets a program do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

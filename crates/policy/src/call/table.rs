@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 /// One argument of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

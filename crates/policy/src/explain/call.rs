@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::call::classes::danger;
 use crate::call::table::arguments;

@@ -91,15 +91,12 @@ pub(super) fn network(spec: &Spec) -> Vec<String> {
     let any = |call| may(&spec.seccomp, call, &Space::everything());
     lines.push(match (any(Sysno::bind) && any(Sysno::listen), any(Sysno::connect)) {
         (true, true) => "may listen, and connect to others".to_owned(),
-        (true, false) => "may listen, and connect to nobody".to_owned(),
+        (true, false) => "may listen, but not connect".to_owned(),
         (false, true) => "may connect to others, and not listen".to_owned(),
         (false, false) => "may neither listen nor connect".to_owned(),
     });
     if spec.namespaces.net {
-        lines.push(
-            "in a network of its own with nothing but lo: it reaches nobody, and nobody reaches it"
-                .to_owned(),
-        );
+        lines.push("in its own network namespace with only loopback: no traffic in or out".to_owned());
     }
     lines.extend(spec.firewall.in_words());
     let landlock = &spec.landlock;

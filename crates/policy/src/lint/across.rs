@@ -29,7 +29,7 @@ fn twice(list: &mut Findings<'_>, profile: &Profile<'_>, others: &[Profile<'_>])
         let (mine, its) = (&profile.policy, &other.policy);
         if mine.name == its.name {
             let what = format!("the name `{}` is already taken by {}", mine.name, other.file);
-            list.add(TWICE, profile.raw.name.span(), what, "names exist once on a node");
+            list.add(TWICE, profile.raw.name.span(), what, "service names must be unique");
         }
         if mine.uid == its.uid {
             let span = profile.raw.user.get_ref().uid.span();
@@ -41,7 +41,7 @@ fn twice(list: &mut Findings<'_>, profile: &Profile<'_>, others: &[Profile<'_>])
             if its.filesystem.writable.iter().any(|theirs| meets(theirs, path) || meets(path, theirs)) {
                 let what =
                     format!("`{}` is also writable for `{}` ({})", path.display(), its.name, other.file);
-                list.add(TWICE, text.span(), what, "a data folder belongs to one service");
+                list.add(TWICE, text.span(), what, "give each service its own data directory");
             }
         }
     }
@@ -53,8 +53,8 @@ fn unknown_dependencies(list: &mut Findings<'_>, profile: &Profile<'_>, all: &[P
         let name = dependency.get_ref();
         if !known().any(|known| known == name) {
             let hint = did_you_mean(name, known())
-                .unwrap_or_else(|| "on a node that has no such service this one is refused".to_owned());
-            let what = format!("`after` names `{name}`, which none of these files is");
+                .unwrap_or_else(|| "a node without that service refuses this one".to_owned());
+            let what = format!("`after` names `{name}`, which none of these files defines");
             list.warn("unknown-dependency", dependency.span(), what, hint);
         }
     }

@@ -1,6 +1,6 @@
 //! Capabilities for which nothing in the profile shows a need.
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::lint::{Findings, Profile};
 use crate::names::Capability;
@@ -18,12 +18,12 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let raw = &profile.raw.capabilities.ambient;
     for (capability, text) in profile.policy.capabilities.iter().zip(raw) {
         if let Some(reason) = useless(*capability, profile) {
-            let message = format!("{} is of no use: {reason}", capability.name());
+            let message = format!("{} has no effect: {reason}", capability.name());
             list.warn(
                 "capability-without-need",
                 text.span(),
                 message,
-                "leave it out, or say where it is used",
+                "remove it, or add the rule or port that needs it",
             );
         }
     }
@@ -51,7 +51,7 @@ fn useless(capability: Capability, profile: &Profile<'_>) -> Option<&'static str
         Capability::NetBindService if !any_low_port(profile) => {
             Some("no port below 1024 is named in arguments, environment, probes or [landlock] tcp_bind")
         }
-        Capability::NetBroadcast => Some("Linux asks for it nowhere"),
+        Capability::NetBroadcast => Some("Linux never checks it"),
         Capability::NetRaw => {
             let raw = FAMILIES.iter().any(|family| {
                 *family == 17 && with(Sysno::socket, &[(0, INT, 17)])

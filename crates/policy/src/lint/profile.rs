@@ -10,11 +10,11 @@ use crate::spec::{Probe, Readiness};
 const SECRETS: [(&str, &str); 8] = [
     ("/etc/shadow", "password hashes"),
     ("/etc/gshadow", "password hashes"),
-    ("/etc/ssh", "the machine's keys"),
+    ("/etc/ssh", "SSH host keys"),
     ("/etc/ssl/private", "private keys"),
     ("/etc/wireguard", "private keys"),
     ("/root", "the administrator's files"),
-    ("/home", "people's files"),
+    ("/home", "users' files"),
     ("/opt/orama/.orama/agent", "the agent's keys"),
 ];
 /// Programs that do what they are told; a version may follow the name.
@@ -38,20 +38,20 @@ fn program(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
     let name = policy.binary.file_name().unwrap_or_default().to_string_lossy();
     if INTERPRETERS.contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.')) {
-        let what = format!("`{name}` runs whatever it is given: an intruder needs no program of their own");
-        list.warn("interpreter", raw.binary.span(), what, "name the program itself; no node has a shell");
+        let what = format!("`{name}` is an interpreter: an attacker can use it to run arbitrary code");
+        list.warn(
+            "interpreter",
+            raw.binary.span(),
+            what,
+            "set `binary` to the service's own executable; nodes have no shell",
+        );
     }
     if let Some(gid) = &raw.user.get_ref().gid
         && policy.gid != policy.uid
         && policy.gid < FIRST_FREE_GROUP
     {
-        let what = format!("group {} is the system's: the service may read what belongs to it", policy.gid);
-        list.warn(
-            "system-group",
-            gid.span(),
-            what,
-            "leave `gid` out, and the service has a group of its own",
-        );
+        let what = format!("group {} is a system group: the service can read that group's files", policy.gid);
+        list.warn("system-group", gid.span(), what, "remove `gid` to give the service its own group");
     }
 }
 
@@ -63,7 +63,7 @@ fn unlimited(list: &mut Findings<'_>, profile: &Profile<'_>) {
         (Some(_), None) => ("processes", "pids"),
         (None, None) => ("memory and processes", "memory_bytes and pids"),
     };
-    let message = format!("nothing limits its {what}: it can take all that the machine has");
+    let message = format!("no limit on {what}: the service can exhaust the node");
     list.warn("unlimited", profile.raw.name.span(), message, format!("[cgroup] {fields}"));
 }
 
@@ -74,8 +74,8 @@ fn secrets(list: &mut Findings<'_>, profile: &Profile<'_>) {
     for (path, text) in filesystem.readable.iter().zip(&raw.readable).chain(libraries).chain(writable) {
         let inside = |secret: &str| path.starts_with(secret) || Path::new(secret).starts_with(path);
         if let Some((place, what)) = SECRETS.iter().find(|(secret, _)| inside(secret)) {
-            let message = format!("`{}` shows the service {what} ({place})", path.display());
-            let hint = "list only its own files; a key that it needs lies better in a folder of its own";
+            let message = format!("`{}` exposes {what} ({place}) to the service", path.display());
+            let hint = "list only the service's own files, and keep its keys in a separate directory";
             list.warn("secrets", text.span(), message, hint);
         }
     }
@@ -85,8 +85,8 @@ fn paths(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (filesystem, raw) = (&profile.policy.filesystem, &profile.raw.filesystem);
     for (path, text) in filesystem.writable.iter().zip(&raw.writable) {
         if let Some(outer) = filesystem.readable.iter().find(|outer| path.starts_with(outer)) {
-            let what = format!("writable `{}` lies inside read-only `{}`", path.display(), outer.display());
-            list.warn("writable-in-readable", text.span(), what, "list what is only read one by one");
+            let what = format!("writable `{}` is inside read-only `{}`", path.display(), outer.display());
+            list.warn("writable-in-readable", text.span(), what, "list the read-only paths individually");
         }
     }
     for (index, (path, text)) in filesystem.readable.iter().zip(&raw.readable).enumerate() {
@@ -94,8 +94,8 @@ fn paths(list: &mut Findings<'_>, profile: &Profile<'_>) {
             *other != index && path.starts_with(outer) && (path != *outer || *other < index)
         });
         if let Some((_, outer)) = outer {
-            let what = format!("`{}` is already shown by `{}`", path.display(), outer.display());
-            list.warn("shown-twice", text.span(), what, "leave it out");
+            let what = format!("`{}` is already covered by `{}`", path.display(), outer.display());
+            list.warn("shown-twice", text.span(), what, "remove it");
         }
     }
 }
@@ -120,18 +120,18 @@ fn probes(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let alive = alive.map(|(liveness, table)| (&liveness.probe, table.span(), "liveness"));
     for (probe, span, what) in ready.into_iter().chain(alive) {
         if policy.namespaces.net {
-            let message = format!("the {what} probe cannot reach a service with a network of its own");
+            let message = format!("the {what} probe cannot reach a service in its own network namespace");
             list.warn(
                 "unreachable-probe",
                 span.clone(),
                 message,
-                "leave out `net = true`, or use `notify = true`",
+                "remove `net = true`, or use `notify = true`",
             );
         }
         if let (Some(ports), Some(port)) = (&policy.landlock.tcp_bind, port(probe))
             && !ports.contains(&port)
         {
-            let message = format!("the {what} probe asks port {port}, which [landlock] does not let it bind");
+            let message = format!("the {what} probe uses port {port}, which [landlock] does not let it bind");
             list.warn("unreachable-probe", span, message, format!("add {port} to `tcp_bind`"));
         }
     }
@@ -151,16 +151,16 @@ fn mode(list: &mut Findings<'_>, profile: &Profile<'_>) {
         list.warn(
             "audit",
             raw.mode.span(),
-            "mode audit protects nothing: calls outside the rules are recorded and run",
-            "mode = \"enforce\" once no refusals are recorded any more",
+            "audit mode blocks nothing: system calls outside the rules are recorded and allowed",
+            "mode = \"enforce\" once no more refusals are recorded",
         );
     }
     if let (Action::Errno(_), Some(action)) = (seccomp.default_action, &raw.default_action) {
         list.add(
             (Severity::Note, "errno"),
             action.span(),
-            "a refused call fails and the service goes on: what it does then is up to it",
-            "default_action = \"kill\" ends whoever makes a call that the service never makes",
+            "a refused system call returns an error and the service keeps running",
+            "default_action = \"kill\" stops a compromised service at its first refused call",
         );
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
             list.warn(
                 "unexplained",
                 span,
-                "nobody has said yet why the service needs this",
-                "say it in `why`",
+                "this rule has no explanation yet",
+                "explain in `why` what the service needs it for",
             );
         }
     }
@@ -66,7 +66,7 @@ fn unused_sets(list: &mut Findings<'_>, profile: &Profile<'_>) {
         });
         if !adds {
             let message = format!("set `{}` adds nothing to the other sets", name.get_ref());
-            list.warn("unused-set", name.span(), message, "leave it out");
+            list.warn("unused-set", name.span(), message, "remove it");
         }
     }
 }
@@ -112,7 +112,7 @@ fn shadowed(list: &mut Findings<'_>, rules: &[Rule], own: &Range<usize>, entry: 
         return;
     }
     for (call, span, origin) in idle {
-        list.warn("shadowed-rule", span, format!("{origin} allows `{call}` already"), "leave it out");
+        list.warn("shadowed-rule", span, format!("{origin} allows `{call}` already"), "remove it");
     }
 }
 
@@ -120,13 +120,14 @@ fn opened(list: &mut Findings<'_>, rule: &Rule, entry: &Spanned<raw::Allow>) {
     for (call, name) in rule.syscalls.iter().zip(&entry.get_ref().syscalls) {
         if let Some(danger) = danger(*call) {
             let hint =
-                "most programs live without it: try [[seccomp.deny]] with errno = \"ENOSYS\" or \"EPERM\"";
+                "most programs work without it: try [[seccomp.deny]] with errno = \"ENOSYS\" or \"EPERM\"";
             list.warn("dangerous-call", name.span(), format!("`{call}` {danger}"), hint);
         }
         if matches!(*call, Sysno::execve | Sysno::execveat) {
-            let message =
-                format!("`{call}` starts its binary again and, through the loader, whatever it can read");
-            let hint = "a service whose work needs no other program is better off without";
+            let message = format!(
+                "`{call}` lets the service re-execute its binary and, through the loader, run any file it can read"
+            );
+            let hint = "remove it unless the service must start programs";
             list.warn("starts-programs", name.span(), message, hint);
         }
         let faces = MANY_FACES.iter().find(|(many, _)| many == call);
@@ -150,7 +151,7 @@ fn denials(list: &mut Findings<'_>, profile: &Profile<'_>) {
             let earlier = seccomp.deny[..at].iter().find(|other| other.syscalls.contains(call));
             if let Some(earlier) = earlier {
                 let message = format!("`{call}` is already denied in line {}", earlier.origin.line);
-                list.warn("shadowed-rule", name.span(), message, "leave it out");
+                list.warn("shadowed-rule", name.span(), message, "remove it");
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Whether the service alone could use up the machine's local ports: then nobody connects any more, the agent included.
 
-use syscalls::Sysno;
+use syscalls::x86_64::Sysno;
 
 use crate::lint::{Findings, Profile};
 use crate::rules::{Comparison, Condition};
@@ -11,9 +11,7 @@ use crate::{CLOSED_SOCKETS, LOCAL_PORTS, MAPPED_SOCKETS, ORPHANED_SOCKETS};
 
 pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
-    // AF_INET and AF_INET6 of linux/socket.h.
-    let internet = [2, 10].map(|family| allows(profile, Sysno::socket, 0, u64::from(u32::MAX), family));
-    if policy.namespaces.net || !internet.contains(&true) {
+    if !uses_ip(profile) {
         return;
     }
     let files = policy.limits.iter().find_map(|limit| match limit {
@@ -31,12 +29,19 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let limits = [&raw.rlimits.nofile, &raw.cgroup.pids];
     let span = limits.into_iter().flatten().next().map_or_else(|| raw.name.span(), |limit| limit.span());
     let message = match tables {
-        1 => format!("it can take all {LOCAL_PORTS} local ports of the machine"),
-        _ => format!("its processes together can take all {LOCAL_PORTS} local ports of the machine"),
+        1 => format!("it can exhaust the node's {LOCAL_PORTS} local ports"),
+        _ => format!("its processes together can exhaust the node's {LOCAL_PORTS} local ports"),
     };
     let hint = "keep `nofile` of [rlimits] times `pids` of [cgroup] below that, or set `net = true` in [namespaces] \
                 if it needs no network";
     list.warn("all-ports", span, message, hint);
+}
+
+/// Whether the service can open IP sockets in the node's network namespace.
+pub(super) fn uses_ip(profile: &Profile<'_>) -> bool {
+    // AF_INET and AF_INET6 of linux/socket.h.
+    let opens = |family| allows(profile, Sysno::socket, 0, u64::from(u32::MAX), family);
+    !profile.policy.namespaces.net && [2, 10].into_iter().any(opens)
 }
 
 /// The limit of open files is one of a table, and each process has its own; threads can get one.
@@ -51,7 +56,7 @@ fn has_many_tables(profile: &Profile<'_>) -> bool {
 }
 
 /// With these bits of one argument, whatever the others are.
-fn allows(profile: &Profile<'_>, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
+pub(super) fn allows(profile: &Profile<'_>, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
     let condition = Condition { index, wide: false, comparison: Comparison::MaskedEq(mask), value };
     Space::of(&[condition]).is_none_or(|space| may(&profile.policy.seccomp, call, &space))
 }

@@ -43,12 +43,12 @@ fn mode(spec: &Spec) -> Check {
         Consequence::Killed => (0, "a call outside the rules ends the process", ""),
         Consequence::Errno(_) => (
             2,
-            "a call outside the rules fails, and an intruder may go on trying",
+            "a call outside the rules fails, and an attacker can keep trying",
             "default_action = \"kill\"",
         ),
         Consequence::Runs => (10, "a call outside the rules runs", "mode = \"enforce\""),
     };
-    check(("seccomp-mode", "What a refused call meets", 20), openness, state, remedy)
+    check(("seccomp-mode", "Action on a refused call", 20), openness, state, remedy)
 }
 
 fn may_any(spec: &Spec, call: Sysno) -> bool {

@@ -55,6 +55,18 @@ fn a_bad_file_takes_only_itself_down() {
     );
 }
 
+/// A node must load whatever `policy check` has accepted.
+#[test]
+fn files_saved_on_windows_load() {
+    let windows = |name, uid| format!("\u{feff}{}", policy(name, uid, "").replace('\n', "\r\n"));
+    let utf16: Vec<u8> = windows("b", 2).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    check(
+        &[("a.toml", windows("a", 1).as_bytes()), ("b.toml", &utf16), ("c.toml", b"# x\n\0")],
+        &["a", "b"],
+        &[("c", "c.toml:2:1: not UTF-8 at byte 4")],
+    );
+}
+
 #[test]
 fn names_and_uids_are_used_once() {
     check(

@@ -9,3 +9,4 @@ mod meaning;
 mod previous;
 mod schema;
 mod shipped;
+mod upgrade;

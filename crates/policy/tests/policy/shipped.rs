@@ -78,3 +78,10 @@ fn everybody_is_enforced_limited_and_far_from_the_kernel() {
         }
     }
 }
+
+/// An Arm machine has other numbers, and no `open` at all.
+#[test]
+fn system_calls_have_the_numbers_of_a_node_on_every_host() {
+    let number = |name: &str| name.parse::<orama_policy::Sysno>().map(|call| call.id());
+    assert_eq!(["read", "open", "execve", "arch_prctl"].map(number), [Ok(0), Ok(2), Ok(59), Ok(158)]);
+}
