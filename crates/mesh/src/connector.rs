@@ -1,5 +1,5 @@
-//! Connections of the HTTP client `ureq` over this machine's own WireGuard. Requests to mesh addresses carry tokens and keys in
-//! the clear: when the interface goes away they must fail, and not leave by the default route.
+//! Connects the HTTP client `ureq` through this machine's WireGuard interface. Requests to mesh addresses carry tokens
+//! and keys in plain text, so when the interface goes away they must fail instead of taking the default route.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
@@ -10,9 +10,9 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
 };
 
-/// A socket knows no timeout of nothing.
+/// A socket rejects a timeout of zero.
 const SHORTEST: Duration = Duration::from_millis(1);
-/// What one wait may take when the client names no limit; it always does.
+/// Upper bound for one wait, in case the client sets none.
 const LONGEST: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -44,11 +44,23 @@ impl Connector for MeshConnector {
 fn open(own: Ipv4Addr, address: SocketAddrV4, limit: Duration) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     if let Some(interface) = crate::interface_to(own, *address.ip())? {
-        socket.bind_device(Some(interface.as_bytes()))?;
+        bind_to(&socket, &interface)?;
     }
     socket.connect_timeout(&SocketAddr::from(address).into(), limit)?;
     socket.set_tcp_nodelay(true)?;
     Ok(socket.into())
+}
+
+#[cfg(target_os = "linux")]
+fn bind_to(socket: &Socket, interface: &str) -> io::Result<()> {
+    socket.bind_device(Some(interface.as_bytes()))
+}
+
+/// macOS has `IP_BOUND_IF` instead of `SO_BINDTODEVICE`. Index 0 would remove the binding.
+#[cfg(not(target_os = "linux"))]
+fn bind_to(socket: &Socket, interface: &str) -> io::Result<()> {
+    let index = std::num::NonZeroU32::new(nix::net::if_::if_nametoindex(interface)?);
+    socket.bind_device_by_index_v4(Some(index.ok_or(io::ErrorKind::NotFound)?))
 }
 
 #[derive(Debug)]
@@ -76,7 +88,7 @@ impl Transport for Connection {
     }
 
     fn is_open(&mut self) -> bool {
-        // None is used twice: whether a request reached a server that closes the connection just now, nobody could tell.
+        // Never reused: if the server closed it meanwhile, there is no telling whether the request arrived.
         false
     }
 }

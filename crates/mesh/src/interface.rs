@@ -19,11 +19,9 @@ mod error;
 
 pub use error::{DownError, PeerError, ReadError, UpError};
 
-use crate::{MESH_NETWORK, PeerConfig, PrivateKey, PublicKey, WgConfig, link, userspace};
+use crate::{MESH_NETWORK, MTU_BYTES, PeerConfig, PrivateKey, PublicKey, WgConfig, link, userspace};
 use ipnet::Ipv4Net;
 
-/// What fits into an Ethernet frame of 1500 bytes beside WireGuard's 80 bytes over IPv6; wg-quick's default.
-pub const MTU_BYTES: u32 = 1420;
 /// Longest interface name, in bytes (IFNAMSIZ less its final zero).
 const NAME_BYTES_MAX: usize = 15;
 

@@ -79,11 +79,7 @@ impl PrivateKey {
 /// The identity under which a node speaks to vault-guardians: lowercase hex SHA-256 of the base64 text of
 /// its WireGuard private key (PROTOCOL.md §4; existing guardians know nodes by it).
 pub fn identity(key: &PrivateKey) -> String {
-    hex(&Sha256::digest(key.to_base64().as_bytes()))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&Sha256::digest(key.to_base64().as_bytes()))
 }
 
 fn decode(text: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeyError> {

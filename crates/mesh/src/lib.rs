@@ -1,27 +1,37 @@
-//! A WireGuard interface and its peers: keys, wg-quick text, the interface itself, and the control socket
-//! through which an unprivileged gateway changes peers. Owns no policy about who may be a peer and no
-//! address allocation. Everything that touches the kernel blocks: call it from a blocking thread.
+//! A WireGuard interface and its peers: keys, wg-quick text, the interface itself, and the control socket through which
+//! an unprivileged gateway changes peers. It neither decides who may be a peer nor allocates addresses.
+//! The interface and the control socket exist on Linux only. Their calls block, so make them from a blocking thread.
 
 #![deny(unsafe_code)]
 
+#[cfg(target_os = "linux")]
 mod confine;
 #[cfg(feature = "ureq")]
 pub mod connector;
+#[cfg(target_os = "linux")]
 pub mod control;
+#[cfg(target_os = "linux")]
 mod interface;
 mod key;
+#[cfg(target_os = "linux")]
 mod link;
 mod outgoing;
+#[cfg(target_os = "linux")]
 mod userspace;
 pub mod wgquick;
 
+#[cfg(target_os = "linux")]
 pub use confine::{confine, unconfine};
+#[cfg(target_os = "linux")]
 pub use interface::{
-    Backend, DownError, Interface, InterfaceStatus, MTU_BYTES, PeerError, PeerStatus, ReadError, UpError,
+    Backend, DownError, Interface, InterfaceStatus, PeerError, PeerStatus, ReadError, UpError,
 };
 pub use key::{KeyError, PrivateKey, PublicKey, identity};
 pub use outgoing::{away, interface_to, interface_with};
 pub use wgquick::{PeerConfig, WgConfig, WgQuickError};
 
-/// The network in which every mesh address lies.
+/// A 1500-byte Ethernet payload less WireGuard's 80 bytes of overhead over IPv6; wg-quick's default.
+pub const MTU_BYTES: u32 = 1420;
+
+/// The network that contains every mesh address.
 pub const MESH_NETWORK: ipnet::Ipv4Net = ipnet::Ipv4Net::new_assert(std::net::Ipv4Addr::new(10, 0, 0, 0), 24);

@@ -1,4 +1,4 @@
-//! `orama policy check`: what is wrong with profiles and what is odd, shown where it stands.
+//! `orama policy check`: reports errors and lints in profiles, each with its source line.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use orama_policy::{Finding, MAX_FILE_BYTES, Severity, Source, lint};
+use orama_policy::{Finding, MAX_FILE_BYTES, Severity, Source, lint_with_upgrade_advice};
 use serde_json::json;
 
 use super::SetsFrom;
@@ -20,17 +20,20 @@ const SHOWN_LINE: usize = 160;
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  orama policy check policies                 every profile and set of a folder, and against each other
-  orama policy check ledger.toml --strict     warnings fail too: for CI
-  orama policy check --json policies          one object per finding: file, line, column, severity, code
+  orama policy check policies                 check every profile and set in a directory
+  orama policy check ledger.toml --strict     fail on warnings too, for CI
+  orama policy check --json policies          print each finding with its file, line, column, severity, code
 
-Exit codes: 0 no errors (and with --strict no warnings), 1 errors, 2 a file or folder cannot be read.")]
+Also reports where a profile may rely on a default that has since been tightened: [firewall], execve, nofile and
+rqlite's password. Notes never fail the check.
+
+Exit codes: 0 no errors (with --strict, no warnings either), 1 errors, 2 a file or directory cannot be read.")]
 pub struct CheckArgs {
-    /// Profiles, or folders of them (with their `sets` folder). A node holds all of a folder at once, so names,
-    /// uids, paths and dependencies are compared too.
+    /// Profiles, or directories of profiles with their `sets`. Names, uids, paths and dependencies are also checked
+    /// across profiles.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Warnings fail too.
+    /// Fail on warnings too.
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -44,7 +47,7 @@ pub fn execute(args: &CheckArgs, output: &Output) -> Result<ExitCode, Failure> {
             sources.push(source(&file, &args.sets)?);
         }
     }
-    let findings = lint(&sources);
+    let findings = lint_with_upgrade_advice(&sources);
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
     let (errors, warnings) = (count(Severity::Error), count(Severity::Warning));
     let good = errors == 0 && (warnings == 0 || !args.strict);
@@ -63,11 +66,11 @@ pub fn execute(args: &CheckArgs, output: &Output) -> Result<ExitCode, Failure> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::from(Exit::Failed as u8) })
 }
 
-/// A file is itself; a folder is its profiles and then its sets.
+/// Expands a directory to its profiles, followed by its sets.
 fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let unreadable = |path: &Path, error: &dyn std::fmt::Display| {
-        Failure::new(Exit::Usage, format!("{}: {error}", path.display()))
-            .next("give profiles, or folders of profiles")
+        Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display()))
+            .next("pass profile files, or directories that contain them")
     };
     if !fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -78,7 +81,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         files.extend(toml_files(&sets).map_err(|error| unreadable(&sets, &error))?);
     }
     if files.is_empty() {
-        return Err(unreadable(path, &"no *.toml in there"));
+        return Err(unreadable(path, &"it contains no *.toml files"));
     }
     Ok(files)
 }
@@ -97,7 +100,8 @@ fn toml_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 fn source(file: &Path, sets: &SetsFrom) -> Result<Source, Failure> {
     let unreadable = |error: std::io::Error| {
-        Failure::new(Exit::Usage, format!("{}: {error}", file.display())).next("give files that can be read")
+        Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display()))
+            .next("check the path and its permissions")
     };
     let is_file = fs::metadata(file).map_err(unreadable)?.is_file();
     if !is_file {
@@ -116,7 +120,7 @@ fn source(file: &Path, sets: &SetsFrom) -> Result<Source, Failure> {
     })
 }
 
-/// The finding, the line it is about with a mark under it, and what would help.
+/// Renders the finding, its marked source line and the suggested fix.
 fn shown(finding: &Finding, sources: &[Source]) -> String {
     let Finding { file, line, column, message, .. } = finding;
     let mut text = format!(
@@ -128,7 +132,8 @@ fn shown(finding: &Finding, sources: &[Source]) -> String {
     );
     let source = sources.iter().find(|source| source.file == *file);
     let written = source.and_then(|source| {
-        let lines = String::from_utf8_lossy(&source.bytes);
+        let decoded = orama_files::read_secret_from(source.bytes.as_slice(), MAX_FILE_BYTES as u64);
+        let lines = decoded.as_deref().map_or_else(|_| String::from_utf8_lossy(&source.bytes), Into::into);
         lines.lines().nth(*line as usize - 1).map(str::to_owned)
     });
     if let Some(written) = written.filter(|written| !written.trim().is_empty()) {

@@ -14,18 +14,18 @@ use crate::text::wrapped;
 
 #[derive(Args)]
 #[command(after_help = "\
-Meanings are compared, not lines: a set instead of its rules, or rules in another order, are no difference.
+Compares what the profiles allow, not their text: reordering rules or replacing them with a set is not a change.
 
 Examples:
   orama policy diff policies/rqlite.toml rqlite-new.toml
   git worktree add /tmp/old HEAD && orama policy diff /tmp/old/policies/rqlite.toml policies/rqlite.toml
 
-Exit codes: 0 B allows nothing that A does not, 1 it does, 2 one of them is wrong.")]
+Exit codes: 0 B allows nothing that A does not, 1 it does, 2 a profile is invalid.")]
 pub struct DiffArgs {
-    /// The profile as it was.
+    /// The old profile.
     #[arg(value_name = "A")]
     old: PathBuf,
-    /// The profile as it will be.
+    /// The new profile.
     #[arg(value_name = "B")]
     new: PathBuf,
     #[command(flatten)]
@@ -72,12 +72,12 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<ExitCode, Failure> {
     let (a, b) = (args.old.display(), args.new.display());
     human.push_str(&match (more, changes.is_empty()) {
         (true, _) => format!("{b} allows more than {a}"),
-        (false, true) => format!("{b} says the same as {a}"),
+        (false, true) => format!("{b} is equivalent to {a}"),
         (false, false) => format!("{b} allows nothing that {a} does not"),
     });
     if let Some(folder) = folder {
         human.push_str(&format!(
-            "\nBoth were read with the sets in {}. Compare profiles in two whole folders to see what changed in a set.",
+            "\nBoth were read with the sets in {}. Compare profiles in two complete directories to see changes to the sets.",
             folder.display()
         ));
     }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use orama_files::read_text;
 use serde_json::json;
 
-use crate::bounded::read_text;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
@@ -22,15 +22,15 @@ Example:
   systemctl cat redis-server > redis.service
   orama policy draft redis.service --uid 3002 > redis.toml
 
-Exit codes: 0 printed, 2 the unit cannot be read, or starts no program that stays.")]
+Exit codes: 0 success, 2 the unit cannot be read or does not start a long-running service.")]
 pub struct DraftArgs {
-    /// The unit, with its drop-ins: what `systemctl cat` prints, in a file.
+    /// Unit file, including its drop-ins, as `systemctl cat` prints it.
     #[arg(value_name = "UNIT")]
     unit: PathBuf,
-    /// The user that it runs as on a node; no other profile may have it.
+    /// User ID of the service on a node; must be unique among the profiles.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_533))]
     uid: u32,
-    /// Name of the service [default: that of the file].
+    /// Service name [default: the unit's file name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
 }
@@ -38,7 +38,7 @@ pub struct DraftArgs {
 pub fn execute(args: &DraftArgs, output: &Output) -> Result<ExitCode, Failure> {
     let text = read_text(&args.unit, MAX_UNIT_BYTES).map_err(|error| {
         Failure::new(Exit::Usage, format!("cannot read {}: {error}", args.unit.display()))
-            .next("`systemctl cat NAME > FILE` writes a unit into a file")
+            .next("save the unit with `systemctl cat NAME > FILE`")
     })?;
     let name = args.name.clone().unwrap_or_else(|| name_of(&args.unit));
     let profile = unit::profile(&text, &name, args.uid)?;

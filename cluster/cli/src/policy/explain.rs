@@ -18,12 +18,12 @@ Examples:
   orama policy explain policies/rqlite.toml
   orama policy explain policies/rqlite.toml --syscall socket
 
-Exit codes: 0 explained, 2 the profile or the name of the call is wrong.")]
+Exit codes: 0 success, 2 the profile is invalid or the system call is unknown.")]
 pub struct ExplainArgs {
     /// The profile.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only this system call: whether it is allowed, and by which lines.
+    /// Explain only this system call: whether it is allowed, and by which rules.
     #[arg(long, value_name = "NAME")]
     syscall: Option<String>,
     #[command(flatten)]
@@ -101,7 +101,7 @@ fn one_call(call: &CallExplanation, output: &Output) {
         Answer::Never => format!("is in no rule: it {}", call.otherwise),
         Answer::Denied => "is denied in every mode, without being recorded".to_owned(),
         Answer::Absent => {
-            "fails with ENOSYS in every sandbox: its flags lie in memory, where no filter can look, and libraries fall \
+            "fails with ENOSYS in every sandbox: its flags are passed in memory, which seccomp cannot inspect, and libraries fall \
              back to clone"
                 .to_owned()
         }
@@ -113,7 +113,7 @@ fn one_call(call: &CallExplanation, output: &Output) {
         human.push_str(&wrapped(&format!("{when}: {}", rule.why), 4));
     }
     if let Some(danger) = call.danger {
-        human.push_str(&format!("\nIt has no place in a service: it {danger}.\n"));
+        human.push_str(&format!("\nServices should not need it: it {danger}.\n"));
     }
     output.answer(&answer, &human);
 }

@@ -14,19 +14,19 @@ use crate::text::table;
 
 #[derive(Args)]
 #[command(after_help = "\
-0.0 to 1.0 is tight, to 2.5 good, to 5.0 fair, to 7.5 exposed, above open. What counts is what an intruder in the
-service could do; a profile in mode audit protects nothing.
+Up to 1.0 is tight, 2.5 good, 5.0 fair and 7.5 exposed; anything higher is open. The score measures what an attacker
+could do from inside the service. A profile in audit mode blocks no system calls.
 
 Examples:
   orama policy score policies/rqlite.toml
   orama policy score policies/rqlite.toml --max 2.5      for CI: exit code 1 above 2.5
 
-Exit codes: 0 scored, 1 above --max, 2 the profile is wrong.")]
+Exit codes: 0 success, 1 above --max, 2 the profile is invalid.")]
 pub struct ScoreArgs {
     /// The profile.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Fail when the exposure is above this.
+    /// Fail if the exposure is higher than this.
     #[arg(long, value_name = "N", value_parser = tenths)]
     max: Option<u32>,
     #[command(flatten)]

@@ -39,6 +39,9 @@ fn a_known_key_has_its_known_public_half_and_a_bad_one_is_not_repeated() {
     // RFC 7748 §6.1.
     let ran = write("dwdtCnMYpX08FsFyUbJmRd9ML4frwJkqsXf7pR25LCo=\n");
     assert_eq!(ran.out, "hSDwCYkwp1R0i33ctD73Wg2/Og0mOBr066SpjqqbTmo=\n");
+    let key = crate::policy::utf16("dwdtCnMYpX08FsFyUbJmRd9ML4frwJkqsXf7pR25LCo=\n");
+    std::fs::write(orama.folder.path().join("wg.key"), key).unwrap();
+    assert_eq!(orama.run(&["mesh", "key", "--key-file", "wg.key"], "").out, ran.out);
     for text in ["", "dwdtCnMYpX08FsFyUbJmRd9ML4frwJkqsXf7pR25", &"A".repeat(200)] {
         let ran = write(text);
         assert_eq!(ran.code, 2, "{text:?}: {ran:?}");
@@ -46,6 +49,7 @@ fn a_known_key_has_its_known_public_half_and_a_bad_one_is_not_repeated() {
     }
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn settings_of_serve_are_checked_before_anything_is_made() {
     let orama = Orama::new();

@@ -1,4 +1,4 @@
-//! `orama policy`: exit codes and JSON, and docs/reference/profiles.md, whose profiles and outputs are the real ones.
+//! `orama policy`: exit codes and JSON, and docs/operate/profiles.md, whose profiles and outputs are the real ones.
 
 use std::path::PathBuf;
 
@@ -11,6 +11,65 @@ const GOOD: &str = "version = 1\nname = \"probe\"\nbinary = \"/opt/probe\"\nuser
 
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
+/// As PowerShell's `>` saves text: UTF-16 with a byte order mark and CRLF.
+pub fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn profiles_sets_and_units_mean_the_same_in_every_encoding() {
+    let set = "version = 1\nname = \"own\"\n[[allow]]\nsyscalls = [\"read\"]\nwhy = \"für\"\n";
+    let profile = GOOD.replace("base", "own");
+    let outputs = |encode: fn(&str) -> Vec<u8>| {
+        let place = Orama::new();
+        for (name, text) in
+            [("p/probe.toml", profile.as_str()), ("p/sets/own.toml", set), ("a.service", UNITS[0].1)]
+        {
+            std::fs::write(place.file(name, ""), encode(text)).unwrap();
+        }
+        ["check p", "explain p/probe.toml", "draft a.service --uid 3002"].map(|command| {
+            let ran = place.run(&["policy"].into_iter().chain(command.split(' ')).collect::<Vec<_>>(), "");
+            assert_eq!(ran.code, 0, "{ran:?}");
+            ran.out
+        })
+    };
+    let plain = outputs(|text| text.into());
+    assert_eq!(outputs(utf16), plain);
+    assert_eq!(outputs(|text| format!("\u{feff}{text}").into()), plain);
+}
+
+#[test]
+fn check_warns_of_tightened_defaults_until_the_profile_decides() {
+    let place = Orama::new();
+    let old =
+        GOOD.replace("\"base\"", "\"base\", \"network\"") + "[cgroup]\npids = 9\nmemory_bytes = 1048576\n";
+    place.file("old.toml", &old);
+    let ran = place.run(&["policy", "check", "old.toml"], "");
+    assert!(ran.code == 0 && ran.out.ends_with("no errors, 2 warnings\n"), "{ran:?}");
+    for fix in ["add [firewall] with", "set `nofile` in [rlimits]", "syscalls = [\"execve\"]"] {
+        assert!(ran.out.contains(fix), "{fix}: {ran:?}");
+    }
+    assert_eq!(place.run(&["policy", "check", "--strict", "old.toml"], "").code, 1);
+    place.file("new.toml", &(old + "[firewall]\n"));
+    let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policies");
+    for path in ["new.toml", shipped] {
+        let ran = place.run(&["policy", "check", "--strict", path], "");
+        assert_eq!(ran.code, 0, "{ran:?}");
+    }
+}
+
+#[test]
+fn the_suggested_check_reads_the_same_file_with_the_same_sets() {
+    let place = Orama::new();
+    place.file("-my probe.toml", GOOD);
+    place.file("own/none.txt", "");
+    let ran = place.run(&["policy", "explain", "--sets", "own", "--", "-my probe.toml"], "");
+    assert!(
+        ran.code == 2 && ran.err.contains("`orama policy check './-my probe.toml' --sets own`"),
+        "{ran:?}"
+    );
 }
 
 #[test]
@@ -196,7 +255,7 @@ fn a_unit_that_gives_no_profile_is_a_usage_error() {
     let place = Orama::new();
     let unit = place.file("once.service", "[Service]\nType=oneshot\nExecStart=/bin/true\n");
     let large = place.file("large.service", &"#".repeat(20_000));
-    for (file, said) in [(unit, "Type=oneshot"), (large, "longer than"), ("/nowhere".into(), "No such file")]
+    for (file, said) in [(unit, "Type=oneshot"), (large, "larger than"), ("/nowhere".into(), "No such file")]
     {
         let ran = place.run(&["policy", "draft", &file.display().to_string(), "--uid", "3002"], "");
         assert_eq!((ran.code, ran.out.as_str(), ran.err.contains(said)), (2, "", true), "{}", ran.err);
@@ -207,8 +266,8 @@ fn a_unit_that_gives_no_profile_is_a_usage_error() {
 /// without root: run, learn and test stand in other blocks.
 #[test]
 fn the_document_shows_what_the_tools_print() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/profiles.md");
-    let document = std::fs::read_to_string(&path).expect("docs/reference/profiles.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/profiles.md");
+    let document = std::fs::read_to_string(&path).expect("docs/operate/profiles.md");
     let place = Orama::new();
     let (mut commands, mut profiles) = (0, 0);
     let mut rest = document.as_str();
@@ -233,7 +292,7 @@ fn the_document_shows_what_the_tools_print() {
             shown.push_str(&format!("$ orama {line}\n{}{}", ran.out, ran.err));
             commands += 1;
         }
-        assert_eq!(block.trim_end(), shown.trim_end(), "docs/reference/profiles.md shows something else");
+        assert_eq!(block.trim_end(), shown.trim_end(), "docs/operate/profiles.md shows something else");
     }
     assert!(commands >= 6 && profiles >= 4, "{commands} commands and {profiles} profiles found");
 }

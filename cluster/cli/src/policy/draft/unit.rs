@@ -28,7 +28,7 @@ pub fn profile(unit: &str, name: &str, uid: u32) -> Result<String, Failure> {
     let kind = draft.take("Type").pop().unwrap_or_default();
     let (program, arguments) = match draft.take("ExecStart").as_slice() {
         _ if kind == "oneshot" => {
-            return Err(refused("a unit with Type=oneshot does its work and ends")
+            return Err(refused("a unit with Type=oneshot is not a long-running service")
                 .next("profiles are for programs that keep running"));
         }
         [line] => command(line).ok_or_else(|| refused("a quote in ExecStart is left open"))?,
@@ -42,7 +42,7 @@ pub fn profile(unit: &str, name: &str, uid: u32) -> Result<String, Failure> {
     draft.put("user", "uid", uid);
     draft.put("seccomp", "mode", "audit");
     draft.check().map_err(|reason| {
-        refused(&reason).next("--name names the service; ExecStart must name the program with its whole path")
+        refused(&reason).next("set the service name with --name; ExecStart needs an absolute path")
     })?;
     draft.data(name);
     draft.environment();
@@ -67,7 +67,7 @@ pub fn profile(unit: &str, name: &str, uid: u32) -> Result<String, Failure> {
     draft.lines.push(("seccomp", String::new(), left));
     draft.check().map_err(|reason| {
         Failure::new(Exit::Failed, format!("cannot draft a profile: {reason}"))
-            .next("this is a fault of `orama`: please report it with the unit")
+            .next("this is a bug in the CLI; please report it and attach the unit")
     })?;
     Ok(draft.text())
 }

@@ -27,12 +27,12 @@ use crate::output::Output;
 use crate::text;
 
 const EXAMPLES: &str = "\
-The patch goes to stdout: append it to the profile, and say why in each `why`. Exit code 1 when --baseline kept
-something out.
+Prints the missing rules to stdout. Append them to the profile and fill in each `why`. Exits 1 if --baseline excluded
+a system call.
 
-A recording only knows what happened. A service that stays until it is stopped is therefore run twice more: killed
-hard as by a power cut, and started again with what that left behind. Use it meanwhile, let it fail to start, and put
-the recordings together.
+A recording covers only what happened. A long-running service is therefore run twice more: once to kill it, as a power
+outage would, and once to recover from that. Exercise the service while it runs, record a failed start too, and merge
+the recordings.
 
 Examples:
   orama policy learn my.toml --runs 3 -- /usr/bin/my-daemon --port 8080
@@ -46,28 +46,28 @@ pub struct LearnArgs {
     /// The profile.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Another program than the profile's, with its arguments.
+    /// Run this program and its arguments instead of the profile's.
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
-    /// How often it is run [default: once; not at all with --recording or --from-node and without CMD].
+    /// Number of runs [default: 1, or 0 with --recording or --from-node and no CMD].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
     runs: Option<u32>,
-    /// Stop each run after so many seconds [default: when it ends, or at Ctrl-C].
+    /// Stop each run after this many seconds [default: when it exits, or on Ctrl-C].
     #[arg(long = "for", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: Option<u64>,
-    /// Do not kill the service hard and start it again after the runs.
+    /// Skip the two extra runs that kill and restart the service.
     #[arg(long)]
     no_crash: bool,
-    /// Add what an earlier run has saved; may be repeated.
+    /// Merge a recording from an earlier --save. Repeatable.
     #[arg(long, value_name = "FILE")]
     recording: Vec<PathBuf>,
-    /// Save everything that was seen, for a later --recording.
+    /// Save the recording, for use with --recording.
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// A profile that must not be exceeded: what it does not allow is listed and left out.
+    /// Upper bound: system calls that this profile does not allow are listed but not added.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
-    /// Add what a node has refused this service; needs a gateway, as `orama node refusals`.
+    /// Merge the system calls that this node refused the service. Needs access to the cluster.
     #[arg(long, value_name = "ID", value_parser = crate::node::node_id)]
     from_node: Option<String>,
     #[command(flatten)]
@@ -98,7 +98,10 @@ pub fn execute(args: &LearnArgs, connection: &Connection, output: &Output) -> Re
         recording.save(&policy.name, file)?;
     }
     if recording.dropped > 0 {
-        output.progress(&format!("orama: {} calls of too many kinds were not recorded", recording.dropped));
+        output.progress(&format!(
+            "orama: {} system calls were not recorded: too many distinct kinds",
+            recording.dropped
+        ));
     }
     Ok(report(&policy, baseline.as_ref(), &recording, seen.as_ref(), output))
 }

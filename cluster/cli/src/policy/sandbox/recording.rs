@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use orama_policy::{Call, Observed, Shape};
 use serde::{Deserialize, Serialize};
 
-use crate::bounded;
 use crate::failure::{Exit, Failure};
 
 /// Kinds of calls kept; a service has some hundred.
@@ -78,12 +77,12 @@ impl Recording {
         let calls = self.observed().map(entry).collect();
         let file = File { version: VERSION, service: service.to_owned(), calls };
         let text = serde_json::to_string_pretty(&file).map_err(|error| failed(path, &error))?;
-        std::fs::write(path, text + "\n").map_err(|error| failed(path, &error))
+        orama_files::replace(path, (text + "\n").as_bytes(), 0o666).map_err(|error| failed(path, &error))
     }
 
     /// Adds what a file holds. It must be of this service: another's calls would widen the profile.
     pub fn load(&mut self, service: &str, path: &Path) -> Result<(), Failure> {
-        let text = bounded::read_text(path, MAX_FILE_BYTES).map_err(|error| failed(path, &error))?;
+        let text = orama_files::read_text(path, MAX_FILE_BYTES).map_err(|error| failed(path, &error))?;
         let file: File = serde_json::from_str(&text).map_err(|error| failed(path, &error))?;
         if file.version != VERSION {
             return Err(failed(path, &format!("version {}; this program reads {VERSION}", file.version)));

@@ -36,10 +36,9 @@ fn mount() -> Result<PathBuf, Failure> {
         (fields.next()? == "cgroup2").then(|| PathBuf::from(place))
     });
     mount.ok_or_else(|| {
-        Failure::new(Exit::Failed, "no cgroup v2 hierarchy is mounted: nothing could be killed as a whole")
-            .next(
-                "mount one: mkdir -p /sys/fs/cgroup/unified && mount -t cgroup2 none /sys/fs/cgroup/unified",
-            )
+        Failure::new(Exit::Failed, "cannot create a cgroup: no cgroup v2 hierarchy is mounted").next(
+            "mount one: mkdir -p /sys/fs/cgroup/unified && mount -t cgroup2 none /sys/fs/cgroup/unified",
+        )
     })
 }
 

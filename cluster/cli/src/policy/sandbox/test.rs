@@ -23,8 +23,8 @@ use crate::text;
 const SHOWN: usize = 20;
 
 const EXAMPLES: &str = "\
-Needs no root, and executes none of the calls: what the filter allows is skipped.
-Exit code 1 when the kernel did anything but what the profile says.
+Does not need root. No system call is executed: those that the filter allows are skipped.
+Exits 1 if the kernel's behaviour differs from the profile.
 
 Example:
   orama policy test policies/rqlite.toml";
@@ -55,8 +55,8 @@ pub fn execute(args: &TestArgs, output: &Output) -> Result<ExitCode, Failure> {
     let cases = cases::of(&policy);
     let attempts: Vec<Attempt> = cases.iter().map(|case| case.attempt).collect();
     let did = attempt(&filter, &attempts).map_err(|error| {
-        Failure::new(Exit::Failed, format!("cannot try calls against the filter: {error}"))
-            .next("it needs ptrace, and seccomp with listeners (Linux 5.19 or later)")
+        Failure::new(Exit::Failed, format!("cannot test the filter: {error}"))
+            .next("run it where ptrace and seccomp notifications are available (Linux 5.19 or later)")
     })?;
     let wrong: Vec<(&Case, Did)> =
         cases.iter().zip(did.iter().copied()).filter(|(case, did)| case.expected != *did).collect();
@@ -127,10 +127,8 @@ fn report(
             std::iter::once((*class).to_owned()).chain(numbers.map(count)).collect()
         })
         .collect();
-    let mut told = text::table(
-        &["TRIED CALLS", "ALLOWED", "ERRNO", "REFUSED", "KILLED", "NOT AS THE PROFILE SAYS"],
-        &rows,
-    );
+    let mut told =
+        text::table(&["TRIED CALLS", "ALLOWED", "ERRNO", "REFUSED", "KILLED", "MISMATCHES"], &rows);
     told.push_str(&format!(
         "\n{}: {} calls tried against a filter of {} instructions; what is refused is {}.\n",
         policy.name,
@@ -145,7 +143,7 @@ fn report(
     match wrong {
         [] => told.push_str("The kernel does what the profile says.\n"),
         wrong => {
-            told.push_str(&format!("{} calls met something else than the profile says:\n", wrong.len()));
+            told.push_str(&format!("{} calls do not match the profile:\n", wrong.len()));
             for (case, did) in wrong.iter().take(SHOWN) {
                 let (expected, did) = (words(case.expected, policy), words(*did, policy));
                 told.push_str(&format!("  {}: {did}; the profile says: {expected}\n", case.words()));

@@ -18,18 +18,18 @@ use super::refusals::{self, Ledger, Shared};
 use super::session::{End, Session, Setup, find_program, need_root};
 use super::user;
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{Output, stderr_line};
 use crate::text;
 
 const EXAMPLES: &str = "\
-Exit code: the service's own; 128 + signal when one ended it; 1 when it could not be started, 2 when FILE is wrong.
+Exit code: the service's own, 128 + N if signal N killed it, 1 if it could not start, 2 if FILE is invalid.
 
 Examples:
   orama policy run policies/rqlite.toml --set wg_ip=127.0.0.1
   orama policy run my.toml --audit -- /usr/bin/my-daemon --port 8080
   orama policy run my.toml --trace --data /tmp/scratch 2> calls.txt
 
-Ctrl-C asks the service to stop as its profile says; a second one kills it. Nothing of it outlives this command.";
+Ctrl-C sends the profile's stop signal; a second Ctrl-C kills the service. No process outlives this command.";
 
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
@@ -37,13 +37,13 @@ pub struct RunArgs {
     /// The profile.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Another program than the profile's, with its arguments.
+    /// Run this program and its arguments instead of the profile's.
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
-    /// Report refused calls and let them run, whatever the profile's mode is.
+    /// Report system calls outside the profile but allow them, regardless of the profile's mode.
     #[arg(long)]
     audit: bool,
-    /// Print every call with its arguments as it happens; slow.
+    /// Print every system call and its arguments (slow).
     #[arg(long)]
     trace: bool,
     #[command(flatten)]
@@ -55,13 +55,13 @@ pub struct RunArgs {
 /// What a node would know and have, on this machine.
 #[derive(Args)]
 pub struct Place {
-    /// A variable of the profile: wg_ip or node_id [default: wg_ip=127.0.0.1, node_id=local].
+    /// Set a profile variable: wg_ip or node_id [default: wg_ip=127.0.0.1, node_id=local].
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
-    /// Keep the writable paths below this folder instead of in their places.
+    /// Store the writable paths under this directory instead of at their real locations.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Run even where memory, processes and CPU cannot be limited as the profile says.
+    /// Run even if the profile's memory, process and CPU limits cannot be applied.
     #[arg(long)]
     pub without_limits: bool,
 }
@@ -71,7 +71,8 @@ impl Place {
     pub fn data(&self) -> Result<Option<PathBuf>, Failure> {
         let Some(folder) = &self.data else { return Ok(None) };
         let found = fs::create_dir_all(folder).and_then(|()| fs::canonicalize(folder));
-        let failed = |error| Failure::new(Exit::Usage, format!("--data {}: {error}", folder.display()));
+        let failed =
+            |error| Failure::new(Exit::Usage, format!("cannot use --data {}: {error}", folder.display()));
         found.map(Some).map_err(failed)
     }
 
@@ -79,16 +80,16 @@ impl Place {
         let mut variables =
             Variables { node_id: "local".to_owned(), wg_ip: [127, 0, 0, 1].into(), joins: None };
         for pair in &self.set {
-            let wrong = |what: String| Failure::new(Exit::Usage, format!("--set {pair}: {what}"));
+            let wrong = |what: String| Failure::new(Exit::Usage, format!("cannot use --set {pair}: {what}"));
             match pair.split_once('=') {
                 Some(("wg_ip", value)) => {
                     variables.wg_ip = value.parse().map_err(|_| wrong("not an IP address".to_owned()))?;
                 }
                 Some(("node_id", value)) => variables.node_id = value.to_owned(),
                 Some((name, _)) => {
-                    return Err(wrong(format!("no variable `{name}`; there are wg_ip and node_id")));
+                    return Err(wrong(format!("unknown variable `{name}`; use wg_ip or node_id")));
                 }
-                None => return Err(wrong("give NAME=VALUE".to_owned())),
+                None => return Err(wrong("expected NAME=VALUE".to_owned())),
             }
         }
         Ok(variables)
@@ -137,9 +138,7 @@ pub fn execute(args: &RunArgs, output: &Output) -> Result<ExitCode, Failure> {
 fn sink(policy: Arc<Policy>, ledger: Shared, trace: bool, json: bool) -> impl Fn(Seen) + Send + 'static {
     let missed = move |ledger: &Shared, pid, call: &Call| {
         let found = refusals::locked(ledger).outside.look(pid, call);
-        found
-            .iter()
-            .for_each(|missed| eprintln!("{}", if json { missed.as_json() } else { missed.in_words() }));
+        found.iter().for_each(|missed| stderr_line(&if json { missed.as_json() } else { missed.in_words() }));
     };
     move |seen| match seen {
         Seen::Refused(refusal) => {
@@ -148,9 +147,9 @@ fn sink(policy: Arc<Policy>, ledger: Shared, trace: bool, json: bool) -> impl Fn
                 return;
             }
             if json {
-                eprintln!("{}", refusals::as_json(&policy, &refusal));
+                stderr_line(&refusals::as_json(&policy, &refusal).to_string());
             } else {
-                eprintln!("{}", refusals::in_words(&policy, &refusal));
+                stderr_line(&refusals::in_words(&policy, &refusal));
             }
         }
         Seen::Allowed { pid, call, .. } => {
@@ -166,13 +165,11 @@ fn sink(policy: Arc<Policy>, ledger: Shared, trace: bool, json: bool) -> impl Fn
 fn traced(json: bool, pid: u32, call: &str, errno: Option<u32>) {
     let errno = errno.map(|number| format!("{:?}", nix::errno::Errno::from_raw(number as i32)));
     if json {
-        eprintln!("{}", json!({ "call": call, "pid": pid, "errno": errno }));
+        stderr_line(&json!({ "call": call, "pid": pid, "errno": errno }).to_string());
     } else {
         let call = text::printable(call, 600);
-        eprintln!(
-            "{pid} {call}{}",
-            errno.map(|name| format!(" = {name}, by the profile")).unwrap_or_default()
-        );
+        let denied = errno.map(|name| format!(" = {name}, by the profile")).unwrap_or_default();
+        stderr_line(&format!("{pid} {call}{denied}"));
     }
 }
 
@@ -192,9 +189,8 @@ fn summary(policy: &Policy, end: &End, ledger: &Shared, output: &Output) {
     let ledger = refusals::locked(ledger);
     let kinds = ledger.observed().len();
     if output.json() {
-        eprintln!(
-            "{}",
-            json!({ "end": {
+        stderr_line(
+            &json!({ "end": {
                 "service": policy.name,
                 "exit_code": end.code(),
                 "how": end.in_words(),
@@ -206,6 +202,7 @@ fn summary(policy: &Policy, end: &End, ledger: &Shared, output: &Output) {
                 "not_executed": ledger.outside.programs(),
                 "ready": end.ready,
             }})
+            .to_string(),
         );
         return;
     }
@@ -215,7 +212,7 @@ fn summary(policy: &Policy, end: &End, ledger: &Shared, output: &Output) {
         words.push_str(&format!("; {} of its processes outlived it and were killed", end.survivors));
     }
     if end.ready == Some(false) {
-        words.push_str("; it was never ready");
+        words.push_str("; it never became ready");
     }
     match ledger.outside.programs().len() {
         0 => {}
@@ -224,10 +221,10 @@ fn summary(policy: &Policy, end: &End, ledger: &Shared, output: &Output) {
     }
     match kinds {
         0 => words.push_str(
-            "; no system call was refused\norama: missing files and ports that Landlock closes are not watched here: \
-             `orama policy learn` names the files",
+            "; no system call was refused\norama: missing files and ports blocked by Landlock are not reported here; \
+             `orama policy learn FILE` lists the files",
         ),
         _ => words.push_str(&format!("; refused: {kinds} kinds of calls, {} calls", ledger.total())),
     }
-    eprintln!("{words}");
+    stderr_line(&words);
 }

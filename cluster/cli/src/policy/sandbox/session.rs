@@ -94,7 +94,7 @@ pub fn need_root(command: &str) -> Result<(), Failure> {
     }
     Err(Failure::new(
         Exit::Failed,
-        format!("`orama policy {command}` makes namespaces and a cgroup: it needs root"),
+        format!("cannot {command} the profile: it needs root to create namespaces and a cgroup"),
     )
     .next("run it again with sudo; nothing has been started"))
 }
@@ -113,7 +113,7 @@ pub fn find_program(name: &str) -> Result<PathBuf, Failure> {
         let folder = fs::canonicalize(candidate.parent()?).ok()?;
         Some(folder.join(candidate.file_name()?))
     });
-    found.ok_or_else(|| Failure::new(Exit::Usage, format!("{name}: no such program")))
+    found.ok_or_else(|| Failure::new(Exit::Usage, format!("cannot run {name}: no such program")))
 }
 
 impl<'a> Session<'a> {
@@ -139,13 +139,13 @@ impl<'a> Session<'a> {
             preparation = preparation.trace();
         }
         let prepared = preparation.prepare().map_err(|error| not_prepared(&error, setup))?;
-        let hold = Hold::on(prepared.cgroup()).map_err(|error| failure("watch over the service", error))?;
+        let hold = Hold::on(prepared.cgroup()).map_err(|error| failure("supervise the service", error))?;
         // From here on a signal is read, not died of: the service is to be taken along.
         let mut set = SigSet::empty();
         for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT] {
             set.add(signal);
         }
-        let failed = |error| failure("take over the signals", error);
+        let failed = |error| failure("handle signals", error);
         set.thread_block().map_err(failed)?;
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
         let signals = SignalFd::with_flags(&set, flags).map_err(failed)?;
@@ -170,7 +170,7 @@ impl<'a> Session<'a> {
         if self.setup.stdout_to_stderr {
             return stderr();
         }
-        std::io::stdout().as_fd().try_clone_to_owned().map_err(|error| failure("pass stdout on", error))
+        std::io::stdout().as_fd().try_clone_to_owned().map_err(|error| failure("forward stdout", error))
     }
 
     fn steps(&self, watcher: &Watcher, say: &dyn Fn(&str)) -> Result<(), Failure> {
@@ -180,7 +180,7 @@ impl<'a> Session<'a> {
         for step in self.prepared.steps() {
             let arguments: Vec<_> = step.arguments().collect();
             let words = arguments.join(" ");
-            if !step.is_due().map_err(|error| failure("look for what a prepare step makes", error))? {
+            if !step.is_due().map_err(|error| failure("check the result of a prepare step", error))? {
                 continue;
             }
             say(&format!("prepare step `{words}`"));
@@ -255,7 +255,9 @@ impl<'a> Session<'a> {
         };
         let cgroup = running.cgroup();
         let survivors = cgroup.pids().map_or(0, |pids| pids.len());
-        cgroup.empty(DEATH_PATIENCE).map_err(|error| failure("kill what is left of the service", error))?;
+        cgroup
+            .empty(DEATH_PATIENCE)
+            .map_err(|error| failure("kill the service's remaining processes", error))?;
         // Another program than the profile's may have nothing to be ready for.
         let ready = ready.map(|ready| ready.state == State::Ready);
         let ready = ready.filter(|ready| *ready || self.setup.command.is_none());
@@ -303,19 +305,18 @@ fn not_prepared(error: &PrepareError, setup: &Setup<'_>) -> Failure {
         )),
         PrepareError::Binary { .. } if setup.command.is_none() => failure
             .next("install it there, or name another program: orama policy run FILE -- PROGRAM ARGUMENTS"),
-        PrepareError::DataDirectory { .. } => {
-            failure.next("remove it, give it to the profile's user, or keep the data elsewhere: --data DIR")
-        }
+        PrepareError::DataDirectory { .. } => failure
+            .next("remove it, chown it to the profile's user, or choose another location with --data DIR"),
         _ => failure,
     }
 }
 
 fn stdin() -> Result<OwnedFd, Failure> {
-    std::io::stdin().as_fd().try_clone_to_owned().map_err(|error| failure("pass stdin on", error))
+    std::io::stdin().as_fd().try_clone_to_owned().map_err(|error| failure("forward stdin", error))
 }
 
 fn stderr() -> Result<OwnedFd, Failure> {
-    std::io::stderr().as_fd().try_clone_to_owned().map_err(|error| failure("pass stderr on", error))
+    std::io::stderr().as_fd().try_clone_to_owned().map_err(|error| failure("forward stderr", error))
 }
 
 #[cfg(test)]

@@ -66,7 +66,10 @@ impl Ready {
             return None;
         }
         self.state = State::Late;
-        Some(format!("not ready within {} s: on a node this start has failed", self.limit.as_secs()))
+        Some(format!(
+            "not ready within {} s: a node would count this as a failed start",
+            self.limit.as_secs()
+        ))
     }
 }
 

@@ -23,8 +23,8 @@ fn judged(passwd: &str, uid: u32) -> Result<Option<String>, Failure> {
     let what =
         format!("uid {uid} of the profile is `{name}` on this machine, whose processes it could signal");
     if PEOPLE.contains(&uid) {
-        return Err(Failure::new(Exit::Failed, what)
-            .next("give the profile a uid that /etc/passwd does not have; nothing has been started"));
+        return Err(Failure::new(Exit::Failed, format!("cannot start the service: {what}"))
+            .next("choose a uid that is not in /etc/passwd; nothing has been started"));
     }
     Ok(Some(what))
 }
