@@ -1,5 +1,5 @@
-//! `orama release`: for who publishes OramaOS. A release is built into a folder, signed there, and offered by any web
-//! server. This file owns the subcommands; how releases are made and checked is in crates/release.
+//! `orama release`: publishes OramaOS releases. A release is built into a directory, signed there, and served by any web
+//! server. This file owns the subcommands; crates/release builds and verifies releases.
 
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,6 +11,8 @@ use orama_wallet::Address;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::policy::operand;
+use crate::suggest;
 
 mod build;
 mod diff;
@@ -24,15 +26,15 @@ mod verify;
 
 #[derive(Subcommand)]
 pub enum ReleaseCommand {
-    /// Makes a release of a built image, and what earlier releases need to become it.
+    /// Builds a release from an image, with deltas from earlier releases.
     Build(build::BuildArgs),
-    /// Signs a release; with enough signatures nodes see it.
+    /// Signs a release; it is published once it has enough signatures.
     Sign(sign::SignArgs),
-    /// Checks all that a node would check, and that every recipe leads to the release.
+    /// Verifies a release as a node would, and that every delta reproduces it.
     Verify(verify::VerifyArgs),
-    /// Lists the releases of a folder.
+    /// Lists the releases in a directory.
     Inspect(inspect::InspectArgs),
-    /// Says what a node fetches to go from one release to another, and which files change.
+    /// Shows the download size and the changed files between two releases.
     Diff(diff::DiffArgs),
 }
 
@@ -48,28 +50,34 @@ pub fn run(command: ReleaseCommand, output: &Output) -> Result<(), Failure> {
 
 #[derive(Args)]
 pub struct FolderArg {
-    /// The release folder.
+    /// The release directory.
     #[arg(value_name = "FOLDER")]
     folder: PathBuf,
 }
 
 impl FolderArg {
-    /// A folder that is there.
+    /// Fails if the directory does not exist.
     fn open(&self) -> Result<Folder, Failure> {
         if self.folder.is_dir() {
             return Ok(Folder::new(&self.folder));
         }
-        Err(Failure::new(Exit::Usage, format!("{}: no such folder", self.folder.display()))
-            .next("make a release there with `orama release build`"))
+        Err(Failure::new(Exit::Usage, format!("cannot open {}: no such directory", self.folder.display()))
+            .next("check the path, or create it with `orama release build --from DIR --to FOLDER`"))
+    }
+
+    fn not_found(&self, release: &str) -> Failure {
+        let inspect = suggest::local_command(&["release", "inspect", &operand(&self.folder)]);
+        Failure::new(Exit::NotFound, format!("cannot find {release} in {}", self.folder.display()))
+            .next(format!("run `{inspect}` to list its releases"))
     }
 }
 
 #[derive(Args)]
 pub struct TrustArgs {
-    /// Address of a wallet that signs releases; once for each.
+    /// Wallet address of a release signer. Repeatable.
     #[arg(long = "signer", value_name = "0x…")]
     signers: Vec<Address>,
-    /// How many of them must sign [default: 1].
+    /// Number of signatures required [default: 1].
     #[arg(long, value_name = "N", requires = "signers")]
     threshold: Option<u8>,
 }
@@ -82,13 +90,14 @@ impl TrustArgs {
     }
 }
 
-/// The release that waits for signatures: the named one, or the only one.
-fn unsigned(folder: &Folder, version: Option<&str>) -> Result<Published, Failure> {
-    let mut waiting = folder.unsigned().map_err(|error| failed(&error))?;
+/// The unsigned release with this version, or the only unsigned one.
+fn unsigned(arg: &FolderArg, version: Option<&str>) -> Result<Published, Failure> {
+    let mut waiting = arg.open()?.unsigned().map_err(|error| failed(&error))?;
     waiting.retain(|release| version.is_none_or(|version| version == release.manifest.version));
     waiting.pop().ok_or_else(|| {
-        Failure::new(Exit::NotFound, "no such release waits for signatures in this folder")
-            .next("`orama release inspect` lists the releases of a folder")
+        arg.not_found(
+            &version.map_or("an unsigned release".into(), |version| format!("unsigned release {version}")),
+        )
     })
 }
 

@@ -1,4 +1,4 @@
-//! `orama release build`: from the folder of an image to a release that waits for signatures.
+//! `orama release build`: turns the output directory of an image build into an unsigned release.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,45 +10,47 @@ use serde_json::json;
 use super::{TrustArgs, failed, inside, now};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::text;
+use crate::policy::operand;
+use crate::{suggest, text};
 
-/// Largest root file system or UKI that is read, bytes: more than any slot has.
+/// Largest input that is read, in bytes. No slot is this large.
 const INPUT_LIMIT_BYTES: u64 = 2 << 30;
-/// What is in the image, as `cargo xtask image` writes it beside it.
+/// The software bill of materials, which the image builder writes next to the image.
 const SBOM: &str = "sbom.cdx.json";
 
 #[derive(Args)]
 pub struct BuildArgs {
-    /// Folder with a root file system (*.squashfs) and a UKI (*.efi), as `cargo xtask image` writes it.
+    /// Output directory of the image build, with one root file system (*.squashfs) and one UKI (*.efi).
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// Release folder; the releases in it get recipes for the way to this one.
+    /// Release directory. Deltas are built from the releases already in it.
     #[arg(long, value_name = "FOLDER")]
     to: PathBuf,
-    /// Version, which must be the image's own [default: from the name of the UKI, oramaos-VERSION.efi].
+    /// Version; must match the image's [default: from the UKI's file name, oramaos-VERSION.efi].
     #[arg(long)]
     version: Option<String>,
-    /// Rises with each release [default: one more than the newest in the folder].
+    /// Sequence number; must increase with each release [default: the newest in the directory, plus one].
     #[arg(long, value_name = "N")]
     sequence: Option<u64>,
-    /// Lowest sequence that may update to this release directly.
+    /// Lowest sequence number that may update directly to this release.
     #[arg(long, value_name = "N", default_value_t = 0)]
     minimum: u64,
+    /// CPU architecture of the image.
     #[arg(long, default_value = "amd64")]
     arch: String,
-    /// How long nodes install it by themselves.
+    /// How long nodes will install it automatically.
     #[arg(long, value_name = "TIME", default_value = "180d", value_parser = text::parse_span)]
     expires_in: u64,
-    /// What is new, for operators.
+    /// Release notes for operators.
     #[arg(long, default_value = "")]
     notes: String,
-    /// How many earlier releases get a recipe of their own; nodes with older ones fetch everything.
+    /// Number of earlier releases that get a delta. Nodes on older ones download the full release.
     #[arg(long, value_name = "N", default_value_t = 3)]
     bases: usize,
-    /// Whom the new image trusts: needed only where nobody can read its own /etc/orama/agent.toml.
+    // Needed only if the image's own /etc/orama/agent.toml cannot be read.
     #[command(flatten)]
     trust: TrustArgs,
-    /// How hard to compress, 1 to 19.
+    /// zstd compression level, 1 to 19.
     #[arg(long, value_name = "LEVEL", default_value_t = 19, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
 }
@@ -60,6 +62,7 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     inside::check_version(&root, &uki, &version)?;
     let named = if args.trust.signers.is_empty() { None } else { Some(args.trust.trust()?) };
     let trust = inside::trust(&root, named, output)?;
+    let sbom = sbom(&args.from)?;
     let published = now();
     let plan = Plan {
         version,
@@ -77,39 +80,51 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     let progress = |step: &str| output.progress(step);
     let (latest, manifest) = build(&folder, read(&root)?, &uki, plan, &progress)
         .map_err(|error| Failure::because(Exit::Failed, &error))?;
-    let sbom = args.from.join(SBOM);
-    if sbom.is_file() {
-        folder.add_sbom(&manifest.version, &read(&sbom)?).map_err(|error| failed(&error))?;
+    if let Some(sbom) = sbom {
+        folder.add_sbom(&manifest.version, sbom.as_bytes()).map_err(|error| failed(&error))?;
     }
     let sizes: Vec<String> = manifest.recipes.iter().map(|recipe| text::size(recipe.fetched_bytes)).collect();
     let mut human = format!(
-        "release {} (sequence {}) is built: {} for a new node",
+        "release {} (sequence {}) is built: {} as a full download",
         manifest.version, manifest.sequence, sizes[0]
     );
     if sizes.len() > 1 {
-        human.push_str(&format!(", {} from earlier releases", sizes[1..].join(", ")));
+        human.push_str(&format!(", {} as a delta from earlier releases", sizes[1..].join(", ")));
     }
     human.push_str(&format!(
-        "\nmanifest {}\nNodes see it when it is signed: orama release sign {}",
+        "\nmanifest {}\nSign it to publish it: {}",
         latest.sha256,
-        args.to.display()
+        suggest::local_command(&["release", "sign", &operand(&args.to), "--version", &manifest.version])
     ));
     output.answer(&json!({ "sha256": latest.sha256, "manifest": manifest }), &human);
     Ok(())
 }
 
-/// The one file with this ending.
+fn sbom(folder: &Path) -> Result<Option<String>, Failure> {
+    let path = folder.join(SBOM);
+    let text = path.is_file().then(|| orama_files::read_text(&path, INPUT_LIMIT_BYTES)).transpose();
+    text.map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display())))
+}
+
+/// The only file with this extension. macOS writes a hidden `._NAME` next to each file that it copies to a foreign disk.
 fn only(folder: &Path, ending: &str) -> Result<PathBuf, Failure> {
     let entries = fs::read_dir(folder)
         .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", folder.display())))?;
     let paths = entries.filter_map(|entry| entry.ok().map(|entry| entry.path()));
+    let paths =
+        paths.filter(|path| !path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")));
     let found: Vec<PathBuf> =
         paths.filter(|path| path.extension().is_some_and(|found| found == ending)).collect();
     match <[PathBuf; 1]>::try_from(found) {
         Ok([path]) => Ok(path),
         Err(found) => {
-            let what = format!("{} has {} files *.{ending}, not one", folder.display(), found.len());
-            Err(Failure::new(Exit::Usage, what).next("give the folder that `cargo xtask image` wrote"))
+            let what = format!(
+                "cannot build from {}: expected one *.{ending} file, found {}",
+                folder.display(),
+                found.len()
+            );
+            Err(Failure::new(Exit::Usage, what)
+                .next("pass the output directory of the image build as --from"))
         }
     }
 }
@@ -120,7 +135,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     };
     let bytes = fs::metadata(path).map_err(|error| failed(&error))?.len();
     if bytes > INPUT_LIMIT_BYTES {
-        return Err(failed(&format!("it has {}", text::size(bytes))));
+        return Err(failed(&format!("it is too large ({})", text::size(bytes))));
     }
     fs::read(path).map_err(|error| failed(&error))
 }
@@ -129,6 +144,7 @@ fn version_of(uki: &Path) -> Result<String, Failure> {
     let name = uki.file_stem().unwrap_or_default().to_string_lossy();
     let version = name.strip_prefix("oramaos-").map(str::to_owned);
     version.ok_or_else(|| {
-        Failure::new(Exit::Usage, format!("{name}.efi names no version")).next("give --version")
+        Failure::new(Exit::Usage, format!("cannot derive the version from the name {name}.efi"))
+            .next("pass --version")
     })
 }

@@ -1,4 +1,4 @@
-//! `orama release diff`: what it costs a node to go from one release to another, and which files change.
+//! `orama release diff`: the download size and the changed files between two releases.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -14,32 +14,32 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
 
-/// Longest line about a file: its name is somebody else's.
+/// Longest line about one file, whose name is untrusted.
 const LINE_LIMIT_CHARS: usize = 1000;
 
 #[derive(Args)]
 pub struct DiffArgs {
     #[command(flatten)]
     folder: FolderArg,
-    /// Version that a node runs.
+    /// Version to update from.
     old: String,
-    /// Version that it will run.
+    /// Version to update to.
     new: String,
 }
 
 pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
-    let (old, new) = (find(&folder, &args.old)?, find(&folder, &args.new)?);
+    let (old, new) = (find(&args.folder, &args.old)?, find(&args.folder, &args.new)?);
     let file = new.manifest.recipe_for(&old.manifest.root.root_hash);
     let recipe = folder.recipe(&new.manifest, file).map_err(|error| failed(&error))?;
     let copied = recipe.steps.iter().filter(|step| matches!(step.how, How::Copy(_))).count();
     let bytes = new.latest.size + file.bytes + file.fetched_bytes;
     let chunks = recipe.steps.len();
     let mut human =
-        format!("{} ({bytes} bytes) to fetch; {copied} of {chunks} MiB are there already", text::size(bytes));
+        format!("{} ({bytes} bytes) to download; {copied} of {chunks} MiB are unchanged", text::size(bytes));
     if file.base.is_none() {
         human.push_str(&format!(
-            "\n{} has no recipe for {}: such a node fetches everything",
+            "\n{} has no delta from {}: nodes download the full release",
             args.new, args.old
         ));
     }
@@ -50,11 +50,11 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
     };
     match &differences {
         Ok(Differences { uki, files }) => human.push_str(&format!(
-            "\nsections of the UKI that differ: {}\nfiles of the root that differ:\n  {}",
+            "\nchanged UKI sections: {}\nchanged files:\n  {}",
             list(uki, ", "),
             list(files, "\n  ")
         )),
-        Err(why) => human.push_str(&format!("\nwhat differs is not known: {}", why.what())),
+        Err(why) => human.push_str(&format!("\ncannot compare the contents: {}", why.what())),
     }
     let known = differences.as_ref().ok();
     let json = json!({
@@ -65,17 +65,14 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn find(folder: &Folder, version: &str) -> Result<Published, Failure> {
+fn find(arg: &FolderArg, version: &str) -> Result<Published, Failure> {
+    let folder = arg.open()?;
     let mut all = folder.releases().map_err(|error| failed(&error))?;
     all.extend(folder.unsigned().map_err(|error| failed(&error))?);
     let found = all.into_iter().find(|release| release.manifest.version == version);
-    found.ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("there is no release {version} in this folder"))
-            .next("`orama release inspect` lists the releases of a folder")
-    })
+    found.ok_or_else(|| arg.not_found(&format!("release {version}")))
 }
 
-/// What is not the same in two releases.
 struct Differences {
     /// Names of the UKI's sections.
     uki: Vec<String>,
@@ -85,8 +82,8 @@ struct Differences {
 
 /// Unpacks both and compares them, with the programs that are made for it.
 fn compare(folder: &Folder, old: &Published, new: &Published) -> Result<Differences, Failure> {
-    let cannot = |error| Failure::new(Exit::Failed, format!("cannot make a temporary folder: {error}"));
-    // Nobody else can look into it: there may be programs with setuid.
+    let cannot = |error| Failure::new(Exit::Failed, format!("cannot create a temporary directory: {error}"));
+    // Private to this user, because the images may contain setuid programs.
     let temp = tempfile::tempdir().map_err(cannot)?;
     let unpack = |release: &Published, name: &str| -> Result<(Content, BTreeSet<String>), Failure> {
         let content = folder.content(&release.manifest).map_err(|error| failed(&error))?;
@@ -99,7 +96,7 @@ fn compare(folder: &Folder, old: &Published, new: &Published) -> Result<Differen
     // It exits with 1 when it found something.
     let mut diff = Command::new("diff");
     let found = run(diff.args(["-rq", "--no-dereference", "old", "new"]).current_dir(temp.path()), &[0, 1])?;
-    // What only one of them has is told below, with its mode.
+    // Added and removed files are reported below, with their modes.
     let mut files: Vec<String> =
         found.lines().filter(|line| !line.starts_with("Only in ")).map(str::to_owned).collect();
     files.extend(old_modes.difference(&new_modes).map(|line| format!("old: {line}")));

@@ -42,7 +42,11 @@ pub fn check(path: &Path, root: &Root) -> Result<(), Failure> {
             return Ok(());
         }
     }
-    Err(Failure::new(Exit::Failed, format!("no slot of {shown} has the root of this release")))
+    Err(Failure::new(
+        Exit::Failed,
+        format!("cannot verify the image: no slot of {shown} holds this release's root file system"),
+    )
+    .next("pass the image from the same build as the release"))
 }
 
 /// The disk that a qcow2 stands for, in a file that is gone when it is closed.
@@ -50,6 +54,6 @@ fn raw(qcow: &Path) -> Result<File, Failure> {
     let raw = temporary(b"")?;
     let mut convert = Command::new("qemu-img");
     convert.args(["convert", "-f", "qcow2", "-O", "raw"]).arg(qcow).arg(raw.path());
-    run(&mut convert, &[0]).map_err(|why| why.next("install qemu-utils, or give a raw image"))?;
+    run(&mut convert, &[0]).map_err(|why| why.next("install qemu-img, or pass a raw image"))?;
     Ok(raw.into_file())
 }

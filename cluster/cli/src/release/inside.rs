@@ -1,4 +1,4 @@
-//! What an image says of itself: its version and whom it trusts. Nodes go by that, so a release must say the same.
+//! Reads an image's version and trusted signers from the image itself. Nodes rely on these, so a release must match them.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,12 +7,14 @@ use orama_release::Trust;
 use orama_wallet::Address;
 use serde::Deserialize;
 
-use super::tool::run;
+use super::tool::stdout_of;
 use super::uki;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-/// The parts of an agent's configuration that say who signs its updates.
+const FILE_LIMIT_BYTES: u64 = 1 << 20;
+
+/// The parts of agent.toml that name the release signers.
 #[derive(Deserialize)]
 struct AgentToml {
     #[serde(default)]
@@ -32,26 +34,27 @@ struct Owner {
     wallet: Address,
 }
 
-/// Whom the image trusts, by the file that its agent reads, and nobody else may be `named`. Those are taken only where the
-/// file cannot be read, which is told.
+/// The signers in the image's agent.toml, which `named` must match. If the file cannot be read, `named` is used, with a notice.
 pub fn trust(root: &Path, named: Option<Trust>, output: &Output) -> Result<Trust, Failure> {
     let text = match (file(root, "etc/orama/agent.toml"), named.as_ref()) {
         (Ok(text), _) => text,
         (Err(why), None) => {
-            let why = format!("cannot tell whom the image trusts: {}", why.what());
-            return Err(Failure::new(Exit::Usage, why).next("give --signer for each signer, and --threshold"));
+            let why = format!("cannot determine the image's release signers: {}", why.what());
+            return Err(Failure::new(Exit::Usage, why)
+                .next("install squashfs-tools, or pass --threshold and one --signer per signer"));
         }
         (Err(why), Some(named)) => {
-            output.progress(&format!("whom the image trusts is not checked: {}", why.what()));
+            output.progress(&format!("the image's release signers are not checked: {}", why.what()));
             return Ok(named.clone());
         }
     };
     let wrong = |why: &str| {
-        let next = "nodes go by the image: if it is wrong, correct its agent.toml and build it again";
+        let next =
+            "nodes trust the signers in the image; if those are wrong, fix agent.toml and rebuild the image";
         Failure::new(Exit::Failed, format!("cannot use the image's agent.toml: {why}")).next(next)
     };
     let toml: AgentToml = toml::from_str(&text).map_err(|error| wrong(error.message()))?;
-    let image = trust_of(toml).ok_or_else(|| wrong("it names nobody who signs updates"))?;
+    let image = trust_of(toml).ok_or_else(|| wrong("it names no release signer and no owner"))?;
     match named {
         Some(named) if !same(&named, &image) => {
             let (named, image) = (words(&named), words(&image));
@@ -81,16 +84,17 @@ fn words(trust: &Trust) -> String {
     format!("{} of {}", trust.threshold, signers.join(", "))
 }
 
-/// That the image has this version in both places: the boot loader sorts by the UKI's, and the node tells its root's.
+/// Both places must have this version: the boot loader sorts by the UKI's, and the node reports the root file system's.
 pub fn check_version(root: &Path, uki: &[u8], version: &str) -> Result<(), Failure> {
     let in_uki = uki::sections(uki).into_iter().find(|(name, _)| name == ".osrel");
     let in_uki = in_uki.map(|(_, text)| String::from_utf8_lossy(text).into_owned());
     for (place, text) in [("UKI", in_uki), ("root file system", file(root, "etc/os-release").ok())] {
         let found = text.as_deref().and_then(image_version);
         if let Some(found) = found.filter(|found| *found != version) {
-            let what = format!("the release is {version}, and the {place} of its image says {found}");
-            return Err(Failure::new(Exit::Failed, what)
-                .next("build an image of the new version: `cargo xtask image --version`"));
+            let what = format!(
+                "cannot use the image: the release is {version}, and the {place} of its image says {found}"
+            );
+            return Err(Failure::new(Exit::Failed, what).next("rebuild the image with the release's version"));
         }
     }
     Ok(())
@@ -102,7 +106,10 @@ fn image_version(os_release: &str) -> Option<&str> {
 }
 
 fn file(root: &Path, name: &str) -> Result<String, Failure> {
-    run(Command::new("unsquashfs").arg("-cat").arg(root).arg(name), &[0])
+    let bytes = stdout_of(Command::new("unsquashfs").arg("-cat").arg(root).arg(name), &[0])?;
+    let text = orama_files::read_secret_from(bytes.as_slice(), FILE_LIMIT_BYTES);
+    text.map(|text| text.to_string())
+        .map_err(|error| Failure::new(Exit::Failed, format!("cannot read /{name} in the image: {error}")))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub fn execute(args: &InspectArgs, output: &Output) -> Result<(), Failure> {
     let row = |release: &Published, state: &str| {
         let manifest = &release.manifest;
         let ways = manifest.recipes.iter().map(|recipe| {
-            let from = recipe.base.map_or_else(|| "nothing".to_owned(), version_of);
+            let from = recipe.base.map_or_else(|| "scratch".to_owned(), version_of);
             format!("{} from {from}", text::size(recipe.fetched_bytes + recipe.bytes))
         });
         let trust = format!("{} of {}", manifest.trust.threshold, manifest.trust.signers.len());
@@ -55,7 +55,7 @@ pub fn execute(args: &InspectArgs, output: &Output) -> Result<(), Failure> {
     let human = match rows.is_empty() {
         true => "no releases".to_owned(),
         false => {
-            text::table(&["VERSION", "SEQUENCE", "STATE", "SIGNERS", "EXPIRES", "TO FETCH", "SBOM"], &rows)
+            text::table(&["VERSION", "SEQUENCE", "STATE", "SIGNERS", "EXPIRES", "DOWNLOAD", "SBOM"], &rows)
         }
     };
     output.answer(&json!({ "releases": as_json(&signed), "unsigned": as_json(&unsigned) }), &human);

@@ -1,4 +1,4 @@
-//! `orama release sign`: one signature of a release that waits for some.
+//! `orama release sign`: adds one signature to an unsigned release.
 
 use clap::Args;
 use orama_release::JudgeError;
@@ -13,7 +13,7 @@ use crate::wallet::{Wallet, WalletArgs};
 pub struct SignArgs {
     #[command(flatten)]
     folder: FolderArg,
-    /// Which release [default: the one that waits for signatures].
+    /// Version to sign [default: the unsigned release].
     #[arg(long)]
     version: Option<String>,
     #[command(flatten)]
@@ -22,17 +22,21 @@ pub struct SignArgs {
 
 pub fn execute(args: &SignArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
-    let release = unsigned(&folder, args.version.as_deref())?;
+    let release = unsigned(&args.folder, args.version.as_deref())?;
     let (version, sha256) = (&release.manifest.version, release.latest.sha256);
     let wallet = Wallet::find(&args.wallet)?;
-    output.progress(&format!("signing release {version}: the wallet shows its manifest's SHA-256, {sha256}"));
+    output.progress(&format!(
+        "signing release {version}: the wallet will show the manifest's SHA-256, {sha256}"
+    ));
     let signature = wallet.sign(&sha256.to_string())?;
     let missing = folder.sign(version, signature.to_string()).map_err(|error| failed(&error))?;
     let human = match &missing {
-        None => format!("release {version} is signed: nodes see it from now on"),
-        Some(JudgeError::Trust(why)) => format!("release {version} waits for more signatures: {why}"),
+        None => format!(
+            "release {version} is signed and published: nodes see it as soon as this directory is served"
+        ),
+        Some(JudgeError::Trust(why)) => format!("release {version} needs more signatures: {why}"),
         Some(JudgeError::NewTrust(why)) => {
-            format!("release {version} changes who signs and waits for its new signers: {why}")
+            format!("release {version} changes the signers and needs signatures from the new ones: {why}")
         }
         Some(other) => return Err(Failure::because(crate::failure::Exit::Failed, other)),
     };

@@ -1,4 +1,4 @@
-//! `orama release verify`: offline, everything that a node would check, and every way to the release.
+//! `orama release verify`: runs a node's checks offline, and applies every delta.
 
 use std::path::PathBuf;
 
@@ -17,10 +17,10 @@ pub struct VerifyArgs {
     folder: FolderArg,
     #[command(flatten)]
     trust: TrustArgs,
-    /// The release that waits for signatures: all but those is checked.
+    /// Verify the unsigned release: everything except the signatures.
     #[arg(long, conflicts_with_all = ["signers", "threshold"])]
     unsigned: bool,
-    /// Also checks that this disk image, raw or qcow2, has the release in a slot.
+    /// Also verify that a slot of this disk image (raw or qcow2) holds the release.
     #[arg(long, value_name = "FILE")]
     image: Option<PathBuf>,
 }
@@ -28,7 +28,7 @@ pub struct VerifyArgs {
 pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
     let release = match args.unsigned {
-        true => unsigned(&folder, None)?,
+        true => unsigned(&args.folder, None)?,
         false => folder.judge(&args.trust.trust()?).map_err(|error| failed(&error))?,
     };
     let manifest = &release.manifest;
@@ -41,13 +41,13 @@ pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
     if let Some(path) = &args.image {
         image::check(path, &manifest.root)?;
     }
-    let signed = if args.unsigned { "waits for signatures" } else { "is signed" };
+    let signed = if args.unsigned { "is unsigned" } else { "is signed" };
     let human = format!(
-        "release {} {signed}, and {} to it lead there\nmanifest {}, {} in a slot",
+        "release {} {signed}, and {} it\nmanifest {}, {} in a slot",
         manifest.version,
         match manifest.recipes.len() {
-            1 => "the only way".to_owned(),
-            ways => format!("all {ways} ways"),
+            1 => "its full download reproduces".to_owned(),
+            count => format!("all {count} downloads (full and deltas) reproduce"),
         },
         release.latest.sha256,
         text::size(manifest.root.slot_bytes())

@@ -94,7 +94,7 @@ fn run(place: Orama, arguments: &[&str]) -> (Orama, Ran) {
 #[test]
 fn a_release_is_built_signed_verified_and_compared() {
     let place = Orama::new();
-    let (rw, owner, other) = (env!("CARGO_BIN_EXE_fake-rw"), address(0x11), address(0x22));
+    let (rw, owner, other) = (crate::support::fake_rw(), address(0x11), address(0x22));
     let one = image(&place, "1.0.0", &owned_by(&owner));
     let root = tree(&place, "1.0.1", &owned_by(&owner));
     std::fs::set_permissions(root.join("bin/program"), PermissionsExt::from_mode(0o4755)).unwrap();
@@ -106,7 +106,7 @@ fn a_release_is_built_signed_verified_and_compared() {
     let (place, ran) = run(place, &["verify", "out", "--signer", &owner]);
     assert!(ran.code == 1 && ran.err.contains("v1/latest"), "{ran:?}");
     let (place, ran) = run(place, &["verify", "out", "--unsigned"]);
-    assert!(ran.code == 0 && ran.out.contains("1.0.0 waits for signatures"), "{ran:?}");
+    assert!(ran.code == 0 && ran.out.contains("1.0.0 is unsigned"), "{ran:?}");
     assert!(!ran.err.contains("not checked"), "{ran:?}");
 
     let (place, ran) = run(place.variable("FAKE_RW", "another"), &["sign", "out", "--rw", rw]);
@@ -119,7 +119,7 @@ fn a_release_is_built_signed_verified_and_compared() {
     assert_eq!(ran.code, 0, "{ran:?}");
 
     let (place, ran) = run(place, &["verify", "out", "--signer", &owner]);
-    assert!(ran.code == 0 && ran.out.contains("release 1.0.1 is signed, and all 2 ways"), "{ran:?}");
+    assert!(ran.code == 0 && ran.out.contains("release 1.0.1 is signed, and all 2 downloads"), "{ran:?}");
     let (place, ran) = run(place, &["verify", "out", "--signer", &other]);
     assert!(ran.code == 1 && ran.err.contains("which is no signer"), "{ran:?}");
     let (place, ran) = run(place, &["inspect", "out"]);
@@ -176,7 +176,7 @@ fn what_cannot_become_a_release_is_told() {
         assert!(ran.code != 0 && ran.err.contains(words), "{ran:?}");
     }
     for (version, agent_toml, words) in [
-        ("2.0.0", "[gateway]\nurl = \"x\"\n", "it names nobody who signs updates"),
+        ("2.0.0", "[gateway]\nurl = \"x\"\n", "it names no release signer"),
         ("3.0.0", &owned_by("0x19E7"), "cannot use the image's agent.toml"),
     ] {
         let from = image(&place, version, agent_toml);
@@ -186,6 +186,21 @@ fn what_cannot_become_a_release_is_told() {
     assert!(!place.folder.path().join("out/unsigned").exists());
     let ran = place.run(&["release", "build", "--from", "out", "--to", "out"], "");
     assert!(ran.code == 2 && ran.err.contains("cannot read out"), "{ran:?}");
+}
+
+#[test]
+fn inputs_are_read_as_windows_and_macos_leave_them() {
+    let (place, owner) = (Orama::new(), address(0x11));
+    let root = tree(&place, "1.0.0", "");
+    std::fs::write(root.join("etc/orama/agent.toml"), crate::policy::utf16(&owned_by(&owner))).unwrap();
+    let from = folder(&place, "1.0.0", &pack(&root));
+    place.file("1.0.0/image/sbom.cdx.json", "\u{feff}{}");
+    place.file("1.0.0/image/._rootfs.squashfs", "extended attributes");
+    let ran = place.run(&["release", "build", "--from", &from, "--to", "my out", "--level", "1"], "");
+    assert!(ran.code == 0 && ran.out.contains("orama release sign 'my out' --version 1.0.0"), "{ran:?}");
+    assert_eq!(std::fs::read(place.folder.path().join("my out/sbom/1.0.0.cdx.json")).unwrap(), b"{}");
+    let ran = place.run(&["release", "diff", "my out", "1.0.0", "2.0.0"], "");
+    assert!(ran.code == 5 && ran.err.contains("`orama release inspect 'my out'`"), "{ran:?}");
 }
 
 /// Made by somebody with another program.
@@ -223,7 +238,7 @@ fn a_release_that_says_something_else_than_its_image_is_not_verified() {
 /// `unsquashfs` leaves two equal trees behind when it cannot go on in either.
 #[test]
 fn roots_that_cannot_be_unpacked_are_not_called_equal() {
-    let (place, rw) = (Orama::new(), env!("CARGO_BIN_EXE_fake-rw"));
+    let (place, rw) = (Orama::new(), crate::support::fake_rw());
     for version in ["1.0.0", "1.0.1"] {
         let tree = tree(&place, version, &owned_by(&address(0x11)));
         std::fs::write(tree.join("bin/program"), "words ".repeat(100_000)).unwrap();
@@ -241,5 +256,5 @@ fn roots_that_cannot_be_unpacked_are_not_called_equal() {
         }
     }
     let ran = place.run(&["release", "diff", "out", "1.0.0", "1.0.1"], "");
-    assert!(ran.out.contains("what differs is not known: cannot run unsquashfs"), "{ran:?}");
+    assert!(ran.out.contains("cannot compare the contents: cannot run unsquashfs"), "{ran:?}");
 }
