@@ -1,4 +1,4 @@
-//! Sealed archives on the operator's disk: written, opened, and unpacked by `orama unpack`.
+//! Encrypted archives (backups and bundles) on the operator's disk, and `orama unpack`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,6 @@ use clap::Args;
 use orama_wallet::PublicKey;
 use orama_wallet::archive::{self, Files};
 
-use crate::bounded;
 use crate::failure::{Exit, Failure};
 use crate::node::file::write_private;
 use crate::output::Output;
@@ -17,9 +16,9 @@ const LIMIT_BYTES: u64 = 1 << 30;
 
 #[derive(Args)]
 pub struct UnpackArgs {
-    /// Of `orama bundle` or `orama cluster backup`.
+    /// A file written by `orama bundle` or `orama cluster backup`.
     file: PathBuf,
-    /// A new folder.
+    /// The folder to create.
     #[arg(long, value_name = "DIR")]
     into: PathBuf,
     #[command(flatten)]
@@ -31,18 +30,19 @@ pub fn unpack(UnpackArgs { file, into, wallet }: &UnpackArgs, output: &Output) -
     write_all(&files, into)?;
     output.answer(
         &serde_json::json!({ "files": files.keys().collect::<Vec<_>>() }),
-        &format!("{} files are in {}", files.len(), into.display()),
+        &format!("unpacked {} files into {}", files.len(), into.display()),
     );
     Ok(())
 }
 
-/// What was asked for, or a name with the time in it. Never a file that is there.
+/// The requested path, or a name with the time in it. Refuses a path that exists.
 pub fn new_path(asked: Option<&PathBuf>, kind: &str) -> Result<PathBuf, Failure> {
     let path = asked.cloned().unwrap_or_else(|| {
         format!("orama-{}.{kind}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S")).into()
     });
     if path.exists() {
-        return Err(Failure::new(Exit::Usage, format!("{} exists", path.display())).next("name a new one"));
+        return Err(Failure::new(Exit::Usage, format!("cannot create {}: it exists", path.display()))
+            .next("choose another name"));
     }
     Ok(path)
 }
@@ -52,7 +52,7 @@ pub fn seal(to: &PublicKey, files: &Files) -> Result<String, Failure> {
 }
 
 pub fn read(path: &Path) -> Result<String, Failure> {
-    let text = path.metadata().and_then(|file| bounded::read_text(path, file.len().min(LIMIT_BYTES)));
+    let text = orama_files::read_text(path, LIMIT_BYTES);
     text.map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display())))
 }
 

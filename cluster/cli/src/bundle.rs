@@ -1,4 +1,4 @@
-//! `orama bundle`: all that helps to find a fault. It asks only for what a key with the role `read` may see, and no such answer has a secret.
+//! `orama bundle`: collects data for diagnosis. It requests only what the role `read` may see, which holds no secret.
 
 use std::path::PathBuf;
 
@@ -14,16 +14,16 @@ use crate::node::logs::Logs;
 use crate::node::several::Nodes;
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{archive, text};
+use crate::{archive, suggest, text};
 
 #[derive(Args)]
 pub struct BundleArgs {
     #[command(flatten)]
     nodes: Nodes,
-    /// A new file [default: orama-TIME.bundle].
+    /// The file to create [default: orama-TIME.bundle].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Seal it to somebody else's wallet: the public key that `orama wallet` prints there.
+    /// Encrypt to another wallet, given by the public key that `orama wallet` prints.
     #[arg(long, value_name = "KEY")]
     to: Option<PublicKey>,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub fn run(args: &BundleArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let (silent, nodes): (Vec<_>, Vec<_>) =
         args.nodes.reports(gateway)?.into_iter().partition(|node| !node.reachable);
     let mut missing: Vec<String> =
-        silent.iter().map(|node| format!("{} does not answer", plain(&node.node_id))).collect();
+        silent.iter().map(|node| format!("{} is unreachable", plain(&node.node_id))).collect();
     let of_fleet = [
         ("report.json", "/v1/fleet/report"),
         ("metrics.txt", "/v1/fleet/metrics"),
@@ -68,9 +68,10 @@ pub fn run(args: &BundleArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     write_private(&path, archive::seal(&to, &files)?.as_bytes())?;
     let path = path.display().to_string();
     let said = format!(
-        "{} files are sealed to {}; `orama unpack {path} --into DIR` opens them",
+        "encrypted {} files to {}; `{}` opens them",
         files.len(),
-        to.address()
+        to.address(),
+        suggest::local_command(&["unpack", &path, "--into", &format!("{path}.d")])
     );
     output.answer(&serde_json::json!({ "file": path, "missing": missing }), &said);
     Ok(())
@@ -90,7 +91,7 @@ fn fetch(name: &str, path: &str, gateway: &Gateway) -> Result<Vec<(String, Strin
     )])
 }
 
-/// Somebody else's word as a part of a path.
+/// Makes an untrusted name safe as part of a path.
 fn plain(name: &str) -> String {
     format!("{name:.64}").replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_")
 }

@@ -1,4 +1,4 @@
-//! How a command fails: an exit code by kind of failure, what happened to which thing, and what to do next.
+//! How a command fails: an exit code, what happened, and the next step.
 
 use std::fmt;
 
@@ -16,13 +16,13 @@ pub enum Exit {
 /// The part of `orama --help` that explains [`Exit`].
 pub const EXIT_CODES_HELP: &str = "\
 Exit codes:
-  0  done
-  1  the operation failed, a node is not healthy, or a key has no guardian to spare
-  2  the command line or a file it names is wrong
-  3  the gateway or the node cannot be reached, or its TLS certificate is not trusted
+  0  success
+  1  the operation failed, a node is unhealthy, or a key has no guardian to spare
+  2  the command line or a file it names is invalid
+  3  the gateway, node or proxy is unreachable, or a TLS certificate is not trusted
   4  not authorized: API key or invite token missing, wrong, used or expired
-  5  not found: no such node, service, profile, invite or release
-  6  begun, but not finished when the wait ended: look again later";
+  5  not found: no such node, service, environment, profile, invite or release
+  6  started, but not finished when the wait timed out: check again later";
 
 /// A failed command.
 #[derive(Debug)]

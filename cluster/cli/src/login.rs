@@ -1,181 +1,172 @@
-//! `orama login`: a wallet in place of an API key. One file in the configuration folder has what all other commands then
-//! need: where the gateways are, their certificate, and the credential.
-
-use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+//! `orama login`: signs in with a wallet instead of an API key, and stores the sign-in in the cluster's environment.
 
 use clap::Args;
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{
     CERTIFICATE_PATH, CLUSTER_PATH, CertificateSignature, ClusterIdentity, FleetReport,
 };
-use orama_wallet::statement::{Certificate, UtcSeconds};
+use orama_wallet::statement::Certificate;
 use orama_wallet::{Address, SignIn, Signature};
-use serde::{Deserialize, Serialize};
 
-use crate::bounded;
-use crate::connection::{Connection, config_folder};
+use crate::connection::{Connection, no_gateway, read_ca};
+use crate::environment::session::{self, Session};
+use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
-use crate::fleet;
-use crate::gateway::{self, CallError, Gateway, Trust};
-use crate::node::file::write_private;
+use crate::gateway::{self, CallError, Gateway, url};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{fleet, suggest};
 
-/// Longest file, bytes: 250 addresses and a certificate.
-const LIMIT_BYTES: u64 = 32 * 1024;
 const REPORT_PATH: &str = "/v1/fleet/report";
 
 #[derive(Args)]
 pub struct LoginArgs {
-    /// Address of the cluster's owner, when that is not you: only gateways that it vouches for are trusted.
+    /// Wallet address of the cluster's owner, if that is not you; the gateway's certificate must be signed by it.
     #[arg(long, value_name = "ADDRESS")]
     owner: Option<Address>,
     #[command(flatten)]
     wallet: WalletArgs,
 }
 
-/// The file's content.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Session {
-    /// URLs of all nodes, separated by commas.
-    pub gateway: String,
-    /// PEM text.
-    pub certificate: String,
-    pub credential: Redacted,
-}
-
-impl Session {
-    fn path() -> Result<PathBuf, Failure> {
-        config_folder().map(|folder| folder.join("session.toml"))
-    }
-
-    /// None: nobody has signed in.
-    pub fn read() -> Result<Option<Self>, Failure> {
-        // Who has no folder has no session, and may have a gateway all the same.
-        let Ok(path) = Self::path() else { return Ok(None) };
-        if !path.exists() {
-            return Ok(None);
-        }
-        let wrong = |why: String| {
-            Failure::new(Exit::Usage, format!("cannot read {}: {why}", path.display()))
-                .next("sign in anew: orama login --gateway URL")
-        };
-        let text = bounded::read_secret(&path, LIMIT_BYTES).map_err(|error| wrong(error.to_string()))?;
-        // The parser's own words would repeat the line of the credential.
-        toml::from_str(&text).map(Some).map_err(|_| wrong("it is no session".into()))
-    }
-
-    /// Whether one of these URLs is a gateway of its cluster.
-    pub fn has(&self, urls: &str) -> bool {
-        each(urls).any(|url| each(&self.gateway).any(|known| known == url))
-    }
-
-    fn open(&self) -> Result<Gateway, Failure> {
-        let trust = Trust::Only(self.certificate.clone().into_bytes());
-        Gateway::new(&self.gateway, trust, Some(self.credential.clone()))
-    }
-}
-
-fn each(urls: &str) -> impl Iterator<Item = &str> {
-    urls.split(',').map(|url| url.trim().trim_end_matches('/'))
-}
-
 pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let (urls, ca) = connection.place()?;
+    let named = connection.env.as_deref().map(Environment::named_or_new).transpose()?;
+    let (urls, ca) = connection.login_target(named.as_ref())?;
+    let ca = ca.filter(|_| args.owner.is_none()).as_deref().map(read_ca).transpose()?;
+    let (certificate, signed_by) = match ca {
+        Some(ca) => (ca, None),
+        None => ask(&urls).map(|(certificate, owner)| (certificate, Some(owner)))?,
+    };
+    let known = match named {
+        Some(named) => Some(named),
+        None => Environment::all().into_iter().find(|known| known.serves(&urls, Some(&certificate))),
+    };
+    if let Some(known) = &known {
+        known.check_serves(&urls, Some(&certificate))?;
+        connection.use_wallet_of(known);
+    }
     let wallet = Wallet::find(&args.wallet)?;
-    let (certificate, owner, vouched) = match ca.filter(|_| args.owner.is_none()) {
-        // Who trusts the gateway vouches for it, so that the next machine needs the wallet alone.
-        Some(ca) => {
-            let (signature, owner) = vouch(&wallet, &ca, output)?;
-            (ca, owner, Some(signature))
-        }
-        None => {
-            let (certificate, owner) = ask(&urls)?;
-            (certificate, owner, None)
-        }
+    let (owner, vouched) = match signed_by {
+        Some(owner) => (owner, None),
+        // An owner who already trusts the certificate signs it, so that the next machine needs only the wallet.
+        None => vouch(&wallet, &certificate, output).map(|(signature, owner)| (owner, Some(signature)))?,
     };
-    let operator = match args.owner {
-        None => owner,
-        Some(expected) if expected == owner => wallet.public_key()?.address(),
-        Some(expected) => {
-            return Err(Failure::new(
-                Exit::Unauthorized,
-                format!("this gateway belongs to {owner}, not to {expected}"),
-            )
-            .next("check the gateway's address and the owner's"));
-        }
-    };
-    let sha256 = gateway::fingerprint(certificate.as_bytes())?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = UtcSeconds::from_unix_seconds(now)
-        .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is wrong"))?;
-    let sign_in =
-        SignIn::new(operator, sha256, now).map_err(|error| Failure::because(Exit::Failed, &error))?;
+    let operator = operator(args.owner, owner, &wallet)?;
+    let (credential, until) = sign_in(&wallet, operator, &certificate, output)?;
+    let mut session = Session { gateway: urls, certificate, credential };
+    let report = verify(&mut session, vouched)?;
+
+    let hint = report.cluster.map_or_else(|| "cluster".to_owned(), |cluster| cluster.name);
+    let environment = known.map_or_else(|| Environment::unused(&hint, Some(&session.certificate)), Ok)?;
+    store(&session, &environment)?;
+    let (name, status) = (&environment.name, suggest::local_command(&["status", "--env", &environment.name]));
+    let json = serde_json::json!({
+        "status": "signed in", "owner": owner.to_string(), "wallet": operator.to_string(),
+        "until": until, "gateway": session.gateway, "environment": name,
+    });
+    let at = url::first(&session.gateway);
+    output.answer(
+        &json,
+        &format!("signed in to {name} ({at}) as {operator} until {until}; `{status}` shows the cluster"),
+    );
+    Ok(())
+}
+
+fn operator(expected_owner: Option<Address>, owner: Address, wallet: &Wallet) -> Result<Address, Failure> {
+    match expected_owner {
+        None => Ok(owner),
+        Some(expected) if expected == owner => Ok(wallet.public_key()?.address()),
+        Some(expected) => Err(Failure::new(
+            Exit::Unauthorized,
+            format!("this gateway belongs to {owner}, not to {expected}"),
+        )
+        .next("check the gateway's URL and the owner's address")),
+    }
+}
+
+/// Returns the credential and when it expires.
+fn sign_in(
+    wallet: &Wallet,
+    operator: Address,
+    certificate: &str,
+    output: &Output,
+) -> Result<(Redacted, String), Failure> {
+    let sign_in = SignIn::new(operator, gateway::fingerprint(certificate.as_bytes())?, session::now()?)
+        .map_err(|error| Failure::because(Exit::Failed, &error))?;
     output.progress(&format!("signing in as {operator}"));
     let signature =
         wallet.sign_as(&operator, &sign_in.to_string()).map_err(|failure| match failure.exit {
             Exit::Unauthorized => {
-                failure.next("if the cluster is somebody else's, name its owner with --owner ADDRESS")
+                failure.next("if you are not the cluster's owner, name the owner with --owner ADDRESS")
             }
             _ => failure,
         })?;
-    let credential = Redacted::new(sign_in.credential(&signature));
-    let mut session = Session { gateway: urls, certificate, credential };
-    let gateway = session.open()?;
-    let failed = |error: CallError| error.into_failure("cannot sign in");
-    if let Some(signature) = vouched {
-        gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature }).map_err(failed)?;
-    }
-    let report: FleetReport =
-        gateway::decode(REPORT_PATH, &gateway.get(REPORT_PATH).map_err(failed)?).map_err(failed)?;
-    if gateway.is_of_nodes() {
-        let nodes = fleet::nodes(&report).filter(|node| !node.public_ip.is_empty());
-        let nodes = nodes.map(|node| format!("https://{}", node.public_ip));
-        let others: Vec<String> = nodes.filter(|url| !session.has(url)).collect();
-        session.gateway = [vec![session.gateway], others].concat().join(",");
-    }
-    let path = Session::path()?;
-    let text = toml::to_string(&session).map_err(|error| Failure::because(Exit::Failed, &error))?;
-    write_private(&path, zeroize::Zeroizing::new(text).as_bytes())?;
     let until = sign_in.until().map(|until| until.to_string()).unwrap_or_default();
-    let json = serde_json::json!({
-        "status": "signed in", "owner": owner.to_string(), "wallet": operator.to_string(),
-        "until": until, "gateway": session.gateway,
-    });
-    let said = format!("signed in as {operator} until {until}; `orama status` shows the cluster");
-    output.answer(&json, &said);
-    Ok(())
+    Ok((Redacted::new(sign_in.credential(&signature)), until))
 }
 
-pub fn end(output: &Output) -> Result<(), Failure> {
-    let path = Session::path()?;
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(Failure::new(Exit::Failed, format!("cannot remove {}: {error}", path.display())));
-        }
-        _ => {}
+/// Tries the credential, and adds the other gateways of a self-hosted cluster to the session.
+fn verify(session: &mut Session, vouched: Option<String>) -> Result<FleetReport, Failure> {
+    let gateway = session.open(&session.gateway)?;
+    if let Some(signature) = vouched {
+        let posted = gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature });
+        posted.map_err(|error| error.into_failure("cannot sign in"))?;
     }
-    output.answer(&serde_json::json!({ "status": "signed out" }), "signed out on this machine");
+    let report: FleetReport = gateway.read(REPORT_PATH, "cannot sign in")?;
+    for node in fleet::nodes(&report).filter(|_| gateway.is_of_nodes()) {
+        if let Ok(ip) = node.public_ip.parse() {
+            url::add_node(&mut session.gateway, ip);
+        }
+    }
+    Ok(report)
+}
+
+fn store(session: &Session, environment: &Environment) -> Result<(), Failure> {
+    environment.save(|saved| {
+        saved.gateway = Some(session.gateway.clone());
+        // The certificate of an external gateway is renewed, so it is pinned only for the session.
+        saved.certificate = gateway::pin(&session.certificate).map(|_| session.certificate.clone());
+    })?;
+    session.write(&environment.folder)?;
+    active::set(&environment.name)
+}
+
+pub fn end(connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let environment = match (&connection.env, &connection.gateway) {
+        (Some(name), _) => Environment::named(name)?,
+        (None, Some(_)) => connection.target()?.environment.ok_or_else(|| {
+            Failure::new(Exit::NotFound, "cannot sign out: no environment has this gateway")
+                .next("see `orama env list`")
+        })?,
+        // Not read first, so that a damaged sign-in can be removed.
+        (None, None) => Environment::blank(&active::name()?)?,
+    };
+    let name = &environment.name;
+    let mut said = match Session::remove(&environment.folder)? {
+        true => format!("signed out of {name} on this machine"),
+        false => "signed out: there was no sign-in to remove".to_owned(),
+    };
+    if Environment::find(name).ok().flatten().is_some_and(|left| left.settings.api_key_file.is_some()) {
+        said += "; the environment's API key still works";
+    }
+    output.answer(&serde_json::json!({ "status": "signed out", "environment": name }), &said);
     Ok(())
 }
 
-/// The owner's word that a gateway with this certificate is one of his, and who he is.
+/// Signs that this certificate belongs to the wallet's cluster. Returns the signature and the signer.
 pub fn vouch(wallet: &Wallet, certificate: &str, output: &Output) -> Result<(String, Address), Failure> {
     let text = Certificate(gateway::fingerprint(certificate.as_bytes())?).to_string();
-    output.progress("signing: whoever has this certificate is a gateway of your cluster");
+    output.progress("signing the certificate of your cluster's gateways");
     let signature = wallet.sign(&text)?;
     let owner = signature.recover(&text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
     Ok((signature.to_string(), owner))
 }
 
-/// What a gateway says of itself that nobody has vouched for yet, and whose word that is. The wallet must be that one's: a stranger
-/// can only name himself.
+/// Fetches the certificate of a gateway that is not trusted yet, and who signed it. An impostor can only name
+/// their own address, and the caller checks that address.
 fn ask(urls: &str) -> Result<(String, Address), Failure> {
-    let failed = |error: CallError| error.into_failure("cannot learn whose gateway this is");
-    let mut answer = Err(Failure::new(Exit::Usage, "no gateway is given"));
-    for url in each(urls) {
+    let failed = |error: CallError| error.into_failure("cannot get the gateway's signed certificate");
+    let mut answer = Err(no_gateway());
+    for url in url::each(urls) {
         answer = Gateway::unknown(url)?.get(CLUSTER_PATH).map_err(failed);
         if answer.is_ok() {
             break;
@@ -184,12 +175,15 @@ fn ask(urls: &str) -> Result<(String, Address), Failure> {
     vouched(gateway::decode(CLUSTER_PATH, &answer?).map_err(failed)?)
 }
 
-/// The certificate, and whose word it has.
+/// The certificate and its signer.
 pub fn vouched(known: ClusterIdentity) -> Result<(String, Address), Failure> {
-    let foreign = || Failure::new(Exit::Unauthorized, "nobody's wallet vouches for this gateway");
-    let signature: Signature = known.signature.parse().map_err(|_| foreign())?;
+    let unsigned = || {
+        Failure::new(Exit::Unauthorized, "cannot trust the gateway: no wallet has signed its certificate")
+            .next("the owner signs it by logging in once with --ca FILE")
+    };
+    let signature: Signature = known.signature.parse().map_err(|_| unsigned())?;
     let text = Certificate(gateway::fingerprint(known.certificate.as_bytes())?).to_string();
-    let owner = signature.recover(&text).map_err(|_| foreign())?.address();
+    let owner = signature.recover(&text).map_err(|_| unsigned())?.address();
     Ok((known.certificate, owner))
 }
 
@@ -200,22 +194,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_comes_in_beside_the_certificate_that_is_vouched_for() {
+    fn a_second_certificate_beside_the_signed_one_is_refused() {
         let certificate = |secret| Common::new(secret, Vec::new()).tls_certificate("gateway");
         let (own, strange) = (certificate("one"), certificate("another"));
         assert!(gateway::fingerprint(own.as_bytes()).is_ok());
         assert!(gateway::fingerprint(format!("{own}{strange}").as_bytes()).is_err());
-    }
-
-    #[test]
-    fn a_session_knows_its_gateways_however_they_are_written() {
-        let session = Session {
-            gateway: "https://a,https://b".into(),
-            certificate: String::new(),
-            credential: Redacted::new("c".into()),
-        };
-        for (urls, known) in [("https://b/", true), ("https://x, https://a", true), ("https://c", false)] {
-            assert_eq!(session.has(urls), known, "{urls}");
-        }
     }
 }

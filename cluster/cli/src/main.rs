@@ -1,5 +1,5 @@
-//! The `orama` command: what an operator does to nodes, through the gateway. This file is the composition
-//! root: it reads the command line, runs one command and turns its failure into an exit code.
+//! The `orama` CLI. This file is the composition root: it parses the command line, runs one command and turns its
+//! failure into an exit code.
 
 #![forbid(unsafe_code)]
 
@@ -10,26 +10,34 @@ mod backup;
 mod bounded;
 mod bundle;
 mod certificate;
+mod cluster;
 mod connection;
 mod consent;
+mod dev;
+mod environment;
 mod failure;
 mod fleet;
 mod gateway;
+mod image;
 mod login;
 mod mesh;
 mod monitor;
 mod node;
 mod operator;
 mod output;
+mod platform;
 mod policy;
+#[cfg(all(test, target_os = "linux"))]
+mod reference;
 mod release;
 mod secret;
 mod status;
+mod suggest;
 mod text;
 mod tunnel;
 mod wallet;
 
-use std::os::unix::process::CommandExt as _;
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -37,13 +45,16 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-/// Manages OramaOS nodes through their gateway.
+/// Manages OramaOS clusters.
 #[derive(Parser)]
 #[command(name = "orama", version, after_help = failure::EXIT_CODES_HELP)]
 struct Cli {
-    /// Print JSON: the answer on stdout; progress and errors on stderr, one object a line.
+    /// Print JSON: the result on stdout; progress and errors on stderr, one object per line.
     #[arg(long, global = true)]
     json: bool,
+    /// Print JSON Lines: one object per line, with the same shape for one node or many.
+    #[arg(long, global = true)]
+    json_lines: bool,
     #[command(flatten)]
     connection: connection::Connection,
     #[command(subcommand)]
@@ -52,57 +63,61 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Shows the cluster in one look, and what needs attention; in a terminal it stays and follows.
+    /// Shows the cluster's health and what needs attention; in a terminal, it refreshes until you quit.
     Status(status::StatusArgs),
     /// Invites, enrolls and manages nodes.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Sends alarms by mail, or to webhooks: Slack, ntfy, or a program of yours.
+    /// Manages environments: named clusters such as mainnet, devnet and testnet.
+    ///
+    /// A command uses the cluster selected by the first of: --gateway, --env, ORAMA_GATEWAY, the active environment.
+    #[command(subcommand)]
+    Env(environment::commands::EnvCommand),
+    /// Configures where alarms go: email, Slack, ntfy or any webhook.
     #[command(subcommand)]
     Alarms(alarms::AlarmsCommand),
-    /// Shows who ordered what, and checks with the nodes that nobody changed the record.
+    /// Shows the audit log, and verifies it against the nodes.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Collects status, logs and metrics of nodes into one file that only your wallet opens.
+    /// Collects status, logs and metrics of nodes into one file encrypted to your wallet.
     Bundle(bundle::BundleArgs),
-    /// Backs up what the gateways know, and restores it.
+    /// Backs up, restores and renames the cluster.
     #[command(subcommand)]
-    Cluster(backup::ClusterCommand),
-    /// Opens a bundle or a backup with your wallet.
+    Cluster(cluster::ClusterCommand),
+    /// Decrypts a bundle or a backup with your wallet.
     Unpack(archive::UnpackArgs),
     /// Prints your wallet's address, for agent.toml, and its public key, for gateway.toml and `bundle --to`.
     Wallet(wallet::WalletArgs),
-    /// Runs a cluster for development on this machine, without root or QEMU: `orama dev up`.
+    /// Runs a development cluster on this machine, without root or QEMU: `orama dev up`.
     #[command(disable_help_flag = true)]
     Dev {
         /// See `orama dev up --help`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
     },
-    /// Gives the gateways a certificate for a public name: yours, or one that they get and renew by ACME.
+    /// Sets the gateways' certificate for a public name: your own, or one obtained and renewed with ACME.
     Certificate(certificate::CertificateArgs),
-    /// Prints a secret of the cluster's services; `orama secret rqlite` is the password of rqlite's user `client`.
-    Secret {
-        /// A service, or what a profile names in `secret_of`.
-        name: String,
-    },
-    /// Manages who may lead the cluster.
+    /// Prints the secret of a service; `orama secret rqlite` is the password of the rqlite user `client`.
+    Secret(secret::SecretArgs),
+    /// Manages operators: API keys, wallets and their roles.
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
-    /// Signs in with your wallet: for 12 hours no command needs --gateway, --ca or an API key.
+    /// Signs in with your wallet for 12 hours, and activates the cluster's environment, creating it if necessary.
     Login(login::LoginArgs),
-    /// Forgets the sign-in on this machine.
+    /// Removes the sign-in of the active environment, or of --env, from this machine.
     Logout,
-    /// Watches the fleet.
+    /// Reports on the health of all nodes.
     #[command(subcommand)]
     Monitor(monitor::MonitorCommand),
-    /// WireGuard on this machine.
+    /// Runs WireGuard on this machine.
     #[command(subcommand)]
     Mesh(mesh::MeshCommand),
-    /// Writes, checks, tries and compares service profiles; needs no node.
+    /// Writes, checks, tests and compares service profiles; needs no node.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
-    /// Makes, signs and checks releases of OramaOS; needs no node.
+    /// Builds the disk image of a node (Linux only).
+    Image(Box<image::ImageArgs>),
+    /// Builds, signs and verifies OramaOS releases; needs no node.
     #[command(subcommand)]
     Release(release::ReleaseCommand),
     /// Prints the completion script for a shell: `source <(orama completion bash)`.
@@ -112,84 +127,102 @@ enum Command {
     },
     /// Writes a manual page for each command.
     Man {
-        /// Such as ~/.local/share/man/man1.
+        /// The folder to write to, such as ~/.local/share/man/man1.
         folder: std::path::PathBuf,
     },
 }
 
 fn main() -> ExitCode {
-    // With more than one provider in the build rustls would refuse to choose.
+    // rustls refuses to choose if the build has more than one provider.
     if rustls::crypto::ring::default_provider().install_default().is_err() {
-        eprintln!("error: a TLS provider was installed twice");
+        output::stderr_line("error: a TLS provider was installed twice");
         return ExitCode::FAILURE;
     }
-    let cli = match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => cli,
-        Err(error) => return usage(&error),
-    };
-    let output = Output::new(cli.json);
-    match run(cli, &output) {
-        Ok(code) => code,
-        Err(failure) => {
-            output.failure(&failure);
-            ExitCode::from(failure.exit as u8)
-        }
-    }
+    let (output, result) =
+        match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
+            Ok(Cli { json, json_lines, connection, command }) => {
+                let output = if json_lines { Output::json_lines() } else { Output::new(json) };
+                let result = run(command, connection.install(), &output);
+                (output, result)
+            }
+            Err(error) => {
+                let output = Output::new(wants_json());
+                let result = usage(&error, &output);
+                (output, result)
+            }
+        };
+    output.finish(result).unwrap_or_else(|failure| {
+        output.failure(&failure);
+        ExitCode::from(failure.exit as u8)
+    })
 }
 
-/// Help, or what is wrong with the command line: as JSON when that is asked for, by a flag that was not read yet.
-fn usage(error: &clap::Error) -> ExitCode {
-    let json =
-        std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json");
-    if !json || !error.use_stderr() {
-        error.exit();
-    }
+/// Also works when the command line does not parse.
+fn wants_json() -> bool {
+    let mut flags = std::env::args_os().take_while(|argument| argument != "--");
+    flags.any(|argument| argument == "--json" || argument == "--json-lines")
+}
+
+/// A warning from code that has no `Output` at hand.
+fn warn(text: &str) {
+    Output::new(wants_json()).warning(text);
+}
+
+/// Prints help, or reports what is wrong with the command line.
+fn usage(error: &clap::Error, output: &Output) -> Result<ExitCode, Failure> {
     let text = error.render().to_string();
+    match error.use_stderr() {
+        true if output.json() => {}
+        false if !std::io::stdout().is_terminal() => {
+            output.write(&text);
+            return Ok(ExitCode::SUCCESS);
+        }
+        _ => error.exit(),
+    }
     let what = match error.kind() {
         clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => "the command is not complete",
-        // Usage and hints follow after an empty line.
+        // Usage and hints follow an empty line.
         _ => text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: "),
     };
-    let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
-    Output::new(true).failure(&Failure::new(Exit::Usage, what).next("see --help"));
-    ExitCode::from(Exit::Usage as u8)
+    Err(Failure::new(Exit::Usage, what.split_whitespace().collect::<Vec<_>>().join(" ")).next("see --help"))
 }
 
-/// The command line, with what is about the gateway out of the help of commands that have no use for one.
+/// The command line, with the gateway flags hidden in the help of commands that do not use them.
 fn command() -> clap::Command {
     let command = Cli::command();
-    let about_gateway: Vec<clap::Arg> = command
+    let hidden: Vec<clap::Arg> = command
         .get_arguments()
         .filter(|argument| argument.get_help_heading() == Some(connection::HEADING))
         .map(|argument| argument.clone().hide(true))
         .collect();
-    let without = |group: clap::Command| {
-        let hidden = |sub: clap::Command| match sub.get_name() {
-            "learn" => sub,
-            _ => sub.args(&about_gateway),
-        };
-        let names: Vec<String> = group.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
-        // `learn` asks one for what a node has refused. The group's own list must not hide it there.
-        names.into_iter().fold(group, |group, name| group.mut_subcommand(name, hidden))
+    let offline = |group: clap::Command| {
+        // `learn` can ask a gateway for a node's denied system calls.
+        group.mut_subcommands(|sub| if sub.get_name() == "learn" { sub } else { sub.args(&hidden) })
     };
-    command.mut_subcommand("policy", without).mut_subcommand("release", without)
+    command.mut_subcommands(|sub| match sub.get_name() {
+        "policy" | "release" => offline(sub),
+        "image" => sub.args(&hidden),
+        _ => sub,
+    })
 }
 
-fn run(cli: Cli, output: &Output) -> Result<ExitCode, Failure> {
-    match cli.command {
-        Command::Node(command) => node::run(command, &cli.connection, output)?,
+fn run(chosen: Command, connection: &connection::Connection, output: &Output) -> Result<ExitCode, Failure> {
+    match chosen {
+        Command::Node(command) => node::run(command, connection, output)?,
+        Command::Env(command) => environment::commands::run(command, connection, output)?,
         Command::Monitor(monitor::MonitorCommand::Report) => {
-            monitor::report(&cli.connection.with_key()?, output)?;
+            monitor::report(&connection.with_key()?, output)?
         }
-        Command::Status(args) => status::run(&args, cli.connection.with_key()?, output)?,
-        Command::Alarms(command) => alarms::run(command, &cli.connection.with_key()?, output)?,
-        Command::Certificate(args) => certificate::run(&args, &cli.connection.with_key()?, output)?,
-        Command::Secret { name } => secret::run(&name, &cli.connection.with_key()?, output)?,
-        Command::Login(args) => login::run(&args, &cli.connection, output)?,
+        Command::Status(args) => status::run(&args, connection.with_key()?, output)?,
+        Command::Alarms(command) => alarms::run(command, &connection.with_key()?, output)?,
+        Command::Certificate(args) => certificate::run(&args, &connection.with_key()?, output)?,
+        Command::Secret(args) => secret::run(&args, &connection.with_key()?, output)?,
+        Command::Login(args) => login::run(&args, connection, output)?,
+        Command::Logout => login::end(connection, output)?,
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut command(), "orama", &mut script);
-            output.pass(&script, || String::from_utf8_lossy(&script).into());
+            output.write(&String::from_utf8_lossy(&script));
         }
         Command::Man { folder } => {
             let written =
@@ -198,26 +231,17 @@ fn run(cli: Cli, output: &Output) -> Result<ExitCode, Failure> {
                 Failure::new(Exit::Usage, format!("cannot write to {}: {error}", folder.display()))
             })?;
         }
-        Command::Audit(command) => audit::run(command, &cli.connection.with_key()?, output)?,
-        Command::Bundle(args) => bundle::run(&args, &cli.connection.with_key()?, output)?,
-        Command::Cluster(command) => backup::run(command, &cli.connection, output)?,
+        Command::Audit(command) => audit::run(command, &connection.with_key()?, output)?,
+        Command::Bundle(args) => bundle::run(&args, &connection.with_key()?, output)?,
+        Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => archive::unpack(&args, output)?,
         Command::Wallet(args) => wallet::show(&args, output)?,
-        Command::Dev { arguments } => {
-            let program = std::env::current_exe()
-                .unwrap_or_else(|_| "/usr/bin/orama".into())
-                .with_file_name("orama-dev");
-            let error = std::process::Command::new(&program).args(arguments).exec();
-            return Err(Failure::new(Exit::NotFound, format!("cannot start {}: {error}", program.display()))
-                .next(
-                    "no release has it: run `cargo build` in the sources, then target/debug/orama dev up",
-                ));
-        }
-        Command::Logout => login::end(output)?,
-        Command::Operator(command) => operator::run(command, &cli.connection.with_key()?, output)?,
+        Command::Dev { arguments } => dev::run(arguments)?,
+        Command::Image(args) => image::run(*args, output)?,
+        Command::Operator(command) => operator::run(command, &connection.with_key()?, output)?,
         Command::Mesh(command) => mesh::run(command, output)?,
         Command::Release(command) => release::run(command, output)?,
-        Command::Policy(command) => return policy::run(command, &cli.connection, output),
+        Command::Policy(command) => return policy::run(command, connection, output),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -50,13 +50,13 @@ pub enum TunnelError {
         #[source]
         source: io::Error,
     },
-    #[error("no WireGuard handshake with {0}: it does not answer, or does not know this machine's key")]
+    #[error("no WireGuard handshake with {0}: the node is unreachable, or does not know this machine's key")]
     NoHandshake(SocketAddr),
     #[error("WireGuard to {0} is up, but nothing answers behind it in time")]
     TimedOut(SocketAddr),
     #[error("the connection through the tunnel was refused")]
     Refused,
-    #[error("the connection through the tunnel was cut")]
+    #[error("the connection through the tunnel was reset")]
     Cut,
 }
 

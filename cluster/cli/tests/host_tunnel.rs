@@ -1,6 +1,12 @@
 //! The command's own WireGuard against another implementation behind a real interface, in a network namespace made
 //! here. Needs root and /dev/net/tun. What arrives comes from an address that no interface of this machine has.
 
+#[path = "host_tunnel/genesis.rs"]
+mod genesis;
+#[allow(dead_code, reason = "the `cli` tests use the rest")]
+#[path = "cli/support.rs"]
+mod support;
+
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! The owner's word that a machine is a node of a cluster. Where the first node began with it, no node talks to anybody without.
+//! The owner's signature that admits a machine to a cluster. Where genesis required it, nodes accept no peer without it.
 
 use orama_mesh::PublicKey;
 use orama_protocol::Redacted;
@@ -11,7 +11,7 @@ use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::wallet::Wallet;
 
-/// Asks the gateway which node the machine will be, and the wallet whether it may. None: this cluster wants no such word.
+/// Asks the gateway for the machine's node id, and the wallet for a signature. None: this cluster requires none.
 pub fn of_new_node<'a>(
     node: PublicKey,
     owner: &Address,
@@ -19,11 +19,11 @@ pub fn of_new_node<'a>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<Option<Admission>, Failure> {
-    let failed = |error: CallError| error.into_failure("the gateway gives no place to the new node");
+    let failed = |error: CallError| error.into_failure("cannot get a node id from the gateway");
     let answer = match gateway.post_enroll(PLACE_PATH, &serde_json::json!({}), token) {
-        // What is wrong with the invite, the enrollment itself says.
+        // The enrollment request reports a bad invite.
         Err(CallError::Status { status: 401, .. }) => return Ok(None),
-        // Older than admissions, and on a host.
+        // An external gateway that predates admissions.
         Err(CallError::Status { status: 404 | 405, .. }) if !gateway.is_of_nodes() => return Ok(None),
         answer => answer.map_err(failed)?,
     };

@@ -1,5 +1,5 @@
-//! `orama node adopt FILE`: the first node, which no gateway enrolled, and a gateway are told of each other. The gateway
-//! first: it says what the node must know of it. Each step may be repeated, and so may the command.
+//! `orama node adopt FILE`: introduces a genesis node and a gateway to each other. The gateway comes first, as it
+//! supplies the node's peer list. Every step is idempotent.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,40 +11,43 @@ use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 use orama_protocol::peers::PeersAccepted;
+use orama_protocol::states::NodePhase;
 
 use super::admission;
 use super::agent::{NodeAgent, TunnelMode, failure};
-use super::file::{self, NodeFile, NodeFiles};
+use super::file::{self, NodeFile};
 use super::genesis;
 use super::recovery::{keep_genesis_key, own_path};
+use crate::connection::{Connection, Exported, Target};
+use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::text;
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{cluster, suggest, text};
 
 const ADOPT_PATH: &str = "/v1/node/adopt";
 const PEERS_PATH: &str = "/v1/agent/peers";
 const SECRET_PATH: &str = "/v1/agent/cluster-secret";
-/// Between two looks whether the gateway reaches the node: WireGuard shakes hands every 5 s.
+/// How often to check whether the gateway reaches the node; WireGuard retries a handshake every 5 s.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub struct AdoptArgs {
-    /// What `orama node enroll --genesis` wrote: nodes/<id>.toml.
+    /// The node file that genesis wrote: nodes/ID.toml in the environment's folder.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Who carries packets to the node's mesh address.
+    /// How to reach the node's mesh address.
     #[arg(long, value_enum, default_value_t = TunnelMode::Auto)]
     tunnel: TunnelMode,
     /// How long to wait until the gateway reaches the node.
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = text::parse_span)]
     wait: u64,
-    /// Adopt it although others say that a guardian of theirs is at its address: they may stay locked for good after their
+    /// Adopt it although other nodes have a guardian at its address; they may stay locked permanently after their
     /// next reboot.
     #[arg(long)]
     force: bool,
-    /// Needed for a node whose cluster was led by its nodes: their owner admits the gateway's host.
+    /// For a node of a self-hosted cluster, the owner must sign the admission of the gateway's host.
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -72,21 +75,45 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// Nobody names a gateway: that of the node itself begins the cluster, as it would have after an enrollment that was not interrupted.
-pub fn by_itself(args: &AdoptArgs, output: &Output) -> Result<(), Failure> {
+/// The active environment is never the adopter: it is usually another cluster.
+pub fn run(args: &AdoptArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let named = connection.env.as_deref().map(Environment::named_or_new).transpose()?;
+    let exported = Exported::read().gateway.is_some();
+    let names_gateway =
+        named.as_ref().map_or(exported, |named| named.urls().is_some() || (named.is_profile && exported));
+    if names_gateway || connection.gateway.is_some() {
+        let target = connection.target()?;
+        return by_gateway(args, (&connection.open_with_key(&target)?, &target), output);
+    }
+    by_itself(args, named, connection, output)
+}
+
+/// Finishes an interrupted genesis: the node's own gateway adopts it.
+fn by_itself(
+    args: &AdoptArgs,
+    named: Option<Environment>,
+    connection: &Connection,
+    output: &Output,
+) -> Result<(), Failure> {
     let (mut file, agent) = running(args, output)?;
-    let (files, wallet) = (NodeFiles::of_this_user()?, Wallet::find(&args.wallet)?);
-    let recovery = own_path(file.node_ip, &file.node_id)?;
+    let environment = match named.or_else(|| Environment::holding(&args.file)) {
+        Some(environment) => environment,
+        None => Environment::unused(&format!("cluster-{}", file.node_ip), None)?,
+    };
+    connection.choose(&environment);
+    let wallet = Wallet::find(&args.wallet)?;
+    let recovery = own_path(Some(&environment), file.node_ip, &file.node_id)?;
     if !recovery.exists() {
         keep_genesis_key(&recovery, &agent, &mut file, output)?;
     }
-    let begun = genesis::begin(&file, &agent, &files, &wallet, Duration::from_secs(args.wait), output)?;
+    let wait = Duration::from_secs(args.wait);
+    let begun = genesis::begin((&file, &args.file), &agent, &environment, &wallet, wait, output)?;
     let access = begun.ok_or_else(|| {
         Failure::new(Exit::Usage, "no gateway is given, and the node has none")
             .next("give --gateway URL or set ORAMA_GATEWAY")
     })?;
     let mut json = serde_json::json!({ "status": "adopted", "node_id": file.node_id, "wg_ip": file.wg_ip });
-    let mut said = format!("{} leads its cluster now", file.node_id);
+    let mut said = format!("{} now runs its cluster's control plane", file.node_id);
     access.tell(&mut json, &mut said);
     output.answer(&json, &said);
     Ok(())
@@ -98,15 +125,28 @@ fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent), F
     let agent = NodeAgent::of(&file, args.tunnel)?;
     output.progress(&format!("asking {node_id} for its status"));
     let status = agent.status().map_err(|error| failure(error, &format!("cannot adopt {node_id}")))?;
-    if status.phase != "running" {
+    if status.phase != NodePhase::Running {
         let phase = text::printable(&status.phase, 64);
         return Err(Failure::new(Exit::Failed, format!("cannot adopt {node_id}: it is in phase {phase}"))
-            .next(format!("open it first: orama node unlock --genesis --node-ip {}", file.node_ip)));
+            .next(format!(
+                "unlock it first: {}",
+                suggest::local_command(&[
+                    "node",
+                    "unlock",
+                    "--genesis",
+                    "--node-ip",
+                    &file.node_ip.to_string()
+                ])
+            )));
     }
     Ok((file, agent))
 }
 
-pub fn run(args: &AdoptArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+fn by_gateway(
+    args: &AdoptArgs,
+    (gateway, target): (&Gateway, &Target),
+    output: &Output,
+) -> Result<(), Failure> {
     let (file, agent) = running(args, output)?;
     let node_id = &file.node_id;
     let common = common_of(&agent, node_id)?;
@@ -123,11 +163,35 @@ pub fn run(args: &AdoptArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         take_in(&file, (&agent, secret), (args.force, owner.transpose()?.as_ref()), gateway, output)?;
     output.progress("waiting until the gateway reaches the node");
     until_reached(node_id, gateway, Duration::from_secs(args.wait))?;
+    if let Some(environment) = Environment::holding(&args.file) {
+        complete(&environment, gateway, target, output)?;
+    }
     let json = serde_json::json!({
         "status": "adopted", "node_id": node_id, "wg_ip": file.wg_ip, "revision": revision,
     });
-    output.answer(&json, &format!("{node_id} belongs to this gateway's cluster now"));
+    output.answer(&json, &format!("{node_id} now belongs to {}", gateway.cluster()));
     Ok(())
+}
+
+/// Gives the environment that genesis created its gateway, if it has none yet.
+fn complete(
+    environment: &Environment,
+    gateway: &Gateway,
+    target: &Target,
+    output: &Output,
+) -> Result<(), Failure> {
+    let has_another_name = target.environment.as_ref().is_some_and(|other| other.name != environment.name);
+    if environment.urls().is_some() || has_another_name {
+        return Ok(());
+    }
+    environment.save(|saved| {
+        saved.gateway = Some(target.urls.clone());
+        (saved.ca, saved.api_key_file) = (target.ca.clone(), target.api_key_file.clone());
+    })?;
+    if environment.has_distinct_name() {
+        cluster::name_new(gateway, &environment.name, output);
+    }
+    active::set(&environment.name)
 }
 
 /// Tells the gateway of the node, and the node of its peers. Gives the revision of their list.
@@ -147,7 +211,7 @@ pub fn take_in(
     output.progress("registering the node with the gateway");
     let mut adopted = tell_gateway(&request, gateway)?;
     if let Some(Owner { wallet, cluster, .. }) = owner {
-        // The gateway's host, and guardians of its own: the node takes them only with the owner's word.
+        // The node accepts the gateway's host and standalone guardians only with the owner's signature.
         let hosts = adopted.list.peers.iter().filter(|peer| !peer.node && peer.admission.is_none());
         let signed = request.admissions.len();
         for host in hosts {
@@ -162,11 +226,8 @@ pub fn take_in(
     }
     output.progress("sending the node its list of peers");
     let refused = |error: CallError| {
-        failure(
-            error,
-            &format!("the gateway knows {node_id} now, but the node does not take its list of peers"),
-        )
-        .next("give the same command again")
+        failure(error, &format!("cannot send the peer list to {node_id}, which the gateway has registered"))
+            .next("run the same command again")
     };
     let answer = agent.put(PEERS_PATH, &adopted.list).map_err(refused)?;
     let taken: PeersAccepted = gateway::decode(PEERS_PATH, &answer).map_err(refused)?;
@@ -184,15 +245,14 @@ pub fn common_of(agent: &NodeAgent, node_id: &str) -> Result<Option<ClusterSecre
 }
 
 fn tell_gateway(request: &AdoptRequest, gateway: &Gateway) -> Result<AdoptResponse, Failure> {
-    let failed =
-        |error: CallError| error.into_failure(&format!("the gateway does not adopt {}", request.node_id));
+    let failed = |error: CallError| error.into_failure(&format!("cannot adopt {}", request.node_id));
     gateway::decode(ADOPT_PATH, &gateway.post(ADOPT_PATH, request).map_err(failed)?).map_err(failed)
 }
 
 fn request(file: &NodeFile, cluster_secret: Option<Redacted>, force: bool) -> Result<AdoptRequest, Failure> {
     let owner_public_key = file.owner_public_key.clone().ok_or_else(|| {
-        Failure::new(Exit::Usage, format!("the file of {} names no owner_public_key", file.node_id))
-            .next("give the file that `orama node enroll --genesis` wrote")
+        Failure::new(Exit::Usage, format!("cannot adopt {}: its file has no owner_public_key", file.node_id))
+            .next("give the node file that genesis wrote")
     })?;
     Ok(AdoptRequest {
         node_id: file.node_id.clone(),
@@ -210,7 +270,7 @@ fn request(file: &NodeFile, cluster_secret: Option<Redacted>, force: bool) -> Re
     })
 }
 
-/// The gateway's own word for it: the agent's answer through the gateway.
+/// Waits until the agent answers through the gateway.
 fn until_reached(node_id: &str, gateway: &Gateway, wait: Duration) -> Result<(), Failure> {
     let end = Instant::now() + wait;
     loop {
@@ -218,7 +278,7 @@ fn until_reached(node_id: &str, gateway: &Gateway, wait: Duration) -> Result<(),
         if Instant::now() + LOOK_EVERY > end {
             let cause = error.into_failure(&format!("the gateway does not reach {node_id} yet"));
             return Err(Failure::new(Exit::Unfinished, cause.what())
-                .next("check that UDP passes between both; the gateway goes on trying"));
+                .next("check that UDP is allowed between them; the gateway keeps trying"));
         }
         std::thread::sleep(LOOK_EVERY);
     }

@@ -1,12 +1,13 @@
-//! The agent's API of one node without a gateway between: through WireGuard, by the tunnel in this process or by
-//! this machine's own interface. Never in the clear: the requests carry a token and, once, a volume key.
+//! A node's agent API without a gateway: through WireGuard, by the in-process tunnel or this machine's own
+//! interface. Never unencrypted, as requests carry a token and, for an unlock, the volume key.
 
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use orama_mesh::connector::MeshConnector;
+use orama_protocol::AGENT_PORT;
 use orama_protocol::agent::Status;
-use orama_protocol::{AGENT_PORT, Redacted};
+use orama_protocol::states::NodePhase;
 use serde::Serialize;
 
 use super::file::NodeFile;
@@ -17,24 +18,22 @@ use crate::text;
 use crate::tunnel::{Tunnel, TunnelConnector, TunnelSettings};
 
 const STATUS_PATH: &str = "/v1/agent/status";
-/// Between two looks at a node that starts.
+/// How often a starting node is polled.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// Who carries the packets to the node's mesh address.
+/// How to reach the node's mesh address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TunnelMode {
-    /// This machine when it has the operator's mesh address, else this command.
+    /// Use this machine's interface if it has the operator's mesh address, else the built-in tunnel.
     Auto,
-    /// This command, with a WireGuard of its own.
+    /// Use the built-in WireGuard tunnel.
     Always,
-    /// This machine.
+    /// Use this machine's interface.
     Never,
 }
 
 pub struct NodeAgent {
     client: NodeClient,
-    base: String,
-    token: Redacted,
 }
 
 impl NodeAgent {
@@ -46,6 +45,7 @@ impl NodeAgent {
             // Not "does it answer": another network may have that address, and would be sent the token.
             TunnelMode::Auto => !matches!(orama_mesh::interface_with(own.addr()), Ok(Some(_))),
         };
+        let (base, token) = (format!("http://{}:{AGENT_PORT}", file.wg_ip), file.token()?.clone());
         let client = if tunnel {
             let settings = TunnelSettings {
                 private_key: &file.operator_key()?,
@@ -55,37 +55,36 @@ impl NodeAgent {
                 endpoint: file.endpoint(),
             };
             let tunnel = Tunnel::open(&settings).map_err(|error| Failure::because(Exit::Failed, &error))?;
-            NodeClient::through(TunnelConnector::new(tunnel))
+            NodeClient::in_mesh(TunnelConnector::new(tunnel), base, token)
         } else {
-            NodeClient::through(MeshConnector { own: own.addr() })
+            NodeClient::in_mesh(MeshConnector { own: own.addr() }, base, token)
         };
-        let base = format!("http://{}:{AGENT_PORT}", file.wg_ip);
-        Ok(Self { client, base, token: file.token()?.clone() })
+        Ok(Self { client })
     }
 
     pub fn get(&self, path: &str) -> Result<Vec<u8>, CallError> {
-        self.client.get(&format!("{}{path}", self.base), Some(&self.token))
+        self.client.get(path)
     }
 
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
-        self.client.post(&format!("{}{path}", self.base), body, Some(&self.token))
+        self.client.post(path, body)
     }
 
     pub fn put(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
-        self.client.put(&format!("{}{path}", self.base), body, Some(&self.token))
+        self.client.put(path, body)
     }
 
     pub fn status(&self) -> Result<Status, CallError> {
         gateway::decode(STATUS_PATH, &self.get(STATUS_PATH)?)
     }
 
-    /// Looks until the node runs and is healthy, saying each new phase once.
+    /// Polls until the node is running and healthy, and reports each new phase.
     pub fn until_running(&self, node_id: &str, wait: Duration, output: &Output) -> Result<Status, Failure> {
         let end = Instant::now() + wait;
         let mut last = String::new();
         loop {
             let now = match self.status() {
-                Ok(status) if status.phase == "running" && status.healthy => return Ok(status),
+                Ok(status) if status.phase == NodePhase::Running && status.healthy => return Ok(status),
                 Ok(status) => {
                     format!(
                         "{}: {}",
@@ -113,21 +112,22 @@ impl NodeAgent {
     }
 }
 
-/// A failed call to a node, for a person.
+/// A failed call to a node, with the next step.
 pub fn failure(error: CallError, doing: &str) -> Failure {
     let (exit, next) = match &error {
-        CallError::Unreachable(..) | CallError::Timeout(_) => {
-            (Exit::Unreachable, "check that the node is up and that its UDP port is reachable from here")
-        }
+        CallError::Proxy(_) | CallError::Ambiguous(_) => return error.into_failure(doing),
+        CallError::Unreachable(..) | CallError::Timeout(_) => (
+            Exit::Unreachable,
+            "check that the node is up and that its UDP port is reachable from here; WireGuard cannot use a proxy",
+        ),
         CallError::Status { status: 401 | 403, .. } => {
-            (Exit::Unauthorized, "check that this is the owner's wallet and the file of this very node")
+            (Exit::Unauthorized, "check that this is the owner's wallet and the right node file")
         }
         CallError::Status { status: 429, .. } => (Exit::Failed, "try again in a few seconds"),
         CallError::Status { .. } => (Exit::Failed, "see the message and the node's console"),
         CallError::Untrusted(..) | CallError::TooLarge(_) | CallError::Malformed { .. } => {
-            (Exit::Failed, "check that this is an OramaOS node of a matching version")
+            (Exit::Failed, "check that this is an OramaOS node of a compatible version")
         }
     };
-    let cause = Failure::because(exit, &error);
-    Failure::new(exit, format!("{doing}: {}", cause.what())).next(next)
+    error.with_next(doing, exit, next)
 }

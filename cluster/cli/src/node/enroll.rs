@@ -1,7 +1,7 @@
-//! `orama node enroll`: code from the node, invite and code to the gateway, then follow the node.
+//! `orama node enroll`: fetches the node's registration code, sends it to the gateway with an invite, and waits.
 
 use std::cell::OnceCell;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,11 +15,13 @@ use orama_wallet::statement::WireguardKey;
 
 use super::{EnrollArgs, admission, follow, invite, recovery};
 use crate::bounded;
+use crate::connection::Connection;
+use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway, NodeClient};
+use crate::gateway::{self, CallError, Gateway, NodeClient, url};
 use crate::output::Output;
-use crate::text;
 use crate::wallet::Wallet;
+use crate::{suggest, text};
 
 const PATH: &str = "/v1/node/enroll";
 /// How often the gateway is asked while it does not know the node's code, and the pause between.
@@ -30,7 +32,10 @@ const TOKEN_LIMIT_BYTES: u64 = 4 * 1024;
 /// Longest code, in characters: 8 of ours, 20 of a node in sealed-push mode, and room.
 const CODE_CHARS_MAX: usize = 32;
 
-pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let target = connection.target()?;
+    let (gateway, environment) = (&target.open(connection)?, target.environment.as_ref());
+    gateway.check_unambiguous().map_err(|error| error.into_failure("cannot enroll the node"))?;
     let token = token(args.token.clone(), args.token_file.as_deref())?;
     let shown = match args.code.clone() {
         Some(code) => Shown { code, wireguard: None, owner: None, gateway: None },
@@ -48,12 +53,12 @@ pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     introduce(&args, &shown, gateway, &wallet, output)?;
     let path = match &args.recovery {
         Some(path) => Some(path.clone()),
-        None => recovery::default_path(&args, shown.owner, &shown.code, gateway, &token)?,
+        None => recovery::default_path(&args, environment, (shown.owner, &shown.code), gateway, &token)?,
     };
-    let wish = match path {
+    let pending = match path {
         Some(path) => {
             let node = (shown.wireguard, shown.owner);
-            Some(recovery::wish(&path, &args, node, gateway, &token, wallet()?)?)
+            Some(recovery::request(&path, &args, node, gateway, &token, wallet()?)?)
         }
         None => None,
     };
@@ -62,13 +67,17 @@ pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         _ => None,
     };
     let code = shown.code;
-    output.progress(&format!("enrolling the node with code {code} at {}", args.node_ip));
+    output.progress(&format!(
+        "enrolling the node with code {code} at {} into {}",
+        args.node_ip,
+        gateway.cluster()
+    ));
     let request = EnrollRequest {
         code,
         token: token.clone(),
         node_ip: args.node_ip.to_string(),
         wireguard_public_key: shown.wireguard.map(|key| key.to_string()),
-        recovery: wish.as_ref().map(|wish| wish.request.clone()),
+        recovery: pending.as_ref().map(|pending| pending.request.clone()),
         admission,
     };
     let body = post(gateway, &request, &token, output).map_err(|error| refused(error, args.node_ip))?;
@@ -76,20 +85,43 @@ pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         .map_err(|error| error.into_failure("cannot tell whether the node is enrolled"))?;
     let node_id = text::printable(&enrolled.node_id, 64);
     output.progress(&format!(
-        "the gateway took it: {node_id}, mesh address {}",
+        "the gateway accepted it: {node_id}, mesh address {}",
         text::printable(&enrolled.wg_ip, 64)
     ));
-    let recovery = match wish {
-        Some(wish) => Some(wish.fulfil(&args, &enrolled, gateway, &token, output)?),
+    let recovery = match pending {
+        Some(pending) => Some(pending.finish(&args, &enrolled, gateway, &token, output)?),
         None => None,
     };
+    if let Some(Err(failure)) =
+        environment.filter(|_| gateway.is_of_nodes()).map(|found| remember(found, args.node_ip))
+    {
+        output.warning(failure.what());
+    }
+    await_running(&args, (&enrolled, &body), recovery.as_deref(), gateway, output)
+}
 
+/// Adds the new node's gateway to the environment, which then survives the loss of the genesis node.
+fn remember(environment: &Environment, ip: Ipv4Addr) -> Result<(), Failure> {
+    environment.save(|saved| {
+        saved.gateway = saved.gateway.take().or(environment.urls().map(String::from));
+        saved.gateway.iter_mut().for_each(|urls| url::add_node(urls, ip));
+    })
+}
+
+fn await_running(
+    args: &EnrollArgs,
+    (enrolled, body): (&EnrollResponse, &[u8]),
+    recovery: Option<&Path>,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
+    let node_id = text::printable(&enrolled.node_id, 64);
     if args.no_wait {
-        output.pass(&body, || format!("{node_id} is enrolled; {}", how_to_check(&node_id)));
+        output.pass(body, || format!("{node_id} is enrolled; {}", how_to_check(&node_id)));
         return Ok(());
     }
     if !gateway.has_key() {
-        output.pass(&body, || {
+        output.pass(body, || {
             format!(
                 "{node_id} is enrolled. It cannot be followed without an API key; {}",
                 how_to_check(&node_id)
@@ -97,7 +129,7 @@ pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         });
         return Ok(());
     }
-    let running = follow::until_running(&enrolled, Duration::from_secs(args.wait), gateway, output)?;
+    let running = follow::until_running(enrolled, Duration::from_secs(args.wait), gateway, output)?;
     let mut json = serde_json::json!({
         "status": enrolled.status, "node_id": enrolled.node_id, "wg_ip": enrolled.wg_ip,
         "phase": running.phase, "healthy": running.healthy,
@@ -109,7 +141,7 @@ pub fn run(args: EnrollArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     Ok(())
 }
 
-/// Has the owner's wallet send the node to this gateway, when it is that of a cluster's nodes and the node waits at another one.
+/// Redirects the node to this self-hosted cluster, with the owner's signature, if it is waiting at another gateway.
 fn introduce<'a>(
     args: &EnrollArgs,
     shown: &Shown,
@@ -134,11 +166,9 @@ fn introduce<'a>(
     let statement = statement.to_string();
     output.progress(&format!("signing: the node with WireGuard key {node} is enrolled by {url}"));
     let signature = wallet()?.sign_as(&owner, &statement)?.to_string();
-    let node_url = format!("http://{}:{}{GATEWAY_PATH}", args.node_ip, args.node_port);
     let introduction = GatewayIntroduction { statement, signature };
-    let sent = NodeClient::direct().post(&node_url, &introduction, None);
-    sent.map(drop)
-        .map_err(|error| error.into_failure("the node does not take another gateway than its image names"))
+    let sent = NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
+    sent.map(drop).map_err(|error| error.into_failure("cannot direct the node to this gateway"))
 }
 
 /// A node shows its code a moment before its own connection to the gateway stands, and one that just lost it comes
@@ -152,7 +182,7 @@ fn post(
     for left in (1..ASKED_TIMES).rev() {
         match gateway.post_enroll(PATH, request, token) {
             Err(CallError::Status { status: 404, .. }) => output.progress(&format!(
-                "the gateway does not know this code yet; asking again in {} s, {left} times at most",
+                "the gateway does not know this code yet; asking again in {} s ({left} attempts left)",
                 ASK_AGAIN.as_secs()
             )),
             result => return result,
@@ -163,7 +193,7 @@ fn post(
 }
 
 fn how_to_check(node_id: &str) -> String {
-    format!("check it with an API key: orama node status --node-id {node_id}")
+    format!("check it with an API key: {}", suggest::command(&["node", "status", "--node-id", node_id]))
 }
 
 fn token(argument: Option<String>, file: Option<&Path>) -> Result<Redacted, Failure> {
@@ -185,20 +215,21 @@ struct Shown {
     code: String,
     wireguard: Option<PublicKey>,
     owner: Option<Address>,
-    /// Where it waits.
+    /// The gateway at which it is waiting.
     gateway: Option<String>,
 }
 
 fn fetch_code(ip: Ipv4Addr, port: u16) -> Result<Shown, Failure> {
     let url = format!("http://{ip}:{port}/");
     let doing = format!("cannot get the registration code of {ip}");
-    let body = gateway::get_from_node(&url).map_err(|error| match error {
+    let body = NodeClient::enrollment_port(ip, port)?.get("/").map_err(|error| match error {
         CallError::Unreachable(..) | CallError::Timeout(_) => error.into_failure(&doing).next(format!(
             "is the node in enrollment mode, and does the provider's firewall let port {port} through? \
              The code is on its console, too: give it with --code"
         )),
+        CallError::Proxy(_) => error.into_failure(&doing),
         CallError::Status { status: 410, .. } => {
-            Failure::new(Exit::Failed, format!("{doing}: it was given out before"))
+            Failure::new(Exit::Failed, format!("{doing}: the node has already handed it out"))
                 .next("read the code from the node's console and give it with --code")
         }
         error => error
@@ -213,11 +244,32 @@ fn fetch_code(ip: Ipv4Addr, port: u16) -> Result<Shown, Failure> {
     // Checked here, because it is passed on: what it must match is the gateway's to say.
     let key =
         answer.wireguard_public_key.map(|text| text.parse::<PublicKey>()).transpose().map_err(|error| {
-            Failure::new(Exit::Failed, format!("{doing}: it sent a WireGuard key that is none: {error}"))
+            Failure::new(Exit::Failed, format!("{doing}: it sent an invalid WireGuard key: {error}"))
         })?;
     // Only a recovery key needs it; what it is worth, the node decides.
     let owner = answer.genesis.and_then(|genesis| genesis.owner.parse().ok());
     Ok(Shown { code, wireguard: key, owner, gateway: answer.gateway })
+}
+
+/// An IPv4 address, or a host name that has exactly one.
+pub fn parse_host(text: &str) -> Result<Ipv4Addr, String> {
+    let text = text.trim();
+    // The resolver would read a mistyped 192.0.2 as 192.0.0.2.
+    if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return text.parse().map_err(|_| "not an IPv4 address".to_owned());
+    }
+    let found =
+        (text, 0).to_socket_addrs().map_err(|error| format!("cannot resolve the host name: {error}"))?;
+    only_ipv4(found)
+}
+
+fn only_ipv4(found: impl Iterator<Item = SocketAddr>) -> Result<Ipv4Addr, String> {
+    let ipv4 = |address| if let SocketAddr::V4(address) = address { Some(*address.ip()) } else { None };
+    match Vec::from_iter(found.filter_map(ipv4).collect::<std::collections::BTreeSet<_>>())[..] {
+        [only] => Ok(only),
+        [] => Err("it has no IPv4 address".to_owned()),
+        ref several => Err(format!("it has several IPv4 addresses, {several:?}: give one of them")),
+    }
 }
 
 /// Checks the form only: it is the gateway that knows the codes.
@@ -227,26 +279,38 @@ pub fn parse_code(text: &str) -> Result<String, String> {
     if (4..=CODE_CHARS_MAX).contains(&text.len()) && plain {
         Ok(text.to_owned())
     } else {
-        Err(format!("{:?}, which is no registration code", text::printable(text, CODE_CHARS_MAX)))
+        Err(format!("{:?}, which is not a registration code", text::printable(text, CODE_CHARS_MAX)))
     }
 }
 
 fn refused(error: CallError, ip: Ipv4Addr) -> Failure {
-    let doing = format!("the node at {ip} is not enrolled");
+    let doing = format!("cannot enroll the node at {ip}");
     let next = match &error {
         CallError::Status { status: 401 | 403, .. } => {
-            "the invite is wrong, used or expired: make a new one with `orama node invite`"
+            "the invite is wrong, used or expired: create a new one with `orama node invite`"
         }
         CallError::Status { status: 404, .. } => {
-            "no node waits at the gateway with this code: check the code, and that the node can reach the gateway"
+            "no node with this code is waiting at the gateway: check the code, and that the node can reach the gateway"
         }
-        CallError::Timeout(_) => {
-            "it may still go through: look at `orama monitor report` before trying again"
-        }
+        CallError::Timeout(_) => "it may still succeed: check `orama monitor report` before trying again",
         CallError::Status { status: 400..500, .. } => {
             "see the message, then try again: the invite was not used up"
         }
         _ => return error.into_failure(&doing),
     };
     error.into_failure(&doing).next(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_must_have_exactly_one_ipv4_address() {
+        assert_eq!(parse_host("localhost"), Ok(Ipv4Addr::LOCALHOST));
+        assert!(["192.0.2", "7", "", "::1"].iter().all(|text| parse_host(text).is_err()));
+        let found = |all: &[&str]| only_ipv4(all.iter().map(|address| address.parse().unwrap()));
+        assert_eq!(found(&["[::1]:0", "192.0.2.1:0", "192.0.2.1:0"]), Ok(Ipv4Addr::new(192, 0, 2, 1)));
+        assert!(found(&["192.0.2.1:0", "192.0.2.2:0"]).unwrap_err().contains("192.0.2.2"));
+    }
 }

@@ -1,10 +1,11 @@
-//! What the operator must keep of a node that no gateway knows: how to reach it and with which keys. One file a
-//! node, `orama/nodes/<node id>.toml` in the configuration folder, mode 0600, replaced as a whole.
+//! Node files: how to reach a node without a gateway, and with which keys. Genesis writes `nodes/<node id>.toml` in
+//! the environment's folder; a recovery file is the same with the sealed volume key. Both have mode 0600.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use ipnet::Ipv4Net;
@@ -14,9 +15,10 @@ use orama_wallet::Address;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::bounded;
-use crate::connection::config_folder;
+use crate::connection::read_ca;
+use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
+use crate::suggest;
 
 /// Longest file, bytes; a real one has about 600.
 const LIMIT_BYTES: u64 = 16 * 1024;
@@ -92,27 +94,27 @@ impl NodeFile {
         }
     }
 
-    /// A file of its own, wherever the operator wants it. Never over another file: that may be the only key of another node.
+    /// Writes a recovery file. It never overwrites: an existing file may be the only key of another node.
     pub fn write_to(&self, path: &Path) -> Result<(), Failure> {
         Self::refuse_unwritable(path)?;
         let text = self.to_text(path)?;
-        replace(path, text.as_bytes()).map_err(|error| failed(path, "cannot write", &error))
+        // Not `create`: it needs hard links, which a FAT-formatted USB stick lacks.
+        orama_files::replace(path, text.as_bytes(), 0o600)
+            .map_err(|error| failed(path, "cannot write", &error))
     }
 
-    /// Tries what [`NodeFile::write_to`] will do, while a failure still costs nothing.
+    /// Checks before an enrollment that [`NodeFile::write_to`] will work after it.
     pub fn refuse_unwritable(path: &Path) -> Result<(), Failure> {
         if path.symlink_metadata().is_ok() {
-            let what =
-                format!("there is a file {} already, which may be the key of another node", path.display());
-            return Err(Failure::new(Exit::Usage, what).next("name another file"));
+            let what = format!(
+                "cannot write {}: it already exists, and may be the key of another node",
+                path.display()
+            );
+            return Err(Failure::new(Exit::Usage, what).next("choose another file name"));
         }
-        let draft = draft_of(path);
-        OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&draft)
-            .and_then(|_| fs::remove_file(&draft))
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        tempfile::NamedTempFile::new_in(folder)
+            .map(drop)
             .map_err(|error| failed(path, "cannot write", &error))
     }
 
@@ -135,7 +137,7 @@ impl NodeFile {
 
     pub fn token(&self) -> Result<&Redacted, Failure> {
         self.agent_token.as_ref().ok_or_else(|| {
-            self.wrong("it has no agent_token: the enrollment that began it was never answered")
+            self.wrong("it has no agent_token, because the enrollment never completed")
                 .next("enroll the node again")
         })
     }
@@ -145,82 +147,83 @@ impl NodeFile {
     }
 
     fn wrong(&self, what: &str) -> Failure {
-        Failure::new(Exit::Usage, format!("file of {}: {what}", self.node_id))
+        Failure::new(Exit::Usage, format!("cannot use the node file of {}: {what}", self.node_id))
     }
 }
 
-/// A file of a node, wherever it lies.
+/// Reads a node or recovery file that is about to be used.
 pub fn read_path(path: &Path) -> Result<NodeFile, Failure> {
     let found = fs::metadata(path).map_err(|error| failed(path, "cannot read", &error))?;
     if found.permissions().mode() & 0o077 != 0 {
         let mode = found.permissions().mode() & 0o7777;
-        let what = format!("{} may be read by others (mode {mode:04o})", path.display());
-        return Err(Failure::new(Exit::Usage, what).next(format!("chmod 600 {}", path.display())));
+        let what = format!("cannot use {}: other users can access it (mode {mode:04o})", path.display());
+        return Err(Failure::new(Exit::Usage, what)
+            .next(format!("chmod 600 {}", suggest::quote(&path.to_string_lossy()))));
     }
+    parse(path)
+}
+
+/// The same, whatever the file's mode.
+pub fn parse(path: &Path) -> Result<NodeFile, Failure> {
     let text =
-        bounded::read_secret(path, LIMIT_BYTES).map_err(|error| failed(path, "cannot read", &error))?;
+        orama_files::read_secret(path, LIMIT_BYTES).map_err(|error| failed(path, "cannot read", &error))?;
     let file: NodeFile = toml::from_str(&text).map_err(|error| {
-        // The parser's own words repeat the line, which may be that of a key.
+        // The parser's error quotes the line, which may hold a key.
         let place = error.span().map(|span| text[..span.start].lines().count().max(1)).unwrap_or(1);
-        let what = format!("{} is no file of a node: see line {place}", path.display());
+        let what = format!("cannot read {}: not a node file (line {place})", path.display());
         Failure::new(Exit::Usage, what)
     })?;
     if file.version != VERSION {
-        let what = format!("{} is of version {}, this command reads {VERSION}", path.display(), file.version);
+        let what = format!(
+            "cannot read {}: it has version {}, and this CLI reads {VERSION}",
+            path.display(),
+            file.version
+        );
         return Err(Failure::new(Exit::Usage, what));
     }
     Ok(file)
 }
 
-/// The folder with one file a node.
+/// The node files in a folder, in order of name.
+pub fn list(folder: &Path) -> Vec<PathBuf> {
+    list_where(folder, |extension| extension == "toml")
+}
+
+pub fn list_where(folder: &Path, wanted: impl Fn(&OsStr) -> bool) -> Vec<PathBuf> {
+    let entries = folder.read_dir().into_iter().flatten().flatten();
+    let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let mut paths: Vec<PathBuf> = visible.map(|entry| entry.path()).collect();
+    paths.retain(|path| path.is_file() && wanted(path.extension().unwrap_or_default()));
+    paths.sort();
+    paths
+}
+
+/// The `nodes` folder of an environment.
 pub struct NodeFiles {
     folder: PathBuf,
 }
 
 impl NodeFiles {
-    pub fn of_this_user() -> Result<Self, Failure> {
-        Ok(Self { folder: config_folder()?.join("nodes") })
+    pub fn of(environment: &Environment) -> Self {
+        Self::at(&environment.folder.join("nodes"))
     }
 
-    #[cfg(test)]
     fn at(folder: &Path) -> Self {
         Self { folder: folder.to_owned() }
     }
 
-    pub fn path(&self, node_id: &str) -> PathBuf {
+    /// Whether it has the file of a genesis node that is not known to have this certificate.
+    /// A file without a token is the remainder of an enrollment that never happened.
+    pub fn has_other_cluster(&self, certificate: Option<&str>) -> bool {
+        list(&self.folder).iter().any(|path| {
+            let same =
+                |pem: &str| read_ca(&path.with_extension("crt")).is_ok_and(|own| own.trim() == pem.trim());
+            !parse(path).is_ok_and(|file| file.agent_token.is_none()) && !certificate.is_some_and(same)
+        })
+    }
+
+    fn path(&self, node_id: &str) -> PathBuf {
         self.folder.join(format!("{node_id}.toml"))
-    }
-
-    /// None: there is no file of this node.
-    pub fn read(&self, node_id: &str) -> Result<Option<NodeFile>, Failure> {
-        let path = self.path(node_id);
-        if matches!(fs::metadata(&path), Err(error) if error.kind() == io::ErrorKind::NotFound) {
-            return Ok(None);
-        }
-        let file = read_path(&path)?;
-        if file.node_id != node_id {
-            let what = format!("{} is of {}", path.display(), file.node_id);
-            return Err(Failure::new(Exit::Usage, what));
-        }
-        Ok(Some(file))
-    }
-
-    /// Every file that can be read; of others only that they are there.
-    pub fn all(&self) -> Result<Vec<NodeFile>, Failure> {
-        let entries = match fs::read_dir(&self.folder) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(failed(&self.folder, "cannot list", &error)),
-        };
-        let mut files = Vec::new();
-        for entry in entries.flatten() {
-            let name = entry.file_name();
-            let Some(node_id) = name.to_str().and_then(|name| name.strip_suffix(".toml")) else { continue };
-            if let (false, Some(file)) = (node_id.starts_with('.'), self.read(node_id)?) {
-                files.push(file);
-            }
-        }
-        Ok(files)
     }
 
     /// Replaces the file: a crash leaves the old one or the new one.
@@ -237,40 +240,19 @@ impl NodeFiles {
         Ok(path)
     }
 
-    /// After an enrollment that came to nothing.
+    /// After a failed enrollment.
     pub fn remove(&self, node_id: &str) -> Result<(), Failure> {
         let path = self.path(node_id);
         fs::remove_file(&path).map_err(|error| failed(&path, "cannot remove", &error))
     }
 }
 
-/// A file of this user's alone, in a folder of this user's alone.
+/// Atomically writes a file that only this user can read, creating its folder if necessary.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Failure> {
     let folder = path.parent().unwrap_or(Path::new("."));
     let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    made.and_then(|()| replace(path, content)).map_err(|error| failed(path, "cannot write", &error))
-}
-
-fn draft_of(path: &Path) -> PathBuf {
-    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    path.with_file_name(format!(".{name}.{}.new", std::process::id()))
-}
-
-/// A crash leaves the old file or the new one.
-fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = draft_of(path);
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft)?;
-    let written = file
-        .write_all(content)
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&draft, path))
-        .and_then(|()| File::open(folder)?.sync_all());
-    if written.is_err() {
-        // Gone already when the rename went through.
-        let _ = fs::remove_file(&draft);
-    }
-    written
+    made.and_then(|()| orama_files::replace(path, content, 0o600))
+        .map_err(|error| failed(path, "cannot write", &error))
 }
 
 fn failed(path: &Path, doing: &str, error: &io::Error) -> Failure {
@@ -297,20 +279,18 @@ mod tests {
     fn written_and_read_with_a_private_mode() {
         let folder = tempfile::tempdir().unwrap();
         let files = NodeFiles::at(&folder.path().join("nodes"));
-        assert!(files.read("node-10.0.0.1").unwrap().is_none());
-        assert!(files.all().unwrap().is_empty());
         let mut file = file();
         let path = files.write(&file).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(files.read("node-10.0.0.1").unwrap().unwrap().token().is_err());
+        assert!(read_path(&path).unwrap().token().is_err() && !files.has_other_cluster(None));
 
         file.agent_token = Some(Redacted::new("ab".repeat(32)));
         files.write(&file).unwrap();
-        let again = files.read("node-10.0.0.1").unwrap().unwrap();
+        let again = read_path(&path).unwrap();
         assert_eq!(again.token().unwrap().expose(), "ab".repeat(32));
         assert_eq!(*again.operator_key().unwrap().expose(), *file.operator_key().unwrap().expose());
         assert_eq!(again.endpoint().to_string(), "192.0.2.7:51820");
-        assert_eq!(files.all().unwrap().len(), 1);
+        assert!(files.has_other_cluster(None));
         let left: Vec<_> = fs::read_dir(path.parent().unwrap()).unwrap().collect();
         assert_eq!(left.len(), 1, "a draft was left behind: {left:?}");
     }
@@ -321,15 +301,15 @@ mod tests {
         let files = NodeFiles::at(folder.path());
         let path = files.write(&file()).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
-        let error = files.read("node-10.0.0.1").err().unwrap().to_string();
+        let error = read_path(&path).err().unwrap().to_string();
         assert!(error.contains("0640") && error.contains("chmod 600"), "{error}");
 
         fs::write(&path, "version = 1\nagent_token = s3cret\n").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-        let error = files.read("node-10.0.0.1").err().unwrap().to_string();
+        let error = read_path(&path).err().unwrap().to_string();
         assert!(error.contains("line") && !error.contains("s3cret"), "{error}");
         fs::write(&path, [b'#'; 20_000]).unwrap();
-        assert!(files.read("node-10.0.0.1").err().unwrap().to_string().contains("longer than"));
+        assert!(read_path(&path).err().unwrap().to_string().contains("larger than"));
     }
 
     #[test]
@@ -391,7 +371,6 @@ mod tests {
         let SealedKey { volume, sealed_key } = file.recovery.unwrap();
         assert_eq!(volume, fixture("node/uuid").trim());
         let digest = Sha256::digest(*wallet.open_key(&sealed_key).unwrap());
-        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(digest, fixture("node/key.sha256").trim());
+        assert_eq!(base16ct::lower::encode_string(&digest), fixture("node/key.sha256").trim());
     }
 }

@@ -1,5 +1,4 @@
-//! `--genesis`: the first node of a cluster, which no gateway enrolls or reaches. Owns the flags of that way;
-//! enrollment and unlocking have their own files.
+//! `--genesis`: the first node of a cluster, which the owner's wallet enrolls and unlocks without a gateway.
 
 use clap::Args;
 use ipnet::Ipv4Net;
@@ -22,19 +21,19 @@ const HEADING: &str = "First node of a cluster";
 #[derive(Args)]
 #[command(next_help_heading = HEADING)]
 pub struct GenesisArgs {
-    /// Enroll the first node of a new cluster: the owner's wallet does it, there is no gateway yet.
+    /// Enroll the first node of a new cluster with the owner's wallet, and create its environment (--env NAME).
     #[arg(long, conflicts_with_all = ["token", "token_file", "code"])]
     pub genesis: bool,
     /// Mesh address of the node.
     #[arg(long, value_name = "IP/PREFIX", default_value = "10.0.0.1/24", requires = "genesis")]
     address: Ipv4Net,
-    /// Mesh address of this machine [default: the last one of the node's network].
+    /// Mesh address of this machine [default: the last one in the node's network].
     #[arg(long, value_name = "IP", requires = "genesis")]
     operator_address: Option<std::net::Ipv4Addr>,
-    /// A gateway on a host will lead the cluster (orama node adopt), not those of the nodes.
+    /// Use an external control plane, connected later with `orama node adopt FILE`, instead of a self-hosted one.
     #[arg(long, requires = "genesis")]
     led_by_host: bool,
-    /// Who carries packets to the node's mesh address.
+    /// How to reach the node's mesh address.
     #[arg(long, value_enum, default_value_t = TunnelMode::Auto, requires = "genesis")]
     tunnel: TunnelMode,
     #[command(flatten)]
@@ -59,7 +58,10 @@ impl GenesisArgs {
         let address = self.operator_address.unwrap_or(last.into());
         let own = Ipv4Net::new(address, length).unwrap_or(self.address);
         if own.network() != self.address.network() || address == self.address.addr() {
-            return wrong(format!("{address} is no other address of the network of {}", self.address));
+            return wrong(format!(
+                "the operator's address {address} must be another address in the network of {}",
+                self.address
+            ));
         }
         Ok(own)
     }

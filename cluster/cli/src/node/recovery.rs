@@ -1,5 +1,5 @@
-//! The recovery key of a new node: the owner's wish before the enrollment, and the file after it. The gateway between sees
-//! neither the key nor the token: the answer is sealed between the node's WireGuard key and one made here.
+//! The recovery key of a new node: the owner's signed request before enrollment, and the file after it.
+//! The gateway sees neither key nor token: the response is sealed between the node's WireGuard key and one made here.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -14,6 +14,7 @@ use orama_protocol::recovery::{
     RECOVERY_ANSWER_INFO, RECOVERY_KEY_PATH, RECOVERY_PATH, RecoveryAnswer, RecoveryHandout, RecoveryKey,
     RecoveryRequest,
 };
+use orama_protocol::states::RecoveryState;
 use orama_wallet::statement::{Recovery, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, open_between, sealed_from_text};
 
@@ -21,19 +22,20 @@ use super::EnrollArgs;
 use super::agent::{NodeAgent, failure};
 use super::file::{NodeFile, SealedKey};
 use crate::connection::{bearer, config_folder};
+use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::text;
 use crate::wallet::Wallet;
+use crate::{suggest, text};
 
-/// How long the signed statement is good.
+/// How long a signed statement is valid: time to read it on the wallet, and slack for slow clocks.
 const VALID: Duration = Duration::from_secs(3600);
-/// Between two questions to the gateway.
+/// How often the gateway is polled.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// What was asked for, until the answer comes.
-pub struct Wish {
+/// A request that the node has not answered yet.
+pub struct PendingRecovery {
     pub request: RecoveryRequest,
     path: PathBuf,
     operator: PrivateKey,
@@ -41,49 +43,53 @@ pub struct Wish {
     owner: Address,
 }
 
-/// Of a statement that is signed now.
+/// The expiry of a statement that is signed now.
 pub fn valid_until() -> Result<UtcSeconds, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UtcSeconds::from_unix_seconds((now + VALID).as_secs())
         .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is far in the future"))
 }
 
-/// Where the recovery file goes when nobody said so: in a cluster that its nodes lead, and in one in which a new node needs one.
+/// The recovery file without `--recovery`: one is written in a self-hosted cluster, and wherever the gateway requires it.
 pub fn default_path(
     args: &EnrollArgs,
-    owner: Option<Address>,
-    code: &str,
+    environment: Option<&Environment>,
+    (owner, code): (Option<Address>, &str),
     gateway: &Gateway,
     token: &Redacted,
 ) -> Result<Option<PathBuf>, Failure> {
     if owner.is_none() || !Wallet::is_there(args.genesis.wallet()) {
         return Ok(None);
     }
-    // What is wrong with the invite, the enrollment itself says.
+    // The enrollment request reports a bad invite.
     if !handout(gateway, token).is_ok_and(|handout| handout.needed || gateway.is_of_nodes()) {
         return Ok(None);
     }
-    own_path(args.node_ip, code).map(Some)
+    own_path(environment, args.node_ip, code).map(Some)
 }
 
-/// In the folder for recovery files. The code is the node's, and stands for this enrollment.
-pub fn own_path(node_ip: Ipv4Addr, code: &str) -> Result<PathBuf, Failure> {
-    let folder = config_folder()?.join("recovery");
+/// A path in the environment's recovery folder. The registration code tells enrollments at one address apart.
+pub fn own_path(
+    environment: Option<&Environment>,
+    node_ip: Ipv4Addr,
+    code: &str,
+) -> Result<PathBuf, Failure> {
+    let folder = environment.map_or_else(config_folder, |found| Ok(found.folder.clone()))?.join("recovery");
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    made.map_err(|error| Failure::new(Exit::Usage, format!("cannot make {}: {error}", folder.display())))?;
+    made.map_err(|error| Failure::new(Exit::Usage, format!("cannot create {}: {error}", folder.display())))?;
     let code: String = code.chars().filter(char::is_ascii_alphanumeric).take(16).collect();
     Ok(folder.join(format!("{node_ip}-{code}.toml")))
 }
 
-/// Everything that can go wrong at this desk goes wrong here, before the node is told anything.
-pub fn wish(
+/// Does everything that can fail locally before the node is told anything.
+pub fn request(
     path: &Path,
     args: &EnrollArgs,
     node: (Option<PublicKey>, Option<Address>),
     gateway: &Gateway,
     token: &Redacted,
     wallet: &Wallet,
-) -> Result<Wish, Failure> {
+) -> Result<PendingRecovery, Failure> {
     NodeFile::refuse_unwritable(path)?;
     let (Some(node), Some(owner)) = node else {
         let what =
@@ -92,13 +98,12 @@ pub fn wish(
             "build the image with [owner] wallet = \"0x…\" in agent.toml, or enroll it without --recovery",
         ));
     };
-    // A gateway that knows nothing of this would enroll the node without.
+    // An older gateway would silently enroll the node without a recovery key.
     handout(gateway, token).map_err(|error| match error {
-        CallError::Status { status: 404 | 405, .. } => Failure::new(
-            Exit::Failed,
-            "this gateway knows nothing of recovery keys; the node is not enrolled",
-        )
-        .next("upgrade the gateway, or enroll without --recovery"),
+        CallError::Status { status: 404 | 405, .. } => {
+            Failure::new(Exit::Failed, "cannot enroll the node: this gateway does not support recovery keys")
+                .next("upgrade the gateway, or enroll without --recovery")
+        }
         error => error.into_failure("the node is not enrolled"),
     })?;
     let operator = PrivateKey::generate();
@@ -110,12 +115,12 @@ pub fn wish(
     let statement = statement.to_string();
     let signature = wallet.sign_as(&owner, &statement)?;
     let request = RecoveryRequest { statement, signature: signature.to_string() };
-    Ok(Wish { request, path: path.to_owned(), operator, node, owner })
+    Ok(PendingRecovery { request, path: path.to_owned(), operator, node, owner })
 }
 
-impl Wish {
+impl PendingRecovery {
     /// Waits for the node's answer and writes the file.
-    pub fn fulfil(
+    pub fn finish(
         self,
         args: &EnrollArgs,
         enrolled: &EnrollResponse,
@@ -125,8 +130,10 @@ impl Wish {
     ) -> Result<PathBuf, Failure> {
         let node_id = text::printable(&enrolled.node_id, 64);
         let lacking = |what: String| {
-            Failure::new(Exit::Failed, format!("{node_id} has no recovery key: {what}"))
-                .next(format!("see `orama monitor report`; if it is enrolled, orama node leave {node_id} --force, and enroll it again"))
+            Failure::new(Exit::Failed, format!("{node_id} has no recovery key: {what}")).next(format!(
+                "if it is enrolled, remove it with `{}` and enroll it again",
+                suggest::command(&["node", "leave", &node_id, "--force"])
+            ))
         };
         output.progress("waiting for the recovery key");
         let sealed = await_answer(gateway, token, Duration::from_secs(args.wait)).map_err(&lacking)?;
@@ -136,16 +143,15 @@ impl Wish {
         }
         let file = self.file(args, answer).map_err(lacking)?;
         file.write_to(&self.path)?;
-        output
-            .progress(&format!("the recovery key is in {}; keep it away from the node", self.path.display()));
+        output.progress(&format!("the recovery key is in {}; store a copy offline", self.path.display()));
         Ok(self.path)
     }
 
     fn open(&self, sealed: &str) -> Result<RecoveryAnswer, String> {
-        let shared = self.operator.agree(&self.node).ok_or("the node's WireGuard key is none")?;
+        let shared = self.operator.agree(&self.node).ok_or("the node's WireGuard key is invalid")?;
         let info = [RECOVERY_ANSWER_INFO, self.node.as_bytes(), self.operator.public().as_bytes()].concat();
         let text = open_between(&shared, &info, sealed).map_err(|error| error.to_string())?;
-        // The parser's own words may repeat the token.
+        // The parser's error may quote the token.
         serde_json::from_slice(&text).map_err(|error| format!("not understood (column {})", error.column()))
     }
 
@@ -154,9 +160,9 @@ impl Wish {
             answer.wireguard_address.parse().map_err(|error| format!("wireguard_address: {error}"))?;
         let operator = answer.operator_address.parse().ok();
         let operator = operator.and_then(|address_of| Ipv4Net::new(address_of, address.prefix_len()).ok());
-        let operator = operator.ok_or("operator_address is no address of the mesh")?;
+        let operator = operator.ok_or("operator_address is not in the mesh")?;
         sealed_from_text(&answer.sealed_key).map_err(|error| format!("sealed_key: {error}"))?;
-        let token = bearer(answer.agent_token.expose()).ok_or("agent_token is no token")?;
+        let token = bearer(answer.agent_token.expose()).ok_or("agent_token is invalid")?;
         let node = (self.node, answer.wireguard_port);
         let mut file = NodeFile::new(args.node_ip, address, node, self.owner, (&self.operator, operator));
         if file.node_id != answer.node_id {
@@ -177,7 +183,7 @@ fn await_answer(gateway: &Gateway, token: &Redacted, wait: Duration) -> Result<S
     loop {
         match handout(gateway, token) {
             Ok(RecoveryHandout { answer: Some(answer), .. }) => return Ok(answer),
-            Ok(shown) if shown.state == "waiting" => {}
+            Ok(shown) if shown.state == RecoveryState::Waiting => {}
             Ok(shown) => {
                 return Err(text::printable(shown.why.as_deref().unwrap_or("the gateway lost it"), 300));
             }
@@ -186,28 +192,28 @@ fn await_answer(gateway: &Gateway, token: &Redacted, wait: Duration) -> Result<S
             Err(error) => return Err(Failure::because(Exit::Failed, &error).what().to_owned()),
         }
         if Instant::now() + ASK_AGAIN > end {
-            return Err(format!("none came within {}", text::span(wait.as_secs())));
+            return Err(format!("none arrived within {}", text::span(wait.as_secs())));
         }
         std::thread::sleep(ASK_AGAIN);
     }
 }
 
-/// Of the first node of a cluster, from the node itself: the wallet's sealed key is in its header.
+/// Writes the recovery file of a genesis node, which stores its key sealed to the wallet.
 pub fn keep_genesis_key(
     path: &Path,
     agent: &NodeAgent,
     file: &mut NodeFile,
     output: &Output,
 ) -> Result<(), Failure> {
-    let doing = format!("{} is enrolled, but gives no recovery key", file.node_id);
+    let doing = format!("cannot get the recovery key of {}, which is enrolled", file.node_id);
     let body = agent.get(RECOVERY_KEY_PATH).map_err(|error| failure(error, &doing))?;
     let key: RecoveryKey =
         gateway::decode(RECOVERY_KEY_PATH, &body).map_err(|error| failure(error, &doing))?;
     if key.node_id != file.node_id || sealed_from_text(&key.sealed_key).is_err() {
-        return Err(Failure::new(Exit::Failed, format!("{doing}: it sent something else")));
+        return Err(Failure::new(Exit::Failed, format!("{doing}: the response is invalid")));
     }
     file.recovery = Some(SealedKey { volume: key.volume, sealed_key: key.sealed_key });
     file.write_to(path)?;
-    output.progress(&format!("the recovery key is in {}; keep it away from the node", path.display()));
+    output.progress(&format!("the recovery key is in {}; store a copy offline", path.display()));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `orama node unseal`: frees a node's header from a TPM that no longer opens it. On a file, as such a node cannot join the mesh.
+//! `orama node unseal`: frees a node's header from a TPM that no longer unseals it. Works on a file, as the node is offline.
 
 use std::path::PathBuf;
 
@@ -25,6 +25,9 @@ pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
     orama_wallet::sealed_from_text(&sealed).map_err(|error| Failure::because(Exit::Failed, &error))?;
     let node_id = volume.unseal(Wallet::find(&args.wallet)?.open_key(&sealed)?).map_err(failed)?;
     let json = serde_json::json!({ "status": "unsealed", "node_id": node_id });
-    output.answer(&json, &format!("{node_id} boots from {} without its former TPM", args.header.display()));
+    output.answer(
+        &json,
+        &format!("{node_id} can now boot from {} without its former TPM", args.header.display()),
+    );
     Ok(())
 }

@@ -40,14 +40,17 @@ fn node(last: u8, phase: &'static str, puts: Answer) -> (Ipv4Addr, Arc<Mutex<Vec
 }
 
 fn adopt(gateway: &FakeGateway, address: Ipv4Addr, owner: &str) -> Ran {
-    let orama = Orama::new();
+    adopt_file(&Orama::new(), "anywhere.toml", gateway, address, owner)
+}
+
+fn adopt_file(orama: &Orama, name: &str, gateway: &FakeGateway, address: Ipv4Addr, owner: &str) -> Ran {
     let text = format!(
         "version = 1\nnode_id = \"node-{address}\"\nnode_ip = \"192.0.2.1\"\nwg_ip = \"{address}\"\nwireguard_port = 51820\n\
          wireguard_public_key = \"3p7bfXt9wbTTW2HC7OQ1Nz+DQ8hbeGdNrfx+FG+IK08=\"\n\
          owner = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"\n{owner}\nagent_token = \"{TOKEN}\"\n[operator]\n\
          wireguard_private_key = \"YAnz5TF+lXXJte14tji3zlMNftdYmrODbB3lOgXIVXo=\"\naddress = \"127.0.0.254/24\"\n",
     );
-    let path = orama.file("anywhere.toml", &text);
+    let path = orama.file(name, &text);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
     let file = path.to_str().unwrap();
     orama.at(gateway, &["--json", "node", "adopt", file, "--tunnel", "never", "--wait", "1s"])
@@ -93,7 +96,7 @@ fn nothing_is_told_when_the_node_is_not_ready_and_each_refusal_says_what_to_do()
     assert!(gateway.requests().is_empty());
 
     let ran = adopt(&gateway, address, OWNER);
-    assert!(ran.code == 1 && ran.err.contains("give the same command again"), "{ran:?}");
+    assert!(ran.code == 1 && ran.err.contains("run the same command again"), "{ran:?}");
     let refusing = FakeGateway::answering(error(409, "the node's address belongs to node-x"));
     let (address, requests) = node(4, "running", error(500, "never asked"));
     let ran = adopt(&refusing, address, OWNER);
@@ -107,4 +110,19 @@ fn nothing_is_told_when_the_node_is_not_ready_and_each_refusal_says_what_to_do()
     let (address, _) = node(5, "running", ok(r#"{"status":"accepted","revision":7}"#));
     let ran = adopt(&deaf, address, OWNER);
     assert!(ran.code == 6 && ran.err.contains("does not reach"), "{ran:?}");
+}
+
+#[test]
+fn adoption_gives_the_environment_of_the_genesis_its_gateway() {
+    let gateway = FakeGateway::start(|request, _| match request.line.as_str() {
+        "POST /v1/node/adopt" => ok(&format!(r#"{{"status":"adopted","list":{LIST}}}"#)),
+        _ => ok(crate::tls::REPORT),
+    });
+    let (orama, (address, _)) =
+        (Orama::new(), node(99, "running", ok(r#"{"status":"accepted","revision":7}"#)));
+    let ran = adopt_file(&orama, ".config/orama/env/testnet/nodes/first.toml", &gateway, address, OWNER);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!(gateway.requests().pop().unwrap().body, r#"{"name":"testnet"}"#);
+    let ran = orama.run(&["monitor", "report", "--env", "testnet"], "");
+    assert_eq!(ran.code, 0, "{ran:?}");
 }

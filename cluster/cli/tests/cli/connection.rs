@@ -1,14 +1,8 @@
 //! Finding the gateway, authenticating, TLS, and answers that no gateway should give.
 
-use std::sync::{Arc, Mutex};
+use crate::support::{API_KEY, Answer, FakeGateway, Orama, accept_with, closed_port, error, ok};
+use crate::tls::{Authority, REPORT, SELF_HOSTED};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-
-use crate::support::{
-    API_KEY, Answer, FakeGateway, Orama, Request, accept_with, closed_port, error, ok, serve,
-};
-
-const REPORT: &str = r#"{"at":"2026-01-01T00:00:00Z","nodes":[]}"#;
 const ASK: [&str; 2] = ["monitor", "report"];
 
 #[test]
@@ -46,7 +40,7 @@ fn what_is_missing_is_named() {
     check(&["monitor", "report", "--gateway", "https://127.0.0.1:1"], 4, "no API key is given");
     check(&["monitor", "report", "--env", "x"], 2, "config.toml");
     orama.file(".config/orama/config.toml", "[env.devnet]\ngateway = \"https://127.0.0.1:1\"\n[env.test]\n");
-    check(&["monitor", "report", "--env", "x"], 5, "profiles in it: devnet, test");
+    check(&["monitor", "report", "--env", "x"], 5, "choose one of: devnet, test");
     orama.file(".config/orama/config.toml", "[env.devnet]\napi_key = \"secret\"\n");
     check(&["monitor", "report", "--env", "devnet"], 2, "unknown field `api_key`");
     let base = ["monitor", "report", "--gateway", "https://127.0.0.1:1", "--api-key-file"];
@@ -54,7 +48,7 @@ fn what_is_missing_is_named() {
     orama.file("two.key", "one\ntwo\n");
     check(&[&base[..], &["two.key"]].concat(), 2, "does not hold one line");
     orama.file("long.key", &"x".repeat(5000));
-    check(&[&base[..], &["long.key"]].concat(), 2, "longer than 4096 bytes");
+    check(&[&base[..], &["long.key"]].concat(), 2, "limit of 4096 bytes");
     orama.file("ca.pem", "no certificate");
     check(&[&base[..], &["api.key", "--ca", "ca.pem"]].concat(), 2, "the CA file has no certificate in it");
     check(&["monitor"], 2, "Usage");
@@ -68,7 +62,7 @@ fn what_is_missing_is_named() {
 fn with_json_a_wrong_command_line_is_an_object_too() {
     for (arguments, says) in [
         (&["node", "logs", "n", "--lines", "0", "--json"][..], "invalid value '0'"),
-        (&["--json", "node", "enroll"], "--node-ip <IP>"),
+        (&["--json", "node", "enroll"], "--node-ip <HOST>"),
         (&["--json", "monitor"], "not complete"),
     ] {
         let ran = Orama::new().run(arguments, "");
@@ -85,15 +79,14 @@ fn a_bearer_token_never_leaves_this_machine_in_the_clear() {
         ("http://192.0.2.1:80", "use https"),
         ("http://127.0.0.1.example.com", "use https"),
         ("ftp://127.0.0.1", "the scheme must be https"),
-        ("https://user:password@127.0.0.1", "credentials do not belong into a URL"),
-        ("https://127.0.0.1/?a=b", "a query does not belong into it"),
-        ("127.0.0.1", "the scheme must be https"),
+        ("https://user:password@127.0.0.1", "must not contain credentials"),
+        ("https://127.0.0.1/?a=b", "must not contain a query"),
         ("", "not a URL"),
     ] {
         let ran = orama.run(&["monitor", "report", "--api-key-file", "api.key", "--gateway", url], "");
         assert_eq!(ran.code, 2, "{url}: {ran:?}");
         assert!(ran.err.contains(expected), "{url}: {ran:?}");
-        assert!(!ran.err.contains("password@") || url.contains("password@"));
+        assert!(!ran.err.contains("password@"));
     }
 }
 
@@ -154,54 +147,6 @@ fn nobody_there_is_exit_code_3_and_json_says_so() {
     assert!(failure["next"].as_str().is_some());
 }
 
-struct Authority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
-}
-
-impl Authority {
-    fn new() -> Self {
-        Self::named(Vec::new())
-    }
-
-    fn named(names: Vec<String>) -> Self {
-        let mut params = CertificateParams::new(names).unwrap();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self { issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap() }
-    }
-
-    fn pem(&self) -> String {
-        self.issuer.pem()
-    }
-
-    /// A TLS gateway on 127.0.0.1 whose certificate is for `name`.
-    fn gateway(&self, name: &str) -> (String, Arc<Mutex<Vec<Request>>>) {
-        let key = KeyPair::generate().unwrap();
-        let certificate =
-            CertificateParams::new(vec![name.to_owned()]).unwrap().signed_by(&key, &self.issuer).unwrap();
-        let config =
-            rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .unwrap()
-                .with_no_client_auth()
-                .with_single_cert(
-                    vec![certificate.der().clone()],
-                    rustls::pki_types::PrivateKeyDer::Pkcs8(key.serialize_der().into()),
-                )
-                .unwrap();
-        let config = Arc::new(config);
-        let requests = Arc::new(Mutex::new(Vec::new()));
-        let seen = Arc::clone(&requests);
-        let address = accept_with(move |stream| {
-            let connection = rustls::ServerConnection::new(Arc::clone(&config)).unwrap();
-            let mut stream = rustls::StreamOwned::new(connection, stream);
-            serve(&mut stream, &|_, _| ok(REPORT), &seen);
-            stream.conn.send_close_notify();
-            let _client_gone = stream.conn.complete_io(&mut stream.sock);
-        });
-        (format!("https://{address}"), requests)
-    }
-}
-
 #[test]
 fn tls_is_taken_from_the_given_ca_only() {
     let (right, wrong) = (Authority::new(), Authority::new());
@@ -215,6 +160,10 @@ fn tls_is_taken_from_the_given_ca_only() {
     assert_eq!(ran.code, 0, "{ran:?}");
     assert_eq!(requests.lock().unwrap().len(), 1);
 
+    let bare =
+        ["--api-key-file", "api.key", "--ca", "right.pem", "--gateway", url.trim_start_matches("https://")];
+    assert_eq!(orama.run(&[&ASK[..], &bare].concat(), "").code, 0, "the scheme defaults to https");
+
     for arguments in [[&base[..], &["--ca", "wrong.pem"]].concat(), base.to_vec()] {
         let ran = orama.run(&arguments, "");
         assert_eq!(ran.code, 3, "{ran:?}");
@@ -227,17 +176,17 @@ fn tls_is_taken_from_the_given_ca_only() {
     assert!(ran.err.contains("is not trusted"), "{ran:?}");
     assert_eq!(
         requests.lock().unwrap().len() + other_name.lock().unwrap().len(),
-        1,
+        2,
         "no key went to a stranger"
     );
 }
 
 #[test]
 fn a_node_that_is_dead_cut_off_or_a_stranger_is_passed_over() {
-    const NAME: &str = "gateway.orama.internal";
-    let (cluster, orama) = (Authority::named(vec![NAME.into()]), Orama::new());
+    let (cluster, orama) = (Authority::named(vec![SELF_HOSTED.into()]), Orama::new());
     orama.file("cluster.pem", &cluster.pem());
-    let ((good, answered), (stranger, overheard)) = (cluster.gateway(NAME), Authority::new().gateway(NAME));
+    let ((good, answered), (stranger, overheard)) =
+        (cluster.gateway(SELF_HOSTED), Authority::new().gateway(SELF_HOSTED));
     let urls = format!("https://127.0.0.1:{},https://{},{stranger},{good}", closed_port(), accept_with(drop));
     let ran = orama.run(
         &["monitor", "report", "--api-key-file", "api.key", "--ca", "cluster.pem", "--gateway", &urls],

@@ -66,7 +66,8 @@ fn the_token_may_come_from_a_file_or_stdin_and_the_code_from_the_console() {
     {
         let ran = orama.run(&[&base[..], &more].concat(), stdin);
         assert_eq!(ran.code, 0, "{ran:?}");
-        assert!(ran.out.contains("orama node status --node-id node-10.0.0.4"), "{ran:?}");
+        let check = format!("orama --gateway {url} node status --node-id node-10.0.0.4");
+        assert!(ran.out.contains(&check), "{ran:?}");
     }
     for request in gateway.requests() {
         assert_eq!(request.authorization, format!("Bearer {TOKEN}"));
@@ -107,10 +108,10 @@ fn what_the_node_must_not_answer() {
     let gateway = gateway(vec![]);
     let code_with_bad_key = r#"{"code":"7K3M9QXZ","expires":"","wireguard_public_key":"not a key"}"#;
     for (answer, code, expected) in [
-        (ok(code_with_bad_key), 1, "it sent a WireGuard key that is none"),
-        (Answer::Json(410, "{}".into()), 1, "it was given out before"),
-        (ok(r#"{"code":"../../etc","expires":""}"#), 1, "which is no registration code"),
-        (ok(r#"{"code":"","expires":""}"#), 1, "which is no registration code"),
+        (ok(code_with_bad_key), 1, "it sent an invalid WireGuard key"),
+        (Answer::Json(410, "{}".into()), 1, "already handed it out"),
+        (ok(r#"{"code":"../../etc","expires":""}"#), 1, "which is not a registration code"),
+        (ok(r#"{"code":"","expires":""}"#), 1, "which is not a registration code"),
         (ok("<html>hello</html>"), 1, "is not understood"),
         (ok(&format!(r#"{{"code":"A","expires":"{}"}}"#, "x".repeat(1 << 20))), 1, "more than 1048576 bytes"),
         (Answer::Raw(Vec::new()), 3, "firewall"),
@@ -147,7 +148,7 @@ fn the_key_that_the_node_shows_is_handed_on_and_a_slow_connection_of_the_node_wa
 #[test]
 fn what_the_gateway_refuses_is_explained() {
     for (answer, code, expected) in [
-        (error(401, "this invite was used"), 4, "make a new one with `orama node invite`"),
+        (error(401, "this invite was used"), 4, "api.key node invite`"),
         (error(404, "no node is waiting with this code"), 5, "check the code"),
         (error(409, "another operator is enrolling it"), 1, "another operator is enrolling it"),
         (error(409, "give --recovery FILE"), 1, "then try again: the invite was not used up"),

@@ -105,7 +105,7 @@ const UNLOCK: [&str; 9] =
     ["--json", "node", "unlock", "--genesis", "--node-ip", "192.0.2.1", "--tunnel", "never", "--no-wait"];
 
 fn with_rw(mood: &str, node: &FakeNode) -> crate::support::Ran {
-    let rw = env!("CARGO_BIN_EXE_fake-rw");
+    let rw = crate::support::fake_rw();
     operator(node).variable("FAKE_RW", mood).run(&[&UNLOCK[..], &["--rw", rw]].concat(), "")
 }
 

@@ -253,7 +253,7 @@ fn nothing_is_enrolled_when_the_key_could_not_be_kept() {
     for (page, gateway, file, code, words) in [
         (page(&node, &owner()), sound(), "taken.toml", 2, "already"),
         (page(&node, &owner()), sound(), "no/where.toml", 2, "cannot write"),
-        (page(&node, &owner()), old, "a.toml", 1, "knows nothing of recovery keys"),
+        (page(&node, &owner()), old, "a.toml", 1, "does not support recovery keys"),
         (page(&node, &stranger), sound(), "b.toml", 4, "not the owner's wallet"),
         (FakeGateway::answering(without), sound(), "c.toml", 1, "names no owner"),
     ] {

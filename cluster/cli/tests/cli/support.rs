@@ -2,9 +2,9 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 pub const API_KEY: &str = "k3y-of-the-admin";
@@ -185,6 +185,14 @@ impl Orama {
             err: String::from_utf8(output.stderr).unwrap(),
         }
     }
+}
+
+/// The stand-in for the wallet program. It is an example so that `cargo install` leaves it out.
+pub fn fake_rw() -> &'static str {
+    static PATH: LazyLock<PathBuf> =
+        LazyLock::new(|| Path::new(env!("CARGO_BIN_EXE_orama")).with_file_name("examples/fake-rw"));
+    assert!(PATH.is_file(), "run `cargo build --example fake-rw` first, or plain `cargo test`");
+    PATH.to_str().unwrap()
 }
 
 /// A port on which nobody listens.

@@ -1,7 +1,7 @@
-//! The gateway that the first node runs itself: the node enters its own cluster there, and the operator gets the way to it.
-//! Certificate and first key follow from the cluster's secret, which only who holds the node's token can ask for.
+//! Starts the self-hosted control plane on the genesis node, and saves the way to it in the environment.
+//! The certificate and the first API key are derived from the cluster secret, which needs the node's token to read.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use orama_policy::Common;
@@ -11,36 +11,37 @@ use orama_protocol::gateway::{CERTIFICATE_PATH, CertificateSignature};
 use super::super::adopt::{self, Owner};
 use super::super::agent::NodeAgent;
 use super::super::file::{NodeFile, NodeFiles};
+use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway, Trust};
-use crate::login;
 use crate::output::Output;
 use crate::wallet::Wallet;
+use crate::{cluster, login, suggest};
 
-/// The services without which a node has no gateway of the cluster.
+/// The services of a self-hosted control plane.
 const SERVICES: [&str; 2] = ["gateway", "registry"];
-/// Whose secret is the first API key; the gateway's profile names the same.
+/// The first API key is this name's secret; the gateway's profile uses the same name.
 const OPERATOR: &str = "operator";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// How the operator reaches the cluster from now on.
 pub struct Access {
-    pub url: String,
-    pub certificate: PathBuf,
-    pub key: PathBuf,
+    environment: String,
+    url: String,
+    certificate: PathBuf,
+    key: PathBuf,
 }
 
 /// None: the node has no such gateway.
 pub fn begin(
-    file: &NodeFile,
+    (file, path): (&NodeFile, &Path),
     agent: &NodeAgent,
-    files: &NodeFiles,
+    environment: &Environment,
     wallet: &Wallet,
     wait: Duration,
     output: &Output,
 ) -> Result<Option<Access>, Failure> {
-    let status =
-        agent.status().map_err(|error| error.into_failure("cannot ask the node for its services"))?;
+    let status = agent.status().map_err(|error| error.into_failure("cannot list the node's services"))?;
     if !SERVICES.iter().all(|name| status.services.contains_key(*name)) {
         return Ok(None);
     }
@@ -49,7 +50,10 @@ pub fn begin(
     let common = Common::new(secret.expose(), Vec::new());
     let (certificate, key) = (common.tls_certificate("gateway"), common.secret_of(OPERATOR));
     let url = format!("https://{}", file.node_ip);
+    environment.check_serves(&url, Some(&certificate))?;
+    let files = NodeFiles::of(environment);
     let access = Access {
+        environment: environment.name.clone(),
         certificate: files.write_beside(&file.node_id, "crt", certificate.as_bytes())?,
         key: files.write_beside(&file.node_id, "key", key.as_bytes())?,
         url,
@@ -57,36 +61,52 @@ pub fn begin(
     let key = Redacted::new(key.to_string());
     let (signature, _) = login::vouch(wallet, &certificate, output)?;
     let gateway = Gateway::new(&access.url, Trust::Only(certificate.into_bytes()), Some(key))?;
-    // From here on its owner admits each node.
+    // From here on the owner must sign each node's admission.
     let owner = Owner::new(file, wallet, file.wireguard_public_key.to_string(), output)?;
-    output.progress("waiting for the node's own gateway");
+    output.progress("waiting for the node's gateway");
     let end = Instant::now() + wait;
     loop {
         match adopt::take_in(file, (agent, Some(secret.clone())), (false, Some(&owner)), &gateway, output) {
             Ok(_) => break,
             Err(failure) if failure.exit != Exit::Unreachable || Instant::now() + LOOK_EVERY > end => {
-                return Err(failure.next("the node runs; to try again: orama node adopt with its file"));
+                let retry = suggest::local_command(&[
+                    "node",
+                    "adopt",
+                    &path.to_string_lossy(),
+                    "--env",
+                    &environment.name,
+                ]);
+                return Err(failure.next(format!("the node is running; retry with `{retry}`")));
             }
             Err(_) => std::thread::sleep(LOOK_EVERY),
         }
     }
-    // From now on the wallet alone finds the way to the cluster.
+    // With this signature, `login` needs only the wallet.
     let failed =
-        |error: CallError| error.into_failure("the gateway does not take your word for its certificate");
+        |error: CallError| error.into_failure("cannot store the signature of the gateway's certificate");
     gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature }).map_err(failed)?;
+    environment.save(|saved| {
+        saved.gateway.get_or_insert_with(|| access.url.clone());
+        (saved.ca, saved.api_key_file) = (Some(access.certificate.clone()), Some(access.key.clone()));
+    })?;
+    active::set(&environment.name)?;
+    if environment.has_distinct_name() {
+        cluster::name_new(&gateway, &environment.name, output);
+    }
     Ok(Some(access))
 }
 
 impl Access {
-    /// Adds it to what the command answers.
+    /// Adds it to the command's result.
     pub fn tell(&self, json: &mut serde_json::Value, said: &mut String) {
         let (ca, key) = (self.certificate.display(), self.key.display());
         json["gateway"] = self.url.as_str().into();
         json["ca"] = ca.to_string().into();
         json["api_key_file"] = key.to_string().into();
-        *said += &format!(
-            "\n\nIts gateway is that of the cluster now:\nexport ORAMA_GATEWAY={}\nexport ORAMA_CA={ca}\nexport ORAMA_API_KEY_FILE={key}",
-            self.url
-        );
+        json["environment"] = self.environment.as_str().into();
+        let (name, url) = (&self.environment, &self.url);
+        let report = suggest::local_command(&["monitor", "report", "--env", name]);
+        *said +=
+            &format!("\n\nThe active environment is now {name} ({url}). Check the cluster with:\n{report}");
     }
 }

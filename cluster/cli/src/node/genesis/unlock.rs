@@ -1,8 +1,8 @@
-//! `orama node unlock`: takes the sealed key, from the node (`--genesis`) or from a file that was kept (`--recovery`), has
-//! the wallet open it, and hands it over through WireGuard with the owner's signature over a fresh challenge.
+//! `orama node unlock`: takes the sealed key from the node (`--genesis`) or a recovery file (`--recovery`), has the
+//! wallet decrypt it, and sends it through WireGuard with the owner's signature over a fresh challenge.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -13,35 +13,38 @@ use orama_protocol::genesis::{
     GENESIS_KEY_PATH, GenesisKey, UNLOCK_CHALLENGE_PATH, UNLOCK_PATH, UnlockRequest,
 };
 use orama_protocol::recovery::UnlockChallenge;
+use orama_wallet::Keystore;
 use orama_wallet::statement::{Unlock, UnlockKind};
 
 use super::super::agent::{NodeAgent, TunnelMode, failure};
-use super::super::file::{NodeFile, NodeFiles, read_path};
+use super::super::file::{self, NodeFile, read_path};
+use crate::connection::Connection;
+use crate::environment::{self, Environment};
 use crate::failure::{Exit, Failure};
 use crate::gateway;
 use crate::output::Output;
 use crate::text;
 use crate::wallet::{Wallet, WalletArgs};
 
-/// How long a node may take to answer for the first time, and the pause between.
+/// How long a node may take to answer the first request, and the pause between attempts.
 const PATIENCE: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub struct UnlockArgs {
-    /// The first node of a cluster: with the sealed key that the node keeps.
+    /// Unlock the genesis node with the sealed key that it stores.
     #[arg(long, required_unless_present = "recovery", conflicts_with = "recovery")]
     genesis: bool,
-    /// With the file that `orama node enroll --recovery` wrote, when too few guardians are left.
+    /// Unlock with the node's recovery file, when too few guardians are reachable.
     #[arg(long, value_name = "FILE", conflicts_with = "node_id")]
     recovery: Option<PathBuf>,
-    /// The node's public address, as it was given to `enroll`.
-    #[arg(long, value_name = "IP")]
+    /// Public IPv4 address or host name of the node.
+    #[arg(long, value_name = "HOST", value_parser = super::super::enroll::parse_host)]
     node_ip: Ipv4Addr,
-    /// The node's id, when more than one file is about this address.
+    /// The node's id, if its address has changed or matches several node files.
     #[arg(long, value_name = "ID", value_parser = super::super::node_id)]
     node_id: Option<String>,
-    /// Who carries packets to the node's mesh address.
+    /// How to reach the node's mesh address.
     #[arg(long, value_enum, default_value_t = TunnelMode::Auto)]
     tunnel: TunnelMode,
     #[command(flatten)]
@@ -49,16 +52,21 @@ pub struct UnlockArgs {
     /// Return once the node has its key, without waiting for its services.
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait for the node to run.
+    /// How long to wait until the node is running.
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
     wait: u64,
 }
 
-pub fn run(args: UnlockArgs, output: &Output) -> Result<(), Failure> {
+pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let mut file = match &args.recovery {
         Some(path) => read_path(path)?,
-        None => find(&args)?,
+        None => read_path(&find(&args, connection)?)?,
     };
+    if let Some(environment) =
+        Environment::all().iter().find(|environment| has_wallet_for(environment, &file))
+    {
+        connection.use_wallet_of(environment);
+    }
     // It may have moved since it was enrolled.
     file.node_ip = args.node_ip;
     let node_id = file.node_id.clone();
@@ -76,7 +84,7 @@ pub fn run(args: UnlockArgs, output: &Output) -> Result<(), Failure> {
     // The owner may have taken longer over the wallet than a challenge lives.
     let (_, fresh) = fetch(kind, &agent, &file)?;
     let signature = sign(kind, &wallet, &file, &fresh)?;
-    output.progress("handing over the key");
+    output.progress("sending the key");
     let request = UnlockRequest {
         key: Redacted::new(STANDARD.encode(*key)),
         challenge: fresh.challenge,
@@ -87,40 +95,62 @@ pub fn run(args: UnlockArgs, output: &Output) -> Result<(), Failure> {
             UnlockKind::Recovery => "recovery".into(),
         },
     };
-    agent
-        .post(UNLOCK_PATH, &request)
-        .map_err(|error| failure(error, &format!("{node_id} is not unlocked")))?;
+    agent.post(UNLOCK_PATH, &request).map_err(|error| failure(error, &format!("cannot unlock {node_id}")))?;
     let mut json = serde_json::json!({ "status": "unlocking", "node_id": node_id, "wg_ip": file.wg_ip });
     if args.no_wait {
         output.answer(&json, &format!("{node_id} has its key"));
         return Ok(());
     }
     let running = agent.until_running(&node_id, Duration::from_secs(args.wait), output)?;
-    json["phase"] = running.phase.into();
+    json["phase"] = running.phase.as_str().into();
     json["healthy"] = running.healthy.into();
     output.answer(&json, &format!("{node_id} is running at {}", file.wg_ip));
     Ok(())
 }
 
-fn find(args: &UnlockArgs) -> Result<NodeFile, Failure> {
-    let files = NodeFiles::of_this_user()?;
-    if let Some(node_id) = &args.node_id {
-        return files.read(node_id)?.ok_or_else(|| {
-            Failure::new(Exit::NotFound, format!("there is no file {}", files.path(node_id).display()))
-                .next("it is where the node was enrolled with --genesis")
-        });
-    }
-    let mut known = files.all()?;
-    known.retain(|file| file.node_ip == args.node_ip || file.wg_ip == args.node_ip);
-    match (known.pop(), known.is_empty()) {
-        (Some(file), true) => Ok(file),
-        (Some(_), false) => {
-            Err(Failure::new(Exit::Usage, format!("more than one file is about a node at {}", args.node_ip))
-                .next("say which with --node-id ID"))
+fn has_wallet_for(environment: &Environment, file: &NodeFile) -> bool {
+    let text =
+        environment.settings.keystore.as_ref().and_then(|path| orama_files::read_text(path, 64 * 1024).ok());
+    text.and_then(|text| Keystore::parse(text.as_bytes()).ok()?.address()) == Some(file.owner)
+}
+
+/// Without `--env`, all environments are searched: node ids repeat between clusters, but public addresses do not.
+fn find(args: &UnlockArgs, connection: &Connection) -> Result<PathBuf, Failure> {
+    let own = connection.env.as_deref().map(Environment::named_or_new).transpose()?.map(|named| named.folder);
+    let is_own = |path: &Path| own.as_ref().is_none_or(|folder| path.parent() == Some(&folder.join("nodes")));
+    let mut matches = Vec::new();
+    for (name, folder) in environment::folders() {
+        for path in file::list(&folder.join("nodes")) {
+            let Ok(file) = file::parse(&path).map_err(|failure| crate::warn(failure.what())) else {
+                continue;
+            };
+            let same_address = file.node_ip == args.node_ip;
+            let wanted = args
+                .node_id
+                .as_ref()
+                .map_or(same_address || file.wg_ip == args.node_ip, |id| *id == file.node_id);
+            // Earlier releases kept the files of all profiles in the folder of `default`.
+            if wanted && (is_own(&path) || (same_address && name == environment::DEFAULT)) {
+                matches.push(((is_own(&path), same_address), path));
+            }
         }
-        (None, _) => {
-            Err(Failure::new(Exit::NotFound, format!("no node at {} was enrolled from here", args.node_ip))
-                .next("run this where `orama node enroll --genesis` was run, or copy its file here; if the address changed, add --node-id ID"))
+    }
+    let best = matches.iter().map(|(rank, _)| *rank).max();
+    let paths: Vec<PathBuf> =
+        matches.into_iter().filter(|(rank, _)| Some(*rank) == best).map(|(_, path)| path).collect();
+    match &paths[..] {
+        [only] => Ok(only.clone()),
+        [] => {
+            let node = args.node_id.clone().unwrap_or_else(|| args.node_ip.to_string());
+            let within =
+                connection.env.as_ref().map(|name| format!(" into environment {name}")).unwrap_or_default();
+            Err(Failure::new(Exit::NotFound, format!("cannot unlock {node}: no such node was enrolled from here{within}"))
+                .next("run this on the machine that ran genesis, or copy the node file here; if the address changed, add --node-id ID"))
+        }
+        several => {
+            let shown: Vec<_> = several.iter().map(|path| path.display().to_string()).collect();
+            Err(Failure::new(Exit::Usage, format!("more than one node file matches: {}", shown.join(", ")))
+                .next("choose with --env NAME or --node-id ID"))
         }
     }
 }
@@ -138,7 +168,7 @@ fn first(
         match fetch(kind, agent, file) {
             Err(failure) if failure.exit == Exit::Unreachable && Instant::now() < end => {
                 if !std::mem::replace(&mut said, true) {
-                    output.progress("it does not answer yet; asking again");
+                    output.progress("the node is not reachable yet; retrying");
                 }
                 std::thread::sleep(ASK_AGAIN);
             }
@@ -151,7 +181,7 @@ fn first(
 fn fetch(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String, UnlockChallenge), Failure> {
     match (kind, &file.recovery) {
         (UnlockKind::Recovery, Some(kept)) => {
-            let doing = format!("{} gives no challenge", file.node_id);
+            let doing = format!("cannot get a challenge from {}", file.node_id);
             let body = agent.get(UNLOCK_CHALLENGE_PATH).map_err(|error| failure(error, &doing))?;
             let challenge =
                 gateway::decode(UNLOCK_CHALLENGE_PATH, &body).map_err(|error| failure(error, &doing))?;
@@ -159,10 +189,10 @@ fn fetch(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String
         }
         (UnlockKind::Recovery, None) => {
             Err(Failure::new(Exit::Usage, "there is no recovery key in this file")
-                .next("give the file that `orama node enroll --recovery` wrote"))
+                .next("give the node's file from the environment's recovery folder"))
         }
         (UnlockKind::Genesis, _) => {
-            let doing = format!("{} gives no sealed key", file.node_id);
+            let doing = format!("cannot get the sealed key from {}", file.node_id);
             let body = agent.get(GENESIS_KEY_PATH).map_err(|error| failure(error, &doing))?;
             let key: GenesisKey =
                 gateway::decode(GENESIS_KEY_PATH, &body).map_err(|error| failure(error, &doing))?;
@@ -172,19 +202,19 @@ fn fetch(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String
     }
 }
 
-/// A kept key is of one volume: a node that was enrolled again since has another.
+/// A recovery key is for one volume; a node that was enrolled again has another.
 fn check_volume(file: &NodeFile, found: &UnlockChallenge) -> Result<(), Failure> {
     match &file.recovery {
         Some(kept) if kept.volume != found.volume => {
             let found = text::printable(&found.volume, 64);
             let what = format!("the recovery key is of volume {}, {} has {found}", kept.volume, file.node_id);
-            Err(Failure::new(Exit::Usage, what).next("look for the file of the node's last enrollment"))
+            Err(Failure::new(Exit::Usage, what).next("use the file from the node's latest enrollment"))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-/// Over the node that the file is about, whatever the answer says: a signature must not open another one.
+/// Signs for the node in the file, whatever the response says: the signature must not unlock another node.
 fn sign(
     kind: UnlockKind,
     wallet: &Wallet,
@@ -195,12 +225,11 @@ fn sign(
     if fresh.node_id != file.node_id {
         return Err(malformed("the key of another node"));
     }
-    let challenge =
-        decode_challenge(&fresh.challenge).ok_or_else(|| malformed("a challenge that is none"))?;
+    let challenge = decode_challenge(&fresh.challenge).ok_or_else(|| malformed("an invalid challenge"))?;
     let statement = Unlock {
         kind,
         node: file.node_id.parse().map_err(|error| Failure::because(Exit::Usage, &error))?,
-        volume: fresh.volume.parse().map_err(|_| malformed("a volume id that is none"))?,
+        volume: fresh.volume.parse().map_err(|_| malformed("an invalid volume id"))?,
         challenge,
     }
     .to_string();
@@ -214,13 +243,5 @@ fn sign(
 }
 
 fn decode_challenge(text: &str) -> Option<[u8; 32]> {
-    let digits = text.as_bytes();
-    if digits.len() != 64 || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(bytes)
+    base16ct::mixed::decode_vec(text).ok()?.try_into().ok()
 }

@@ -1,0 +1,87 @@
+//! `orama cluster`: commands about the cluster as a whole. Backup and restore are in `backup`.
+
+use clap::Subcommand;
+use orama_protocol::backup::RESUME_PATH;
+use orama_protocol::cluster::{CLUSTER_NAME_PATH, CLUSTER_NAME_RULE, ClusterName, is_cluster_name};
+
+use crate::backup::{self, BackupArgs, RestoreArgs};
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::Failure;
+use crate::gateway::{CallError, Gateway};
+use crate::output::Output;
+
+#[derive(Subcommand)]
+pub enum ClusterCommand {
+    /// Writes the registry, the audit log and this cluster's recovery files to a file encrypted to the owner's wallet.
+    ///
+    /// The backup does not contain the data of services.
+    Backup(BackupArgs),
+    /// Restores the registry from a backup.
+    Restore(RestoreArgs),
+    /// Puts a restored registry in control although `orama status` reports it as out of date.
+    Resume(Consent),
+    /// Sets the cluster's name, which status, alarms and the fleet page show. Environment names do not change.
+    Rename {
+        /// 1 to 32 characters of A-Z a-z 0-9 . _ -
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+}
+
+pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    match command {
+        ClusterCommand::Backup(args) => backup::back_up(&args, &connection.with_key()?, output),
+        ClusterCommand::Restore(args) => backup::restore(&args, connection, output),
+        ClusterCommand::Resume(consent) => {
+            let gateway = connection.with_key()?;
+            consent.ask(
+                "nodes that joined after the backup are cut off and may never unlock again, \
+                 and nodes that were revoked after it are readmitted",
+            )?;
+            let resumed = gateway.post(RESUME_PATH, &serde_json::json!({}));
+            let body = resumed.map_err(|error| error.into_failure("cannot resume"))?;
+            output.pass(&body, || format!("the restored registry now controls {}", gateway.cluster()));
+            Ok(())
+        }
+        ClusterCommand::Rename { name } => {
+            let gateway = connection.with_key()?;
+            let body = rename(&gateway, &name).map_err(|error| {
+                let (unsupported, failure) =
+                    (is_unsupported(&error), error.into_failure("cannot rename the cluster"));
+                if unsupported {
+                    failure.next("update the gateway: this version has no cluster names")
+                } else {
+                    failure
+                }
+            })?;
+            output.pass(&body, || format!("cluster {} is now named {name}", gateway.cluster()));
+            Ok(())
+        }
+    }
+}
+
+fn parse_name(text: &str) -> Result<String, &'static str> {
+    is_cluster_name(text).then(|| text.to_owned()).ok_or(CLUSTER_NAME_RULE)
+}
+
+fn rename(gateway: &Gateway, name: &str) -> Result<Vec<u8>, CallError> {
+    gateway.post(CLUSTER_NAME_PATH, &ClusterName { name: name.to_owned() })
+}
+
+fn is_unsupported(error: &CallError) -> bool {
+    matches!(error, CallError::Status { status: 404 | 405, .. })
+}
+
+/// Names a new cluster after its environment. The cluster works without a name, so a failure is only a warning.
+pub fn name_new(gateway: &Gateway, name: &str, output: &Output) {
+    if let Err(error) = rename(gateway, name)
+        && !is_unsupported(&error)
+    {
+        let retry = crate::suggest::command(&["cluster", "rename", name]);
+        output.warning(&format!(
+            "{}; retry with `{retry}`",
+            error.into_failure("cannot name the cluster").what()
+        ));
+    }
+}

@@ -1,0 +1,102 @@
+//! Why an HTTP call failed, and the exit code and next step for each cause.
+
+use orama_protocol::BODY_LIMIT_BYTES;
+
+use super::proxy::ProxyError;
+use crate::failure::{Exit, Failure};
+
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("cannot reach {0}")]
+    Unreachable(String, #[source] ureq::Error),
+    #[error("{0}")]
+    Proxy(String),
+    #[error("{0} did not answer in time")]
+    Timeout(String),
+    #[error("the TLS certificate of {0} is not trusted")]
+    Untrusted(String, #[source] ureq::Error),
+    #[error("{0} answered with more than {BODY_LIMIT_BYTES} bytes")]
+    TooLarge(String),
+    #[error("{url} answered {status}: {error}")]
+    Status { url: String, status: u16, error: String },
+    #[error("the response of {url} is not understood")]
+    Malformed {
+        url: String,
+        #[source]
+        source: serde_json::Error,
+    },
+    /// Nothing was sent.
+    #[error("two clusters are selected: {0}")]
+    Ambiguous(String),
+}
+
+impl CallError {
+    pub(super) fn of(url: String, error: ureq::Error) -> Self {
+        // Errors of the proxy and of the TLS handshake arrive inside an I/O error.
+        let inner = match &error {
+            ureq::Error::Io(error) => error.get_ref(),
+            _ => None,
+        };
+        if let Some(proxy) = inner.and_then(|inner| inner.downcast_ref::<ProxyError>()) {
+            return Self::Proxy(proxy.to_string());
+        }
+        let tls = match &error {
+            ureq::Error::Rustls(error) => Some(error),
+            _ => inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()),
+        };
+        let untrusted = matches!(tls, Some(rustls::Error::InvalidCertificate(_)));
+        match error {
+            ureq::Error::Timeout(_) => Self::Timeout(url),
+            ureq::Error::BodyExceedsLimit(_) => Self::TooLarge(url),
+            error if untrusted => Self::Untrusted(url, error),
+            error => Self::Unreachable(url, error),
+        }
+    }
+
+    /// Whether a retry may help: the gateway is restarting, or its registry is electing a leader.
+    pub fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable(..) | Self::Proxy(_) | Self::Timeout(_) | Self::Status { status: 503, .. }
+        )
+    }
+
+    /// `doing` is the start of the message, such as "cannot sign in".
+    pub fn into_failure(self, doing: &str) -> Failure {
+        let (exit, next) = match &self {
+            Self::Unreachable(..) => {
+                (Exit::Unreachable, "check the address, that the host is up, and that no firewall blocks it")
+            }
+            Self::Proxy(_) => (
+                Exit::Unreachable,
+                "check the proxy and the address, or list the host in no_proxy to connect directly",
+            ),
+            Self::Timeout(_) => {
+                (Exit::Unreachable, "try again; if it persists, check the gateway and its mesh")
+            }
+            Self::Untrusted(..) => {
+                (Exit::Unreachable, "check that this is the right cluster, or give its CA with --ca FILE")
+            }
+            Self::TooLarge(_) | Self::Malformed { .. } => {
+                (Exit::Failed, "check that this is an Orama gateway of a compatible version")
+            }
+            Self::Ambiguous(_) => (Exit::Usage, "select one of them; nothing was changed"),
+            Self::Status { status, .. } => match status {
+                401 | 403 => {
+                    (Exit::Unauthorized, "check that the credential is for this cluster and has not expired")
+                }
+                404 => (Exit::NotFound, "list the nodes with `orama monitor report`"),
+                502 | 504 => {
+                    (Exit::Unreachable, "the gateway cannot reach the node: see `orama monitor report`")
+                }
+                429 => (Exit::Failed, "wait a minute, then try again"),
+                _ => (Exit::Failed, "see the gateway's log for details"),
+            },
+        };
+        self.with_next(doing, exit, next)
+    }
+
+    pub fn with_next(&self, doing: &str, exit: Exit, next: &str) -> Failure {
+        Failure::new(exit, format!("{doing}: {}", orama_failure::chain(self))).next(next)
+    }
+}

@@ -1,0 +1,54 @@
+//! Plain HTTP to a node: to its enrollment port without a credential, or inside WireGuard with one.
+
+use std::net::Ipv4Addr;
+
+use orama_protocol::Redacted;
+use serde::Serialize;
+use ureq::Agent;
+use ureq::config::Config;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::Connector;
+
+use super::route::Route;
+use super::{CallError, Client, config};
+use crate::failure::Failure;
+
+pub struct NodeClient {
+    client: Client,
+    token: Option<Redacted>,
+}
+
+impl NodeClient {
+    /// Uses `http_proxy` or `all_proxy` if one is set.
+    pub fn enrollment_port(ip: Ipv4Addr, port: u16) -> Result<Self, Failure> {
+        let base = format!("http://{ip}:{port}");
+        let route = Route::to_node(&base)?;
+        Ok(Self {
+            client: Client { agent: route.agent(node_config()), base, route: Some(route) },
+            token: None,
+        })
+    }
+
+    /// Uses only this connector, and never a proxy.
+    pub fn in_mesh(connector: impl Connector, base: String, token: Redacted) -> Self {
+        let agent = Agent::with_parts(node_config(), connector, DefaultResolver::default());
+        Self { client: Client { agent, base, route: None }, token: Some(token) }
+    }
+
+    pub fn get(&self, path: &str) -> Result<Vec<u8>, CallError> {
+        self.client.get(path, self.token.as_ref())
+    }
+
+    pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
+        self.client.send(Agent::post::<String>, path, body, self.token.as_ref())
+    }
+
+    pub fn put(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
+        self.client.send(Agent::put::<String>, path, body, self.token.as_ref())
+    }
+}
+
+/// One request per connection: a node closes idle ones quickly, and an HTTP proxy needs each request rewritten.
+fn node_config() -> Config {
+    config().max_idle_connections(0).build()
+}

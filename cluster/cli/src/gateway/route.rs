@@ -1,0 +1,177 @@
+//! Opens connections for the HTTP client: directly or through a proxy, and with failover.
+//!
+//! All gateways of a self-hosted cluster share one certificate. The first that completes a TLS handshake is used,
+//! since a node that is cut off from its peers still accepts TCP. No request is sent twice.
+
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ureq::Agent;
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{
+    ConnectionDetails, Connector, NextTimeout, RustlsConnector, TcpConnector, Transport,
+};
+
+use super::proxy::Proxy;
+use super::url;
+use crate::failure::{Exit, Failure};
+
+/// The most endpoints that are tried for one request.
+const TRIED_MAX: usize = 16;
+
+#[derive(Clone, Debug)]
+struct Endpoint {
+    url: String,
+    uri: Uri,
+    /// None: resolved on each connection, here or by the proxy.
+    address: Option<SocketAddr>,
+    proxy: Option<Proxy>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Route {
+    /// Never empty.
+    endpoints: Arc<[Endpoint]>,
+    /// The one that answered last, which is tried first.
+    current: Arc<AtomicUsize>,
+    tls: Arc<RustlsConnector>,
+}
+
+impl Endpoint {
+    fn new(url: &str, may_proxy: bool) -> Result<Self, Failure> {
+        let uri: Uri = url.parse().map_err(|error| Failure::because(Exit::Usage, &error))?;
+        let proxy = if may_proxy { Proxy::for_uri(&uri)? } else { None };
+        Ok(Self { url: url.to_owned(), uri, address: None, proxy })
+    }
+
+    /// Plain HTTP to a gateway is on loopback and carries a credential, so it never goes to a proxy.
+    fn of_gateway(url: &str) -> Result<Self, Failure> {
+        let url = url::check(url)?;
+        Self::new(&url, url.to_ascii_lowercase().starts_with("https:"))
+    }
+}
+
+impl Route {
+    pub fn to_gateway(url: &str) -> Result<Self, Failure> {
+        Ok(Self::new(vec![Endpoint::of_gateway(url)?]))
+    }
+
+    /// To a node's enrollment port, which gets no credential.
+    pub fn to_node(url: &str) -> Result<Self, Failure> {
+        Ok(Self::new(vec![Endpoint::new(url, true)?]))
+    }
+
+    /// To any gateway of a self-hosted cluster. Each address of a name is an endpoint of its own.
+    pub fn to_any(urls: &str) -> Result<Self, Failure> {
+        let mut endpoints = Vec::new();
+        for url in url::each(urls) {
+            let endpoint = Endpoint::of_gateway(url)?;
+            if endpoint.proxy.is_some() {
+                endpoints.push(endpoint);
+                continue;
+            }
+            let addresses = url::endpoint(&endpoint.uri).to_socket_addrs().into_iter().flatten();
+            endpoints
+                .extend(addresses.map(|address| Endpoint { address: Some(address), ..endpoint.clone() }));
+        }
+        if endpoints.is_empty() {
+            return Err(Failure::new(Exit::Unreachable, format!("cannot resolve the gateway {urls}"))
+                .next("check the name, or give a node's address"));
+        }
+        Ok(Self::new(endpoints))
+    }
+
+    fn new(endpoints: Vec<Endpoint>) -> Self {
+        Self { endpoints: endpoints.into(), current: Arc::default(), tls: Arc::default() }
+    }
+
+    pub fn agent(&self, config: Config) -> Agent {
+        Agent::with_parts(config, self.clone(), self.clone())
+    }
+
+    fn current(&self) -> &Endpoint {
+        &self.endpoints[self.current.load(Ordering::Relaxed)]
+    }
+
+    /// The URL of the endpoint that answered last.
+    pub fn url(&self) -> &str {
+        &self.current().url
+    }
+
+    /// Where a request for `path` went, for error messages.
+    pub fn describe(&self, path: &str) -> String {
+        let Endpoint { url, proxy, .. } = self.current();
+        let through = proxy.as_ref().map(|proxy| format!(" through {proxy}")).unwrap_or_default();
+        format!("{url}{path}{through}")
+    }
+
+    fn open(
+        &self,
+        endpoint: &Endpoint,
+        details: &ConnectionDetails,
+    ) -> Result<Box<dyn Transport>, ureq::Error> {
+        let mut details = restarted(details);
+        let transport = match (&endpoint.proxy, endpoint.address) {
+            (Some(proxy), _) => proxy.connect(&endpoint.uri, &details)?,
+            (None, Some(address)) => {
+                details.addrs.push(address);
+                tcp(&details)?
+            }
+            (None, None) => {
+                details.addrs = resolve(&endpoint.uri, &details)?;
+                tcp(&details)?
+            }
+        };
+        Ok(self.tls.connect(&details, Some(transport))?.ok_or(ureq::Error::ConnectionFailed)?.boxed())
+    }
+}
+
+/// A copy without addresses, whose timeout starts now.
+pub fn restarted<'a>(details: &ConnectionDetails<'a>) -> ConnectionDetails<'a> {
+    ConnectionDetails {
+        addrs: details.resolver.empty(),
+        now: (details.current_time)(),
+        current_time: Arc::clone(&details.current_time),
+        run_connector: Arc::clone(&details.run_connector),
+        register_shutdown: Arc::clone(&details.register_shutdown),
+        ..*details
+    }
+}
+
+pub fn resolve(uri: &Uri, details: &ConnectionDetails) -> Result<ResolvedSocketAddrs, ureq::Error> {
+    DefaultResolver::default().resolve(uri, details.config, details.timeout)
+}
+
+pub fn tcp(details: &ConnectionDetails) -> Result<Box<dyn Transport>, ureq::Error> {
+    Ok(TcpConnector::default().connect(details, None::<()>)?.ok_or(ureq::Error::ConnectionFailed)?.boxed())
+}
+
+/// `connect` chooses the address: the name in a request may be in no DNS, or be for a proxy to resolve.
+impl Resolver for Route {
+    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        Ok(self.empty())
+    }
+}
+
+impl Connector for Route {
+    type Out = Box<dyn Transport>;
+
+    fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<Self::Out>, ureq::Error> {
+        let in_turn = self.endpoints.iter().enumerate().cycle().skip(self.current.load(Ordering::Relaxed));
+        let mut first_error = None;
+        for (index, endpoint) in in_turn.take(self.endpoints.len().min(TRIED_MAX)) {
+            match self.open(endpoint, details) {
+                Ok(transport) => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok(Some(transport));
+                }
+                // The first error is that of the endpoint that `describe` names.
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.unwrap_or(ureq::Error::HostNotFound))
+    }
+}
