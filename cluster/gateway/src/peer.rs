@@ -185,8 +185,9 @@ fn remove(remove: &Remove) -> Result<(), Failure> {
     let (config, id) = (Config::load(&remove.config)?, &remove.node_id);
     let registry = open_registry(&config)?;
     let host = registry.node(&NodeKey::Id(id.clone()))?.filter(|node| node.role == Role::Peer);
-    let host = host
-        .ok_or_else(|| format!("no host {id} was added; an enrolled node leaves with `orama node leave`"))?;
+    let host = host.ok_or_else(|| {
+        format!("no host {id} was added; an enrolled node leaves with `orama node leave {id}`")
+    })?;
     let now = || jiff::Timestamp::now().as_second();
     registry.begin_leaving(id, if remove.force { Leave::Forced } else { Leave::Orderly }, now())?;
     let (begun, mut said) = (Instant::now(), String::new());

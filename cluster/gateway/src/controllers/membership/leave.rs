@@ -43,7 +43,7 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
     // An order from before the owner had a say in it.
     let is_dismissed = || cluster.dismissals.iter().any(|dismissal| dismissal.public_key == node.public_key);
     if !cluster.authority.may_remove_unsigned(node) && !is_dismissed() {
-        let why = "needs the owner's signature: run `orama node leave` again".to_owned();
+        let why = "needs the owner's signature: repeat the leave with the owner's wallet".to_owned();
         return vec![LeaveWait { node_id: node.node_id.clone(), why }];
     }
     // Nobody is ever told to store a share with a node that is no guardian; a host may have been one before.
