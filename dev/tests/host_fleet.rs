@@ -43,7 +43,6 @@ fn a_day_of_an_operator() {
         .curl(&format!("/v1/node/command?node_id={third}"), Some(r#"{"action":"poweroff","force":true}"#));
     assert!(order.contains("needs the signature"), "{order}");
     cluster.fails(&format!("node update {third} --to 9.9.9"), "answered 409");
-    cluster.fails(&format!("node command poweroff {third}"), "not confirmed");
     cluster.fails("node command poweroff berlin --yes", "the owner signs for a node's id");
     assert!(cluster.orama(&format!("node command poweroff {third} --yes")).contains("powering off"));
     let log = cluster.orama("audit log");

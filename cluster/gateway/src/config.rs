@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use orama_protocol::cluster::{CLUSTER_NAME_RULE, is_cluster_name};
 use serde::Deserialize;
 
 use crate::node::Node;
@@ -22,6 +23,8 @@ const RQLITE_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The cluster's name, if the file sets it.
+    pub name: Option<String>,
     pub public: Option<Public>,
     pub local: Option<SocketAddr>,
     /// The SQLite file; its folder also takes keys and the self-signed certificate.
@@ -102,11 +105,14 @@ pub enum ConfigError {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileForm {
+    /// The cluster's name, applied when it changes here. Default: `cluster-` and 8 digits of its id.
+    name: Option<String>,
     public: Option<PublicForm>,
     local: Option<LocalForm>,
     store: StoreForm,
     #[serde(default)]
     overlay: OverlayForm,
+    /// Without it, enrollment answers 503.
     mesh: Option<MeshForm>,
     #[serde(default)]
     agent: AgentForm,
@@ -118,38 +124,50 @@ struct FileForm {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OwnerForm {
+    /// The wallet that signs in and opens backups, as `orama wallet` prints it. Default: that of an adopted node.
     public_key: String,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PublicForm {
+    /// Address and port of the HTTPS listener.
     listen: SocketAddr,
+    /// PEM chain. Default: a self-signed one beside the store, whose SHA-256 is logged at each start.
     certificate: Option<PathBuf>,
+    /// PEM key of `certificate`.
     key: Option<PathBuf>,
+    /// Names for the self-signed certificate, beside `localhost` and the gateway's own addresses.
     #[serde(default)]
     names: Vec<String>,
+    /// 64 hex digits: the first API key of a new registry. Default: a random one.
     first_key_file: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LocalForm {
+    /// Loopback address and port for the local agent's plain HTTP.
     listen: SocketAddr,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoreForm {
+    /// The SQLite file; required. Its directory is created with mode 0700.
     path: PathBuf,
+    /// Up to 16 URLs of an RQLite to use instead, in the mesh or on this host: `["http://10.0.0.2:4001"]`.
     rqlite: Option<Vec<String>>,
+    /// 64 hex digits: the password of its user `gateway`.
     rqlite_password_file: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct OverlayForm {
+    /// The mesh: `10.0.0.0/24` (default) or a part of it. Its last address is reserved for the operator.
     network: String,
+    /// This host's mesh address. Default: `10.0.0.1`.
     address: Ipv4Addr,
 }
 
@@ -162,14 +180,18 @@ impl Default for OverlayForm {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MeshForm {
+    /// Unix socket of the process that owns the WireGuard interface.
     control: PathBuf,
+    /// This host's public `ip:port`. Without it the gateway is self-hosted and competes for the leader lease.
     endpoint: Option<SocketAddrV4>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct AgentForm {
+    /// The agents' API port. Default: 9998.
     port: u16,
+    /// Longest wait for an agent, 1 to 50. Default: 15.
     timeout_seconds: u64,
 }
 
@@ -218,6 +240,12 @@ impl Config {
             if path.is_absolute() { Ok(path) } else { Err(value(section, field, why)) }
         };
 
+        if !form.name.as_deref().is_none_or(is_cluster_name) {
+            return Err(ConfigError::Syntax {
+                file: file.into(),
+                message: format!("name: {CLUSTER_NAME_RULE}"),
+            });
+        }
         let public = form.public.map(|public| {
             let identity = match (public.certificate, public.key) {
                 (None, None) => None,
@@ -282,6 +310,7 @@ impl Config {
         let owner = form.owner.map(|owner| owner.public_key.parse()).transpose();
         Ok(Self {
             owner: owner.map_err(|error| value("owner", "public_key", format!("{error}")))?,
+            name: form.name,
             text: text.into(),
             public,
             local,

@@ -15,6 +15,7 @@ pub mod certificates;
 pub mod counters;
 pub mod enrollment;
 pub mod fleet;
+pub mod last_seen;
 pub mod leader;
 pub mod membership;
 pub mod notifier;

@@ -140,7 +140,9 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         tracing::info!(path = %path.display(), "admin API key made");
     }
     // Gateways that share a registry give the same one to nodes: that of the first of them.
-    registry.offer_cluster_secret(&data_folder::cluster_secret(config.data_folder())?)?;
+    let secret = data_folder::cluster_secret(config.data_folder())?;
+    registry.offer_cluster_secret(&secret)?;
+    registry.identify_cluster(&secret, config.name.as_deref())?;
     let tls = config
         .public
         .as_ref()

@@ -19,6 +19,7 @@ use crate::controllers::certificates::Identity;
 use crate::controllers::counters::Counters;
 use crate::controllers::enrollment::Enrollment;
 use crate::controllers::fleet::Fleet;
+use crate::controllers::last_seen::LastSeen;
 use crate::controllers::leader::Forwarders;
 use crate::controllers::membership::Membership;
 use crate::controllers::notifier::Notifier;
@@ -62,6 +63,7 @@ impl Wiring {
 
         let counters = Arc::new(Counters::default());
         let audit = Arc::new(AuditLog::new(store()));
+        let last_seen = Arc::new(LastSeen::new(store()));
         let safety = Arc::new(SafetyCheck::new(store()));
         let backups = Arc::new(Backups::new(store(), config.clone(), identity.clone(), changed.clone()));
         let rules = config.updates.clone();
@@ -76,12 +78,19 @@ impl Wiring {
             raised.clone(),
             changed.clone(),
         ));
-        let fleet =
-            Arc::new(Fleet::new(store(), alarms.clone(), rollouts.clone(), identity, changed.clone()));
+        let fleet = Arc::new(Fleet::new(
+            store(),
+            alarms.clone(),
+            rollouts.clone(),
+            last_seen.clone(),
+            identity,
+            changed.clone(),
+        ));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
         let enrollment =
             Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
-        let membership = Membership::new(store(), mesh, plane, overlay, rollouts.clone(), changed, recheck);
+        let membership =
+            Membership::new(store(), mesh, plane, overlay, rollouts.clone(), last_seen, [changed, recheck]);
         Self {
             config,
             registry,

@@ -1,4 +1,4 @@
-//! What reaches people, by the programs that they use: the fleet page in Chromium, and an alarm at a mail server.
+//! The fleet page in Chromium, and alarms at a real mail server.
 
 mod harness;
 
@@ -16,6 +16,40 @@ use tokio::process::Command;
 /// Debian's, which has its packages.
 const PYTHON: &str = "/usr/bin/python3";
 
+/// Gives the node view something to show.
+fn run_services(member: &Member) {
+    let service = |uptime: u64, restarts: u32, reason: &str| {
+        json!({ "state": "running", "healthy": true, "pid": 1, "restarts": restarts, "uptime_seconds": uptime,
+            "reason": reason, "seccomp": "enforce" })
+    };
+    member.reports(json!({
+        "uptime_seconds": 273_600, "disk_percent": 41, "secure_boot": true, "tpm": "sealed", "clock": "synchronized",
+        "agent": { "version": "1", "rss_bytes": 9 << 20, "root_processes": 1, "actor_restarts": {} },
+        "services": { "gateway": service(273_500, 0, ""), "rqlite": service(5400, 1, "killed by SIGKILL"),
+            "vault-guardian": service(273_560, 0, "") },
+        "os_update": { "state": "ready", "checked_seconds_ago": 240,
+            "target": { "version": "1.3.0", "sequence": 2, "sha256": "ab" } },
+    }));
+    let metrics =
+        [("gateway", 21, 95), ("rqlite", 48, 312), ("vault-guardian", 4, 7)].map(|(name, mib, cpu)| {
+            format!(
+                "orama_service_memory_bytes{{service=\"{name}\"}} {}\n\
+             orama_service_cpu_seconds_total{{service=\"{name}\"}} {cpu}.250\n\
+             orama_service_disk_bytes{{service=\"{name}\"}} {}\n",
+                mib << 20,
+                cpu << 20,
+            )
+        });
+    member.serves("/v1/agent/metrics", metrics.concat());
+    let page = |text: &str| {
+        json!({ "logs": { "agent": { "text": text, "earlier": 212 } }, "cursor": "" }).to_string()
+    };
+    let error = "ERROR rqlite was killed by SIGKILL; restarting in 1 s\n";
+    let search = "/v1/agent/logs/search?lines=100&service=agent";
+    member.serves(search, page(&format!("INFO <b>peer</b> joined\n{error}INFO rqlite is ready\n")));
+    member.serves(&format!("{search}&grep=ERROR"), page(error));
+}
+
 #[actix_web::test]
 async fn the_fleet_page_in_a_browser() {
     let (mut gateway, guardians) = settled_cluster().await;
@@ -31,6 +65,7 @@ async fn the_fleet_page_in_a_browser() {
         member.custody(split(2, &[11, 12, 13].map(|last| gateway.overlay(last))));
         members.push(member);
     }
+    run_services(&members[1]);
     // As on nodes: an owner who dismisses them, and a certificate that no browser takes.
     let (owner, registry) = (SecretKey::generate().unwrap(), gateway.registry());
     let stolen = registry.nodes().unwrap().into_iter().find(|node| node.wg_ip == gateway.overlay(4)).unwrap();
@@ -41,6 +76,9 @@ async fn the_fleet_page_in_a_browser() {
         rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
     std::fs::write(gateway.folder.path().join("data/gateway.crt"), certificate.pem()).unwrap();
     std::fs::write(gateway.folder.path().join("data/gateway.key"), key.serialize_pem()).unwrap();
+    registry.rename_cluster("mainnet").unwrap();
+    let five_minutes_ago = jiff::Timestamp::now().as_second() - 300;
+    registry.set_last_seen(&[(stolen.node_id.clone(), five_minutes_ago)].into()).unwrap();
     gateway.run().await;
     eventually("the alarm", async || gateway.report().await.alarms.pop()).await;
     let (_, reader) = gateway.post("/v1/operator/key", json!({ "name": "wall", "role": "read" })).await;
@@ -107,7 +145,9 @@ async fn an_alarm_arrives_by_mail_and_never_in_the_clear_unasked() {
     let mail = eventually("the mail", async || inbox.join("new").read_dir().ok()?.next()?.ok()).await;
     let mail = std::fs::read_to_string(mail.path()).unwrap().replace("=\n", "");
     assert!(
-        mail.contains("X-RcptTo: ops+nodes@example.com") && mail.contains("orama node revoke node-"),
+        mail.contains("X-RcptTo: ops+nodes@example.com")
+            && mail.contains("Subject: OramaOS: [cluster-")
+            && mail.contains("orama node revoke node-"),
         "{mail}"
     );
 }

@@ -1,5 +1,11 @@
-"""Uses the fleet page by keyboard alone, for host_people.rs, which plays the cluster and the wallet's key. Leaves screenshots."""
-import json, ssl, sys, urllib.error, urllib.request
+"""Drives the fleet page by keyboard and saves screenshots. host_people.rs provides the cluster and the wallet's key."""
+import json
+import ssl
+import sys
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from typing import Any
 
 from selenium import webdriver
 from selenium.common.exceptions import WebDriverException
@@ -13,53 +19,59 @@ WALLET = """window.ethereum = { request: ({ method, params }) => method == "pers
     ? new Promise((done) => (window.asked = { text: params[0], done })) : Promise.resolve(["%s"]) }""" % owner.lower()
 
 
-def ask(wish):
+def ask(wish: str) -> str:
     print(json.dumps(wish), flush=True)
     return input()
 
 
-def until(holds, what):
+def until(holds: Callable[[], Any], what: str) -> Any:
     return WebDriverWait(browser, 60, 0.1, [WebDriverException]).until(lambda _: holds(), what)
 
 
-def text():
+def text() -> str:
     return browser.find_element("tag name", "body").text
 
 
-def sees(words):
+def sees(words: str) -> None:
     until(lambda: words in text(), words)
 
 
-def keys(*pressed):
+def keys(*pressed: str) -> None:
     webdriver.ActionChains(browser).send_keys(*pressed).perform()
 
 
-def reach(name):
+def reach(name: str) -> None:
     until(lambda: browser.switch_to.active_element.accessible_name.strip() == name or keys(TAB), name)
 
 
-def press(name):
+def press(name: str) -> None:
     reach(name)
     keys(ENTER)
 
 
-def sign_in(key):
+def sign_in(key: str) -> None:
     reach("API key")
     keys(key, ENTER)
 
 
-def wallet_signs():
+def wallet_signs() -> str:
     asked = until(lambda: browser.execute_script("return window.asked?.text"), "a text to sign")
-    browser.execute_script("asked.done(arguments[0])", ask(bytes.fromhex(asked[2:]).decode()))
+    statement = bytes.fromhex(asked[2:]).decode()
+    browser.execute_script("asked.done(arguments[0])", ask(statement))
+    return statement
 
 
-def fits(name, width, height):
+def rows() -> list[str]:
+    return [cell.text for cell in browser.find_elements("css selector", "tbody th")]
+
+
+def fits(name: str, width: int, height: int) -> None:
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", dict(width=width, height=height, deviceScaleFactor=1, mobile=False))
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width, name
     browser.save_screenshot(f"{pictures}/{name}.png")
 
 
-def status(path, origin, body=b""):
+def status(path: str, origin: str, body: bytes | None = b"") -> int:
     cookie = browser.get_cookie("__Host-orama")
     assert cookie["httpOnly"] and cookie["secure"] and key not in cookie["value"]
     request = urllib.request.Request(url + path, body, {"Cookie": f"__Host-orama={cookie['value']}", "Origin": origin})
@@ -78,10 +90,13 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     browser.get(url)
     sign_in("wrong")
     sees("the API key is wrong")
-    assert stolen not in text()
+    assert stolen not in text() and "mainnet" not in browser.page_source
     sign_in(read_key)
     sees("4 of 5 nodes healthy")
     assert "It was me" not in text() and status(f"/page/approve/{stolen}", url) == 403
+    reach("Filter nodes")
+    keys("lisb", ENTER)
+    sees("Showing 1 of 5 nodes")
     press("Sign out")
     sign_in(key)
     sees("It was me")
@@ -94,10 +109,44 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     browser.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", dict(value=False))
     browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", dict(source=WALLET))
     browser.get(url)
-    fits("page", 1200, 860)
+    assert browser.title.startswith("mainnet")
+    sees("5m")  # when the stolen node was last seen
+    fits("page", 1200, 900)
+
+    reach("Filter nodes")
+    keys("BERL")
+    until(lambda: len(rows()) == 1, "one row")
+    press(rows()[0])
+    for words in ["vault-guardian", "48.0 MiB", "41% full", "generation 1", "1.3.0 is ready", "<b>peer</b> joined"]:
+        sees(words)
+    fits("page-node", 1200, 1000)
+    fits("page-node-phone", 360, 2000)
+    reach("Search the log")
+    keys("ERROR")
+    until(lambda: "joined" not in text() and "ERROR" in text(), "only matching lines")
+    browser.get(f"{url}/page/node/{stolen}")
+    sees("It was me")
+    sees("Cannot read the log")
+    fits("page-node-unreachable", 1200, 700)
+
+    # Windows, which all stay visible. A browser opens at most six connections to a host.
+    first = browser.current_window_handle
+    browser.set_page_load_timeout(30)
+    for _ in range(8):
+        browser.switch_to.new_window("window")
+        browser.get(url)
+        loaded = browser.find_element("css selector", "p time").text
+    until(lambda: browser.find_element("css selector", "p time").text != loaded, "the last window updates")
+    for window in set(browser.window_handles) - {first}:
+        browser.switch_to.window(window)
+        browser.close()
+    browser.switch_to.window(first)
+    browser.get(url)
+
     press("Sign out")
     press("Sign in with your wallet")
-    wallet_signs()
+    statement = wallet_signs()
+    assert statement.startswith(f"{url.removeprefix('https://')} wants") and f"URI: {url}\n" in statement, statement
     sees(f"wallet {owner}")
     fits("page-phone", 360, 1100)
     reach("Revoke…")
@@ -109,7 +158,7 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     press("Sign with your wallet")
     wallet_signs()
     fits("page-revoke", 360, 760)
-    press("Revoke for good")
+    press("Revoke permanently")
     sees("is revoked")
     press("Back to the fleet")
     sees("4 of 4 nodes healthy")

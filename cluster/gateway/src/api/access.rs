@@ -33,7 +33,7 @@ pub async fn admit(
     let Err(error) = permit(operator, needed) else {
         return audit::begin(request, operator.name.clone(), what).await;
     };
-    tracing::warn!(operator = operator.name, order = what, "rejected an order that the role does not allow");
+    tracing::warn!(operator = operator.name, order = what, "rejected a command that the role does not allow");
     if data::<AuditLog>(request)?.logs_rejection(&operator.name) {
         audit::begin(request, operator.name.clone(), what).await?.end(error.status, None).await;
     }
@@ -41,7 +41,7 @@ pub async fn admit(
 }
 
 pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {
-    let key = key.ok_or_else(|| unauthorized("this call needs an operator's API key as bearer token"))?;
+    let key = key.ok_or_else(|| unauthorized("this request needs an operator's API key as bearer token"))?;
     let operators = data::<Operators>(request)?;
     let operator = operators.store(move |operators| operators.identify(&key)).await?;
     let operator = operator.map_err(|why| wrong_credential(request, unauthorized(why)))?;
@@ -55,8 +55,11 @@ pub fn permit(Operator { name, role }: &Operator, needed: OperatorRole) -> Resul
     if *role >= needed {
         return Ok(());
     }
-    let what =
-        format!("the key of {name} may {}, and this takes one that may {}", role.name(), needed.name());
+    let what = format!(
+        "permission denied: {name} may {}, but this request needs the role {}",
+        role.name(),
+        needed.name()
+    );
     Err(ApiError::new(StatusCode::FORBIDDEN, what))
 }
 

@@ -1,4 +1,4 @@
-//! A node that its owner's wallet enrolled joins the cluster.
+//! Adopts a node that its owner's wallet enrolled.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};

@@ -1,4 +1,4 @@
-//! Where alarms are told: given, listed, tried and taken back by operators.
+//! Adding, listing, testing and removing alarm targets.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
@@ -49,7 +49,7 @@ pub async fn remove(
     let NamedTarget { name } = request::json(&request::body(payload).await?)?;
     let asked = name.clone();
     if !registry.store(move |registry| registry.remove_alarm_target(&asked)).await? {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target of this name"));
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target with this name"));
     }
     Ok(HttpResponse::Ok().json(NamedTarget { name }))
 }
@@ -60,8 +60,10 @@ pub async fn test(
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
-    let targets = registry.store(|registry| registry.alarm_targets()).await?;
-    let sent = targets.into_iter().map(|target| notifier::send(target, Message::test()));
+    let (targets, cluster) =
+        registry.store(|registry| Ok((registry.alarm_targets()?, registry.cluster()?))).await?;
+    let sent =
+        targets.into_iter().map(|target| notifier::send(target, Message::test().about(cluster.clone())));
     let answers = futures_util::future::join_all(sent).await;
     Ok(HttpResponse::Ok().json(AlarmTest { answers }))
 }

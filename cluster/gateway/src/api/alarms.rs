@@ -1,4 +1,4 @@
-//! What guardians hold down, and the operator's answer to it.
+//! Listing alarms, and approving or revoking the node that raised one.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
@@ -35,10 +35,10 @@ pub async fn approved(
     if !guardians.iter().any(|answer| answer.done) {
         let said: Vec<String> =
             guardians.iter().map(|answer| format!("{}: {}", answer.node_id, answer.answer)).collect();
-        let message = format!("no guardian took the approval: {}", said.join("; "));
+        let message = format!("no guardian accepted the approval: {}", said.join("; "));
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, message));
     }
-    tracing::warn!(node_id = node.node_id, "an operator approved that it gets its key");
+    tracing::warn!(node_id = node.node_id, "an operator approved the unlock");
     Ok(Decision { status: "approved".into(), node_id: node.node_id, guardians })
 }
 
@@ -72,7 +72,7 @@ pub async fn revoked(
             }
             DecisionError::Mesh(_) => {
                 let what = format!(
-                    "{node_id} is revoked, but still a WireGuard peer here; it is tried again: {error}"
+                    "{node_id} is revoked, but still a WireGuard peer here; removal will be retried: {error}"
                 );
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
             }

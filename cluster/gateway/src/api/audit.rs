@@ -1,4 +1,4 @@
-//! What of a request goes into the audit log, and how the log is read.
+//! Summarizes requests for the audit log, and serves the log.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::controllers::leader::Forwarders;
 use crate::registry::{Blocking as _, Node, Registry};
 
 /// Only these: others are secrets, or may become one.
-const FIELDS: [&str; 16] = [
+const FIELDS: [&str; 18] = [
     "action",
     "order",
     "force",
@@ -33,6 +33,8 @@ const FIELDS: [&str; 16] = [
     "id",
     "form",
     "labels",
+    "add",
+    "remove",
     "expiry_seconds",
     "before_update",
 ];
@@ -42,7 +44,36 @@ const FIELD_CHARS: usize = 100;
 /// The path with the node that a query names, however that is spelt.
 pub fn target(path: &str, query: &str) -> String {
     let pairs = url::form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| FIELDS.contains(&&**name));
-    pairs.take(2).fold(path.to_owned(), |text, (name, value)| format!("{text} {name}={value:.FIELD_CHARS$}"))
+    pairs.take(2).fold(path.to_owned(), |text, (name, value)| match is_word(&value) {
+        true => format!("{text} {name}={value}"),
+        false => format!("{text} {name}={}", quoted(&value)),
+    })
+}
+
+fn is_word(text: &str) -> bool {
+    (1..=FIELD_CHARS).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
+/// A caller's text in quotes that it cannot end, in ASCII, so that it cannot imitate another field or an outcome.
+pub fn quoted(text: &str) -> String {
+    let mut inner = String::new();
+    for c in text.chars() {
+        if inner.len() >= FIELD_CHARS {
+            return format!("\"{inner}...\"");
+        }
+        inner.extend(c.escape_default());
+    }
+    format!("\"{inner}\"")
+}
+
+fn shown(value: &Value) -> String {
+    let json = value.to_string();
+    match value {
+        Value::String(text) => quoted(text),
+        _ if json.len() <= FIELD_CHARS && json.is_ascii() => json,
+        _ => quoted(&json),
+    }
 }
 
 /// `/v1/node/command node_id=node-10.0.0.2 action="restart" service="rqlite"`
@@ -50,11 +81,11 @@ pub fn summary(target: &str, body: &[u8]) -> String {
     // Field by field, as handlers read it: one that they skip must not make the rest unreadable here.
     let text = String::from_utf8_lossy(body);
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(&text).unwrap_or_default();
-    let shown = FIELDS.iter().filter_map(|name| {
+    let named = FIELDS.iter().filter_map(|name| {
         let value: Value = serde_json::from_str(fields.get(*name)?.get()).ok()?;
-        Some(format!(" {name}={:.FIELD_CHARS$}", value.to_string()))
+        Some(format!(" {name}={}", shown(&value)))
     });
-    shown.fold(target.to_owned(), |text, field| text + &field)
+    named.fold(target.to_owned(), |text, field| text + &field)
 }
 
 pub async fn begin(request: &HttpRequest, who: String, what: String) -> Result<Order, ApiError> {
@@ -122,6 +153,18 @@ pub async fn witnesses(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_cannot_leave_its_quotes() {
+        let forged = target("/x", "node_id=n+-%3E+200+OK&service=%22%0A%E2%80%AE");
+        assert_eq!(forged, r#"/x node_id="n -> 200 OK" service="\"\n\u{202e}""#);
+        let long = "a".repeat(FIELD_CHARS);
+        let body = serde_json::json!({ "service": long.repeat(2), "name": " -> 200 OK ", "labels": ["eu"] });
+        assert_eq!(
+            summary("/x", body.to_string().as_bytes()),
+            format!(r#"/x service="{long}..." name=" -> 200 OK " labels=["eu"]"#)
+        );
+    }
 
     #[test]
     fn no_spelling_hides_an_order_and_no_secret_is_noted() {

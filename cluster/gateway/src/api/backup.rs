@@ -1,4 +1,4 @@
-//! A backup is fetched, or put back.
+//! Backup and restore of the registry.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
@@ -21,7 +21,7 @@ pub async fn take(
         let kept = registry.store(|registry| registry.update_backup()).await?;
         kept.map(|(_, backup)| backup).ok_or("there is no backup from before an update")
     } else {
-        backups.store(Backups::make).await?.ok_or("this gateway knows no owner to seal a backup to: put the public key that `orama wallet` prints into its [owner] section")
+        backups.store(Backups::make).await?.ok_or("cannot encrypt a backup: this gateway knows no owner; put the public key that `orama wallet` prints into its [owner] section")
     };
     Ok(HttpResponse::Ok().json(backup.map_err(|why| ApiError::new(StatusCode::CONFLICT, why))?))
 }

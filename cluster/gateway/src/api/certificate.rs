@@ -1,4 +1,4 @@
-//! The certificate for a public name, given or ordered.
+//! Installs a certificate for a public name, or orders one by ACME.
 
 use std::sync::Arc;
 

@@ -27,7 +27,9 @@ impl ApiError {
         let SqlError::Unavailable { may_be_written, .. } = error else { return Self::internal(error) };
         tracing::warn!(%error, "a request failed");
         let message = match may_be_written {
-            true => "the registry lost its leader during a write, which may have happened; repeat the order",
+            true => {
+                "the registry lost its leader during a write, which may have been applied; repeat the command"
+            }
             false => "the registry has no leader; try again in a moment, and check that most nodes are up",
         };
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
@@ -36,7 +38,7 @@ impl ApiError {
     /// Logs what happened; the caller learns only that it was us.
     pub fn internal(error: &dyn std::error::Error) -> Self {
         tracing::error!(%error, "a request failed");
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "the gateway failed; its log says why")
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the gateway's log")
     }
 }
 

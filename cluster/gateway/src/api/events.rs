@@ -36,7 +36,7 @@ impl Default for Watchers {
 }
 
 impl Watchers {
-    async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
+    pub async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
         let mut last = self.last.lock().await;
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY) {
             return Ok(Arc::clone(report));

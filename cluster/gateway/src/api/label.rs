@@ -2,12 +2,13 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::cluster::LabelChange;
 use orama_protocol::gateway::{NodeLabels, NodeName};
 
 use super::lookup::{self, is_node_name};
 use super::operator::check_name;
 use super::{ApiError, request};
-use crate::registry::{Blocking as _, Registry};
+use crate::registry::{Blocking as _, LabelsRefused, Registry};
 
 /// Every report has them.
 const LABELS_MAX: usize = 8;
@@ -18,14 +19,45 @@ pub async fn set(
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked: NodeLabels = request::json(&request::body(payload).await?)?;
-    if asked.labels.len() > LABELS_MAX {
-        return Err(ApiError::bad_request(format!("a node has at most {LABELS_MAX} labels")));
-    }
-    let checked = asked.labels.iter().try_for_each(|label| check_name(label));
-    checked.map_err(|why| ApiError::bad_request(format!("a label's {why}")))?;
+    check_labels(&asked.labels)?;
     let answer = HttpResponse::Ok().json(&asked);
     let found = registry.store(move |registry| registry.set_labels(&asked)).await?;
-    found.then_some(answer).ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "there is no node of this id"))
+    found.then_some(answer).ok_or_else(no_such_node)
+}
+
+pub async fn change(
+    _: request::NoQuery,
+    registry: web::Data<Registry>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let change: LabelChange = request::json(&request::body(payload).await?)?;
+    check_labels(&change.add)?;
+    let node_id = change.node_id.clone();
+    match registry.store(move |registry| registry.change_labels(&change, LABELS_MAX)).await? {
+        Ok(labels) => Ok(HttpResponse::Ok().json(NodeLabels { node_id, labels })),
+        Err(LabelsRefused::NoSuchNode) => Err(no_such_node()),
+        Err(LabelsRefused::TooMany) => Err(too_many()),
+        Err(LabelsRefused::Contended) => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "cannot change the labels: others keep changing them; try again",
+        )),
+    }
+}
+
+fn check_labels(labels: &[String]) -> Result<(), ApiError> {
+    if labels.len() > LABELS_MAX {
+        return Err(too_many());
+    }
+    let checked = labels.iter().try_for_each(|label| check_name(label));
+    checked.map_err(|why| ApiError::bad_request(format!("a label's {why}")))
+}
+
+fn too_many() -> ApiError {
+    ApiError::bad_request(format!("a node has at most {LABELS_MAX} labels"))
+}
+
+fn no_such_node() -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, "there is no node with this id")
 }
 
 pub async fn name(

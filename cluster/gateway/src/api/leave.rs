@@ -1,4 +1,4 @@
-//! A node leaves the cluster: the operator's order, and how far it is.
+//! Removes a node from the cluster, and reports the progress.
 
 use std::time::Duration;
 

@@ -15,14 +15,16 @@ use crate::controllers::fleet::Fleet;
 type Gauge = (&'static str, &'static str, fn(&NodeReport) -> Option<f64>);
 
 const OF_NODES: [Gauge; 6] = [
-    ("node_reachable", "Whether its agent answers.", |node| Some(node.reachable.into())),
-    ("node_healthy", "Whether it runs all its services.", |node| Some(node.healthy.into())),
-    ("node_uptime_seconds", "Since its boot.", |node| Some(node.uptime_seconds? as f64)),
-    ("node_unhealthy_services", "Services that are down.", |node| {
+    ("node_reachable", "Whether the node's agent is reachable.", |node| Some(node.reachable.into())),
+    ("node_healthy", "Whether all of the node's services are healthy.", |node| Some(node.healthy.into())),
+    ("node_uptime_seconds", "Time since the node booted.", |node| Some(node.uptime_seconds? as f64)),
+    ("node_unhealthy_services", "Number of unhealthy services.", |node| {
         node.reachable.then_some(node.unhealthy_services.len() as f64)
     }),
-    ("node_disk_used_ratio", "Of its data volume.", |node| Some(f64::from(node.disk_percent?) / 100.0)),
-    ("node_spare_guardians", "Guardians that answer beyond those that its key needs.", |node| {
+    ("node_disk_used_ratio", "Used share of the data volume.", |node| {
+        Some(f64::from(node.disk_percent?) / 100.0)
+    }),
+    ("node_spare_guardians", "Reachable guardians beyond the unlock threshold.", |node| {
         let key = node.custody.as_ref().filter(|key| key.keeper == Keeper::Guardians)?;
         Some(f64::from(key.reachable) - f64::from(key.k))
     }),
@@ -49,7 +51,7 @@ fn render(report: &FleetReport) -> String {
     let there = troubles::of(report);
     let counts =
         Kind::ALL.map(|kind| (kind.name(), there.iter().filter(|(of, _)| *of == kind).count() as f64));
-    of_nodes.concat() + &family("troubles", "What needs a person.", "kind", counts)
+    of_nodes.concat() + &family("troubles", "Problems that need an operator.", "kind", counts)
 }
 
 fn family<'a>(

@@ -1,5 +1,6 @@
 //! What runs around the handlers: the key and role check with its audit entry, and the request counters.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use actix_web::body::{BoxBody, MessageBody};
@@ -8,10 +9,12 @@ use actix_web::http::Method;
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage as _, web};
 use orama_protocol::backup::RESTORE_PATH;
+use schemars::generate::SchemaSettings;
+use serde::de::IgnoredAny;
 
 use super::access::{self, Access};
-use super::audit;
 use super::routes::{PUBLIC_ROUTES, Route};
+use super::{ApiError, audit};
 use crate::controllers::counters::{Counter, Counters};
 
 /// Middleware of the operators' routes, each of which knows its `path`. A stranger's body is never read.
@@ -23,7 +26,7 @@ pub async fn require_key(
     let operator = access::identify(request.request(), access::bearer(request.request())).await?;
     let is_asked = |route: &&Route| route.method == request.method().as_str() && route.path == path;
     // No row: the method is wrong, which any operator may hear.
-    let Some(Access::Key(needed)) = PUBLIC_ROUTES.iter().find(is_asked).map(|route| route.access) else {
+    let Some(route @ &Route { access: Access::Key(needed), .. }) = PUBLIC_ROUTES.iter().find(is_asked) else {
         return next.call(request).await;
     };
     request.extensions_mut().insert(operator.clone());
@@ -39,9 +42,33 @@ pub async fn require_key(
     }
     let what = audit::summary(&audit::target(path, request.query_string()), &body);
     let order = access::admit(request.request(), &operator, needed, what).await?;
+    if let Err(error) = reject_unknown_fields(route, &body) {
+        order.end(error.status, Some(error.to_string())).await;
+        return Err(error.into());
+    }
     let answer = next.call(request).await?;
     order.end(answer.status(), answer.response().error().map(ToString::to_string)).await;
     Ok(answer)
+}
+
+/// A mistyped field must not be ignored: `{"action":"stop","servce":"x"}` would stop every service. The check uses the
+/// route's schema, because the same types are also responses, in which clients must tolerate new fields.
+fn reject_unknown_fields(route: &Route, body: &[u8]) -> Result<(), ApiError> {
+    let [describe] = route.body else { return Ok(()) };
+    if body.is_empty() {
+        return Ok(());
+    }
+    let fields: BTreeMap<String, IgnoredAny> = super::request::json(body)?;
+    let schema =
+        describe(&mut SchemaSettings::draft2020_12().with(|it| it.inline_subschemas = true).into_generator());
+    let known = schema.get("properties").and_then(|properties| properties.as_object());
+    let known: Vec<&str> = known.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
+    let Some(unknown) = fields.keys().find(|name| !known.contains(&name.as_str())) else { return Ok(()) };
+    let expected = if known.is_empty() { "no fields".into() } else { known.join(", ") };
+    Err(ApiError::bad_request(format!(
+        "unknown field {}: this request takes {expected}",
+        audit::quoted(unknown)
+    )))
 }
 
 /// Counts requests and their duration, by route.

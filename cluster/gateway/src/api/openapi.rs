@@ -1,8 +1,9 @@
 //! `GET /v1/openapi.json`: OpenAPI 3.1, from the table of routes and the types that parse the requests.
 
 use orama_protocol::gateway::Problem;
-use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::{Access, PUBLIC_ROUTES, Route};
@@ -14,6 +15,7 @@ pub fn text() -> String {
 fn description() -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|it| it.definitions_path = "/components/schemas".into());
+    let settings = settings.with_transform(RecursiveTransform(constants_as_enum));
     let (mut types, mut paths) = (settings.into_generator(), json!({}));
     for route in PUBLIC_ROUTES {
         paths[route.path][route.method.to_lowercase()] = operation(route, &mut types);
@@ -31,6 +33,22 @@ fn description() -> Value {
             },
         },
     })
+}
+
+/// schemars describes an enum with documented variants as `oneOf` constants, which generated clients cannot parse.
+fn constants_as_enum(schema: &mut Schema) {
+    let values = |variant: &Value| match (&variant["const"], &variant["enum"]) {
+        _ if variant["type"] != "string" => None,
+        (Value::Null, values) => values.as_array().cloned(),
+        (constant, _) => Some(vec![constant.clone()]),
+    };
+    let variants = schema.get("oneOf").and_then(Value::as_array);
+    let Some(values) = variants.and_then(|all| all.iter().map(values).collect::<Option<Vec<_>>>()) else {
+        return;
+    };
+    schema.remove("oneOf");
+    schema.insert("type".into(), "string".into());
+    schema.insert("enum".into(), values.concat().into());
 }
 
 fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
@@ -51,7 +69,10 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
     let answers: Vec<_> = route.answers.iter().map(|answer| answer(types)).collect();
     let (status, answer) = match (&answers[..], route.media) {
         ([], []) => ("101", json!({ "description": "A WebSocket" })),
-        ([], [media, ..]) => ("200", json!({ "description": "Done", "content": { *media: {} } })),
+        ([], [media, ..]) => (
+            "200",
+            json!({ "description": "Done", "content": { *media: { "schema": { "type": "string" } } } }),
+        ),
         ([only], _) => ("200", done(json!(only))),
         (several, _) => ("2XX", done(json!({ "anyOf": several }))),
     };

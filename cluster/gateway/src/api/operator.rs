@@ -1,4 +1,4 @@
-//! The operators' keys: made, listed and withdrawn by those who may do everything.
+//! Creating, listing and withdrawing API keys.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};

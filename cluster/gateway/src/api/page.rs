@@ -1,21 +1,27 @@
-//! The fleet page: signing in, the fleet in one look, approving and revoking. Plain forms do all of it; the script adds live updates and
-//! the browser's wallet. Its cookie opens nothing of the API.
+//! The fleet page: sign-in, the fleet overview, the node view, approving and revoking.
+//! Everything works with plain forms; the script adds live updates and the browser's wallet.
 
+mod node;
+mod node_view;
+mod session;
 mod view;
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use actix_web::http::{StatusCode, header};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
-use maud::Markup;
+use maud::{Markup, html};
 use orama_protocol::Redacted;
-use orama_protocol::gateway::{DecisionRequest, OperatorRole};
+use orama_protocol::cluster::ClusterInfo;
+use orama_protocol::gateway::{DecisionRequest, FleetReport, OperatorRole};
+use orama_protocol::logs::LogQuery;
+use orama_wallet::SignIn;
 use orama_wallet::statement::UtcSeconds;
-use orama_wallet::{SignIn, open_between, seal_between};
 use serde_json::json;
-use zeroize::Zeroizing;
 
-use super::{ApiError, access, alarms, audit, events, lookup, request};
+use super::events::{self, Watchers};
+use super::request::data;
+use super::{ApiError, access, alarms, audit, lookup};
 use crate::clients::agents::Agents;
 use crate::clock::now;
 use crate::controllers::alarms::Alarms;
@@ -23,23 +29,26 @@ use crate::controllers::audit::Order;
 use crate::controllers::certificates::Identity;
 use crate::controllers::fleet::Fleet;
 use crate::controllers::membership::Membership;
-use crate::registry::Registry;
+use crate::controllers::operators::Operators;
+use crate::registry::{Blocking as _, Registry};
+use node::Details;
+use session::Form;
 
-const COOKIE: &str = "__Host-orama=";
-/// As long as a wallet's sign-in.
-const SESSION_SECONDS: i64 = 12 * 3600;
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
     form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+/// Sent by the script when it refreshes a page.
+const REFRESH_HEADER: &str = "Orama-Refresh";
 
 pub fn routes(config: &mut web::ServiceConfig) {
     let file = |kind: &'static str, text: &'static str| {
         web::get().to(move || async move { HttpResponse::Ok().content_type(kind).body(text) })
     };
     config
-        .route("/", web::get().to(show))
+        .route("/", web::get().to(show_fleet))
+        .route("/page/node/{node}", web::get().to(show_node))
         .route("/page/style.css", file("text/css", include_str!("page/style.css")))
         .route("/page/script.js", file("text/javascript", include_str!("page/script.js")))
-        .route("/page/events", web::get().to(live))
+        .route("/page/events", web::get().to(stream))
         .route("/page/statement/{wallet}", web::get().to(statement))
         .route("/page/sign-in", web::post().to(sign_in))
         .route("/page/sign-out", web::post().to(sign_out))
@@ -48,134 +57,125 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/page/revoke/{node}", web::post().to(revoke));
 }
 
-/// A failure for a person to read.
+/// An error that is shown as a page.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Refusal(ApiError);
+struct PageError(ApiError);
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for PageError {
     fn from(error: ApiError) -> Self {
         Self(error)
     }
 }
 
-impl ResponseError for Refusal {
+impl ResponseError for PageError {
     fn error_response(&self) -> HttpResponse {
         let ApiError { status, message } = &self.0;
-        page(
-            *status,
-            if *status == StatusCode::UNAUTHORIZED { view::sign_in(message) } else { view::failure(message) },
-        )
+        let content = if *status == StatusCode::UNAUTHORIZED { view::sign_in } else { view::failure };
+        page(*status, None, content(message))
     }
 }
 
-type Answer = Result<HttpResponse, Refusal>;
+type Answer = Result<HttpResponse, PageError>;
 
-fn page(status: StatusCode, content: Markup) -> HttpResponse {
+fn page(status: StatusCode, cluster: Option<&ClusterInfo>, content: Markup) -> HttpResponse {
     let mut response = HttpResponse::build(status);
     response
         .insert_header((header::CONTENT_SECURITY_POLICY, POLICY))
         .content_type("text/html; charset=utf-8");
-    response.body(view::frame(content).into_string())
+    response.body(view::frame(cluster, content).into_string())
 }
 
-/// What was signed in with.
-fn credential(request: &HttpRequest) -> Option<Redacted> {
-    let cookies = request.headers().get(header::COOKIE)?.to_str().ok()?;
-    let (until, sealed) =
-        cookies.split("; ").find_map(|cookie| cookie.strip_prefix(COOKIE))?.split_once('.')?;
-    until.parse::<i64>().ok().filter(|until| now() < *until)?;
-    let opened =
-        open_between(&request::data::<Identity>(request).ok()?.cookie_key, until.as_bytes(), sealed).ok()?;
-    Some(Redacted::new(str::from_utf8(&opened).ok()?.to_owned()))
+async fn cluster(registry: &web::Data<Registry>) -> Result<ClusterInfo, ApiError> {
+    Ok(registry.store(Registry::cluster).await?)
 }
 
-async fn operator(request: &HttpRequest) -> Result<crate::registry::Operator, ApiError> {
-    let credential = credential(request).ok_or_else(|| access::unauthorized("you are not signed in"))?;
-    access::identify(request, Some(credential)).await
-}
-
-fn home(cookie: &str, seconds: i64) -> HttpResponse {
-    let cookie = format!("{COOKIE}{cookie}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Strict");
-    HttpResponse::SeeOther()
-        .insert_header((header::LOCATION, "/"))
-        .insert_header((header::SET_COOKIE, cookie))
-        .finish()
-}
-
-struct Form(BTreeMap<String, Zeroizing<String>>);
-
-impl Form {
-    /// Only from this page: another port of the same host is the same site for a cookie.
-    async fn read(request: &HttpRequest, payload: web::Payload) -> Result<Self, ApiError> {
-        let text = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
-        if text(header::ORIGIN)
-            .and_then(|origin| origin.strip_prefix("https://"))
-            .is_none_or(|host| Some(host) != text(header::HOST))
-        {
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "this form was sent from another site"));
-        }
-        let body = request::body(payload).await?;
-        Ok(Self(
-            url::form_urlencoded::parse(&body)
-                .map(|(name, value)| (name.into(), value.into_owned().into()))
-                .collect(),
-        ))
+/// Refreshes share one recent report, however many tabs are open. A page load gets a new one.
+async fn report(request: &HttpRequest) -> Result<Arc<FleetReport>, ApiError> {
+    let (fleet, agents) = (data::<Fleet>(request)?, data::<Agents>(request)?);
+    if request.headers().contains_key(REFRESH_HEADER) {
+        return data::<Watchers>(request)?.report(fleet, agents).await;
     }
-
-    fn get(&self, name: &str) -> Option<String> {
-        self.0.get(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-    }
+    Ok(Arc::new(fleet.report(agents).await?))
 }
 
-async fn show(fleet: web::Data<Fleet>, agents: web::Data<Agents>, request: HttpRequest) -> Answer {
-    if credential(&request).is_none() {
-        return Ok(page(StatusCode::OK, view::sign_in("")));
+async fn show_fleet(request: HttpRequest) -> Answer {
+    if session::credential(&request).is_none() {
+        return Ok(page(StatusCode::OK, None, view::sign_in("")));
     }
-    let operator = operator(&request).await?;
-    Ok(page(StatusCode::OK, view::home(&operator, &fleet.report(&agents).await.map_err(ApiError::from)?)))
+    let operator = session::operator(&request).await?;
+    let filter = Form::parse(request.query_string().as_bytes()).get("q").unwrap_or_default();
+    let report = report(&request).await?;
+    Ok(page(StatusCode::OK, report.cluster.as_ref(), view::home(&operator, &report, &filter)))
 }
 
-async fn live(request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    operator(&request).await?;
-    events::follow(request, credential, async |operator, report| {
-        Some(events::event("fleet", &view::fleet(operator, report).into_string().into()))
+async fn show_node(
+    registry: web::Data<Registry>,
+    agents: web::Data<Agents>,
+    node: web::Path<String>,
+    request: HttpRequest,
+) -> Answer {
+    let operator = session::operator(&request).await?;
+    let form = Form::parse(request.query_string().as_bytes());
+    let service = form.get("service").unwrap_or_else(|| "agent".into());
+    let query = LogQuery { service: Some(service), grep: form.get("grep"), ..LogQuery::default() };
+    query.check().map_err(ApiError::bad_request)?;
+    let node = lookup::find(&registry, Some(node.into_inner()), None).await?;
+    let report = report(&request).await?;
+    let row = report.nodes.iter().find(|row| row.node_id == node.node_id);
+    let row = row.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no node {}", node.node_id)))?;
+    let details = match row.reachable {
+        true => Details::fetch(&agents, &node, &query).await,
+        false => Details::unreachable(&row.detail),
+    };
+    Ok(page(
+        StatusCode::OK,
+        report.cluster.as_ref(),
+        node_view::show(&operator, &report, row, &details, &query),
+    ))
+}
+
+/// For tabs that still run the script of an earlier release, which expects these four elements.
+async fn stream(request: HttpRequest) -> Result<HttpResponse, ApiError> {
+    session::operator(&request).await?;
+    events::follow(request, session::credential, async |operator, report| {
+        let parts = html! { (view::summary(operator, report)) (view::table(report, "")) };
+        Some(events::event("fleet", &parts.into_string().into()))
     })
 }
 
-/// What a wallet signs to sign in; the credential is complete with the signature behind it.
+/// The text that a wallet signs to sign in, and the credential without the signature that completes it.
 async fn statement(
     identity: web::Data<Identity>,
+    operators: web::Data<Operators>,
     wallet: web::Path<String>,
+    request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let asked = || {
-        SignIn::new(
-            wallet.parse().ok()?,
-            identity.sha256,
-            UtcSeconds::from_unix_seconds(now().try_into().ok()?)?,
-        )
-        .ok()
+    let origin = session::host(&request).unwrap_or_default().to_owned();
+    let make = || {
+        let issued = UtcSeconds::from_unix_seconds(now().try_into().ok()?)?;
+        SignIn::new(wallet.parse().ok()?, identity.sha256, issued).ok()?.at_origin(&origin)
     };
-    let sign_in = asked().ok_or_else(|| ApiError::bad_request("this is not a wallet's address"))?;
+    let sign_in = make().ok_or_else(|| ApiError::bad_request("invalid wallet address or Host header"))?;
+    operators
+        .store(move |operators| operators.check_origin(&origin))
+        .await?
+        .map_err(ApiError::bad_request)?;
     Ok(HttpResponse::Ok().json(json!({ "text": sign_in.to_string(), "credential": sign_in.credential(&"") })))
 }
 
 async fn sign_in(identity: web::Data<Identity>, request: HttpRequest, payload: web::Payload) -> Answer {
     let key = Redacted::new(Form::read(&request, payload).await?.get("key").unwrap_or_default());
     access::identify(&request, Some(key.clone())).await?;
-    let until = (now() + SESSION_SECONDS).to_string();
-    let sealed = seal_between(&identity.cookie_key, until.as_bytes(), key.expose().as_bytes()).ok();
-    let sealed =
-        sealed.ok_or_else(|| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "cannot seal a cookie"))?;
-    Ok(home(&format!("{until}.{sealed}"), SESSION_SECONDS))
+    Ok(session::start(&identity, &key)?)
 }
 
 async fn sign_out(request: HttpRequest, payload: web::Payload) -> Answer {
     Form::read(&request, payload).await?;
-    Ok(home("", 0))
+    Ok(session::end())
 }
 
-/// As the same order at this path of the API would be.
+/// Authorizes and audits a decision like the same request to `path` of the API.
 async fn admit(
     path: &str,
     request: &HttpRequest,
@@ -184,7 +184,7 @@ async fn admit(
 ) -> Result<(Order, DecisionRequest), ApiError> {
     let asked = DecisionRequest { node_id, address: form.get("address"), dismissal: form.get("signature") };
     let what = audit::summary(path, json!(asked).to_string().as_bytes());
-    Ok((access::admit(request, &operator(request).await?, OperatorRole::Own, what).await?, asked))
+    Ok((access::admit(request, &session::operator(request).await?, OperatorRole::Own, what).await?, asked))
 }
 
 async fn approve(
@@ -196,8 +196,8 @@ async fn approve(
 ) -> Answer {
     let form = Form::read(&request, payload).await?;
     let (order, asked) = admit("/v1/node/approve", &request, node.into_inner(), &form).await?;
-    let decision = alarms::approved(&registry, &alarms, asked).await;
-    Ok(page(StatusCode::OK, view::decision(&audit::finish(order, decision).await?)))
+    let decision = audit::finish(order, alarms::approved(&registry, &alarms, asked).await).await?;
+    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision)))
 }
 
 async fn ask_to_revoke(
@@ -206,10 +206,11 @@ async fn ask_to_revoke(
     node_id: web::Path<String>,
     request: HttpRequest,
 ) -> Answer {
-    operator(&request).await?;
+    session::operator(&request).await?;
     let node = lookup::find_former(&registry, node_id.clone()).await?;
     let statement = membership.dismissal_text(&node).await.map_err(ApiError::from)?;
-    Ok(page(StatusCode::OK, view::revoke(&node_id, statement)))
+    let cluster = cluster(&registry).await?;
+    Ok(page(StatusCode::OK, Some(&cluster), view::revoke(&node_id, &cluster.name, statement)))
 }
 
 async fn revoke(
@@ -225,6 +226,7 @@ async fn revoke(
         return Err(ApiError::bad_request(format!("nothing was revoked: you did not type {node}")).into());
     }
     let (order, asked) = admit("/v1/node/revoke", &request, node.into_inner(), &form).await?;
-    let decision = alarms::revoked(&registry, &membership, &alarms, asked).await;
-    Ok(page(StatusCode::OK, view::decision(&audit::finish(order, decision).await?)))
+    let decision =
+        audit::finish(order, alarms::revoked(&registry, &membership, &alarms, asked).await).await?;
+    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision)))
 }

@@ -33,7 +33,7 @@ async fn read(limit_bytes: usize, mut payload: web::Payload) -> Result<web::Byte
     let mut body = web::BytesMut::new();
     while let Some(chunk) = payload.next().await {
         let chunk =
-            chunk.map_err(|error| ApiError::bad_request(format!("the body is cut short: {error}")))?;
+            chunk.map_err(|error| ApiError::bad_request(format!("the body is truncated: {error}")))?;
         if body.len() + chunk.len() > limit_bytes {
             let message = format!("the body is larger than {limit_bytes} bytes");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -46,16 +46,16 @@ async fn read(limit_bytes: usize, mut payload: web::Payload) -> Result<web::Byte
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     // serde would take the fields from an array, too, where the audit log does not see them.
     if body.trim_ascii_start().starts_with(b"[") {
-        return Err(ApiError::bad_request("the body is not understood: expected an object"));
+        return Err(ApiError::bad_request("cannot parse the body: expected an object"));
     }
     serde_json::from_slice(body)
-        .map_err(|error| ApiError::bad_request(format!("the body is not understood: {error}")))
+        .map_err(|error| ApiError::bad_request(format!("cannot parse the body: {error}")))
 }
 
 pub fn query<T: DeserializeOwned>(request: &HttpRequest) -> Result<T, ApiError> {
     web::Query::<T>::from_query(request.query_string())
         .map(web::Query::into_inner)
-        .map_err(|error| ApiError::bad_request(format!("the query string is not understood: {error}")))
+        .map_err(|error| ApiError::bad_request(format!("cannot parse the query string: {error}")))
 }
 
 /// The address of the connection. Forwarding headers are not believed: nothing trusted stands in front.

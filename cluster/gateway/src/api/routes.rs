@@ -8,16 +8,19 @@ use actix_web::web;
 use orama_protocol::agent::{CommandRequest, CommandResponse, Status};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
 use orama_protocol::backup::{BACKUP_PATH, Backup, BackupRequest, Dump, RESTORE_PATH, RESUME_PATH};
+use orama_protocol::cluster::{CLUSTER_NAME_PATH, ClusterInfo, ClusterName, LABEL_CHANGE_PATH, LabelChange};
+use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
+use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout};
 use orama_protocol::refusals::Refusals;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::node::{LogsQuery, NodeQuery, RefusalsQuery};
 use super::{
-    Access, adopt, alarm_targets, alarms, audit, backup, certificate, description, dismissal, enroll, events,
-    fleet, invite, label, leave, metrics, node, operator, secret, sign_in, update,
+    Access, adopt, alarm_targets, alarms, audit, backup, certificate, cluster, description, diagnosis,
+    dismissal, enroll, events, fleet, invite, label, leave, metrics, node, operator, secret, sign_in, update,
 };
 
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -62,7 +65,7 @@ const OPERATE: Access = Access::Key(OperatorRole::Operate);
 const OWN: Access = Access::Key(OperatorRole::Own);
 
 pub const PUBLIC_ROUTES: &[Route] = routes! {
-    /// Make an invite for one enrollment
+    /// Create an invite for one enrollment
     POST "/v1/node/invite", OWN, invite::create(InviteRequest) -> [InviteResponse];
     /// List open invites
     GET "/v1/node/invite", READ, invite::list() -> [InviteList];
@@ -72,29 +75,33 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/node/enroll", Access::Invite, enroll::enroll(enroll::Body) -> [EnrollResponse];
     /// Fetch the sealed recovery key of an enrollment
     GET RECOVERY_PATH, Access::Invite, enroll::recovery() -> [RecoveryHandout];
-    /// Reserve the place that the owner admits a node to
+    /// Reserve the node id that the owner's admission names
     POST PLACE_PATH, Access::Invite, enroll::place() -> [PlaceAnswer];
-    /// The WebSocket at which nodes wait to be enrolled
+    /// Open the WebSocket on which a node waits for enrollment
     GET ENROLL_SOCKET_PATH, Access::Anyone, enroll::socket() -> [];
-    /// A node's status
+    /// Get a node's status
     GET "/v1/node/status", READ, node::status[NodeQuery]() -> [Status];
-    /// Give a node or one of its services an order
+    /// Send a command to a node or one of its services
     POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, Status];
-    /// Give a node an order about its updates
+    /// Check for, apply, pause or resume a node's update
     POST "/v1/node/update", OPERATE, update::order[NodeQuery](NodeUpdateRequest) -> [CommandResponse];
-    /// The last log lines, by service
+    /// Get the last log lines of each service
     GET "/v1/node/logs", READ, node::logs[LogsQuery]() -> [BTreeMap<String, String>];
-    /// System calls that profiles did not allow
+    /// Search a node's logs, one page at a time
+    GET NODE_SEARCH_PATH, READ, diagnosis::search_logs[diagnosis::SearchQuery]() -> [LogPage];
+    /// Run a node's checks, or list its kernel log, processes, disk use or sockets
+    GET NODE_DIAGNOSIS_PATH, READ, diagnosis::examine[diagnosis::DiagnosisQuery]() -> [Diagnosis];
+    /// List system calls that profiles did not allow
     GET "/v1/node/refusals", READ, node::refusals[RefusalsQuery]() -> [Refusals];
-    /// A node's Prometheus metrics
+    /// Get a node's Prometheus metrics
     GET "/v1/node/metrics", READ, node::metrics[NodeQuery]() -> [] "text/plain";
-    /// Take over a node that its owner's wallet enrolled
+    /// Adopt a node that its owner's wallet enrolled
     POST "/v1/node/adopt", OWN, adopt::order(AdoptRequest) -> [AdoptResponse];
     /// Remove and erase a node; 202 while shares are moved
     POST "/v1/node/leave", OWN, leave::order(LeaveRequest) -> [LeaveResponse, LeaveProgress];
-    /// How far a node is with leaving
+    /// Get the progress of a node's removal
     GET "/v1/node/leave", READ, leave::show[NodeQuery]() -> [LeaveProgress];
-    /// What the owner signs before a node leaves
+    /// Get the text that the owner signs to remove a node
     GET "/v1/node/dismissal", READ, dismissal::show[NodeQuery]() -> [DismissalText];
     /// List alarms
     GET "/v1/node/alarms", READ, alarms::list() -> [AlarmList];
@@ -104,23 +111,29 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/node/revoke", OWN, alarms::revoke(DecisionRequest) -> [Decision];
     /// Replace a node's labels
     POST LABEL_PATH, OPERATE, label::set(NodeLabels) -> [NodeLabels];
+    /// Add and remove labels atomically
+    POST LABEL_CHANGE_PATH, OPERATE, label::change(LabelChange) -> [NodeLabels];
     /// Name a node
     POST NAME_PATH, OPERATE, label::name(NodeName) -> [NodeName];
-    /// The gateways' certificate with the owner's signature
+    /// Get the gateways' certificate with the owner's signature
     GET CLUSTER_PATH, Access::Anyone, sign_in::cluster() -> [ClusterIdentity];
+    /// Get the cluster's name and id
+    GET CLUSTER_NAME_PATH, READ, cluster::show() -> [ClusterInfo];
+    /// Rename the cluster
+    POST CLUSTER_NAME_PATH, OWN, cluster::rename(ClusterName) -> [ClusterInfo];
     /// Store the owner's signature over the certificate
     POST CERTIFICATE_PATH, OWN, sign_in::certificate(CertificateSignature) -> [CertificateSignature];
     /// Install a certificate for a public name
     POST PUBLIC_CERTIFICATE_PATH, OWN, certificate::give(GivenCertificate) -> [PublicCertificate];
     /// Get and renew a certificate by ACME
     POST ACME_PATH, OWN, certificate::order(AcmeRequest) -> [PublicCertificate];
-    /// The secret of a service
+    /// Get a service's secret
     POST SECRET_PATH, OWN, secret::show(SecretRequest) -> [ServiceSecret];
-    /// The registry, sealed to the owner's wallet
+    /// Back up the registry, encrypted to the owner's wallet
     POST BACKUP_PATH, OPERATE, backup::take(BackupRequest) -> [Backup];
-    /// Fill a registry that has lost its nodes
+    /// Restore a backup into a registry without nodes
     POST RESTORE_PATH, OWN, backup::restore(Dump) -> [CommandResponse];
-    /// Go on with a restored registry although the nodes know other members
+    /// Accept a restored registry although the nodes report other members
     POST RESUME_PATH, OWN, backup::resume(Object) -> [CommandResponse];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
@@ -128,7 +141,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET WALLETS_PATH, OWN, sign_in::list() -> [WalletList];
     /// Withdraw a wallet
     POST "/v1/operator/wallet/withdraw", OWN, sign_in::withdraw(WithdrawnWallet) -> [WithdrawnWallet];
-    /// Make an API key
+    /// Create an API key
     POST KEYS_PATH, OWN, operator::create(KeyRequest) -> [KeyResponse];
     /// List API keys
     GET KEYS_PATH, OWN, operator::list() -> [KeyList];
@@ -144,18 +157,18 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/alarms/target/test", OPERATE, alarm_targets::test(Object) -> [AlarmTest];
     /// Stop repeating the alarms sent so far
     POST ACKNOWLEDGE_PATH, OPERATE, alarm_targets::acknowledge(Object) -> [CommandResponse];
-    /// Up to 250 entries of the audit log
+    /// Read up to 250 entries of the audit log
     GET AUDIT_PATH, READ, audit::list[audit::PageQuery]() -> [AuditPage];
-    /// Each node's word for the head of the audit log
+    /// Get each node's attestation of the audit log's head
     GET WITNESSES_PATH, READ, audit::witnesses[audit::Challenge]() -> [Witnesses];
-    /// Prometheus metrics of fleet and gateway
+    /// Get Prometheus metrics of the fleet and the gateway
     GET "/v1/fleet/metrics", READ, metrics::of_fleet() -> [] "text/plain";
-    /// Every node at a glance
+    /// Get the state of every node
     GET "/v1/fleet/report", READ, fleet::report() -> [FleetReport];
-    /// Server-sent events: verdict, trouble, over, audit
+    /// Stream server-sent events: verdict, trouble, over, audit
     GET "/v1/fleet/events", READ, events::of_fleet() -> [] "text/event-stream";
     /// Pause or resume updates, or one release
     POST "/v1/fleet/update", OPERATE, update::rollout(update::RolloutRequest) -> [RolloutReport];
-    /// This description
+    /// Get this OpenAPI document
     GET "/v1/openapi.json", Access::Anyone, description::show() -> [Object];
 };

@@ -1,4 +1,4 @@
-//! Wallets in place of API keys: the owner's, those that the owner appointed, and how somebody who has only a wallet knows this gateway.
+//! Operators' wallets, and the signed certificate by which a wallet's holder recognizes this gateway.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};

@@ -1,4 +1,4 @@
-//! Orders for OS updates: of one node, passed on to its agent, `apply` after the safety check; or for the rollout to all.
+//! Update commands for one node, forwarded to its agent (`apply` after the safety check), and for the whole rollout.
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ async fn ready(
     {
         let version = &release.version;
         let what = format!(
-            "release {version} is stopped: {why}; `orama node update --allow {version}` goes on with it; or force it"
+            "release {version} is stopped: {why}; `orama node update --allow {version}` allows it again; or force it"
         );
         return Err(ApiError::new(StatusCode::CONFLICT, what));
     }
@@ -108,12 +108,12 @@ pub async fn rollout(
         UpdateOrder::Pause => true,
         UpdateOrder::Resume => false,
         UpdateOrder::Check | UpdateOrder::Apply => {
-            let what = "all nodes together are only told to pause or to resume, which may be for one version";
+            let what = "the fleet accepts only pause and resume, optionally for one version";
             return Err(ApiError::bad_request(what));
         }
     };
     if !rollouts.is_enabled() {
-        let what = "this gateway reboots no nodes: it has no [mesh]";
+        let what = "cannot control rollouts: this gateway has no [mesh] section";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what));
     }
     let one = version.clone();
@@ -125,12 +125,12 @@ pub async fn rollout(
     if !done.await? {
         let version = version.unwrap_or_default();
         let what = if paused {
-            format!("no node tells of a release {version}")
+            format!("no node reports a release {version}")
         } else {
             format!("no release {version} is stopped")
         };
         return Err(ApiError::new(StatusCode::NOT_FOUND, what));
     }
-    tracing::info!(%order, version, "an operator decided about the nodes' updates");
+    tracing::info!(%order, version, "an operator changed the rollout");
     Ok(HttpResponse::Ok().json(rollouts.report()))
 }

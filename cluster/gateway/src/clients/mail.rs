@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use lettre::message::header::ContentType;
 use lettre::message::{Mailbox, MessageBuilder};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
-use url::Url;
+use url::{Host, Url};
 
 use crate::token;
 
@@ -39,10 +40,19 @@ impl Mail {
             return Err("a password is not sent with tls=none".into());
         }
         url.set_query((!plain).then_some("tls=required"));
+        let from = from.filter(|_| !to.is_empty()).ok_or(FORM)?;
+        // The default, `EHLO [127.0.0.1]`, is rejected by relays that require a domain name.
+        let hello = match Host::parse(from.email.domain()) {
+            Ok(Host::Domain(ascii)) => ascii,
+            Ok(Host::Ipv4(_) | Host::Ipv6(_)) | Err(_) => from.email.domain().to_owned(),
+        };
+        let server = AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str()).map_err(|_| FORM)?;
+        // lettre takes a path in the URL as the name to greet with.
+        let server = if url.path().len() > 1 { server } else { server.hello_name(ClientId::Domain(hello)) };
         Ok(Self {
             host: url.host_str().ok_or(FORM)?.into(),
-            server: AsyncSmtpTransport::<Tokio1Executor>::from_url(url.as_str()).map_err(|_| FORM)?.build(),
-            from: from.filter(|_| !to.is_empty()).ok_or(FORM)?,
+            server: server.build(),
+            from,
             message: to.into_iter().fold(MessageBuilder::new(), MessageBuilder::to),
         })
     }
@@ -62,5 +72,31 @@ impl Mail {
         sent.map_err(|_| format!("{} did not answer in time", self.host))?
             .map(drop)
             .map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    use super::*;
+
+    #[actix_web::test]
+    async fn the_greeting_names_the_domain_of_the_sender_unless_the_url_names_a_host() {
+        for (path, expected) in [("", "EHLO example.com\r\n"), ("/mx.example.org", "EHLO mx.example.org\r\n")]
+        {
+            let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = server.local_addr().unwrap();
+            let url = format!("smtp://{address}{path}?from=a@example.com&to=b@example.com&tls=none");
+            let greeting = async {
+                let (mut stream, mut line) =
+                    (BufReader::new(server.accept().await.unwrap().0), String::new());
+                stream.write_all(b"220 test\r\n").await.unwrap();
+                stream.read_line(&mut line).await.unwrap();
+                line
+            };
+            let (greeting, _hung_up) = tokio::join!(greeting, Mail::parse(&url).unwrap().send("x".into()));
+            assert_eq!(greeting, expected);
+        }
     }
 }

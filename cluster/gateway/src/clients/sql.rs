@@ -41,6 +41,11 @@ pub trait Sql: Send + Sync {
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         self.query(statement)
     }
+    /// Keeps a copy of the store before it is migrated from this schema version, so that the program can be downgraded.
+    /// Only SQLite does: no release has used RQLite with an older schema.
+    fn keep_copy(&self, _version: i64) -> Result<(), SqlError> {
+        Ok(())
+    }
 }
 
 impl From<&str> for Value {

@@ -17,9 +17,13 @@ pub struct Rules {
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct UpdatesForm {
+    /// When nodes may be rebooted, in UTC: `"mon-fri 22:00-04:00"`. The days are those on which it opens. Default: always.
     window: Option<String>,
+    /// How long after the first node has staged a release the rollout starts. Default: 0.
     minimum_age_hours: u16,
+    /// Pause between waves. Default: 10.
     wave_pause_minutes: Option<u16>,
+    /// Share of the cluster that may fail on a release that some node runs successfully. Default: 5.
     failures_percent: Option<u8>,
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use orama_protocol::agent::HealthReport;
+use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{NodePhase, NodeRole};
@@ -17,6 +18,7 @@ use orama_protocol::update::UpdateState;
 use super::Wake;
 use super::alarms::Alarms;
 use super::certificates::Identity;
+use super::last_seen::LastSeen;
 use super::rollout::Rollouts;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
@@ -35,6 +37,7 @@ pub struct Fleet {
     registry: Arc<Registry>,
     alarms: Arc<Alarms>,
     rollouts: Arc<Rollouts>,
+    last_seen: Arc<LastSeen>,
     /// None without a public listener.
     identity: Option<Arc<Identity>>,
     membership_changed: Wake,
@@ -46,10 +49,19 @@ impl Fleet {
         registry: Arc<Registry>,
         alarms: Arc<Alarms>,
         rollouts: Arc<Rollouts>,
+        last_seen: Arc<LastSeen>,
         identity: Option<Arc<Identity>>,
         membership_changed: Wake,
     ) -> Self {
-        Self { registry, alarms, rollouts, identity, membership_changed, health: HealthReports::default() }
+        Self {
+            registry,
+            alarms,
+            rollouts,
+            last_seen,
+            identity,
+            membership_changed,
+            health: HealthReports::default(),
+        }
     }
 
     /// Keeps a report of the local agent. False if too many nodes report here.
@@ -58,15 +70,22 @@ impl Fleet {
     }
 
     /// Held keys and stopped releases.
-    fn all_alarms(&self, nodes: &[Node]) -> Vec<Alarm> {
+    fn all_alarms(&self, nodes: &[Node], names: &BTreeMap<String, String>) -> Vec<Alarm> {
         let mut alarms = self.alarms.current(nodes);
+        for alarm in &mut alarms {
+            if let (Some(name), Some(rest)) =
+                (names.get(&alarm.node_id), alarm.text.strip_prefix(&alarm.node_id))
+            {
+                alarm.text = format!("{} ({name}){rest}", alarm.node_id);
+            }
+        }
         alarms.extend(self.rollouts.alarms());
         alarms
     }
 
     pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
-        let Read { nodes, failures, leaving, last, labels, names, restored } =
-            self.registry.store(Read::all).await?;
+        let Read { nodes, failures, leaving, last, labels, names, restored, cluster, seen } =
+            self.store(Read::all).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
         let asked = nodes.iter().cloned().map(|node| async move {
@@ -105,6 +124,7 @@ impl Fleet {
         let complete = |(answer, node): (Answer, &Node)| NodeReport {
             leaving: leaving.contains(&node.node_id),
             name: names.get(&node.node_id).cloned(),
+            last_seen: answer.report.reachable.then(now).or(seen.get(&node.node_id).copied()).map(rfc3339),
             labels: labels.get(&node.node_id).cloned().unwrap_or_default(),
             custody: match (&answer.custody, last.get(&node.node_id)) {
                 (Some(fresh), _) => Some(custody::report(fresh, None, &hosts)),
@@ -125,7 +145,7 @@ impl Fleet {
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
         let heard = self.health.fresh(Instant::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
-        let alarms = self.all_alarms(&nodes);
+        let alarms = self.all_alarms(&nodes, &names);
         let rollout = self.rollouts.is_enabled().then(|| self.rollouts.report());
         let expiring_certificate =
             self.identity.as_ref().and_then(|identity| identity.certificates.expiring(now()));
@@ -136,21 +156,24 @@ impl Fleet {
             rollout,
             expiring_certificate,
             restored,
-            cluster: None,
+            cluster: Some(cluster),
         })
     }
 
-    /// Without the nodes, of which a stolen one would take its time to answer.
+    /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
     pub async fn alarms_only(self: &Arc<Self>) -> Result<FleetReport, SqlError> {
-        let alarms = self.all_alarms(&self.store(|this| this.registry.nodes()).await?);
+        let read = |registry: &Registry| Ok((registry.nodes()?, registry.names()?, registry.cluster()?));
+        let (nodes, names, cluster) = self.registry.store(read).await?;
+        let alarms = self.all_alarms(&nodes, &names);
+        let named = |(node_id, name)| NodeReport { node_id, name: Some(name), ..NodeReport::default() };
         Ok(FleetReport {
             at: rfc3339(now()),
-            nodes: vec![],
+            nodes: names.into_iter().map(named).collect(),
             alarms,
             rollout: None,
             expiring_certificate: None,
             restored: None,
-            cluster: None,
+            cluster: Some(cluster),
         })
     }
 
@@ -172,6 +195,7 @@ impl Fleet {
             Ok(status) => {
                 let past = is_past_enrollment(&status);
                 let gives_shares = status::own_guardian(&status) != Some(false);
+                self.last_seen.record(&node.node_id);
                 report.reachable = true;
                 report.healthy = status.healthy;
                 report.version = status.version;
@@ -199,12 +223,17 @@ struct Read {
     labels: BTreeMap<String, Vec<String>>,
     restored: Option<String>,
     names: BTreeMap<String, String>,
+    cluster: ClusterInfo,
+    seen: BTreeMap<String, i64>,
 }
 
 impl Read {
-    fn all(registry: &Registry) -> Result<Self, SqlError> {
+    fn all(Fleet { registry, last_seen, .. }: &Fleet) -> Result<Self, SqlError> {
+        let nodes = registry.nodes()?;
         Ok(Self {
-            nodes: registry.nodes()?,
+            seen: last_seen.of(&nodes)?,
+            nodes,
+            cluster: registry.cluster()?,
             failures: registry.failures()?,
             leaving: registry.leaving()?.into_keys().collect(),
             last: registry.custody_seen()?,

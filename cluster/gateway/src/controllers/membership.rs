@@ -24,6 +24,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::peers::PeerList;
 
 use super::Wake;
+use super::last_seen::LastSeen;
 use super::rollout::Rollouts;
 use crate::clients::agents::Agents;
 use crate::clients::mesh::{MeshControl, MeshError, OwnInterface};
@@ -68,6 +69,7 @@ pub struct Membership {
     overlay: Overlay,
     /// Gets the status from every visit.
     rollouts: Arc<Rollouts>,
+    last_seen: Arc<LastSeen>,
     /// Wakes this controller after a change of membership.
     changed: Wake,
     recheck_guardians: Wake,
@@ -83,8 +85,8 @@ impl Membership {
         control_plane: ControlPlane,
         overlay: Overlay,
         rollouts: Arc<Rollouts>,
-        changed: Wake,
-        recheck_guardians: Wake,
+        last_seen: Arc<LastSeen>,
+        [changed, recheck_guardians]: [Wake; 2],
     ) -> Self {
         Self {
             registry,
@@ -92,6 +94,7 @@ impl Membership {
             control_plane,
             overlay,
             rollouts,
+            last_seen,
             changed,
             recheck_guardians,
             visits: Visits::default(),
@@ -223,6 +226,8 @@ impl Membership {
             self.visits.record(&node_id, Seen::Silent(why.clone()));
             return Ok(());
         };
+        self.last_seen.record(&node_id);
+        self.last_seen.save_if_due().await;
         let seen = match outcome {
             Outcome::UnknownRoute => Seen::Old,
             Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::Failed(_) => {

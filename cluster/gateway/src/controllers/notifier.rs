@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::gateway::{AlarmAnswer, AlarmForm, FleetReport, Need};
 use orama_protocol::troubles::{self, Kind, Troubles};
 
@@ -140,23 +141,32 @@ impl Seen {
 
 /// What somebody reads who knows nothing yet.
 pub struct Message {
+    cluster: Option<ClusterInfo>,
     needs: Vec<Need>,
     over: Vec<String>,
 }
 
 impl Message {
     fn new(report: &FleetReport, news: &Troubles, over: &Troubles) -> Self {
-        // The guardians' alarms are sentences of their own, with all that is known.
+        // An alarm's text already says all that is known.
         let alarms = report.alarms.iter().filter(|alarm| news.contains(&troubles::of_alarm(alarm)));
         let mut needs: Vec<Need> =
             alarms.map(|alarm| Need { what: alarm.text.clone(), next: String::new() }).collect();
-        needs.extend(troubles::needs(&news.iter().filter(|(kind, _)| !kind.is_alarm()).cloned().collect()));
-        Self { needs, over: troubles::needs(over).into_iter().map(|need| need.what).collect() }
+        needs.extend(troubles::needs_in(
+            report,
+            &news.iter().filter(|(kind, _)| !kind.is_alarm()).cloned().collect(),
+        ));
+        let over = troubles::needs_in(report, over).into_iter().map(|need| need.what).collect();
+        Self { cluster: report.cluster.clone(), needs, over }
     }
 
     pub fn test() -> Self {
         let what = "this is a test: alarms of your OramaOS cluster arrive here".to_owned();
-        Self { needs: vec![Need { what, next: String::new() }], over: vec![] }
+        Self { cluster: None, needs: vec![Need { what, next: String::new() }], over: vec![] }
+    }
+
+    pub fn about(self, cluster: ClusterInfo) -> Self {
+        Self { cluster: Some(cluster), ..self }
     }
 
     fn text(&self) -> String {
@@ -164,13 +174,11 @@ impl Message {
             "" => what.clone(),
             next => format!("{what}\n{next}"),
         });
+        let resolved = self.over.iter().map(|what| format!("resolved: {what}"));
         let again = (!self.needs.is_empty())
-            .then(|| "alarms come again each hour until `orama alarms ack`".to_owned());
-        needs
-            .chain(self.over.iter().map(|what| format!("over: {what}")))
-            .chain(again)
-            .collect::<Vec<_>>()
-            .join("\n\n")
+            .then(|| "alarms repeat hourly until you run `orama alarms ack`".to_owned());
+        let cluster = self.cluster.as_ref().map(|cluster| format!("[{}] ", cluster.name));
+        cluster.unwrap_or_default() + &needs.chain(resolved).chain(again).collect::<Vec<_>>().join("\n\n")
     }
 }
 
@@ -179,8 +187,8 @@ pub async fn send(target: AlarmTarget, message: Message) -> AlarmAnswer {
     let sent = match target.form {
         AlarmForm::Mail => async { Mail::parse(target.url.expose())?.send(message.text()).await }.await,
         AlarmForm::Json | AlarmForm::Slack | AlarmForm::Ntfy => {
-            let (text, Message { needs, over }) = (message.text(), message);
-            webhook::post(target.form, target.url, Notification { text, needs, over }).await
+            let (text, Message { cluster, needs, over }) = (message.text(), message);
+            webhook::post(target.form, target.url, Notification { cluster, text, needs, over }).await
         }
     };
     let (done, answer) = match sent {

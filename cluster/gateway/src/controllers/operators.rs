@@ -11,6 +11,8 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::{OperatorRole, OperatorWallet};
 use orama_wallet::statement::{Appointment, UtcSeconds};
 use orama_wallet::{Address, PublicKey, SignIn, SignInError};
+use rustls::pki_types::ServerName;
+use url::{Host, Url};
 
 use super::certificates::Identity;
 use crate::clients::sql::SqlError;
@@ -60,10 +62,14 @@ impl Operators {
         let Some(now) = now else {
             return Ok(Err(SignInError::Foreign.to_string()));
         };
-        let wallet = match SignIn::check(credential.expose(), self.identity.sha256, now) {
-            Ok(wallet) => wallet,
-            Err(why) => return Ok(Err(format!("{why}; `orama login` signs in anew"))),
+        let (wallet, origin) = match SignIn::check_with_origin(credential.expose(), self.identity.sha256, now)
+        {
+            Ok(signed) => signed,
+            Err(why) => return Ok(Err(format!("{why}; sign in again with `orama login`"))),
         };
+        if let Some(Err(why)) = origin.map(|origin| self.check_origin(&origin)).transpose()? {
+            return Ok(Err(why));
+        }
         let address = wallet.to_string();
         let role = if wallet == owner {
             Some(OperatorRole::Own)
@@ -72,8 +78,32 @@ impl Operators {
             row.filter(|row| self.is_appointed(row, &owner)).map(|row| row.role)
         };
         Ok(role.map(|role| Operator { name: format!("wallet {address}"), role }).ok_or_else(|| {
-        format!("{address} is not an operator of this cluster; its owner adds one with `orama operator wallet add`")
+        format!("{address} is not an operator of this cluster; its owner adds one with `orama operator wallet add {address} --role read`")
     }))
+    }
+
+    /// Whether `host[:port]` is an address of this cluster. The Host header cannot tell: whoever got a wallet to sign for
+    /// their own site would send that site's name. Blocks.
+    pub fn check_origin(&self, origin: &str) -> Result<Result<(), String>, SqlError> {
+        let url = Url::parse(&format!("https://{origin}")).ok();
+        let is_certified = |name: ServerName<'_>| self.identity.certificates.is_for(&name);
+        let is_own = match url.as_ref().and_then(Url::host) {
+            Some(Host::Domain(name)) => {
+                name == "localhost" || ServerName::try_from(name).is_ok_and(is_certified)
+            }
+            Some(Host::Ipv4(ip)) if ip.is_loopback() || is_certified(IpAddr::V4(ip).into()) => true,
+            Some(Host::Ipv4(ip)) => {
+                let nodes = self.registry.nodes()?;
+                nodes
+                    .iter()
+                    .any(|node| node.confirmed_at.is_some() && [node.public_ip, node.wg_ip].contains(&ip))
+            }
+            Some(Host::Ipv6(ip)) => ip.is_loopback() || is_certified(IpAddr::V6(ip).into()),
+            None => false,
+        };
+        Ok(is_own.then_some(()).ok_or_else(|| {
+            format!("cannot sign in with a wallet at {origin}: it is not a known address of this cluster; use a node's address, the name in the gateway's certificate, or an API key")
+        }))
     }
 
     /// The address of the owner's wallet. Blocks.

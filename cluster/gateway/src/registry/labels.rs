@@ -1,11 +1,22 @@
-//! Words that operators put on nodes, to choose them by.
+//! Names and labels that operators give to nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use orama_protocol::cluster::LabelChange;
 use orama_protocol::gateway::{NodeLabels, NodeName};
 
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Value};
+
+/// An attempt fails only because another change succeeded, so this many concurrent changes all get through.
+const CHANGE_ATTEMPTS: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LabelsRefused {
+    NoSuchNode,
+    TooMany,
+    Contended,
+}
 
 impl Registry {
     /// By node id.
@@ -32,6 +43,34 @@ impl Registry {
             Ok((cells.text()?, cells.text()?.split_whitespace().map(String::from).collect()))
         };
         self.query("SELECT node_id, labels FROM node_labels", vec![])?.into_iter().map(of_node).collect()
+    }
+
+    /// Returns the node's new labels. The store has no interactive transactions, so this is a compare-and-swap.
+    pub fn change_labels(
+        &self,
+        LabelChange { node_id, add, remove }: &LabelChange,
+        limit: usize,
+    ) -> Result<Result<Vec<String>, LabelsRefused>, SqlError> {
+        let read = "SELECT coalesce(labels, '') FROM wireguard_peers LEFT JOIN node_labels USING (node_id)
+                    WHERE node_id = ?";
+        let swap =
+            "INSERT OR REPLACE INTO node_labels SELECT node_id, ?1 FROM wireguard_peers WHERE node_id = ?2
+                    AND coalesce((SELECT labels FROM node_labels WHERE node_id = ?2), '') = ?3";
+        for _ in 0..CHANGE_ATTEMPTS {
+            let Some(row) = self.query(read, vec![node_id.as_str().into()])?.pop() else {
+                return Ok(Err(LabelsRefused::NoSuchNode));
+            };
+            let before = Cells::new(row).text()?;
+            let all: BTreeSet<_> = before.split_whitespace().map(String::from).chain(add.clone()).collect();
+            let labels: Vec<_> = all.into_iter().filter(|label| !remove.contains(label)).collect();
+            if labels.len() > limit {
+                return Ok(Err(LabelsRefused::TooMany));
+            }
+            if self.execute(swap, [&*labels.join(" "), node_id, &before].map(Value::from).into())? == 1 {
+                return Ok(Ok(labels));
+            }
+        }
+        Ok(Err(LabelsRefused::Contended))
     }
 
     /// False when there is no such node.

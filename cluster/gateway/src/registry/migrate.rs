@@ -27,6 +27,9 @@ fn step_up(sql: &dyn Sql) -> Result<(), SqlError> {
             "schema version {current} is newer than this program's {newest}"
         )));
     }
+    if (1..newest).contains(current) {
+        sql.keep_copy(*current)?;
+    }
     for (steps, version) in MIGRATIONS.iter().zip(1..).skip(*current as usize) {
         let mut statements: Vec<Statement> =
             steps.iter().map(|sql| Statement { sql, values: vec![] }).collect();
@@ -91,6 +94,33 @@ mod tests {
                 assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{:?}", file.path());
             }
         }
+    }
+
+    #[test]
+    fn an_older_store_is_copied_first_or_not_migrated() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, copy] = ["gateway.db", "gateway.db.schema-5"].map(|name| folder.path().join(name));
+        let store = Sqlite::open(&path).unwrap();
+        let old = [
+            "CREATE TABLE schema_version (version INTEGER PRIMARY KEY)",
+            "INSERT INTO schema_version VALUES (5)",
+        ];
+        let old =
+            old.into_iter().chain(MIGRATIONS[..5].concat()).chain(["INSERT INTO settings VALUES ('a', 'b')"]);
+        store.execute(&old.map(|sql| Statement { sql, values: vec![] }).collect::<Vec<_>>()).unwrap();
+        let content = |store: &Sqlite| {
+            let sql = "SELECT MAX(version), (SELECT value FROM settings) FROM schema_version";
+            store.query(&Statement { sql, values: vec![] }).unwrap().remove(0)
+        };
+
+        std::fs::create_dir(&copy).unwrap();
+        assert!(migrate(&store).unwrap_err().to_string().contains("cannot copy"));
+        assert_eq!(content(&store), [5.into(), "b".into()]);
+        std::fs::remove_dir(&copy).unwrap();
+        migrate(&store).unwrap();
+        assert_eq!(content(&store), [6.into(), "b".into()]);
+        assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(content(&Sqlite::open(&copy).unwrap()), [5.into(), "b".into()]);
     }
 
     #[test]

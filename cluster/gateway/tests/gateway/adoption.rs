@@ -135,6 +135,18 @@ async fn the_owners_wallet_alone_opens_the_gateway() {
     let (status, body) = report(&credential(&SecretKey::generate().unwrap())).await;
     assert!(status == 401 && body.to_string().contains("is not an operator"), "{status} {body}");
 
+    // A browser's wallet signs for the page's origin, which must be the cluster's whatever the Host header says.
+    let node_address = gateway.registry().nodes().unwrap()[0].public_ip.to_string();
+    for (origin, status) in
+        [("localhost:8443", 200), (&node_address, 200), ("other.example", 401), ("198.51.100.99", 401)]
+    {
+        let sign_in =
+            SignIn::new(key.public_key().address(), sha256, now()).unwrap().at_origin(origin).unwrap();
+        let request = gateway.client.get(gateway.url("/v1/fleet/report")).insert_header(("Host", origin));
+        let request = request.bearer_auth(sign_in.credential(&key.sign(&sign_in.to_string())));
+        assert_eq!(request.send().await.unwrap().status(), status, "{origin}");
+    }
+
     // Another wallet has the role that the owner signed, whatever the store says, and until it is withdrawn.
     let ada = SecretKey::generate().unwrap();
     let (wallet, session) = (ada.public_key().address(), credential(&ada));

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod alarms;
+mod cluster;
 mod compatibility;
 mod crowd;
 mod enrollment;
@@ -18,5 +19,6 @@ mod operators;
 mod previous;
 mod program;
 mod public_name;
+mod requests;
 mod strangers;
 mod updates;

@@ -135,6 +135,21 @@ async fn nothing_of_the_previous_api_has_disappeared() {
     assert!(broken.is_empty(), "the API breaks existing clients:\n{}", broken.join("\n"));
 }
 
+/// openapi-python-client tries only the first constant of a `oneOf`, and discards a response without a schema.
+#[actix_web::test]
+async fn generated_clients_can_read_enums_and_text_responses() {
+    let (_, api) = Gateway::start().await.get("/v1/openapi.json").await;
+    assert!(!api.to_string().contains(r#""const":"#));
+    assert_eq!(api["components"]["schemas"]["AlarmForm"]["enum"], json!(["json", "slack", "ntfy", "mail"]));
+    for (path, operation) in
+        members(&api["paths"]).flat_map(|(path, all)| members(all).map(move |it| (path, it.1)))
+    {
+        for (media, content) in members(&operation["responses"]["200"]["content"]) {
+            assert!(content["schema"].is_object(), "{path} {media}");
+        }
+    }
+}
+
 #[test]
 fn the_comparison_accepts_additions_and_reports_removals() {
     let content = json!({ "application/json": { "schema": { "$ref": "#/types/T" } } });

@@ -192,7 +192,11 @@ async fn the_agents_answers_are_passed_through() {
     agent.heard();
 
     agent.answers(400, *br#"{"error":"not now"}"#);
-    let command = json!({ "action": "restart", "service": "rqlite", "more": 1 });
+    let misspelt = json!({ "action": "stop", "servce": "rqlite" });
+    let (status, body) = gateway.post(&format!("/v1/node/command?node_id={node_id}"), misspelt).await;
+    assert!(status == 400 && body.to_string().contains("servce"), "{status} {body}");
+    assert!(agent.heard().is_empty(), "it would have stopped every service");
+    let command = json!({ "action": "restart", "service": "rqlite" });
     let (status, body) = gateway.post(&format!("/v1/node/command?node_id={node_id}"), command.clone()).await;
     assert_eq!((status.as_u16(), &body["error"]), (400, &json!("not now")));
     let [[method, path, authorization, sent]] = agent.heard().try_into().unwrap();
@@ -507,7 +511,10 @@ async fn each_key_does_what_its_role_says_until_it_is_withdrawn() {
         assert!(status == 403 || status == 404, "{path}: {status} {body}");
     }
     let (_, refused) = may(&keys[0], "POST", "/v1/node/command").await;
-    assert_eq!(refused["error"], "the key of grafana may read, and this takes one that may operate");
+    assert_eq!(
+        refused["error"],
+        "permission denied: grafana may read, but this request needs the role operate"
+    );
     for (name, role, expected) in [
         ("grafana", "read", 409),
         ("first", "own", 409),

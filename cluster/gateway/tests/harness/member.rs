@@ -1,5 +1,6 @@
 //! A node's agent that takes lists of peers and tells the custody of its key, as the real one shows itself.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
@@ -35,6 +36,10 @@ struct State {
     refuses_updates: bool,
     /// It takes orders, and its status does not come.
     hides_status: bool,
+    /// Fields that replace those of its status.
+    reported: serde_json::Map<String, Value>,
+    /// More responses, by path and query.
+    pages: BTreeMap<String, String>,
 }
 
 pub struct Member {
@@ -135,6 +140,14 @@ impl Member {
         self.state.lock().unwrap().refuses_updates = true;
     }
 
+    pub fn reports(&self, fields: Value) {
+        self.state.lock().unwrap().reported = serde_json::from_value(fields).unwrap();
+    }
+
+    pub fn serves(&self, path: &str, body: String) {
+        self.state.lock().unwrap().pages.insert(path.into(), body);
+    }
+
     pub fn hides_status(&self) {
         self.state.lock().unwrap().hides_status = true;
     }
@@ -157,6 +170,9 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
     let bearer = request.headers().get("Authorization").map(|value| value.to_str().unwrap().to_owned());
     if bearer != Some(format!("Bearer {AGENT_TOKEN}")) {
         return HttpResponse::Unauthorized().json(json!({ "error": "wrong token" }));
+    }
+    if let Some(page) = state.pages.get(&request.uri().to_string()) {
+        return HttpResponse::Ok().body(page.clone());
     }
     let revision = state.lists.last().map_or(0, |list| list.revision);
     match (request.method().as_str(), request.path()) {
@@ -227,5 +243,6 @@ fn status(state: &State, revision: u64) -> Value {
         status["peers_revision"] = json!(revision);
         status["custody"] = json!(state.custody);
     }
+    status.as_object_mut().unwrap().extend(state.reported.clone());
     status
 }

@@ -1,27 +1,36 @@
-//! The fleet page's HTML. maud escapes all that nodes and callers say.
+//! HTML of the fleet overview and of the forms. maud escapes all text from nodes and callers.
+//! The script refreshes the elements marked `data-live`; each page has a fixed number of them.
 
 use maud::{DOCTYPE, Markup, html};
-use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, verdict};
+use orama_protocol::cluster::ClusterInfo;
+use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, span, verdict};
 use orama_protocol::gateway::{Alarm, Decision, FleetReport, NodeReport, OperatorRole};
+use orama_protocol::states::AlarmKind;
 use orama_protocol::troubles::{self, Kind};
 use orama_protocol::update::UpdateState;
 
 use crate::registry::Operator;
 
-pub fn frame(content: Markup) -> Markup {
+/// `cluster` is `None` for callers who are not signed in.
+pub fn frame(cluster: Option<&ClusterInfo>, content: Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { "OramaOS fleet" }
+                title { @if let Some(cluster) = cluster { (cluster.name) " · " } "OramaOS fleet" }
                 link rel="icon" href="data:,";
                 link rel="stylesheet" href="/page/style.css";
                 script src="/page/script.js" defer {}
             }
             body {
-                header { a href="/" { "OramaOS fleet" } }
+                header {
+                    a href="/" {
+                        "OramaOS fleet"
+                        @if let Some(cluster) = cluster { " / " strong title={ "Cluster id " (cluster.id) } { (cluster.name) } }
+                    }
+                }
                 main { p #notice role="alert" {} (content) }
             }
         }
@@ -37,17 +46,28 @@ pub fn sign_in(problem: &str) -> Markup {
             button { "Sign in" }
             button #wallet type="button" hidden { "Sign in with your wallet" }
         }
-        p { (with_code("`orama operator key add NAME --role read` makes a key that can only look.")) }
+        p { (with_code("`orama operator key add NAME --role read` creates a read-only key.")) }
     }
 }
 
 pub fn failure(message: &str) -> Markup {
-    html! { h1.bad { "That did not work" } p { (with_code(message)) } a href="/" { "Back to the fleet" } }
+    html! { h1.bad { "The request failed" } p #problem { (with_code(message)) } a href="/" { "Back to the fleet" } }
 }
 
-pub fn home(operator: &Operator, report: &FleetReport) -> Markup {
+pub fn home(operator: &Operator, report: &FleetReport, filter: &str) -> Markup {
     html! {
-        #fleet { (fleet(operator, report)) }
+        div data-live { (summary(operator, report)) }
+        form #filter role="search" {
+            label { "Filter nodes" input name="q" type="search" value=(filter) placeholder="Name, label, state or version"; }
+            noscript { button { "Apply" } }
+        }
+        div data-live { (table(report, filter)) }
+        (footer(operator))
+    }
+}
+
+pub fn footer(operator: &Operator) -> Markup {
+    html! {
         noscript { p { "Without JavaScript this page does not update itself: reload it." } }
         form method="post" action="/page/sign-out" {
             button { "Sign out" } "Signed in as " (operator.name) ", role " (operator.role.name())
@@ -55,59 +75,96 @@ pub fn home(operator: &Operator, report: &FleetReport) -> Markup {
     }
 }
 
-/// Always these four parts: the script replaces those that changed.
-pub fn fleet(operator: &Operator, report: &FleetReport) -> Markup {
-    let mut there = troubles::of(report);
-    let is_calm = there.is_empty();
-    there.retain(|(kind, _)| !kind.is_alarm());
+pub fn summary(operator: &Operator, report: &FleetReport) -> Markup {
+    let mut problems = troubles::of(report);
+    let is_calm = problems.is_empty();
+    problems.retain(|(kind, _)| !kind.is_alarm());
     html! {
         h1.good[is_calm].bad[!is_calm] { (with_code(&verdict(report))) }
         section aria-label="Needs attention" {
-            @for alarm in &report.alarms {
-                .card.alarm {
-                    p { strong { "Alarm: " } (with_code(&alarm.text)) }
-                    @if operator.role == OperatorRole::Own && troubles::of_alarm(alarm).0 == Kind::Key { (answers(alarm)) }
-                }
-            }
-            @for need in troubles::needs(&there) { p.card { strong { (need.what) } br; (with_code(&need.next)) } }
+            @for each in &report.alarms { (alarm(operator, each)) }
+            @for need in troubles::needs_in(report, &problems) { p.card { strong { (need.what) } br; (with_code(&need.next)) } }
             @if report.rollout.as_ref().is_some_and(|rollout| rollout.paused) { p.card { "Updates are paused." } }
         }
-        table {
-            thead { tr { @for name in COLUMNS.iter().chain(&["UPDATE"]) { th scope="col" { (name) } } } }
-            tbody { @for node in nodes(report) { (line(node)) } }
-        }
-        p.faint { "As of " time { (report.at) } }
     }
 }
 
-fn answers(alarm: &Alarm) -> Markup {
+pub fn table(report: &FleetReport, filter: &str) -> Markup {
+    let shown: Vec<_> = nodes(report).filter(|node| matches(node, filter)).collect();
+    let all = nodes(report).count();
     html! {
-        form method="post" action={ "/page/approve/" (alarm.node_id) } {
-            @if alarm.kind == "held" {
-                input type="hidden" name="address" value=[&alarm.address];
-                button { "It was me: approve" }
-            }
-            a.button.danger href={ "/page/revoke/" (alarm.node_id) } { "Revoke…" }
+        table {
+            thead { tr { @for name in COLUMNS.iter().chain(&["UPDATE", "LAST SEEN"]) { th scope="col" { (name) } } } }
+            tbody { @for node in &shown { (line(node, &report.at)) } }
+        }
+        p.faint {
+            @if shown.len() < all { "Showing " (shown.len()) " of " (all) " nodes. " }
+            "As of " time { (report.at) }
         }
     }
 }
 
-fn line(node: &NodeReport) -> Markup {
+/// Every word of the filter must start a word of the node's row, so that `healthy` does not match `unhealthy`.
+/// Parts of an id or a name match anywhere.
+fn matches(node: &NodeReport, filter: &str) -> bool {
+    let [name, state, _, version, ..] = row(node);
+    let names = format!("{name} {}", node.public_ip).to_lowercase();
+    let unhealthy = (!is_well(node)).then(|| "unhealthy".to_owned());
+    let words =
+        [&state, &version].into_iter().chain(&unhealthy).chain(&node.labels).chain(&node.unhealthy_services);
+    let words: Vec<_> = words.map(|word| word.to_lowercase()).collect();
+    let is_found = |wanted: &str| names.contains(wanted) || words.iter().any(|word| word.starts_with(wanted));
+    filter.to_lowercase().split_whitespace().all(is_found)
+}
+
+pub fn alarm(operator: &Operator, alarm: &Alarm) -> Markup {
+    html! {
+        .card.alarm {
+            p { strong { "Alarm: " } (with_code(&alarm.text)) }
+            @if operator.role == OperatorRole::Own && troubles::of_alarm(alarm).0 == Kind::Key {
+                form method="post" action={ "/page/approve/" (alarm.node_id) } {
+                    @if alarm.kind == AlarmKind::Held {
+                        input type="hidden" name="address" value=[&alarm.address];
+                        button { "It was me: approve" }
+                    }
+                    a.button.danger href={ "/page/revoke/" (alarm.node_id) } { "Revoke…" }
+                }
+            }
+        }
+    }
+}
+
+fn line(node: &NodeReport, now: &str) -> Markup {
     let [name, cells @ ..] = row(node);
     let update = node.os_update.as_ref().filter(|update| update.state != UpdateState::Idle);
     html! {
         tr.bad[!is_well(node)] {
-            th scope="row" { (name) @for label in &node.labels { " " small.faint { (label) } } }
+            th scope="row" {
+                a href={ "/page/node/" (node.node_id) } { (name) }
+                @for label in &node.labels { " " small.faint { (label) } }
+            }
             @for (cell, name) in cells.iter().zip(&COLUMNS[1..]) { td data-name=(name) { (format!("{cell:.300}")) } }
             td data-name="UPDATE" { @if let Some(update) = update { (update) } @else { "-" } }
+            td data-name="LAST SEEN" { (last_seen(node, now)) }
         }
     }
 }
 
-pub fn revoke(node_id: &str, statement: Option<String>) -> Markup {
+/// By the gateway's clock, not the browser's.
+pub fn last_seen(node: &NodeReport, now: &str) -> Markup {
+    let seconds = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
+    let age = |seen: &str| Some(u64::try_from(seconds(now)? - seconds(seen)?).unwrap_or(0));
+    match node.last_seen.as_deref().and_then(|seen| Some((seen, age(seen)?))) {
+        _ if node.reachable => html! { "now" },
+        Some((seen, age)) => html! { time datetime=(seen) title=(seen) { (span(age)) " ago" } },
+        None => html! { "unknown" },
+    }
+}
+
+pub fn revoke(node_id: &str, cluster: &str, statement: Option<String>) -> Markup {
     html! {
-        h1 { "Revoke " (node_id) "?" }
-        p { "The shares of its key are deleted and every peer drops it. Only a recovery key opens its data after that." }
+        h1 { "Revoke " (node_id) " from " (cluster) "?" }
+        p { "Its key shares are deleted and every peer drops it. Afterwards only a recovery key can unlock its data." }
         form.card method="post" {
             label { "Type " (node_id) " to confirm" input name="confirm" autocomplete="off" required autofocus; }
             @if let Some(statement) = statement {
@@ -115,7 +172,7 @@ pub fn revoke(node_id: &str, statement: Option<String>) -> Markup {
                 label { "The owner's signature over this text" input name="signature" autocomplete="off" required; }
                 button #wallet type="button" hidden { "Sign with your wallet" }
             }
-            button.danger { "Revoke for good" }
+            button.danger { "Revoke permanently" }
             a href="/" { "Cancel" }
         }
     }
@@ -129,7 +186,31 @@ pub fn decision(Decision { status, node_id, guardians }: &Decision) -> Markup {
     }
 }
 
-/// What stands in backticks is a command.
+/// Text in backticks is a command.
 fn with_code(text: &str) -> Markup {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_needs_every_word_and_tells_healthy_from_unhealthy() {
+        let node = NodeReport {
+            node_id: "node-10.0.0.2".into(),
+            name: Some("berlin".into()),
+            labels: vec!["EU".into()],
+            reachable: true,
+            phase: "degraded".into(),
+            unhealthy_services: vec!["rqlite".into()],
+            ..NodeReport::default()
+        };
+        for filter in ["", " eu  BERL ", "0.0.2", "unhealthy", "degr rqlite"] {
+            assert!(matches(&node, filter), "{filter}");
+        }
+        for filter in ["healthy", "eu lisbon", ".*"] {
+            assert!(!matches(&node, filter), "{filter}");
+        }
+    }
 }

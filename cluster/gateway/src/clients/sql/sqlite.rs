@@ -67,6 +67,17 @@ impl Sqlite {
 }
 
 impl Sql for Sqlite {
+    fn keep_copy(&self, version: i64) -> Result<(), SqlError> {
+        let connection = self.lock();
+        let Some(path) = connection.path().filter(|path| !path.is_empty()) else { return Ok(()) };
+        let copy = format!("{path}.schema-{version}");
+        write_copy(&connection, &copy).map_err(|error| {
+            SqlError::Failed(format!("cannot copy the store to {copy} before migrating it: {error}"))
+        })?;
+        tracing::info!(copy, "copied the store before migrating it");
+        Ok(())
+    }
+
     fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
         let mut connection = self.lock();
         let transaction =
@@ -93,6 +104,16 @@ impl Sql for Sqlite {
         }
         Ok(answer)
     }
+}
+
+/// SQLite writes the copy: copying the file would miss the WAL, and closing it would drop this process's locks.
+fn write_copy(connection: &Connection, path: &str) -> std::io::Result<()> {
+    let partial = format!("{path}.partial");
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+    connection.execute("VACUUM INTO ?", [&partial]).map_err(std::io::Error::other)?;
+    file.sync_all()?;
+    std::fs::rename(&partial, path)?;
+    std::fs::File::open(Path::new(path).parent().unwrap_or(Path::new("/")))?.sync_all()
 }
 
 impl rusqlite::ToSql for Value {

@@ -1,4 +1,4 @@
-//! From what guardians say to what operators read. Pure. A guardian may lie: nothing of its text is shown untamed, and an
+//! Turns guardians' reports into alarms. Pure. A guardian may lie, so its text is sanitized, and a key's
 //! owner is the one whom most guardians name.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,17 +16,15 @@ type Lists = BTreeMap<String, HoldList>;
 /// Why it is not known whom a decision is about.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnerProblem {
-    #[error(
-        "no guardian that can be asked now keeps a key of {0}; see `orama monitor report` for who answers"
-    )]
+    #[error("no reachable guardian holds a share of {0}; `orama monitor report` shows which are reachable")]
     Unknown(String),
     #[error("the guardians disagree about who {0} is; nothing was decided")]
     Disagree(String),
-    #[error("no guardian holds down anything of this node now")]
+    #[error("no guardian is holding back this node's shares")]
     NothingHeld,
     #[error("it asks from {0}: name the address to approve")]
     WhichAddress(String),
-    #[error("{0:?} is no IP address")]
+    #[error("{0:?} is not an IP address")]
     Address(String),
 }
 
@@ -215,7 +213,7 @@ fn sentence(alarm: &Alarm) -> String {
              this was not you: orama node revoke {node_id}"
         ),
         _ => format!(
-            "somebody asks {at} from {from} for a key of {node_id} that it has replaced: a copy of an old header? \
+            "{node_id}: {at} were asked from {from} for an obsolete key, perhaps with a copy of an old header. \
              If this was not you: orama node revoke {node_id}"
         ),
     }

@@ -95,11 +95,21 @@ impl Certificates {
         let Ok(called @ ServerName::DnsName(_)) = ServerName::try_from(name) else {
             return Err(PublicCertificateError::NoName(name.into()));
         };
-        let own = self.own.cert.first().and_then(|first| ParsedCertificate::try_from(first).ok());
-        if own.is_some_and(|own| verify_server_name(&own, &called).is_ok()) {
+        if self.own_is_for(&called) {
             return Err(PublicCertificateError::Taken(name.into()));
         }
         Ok(())
+    }
+
+    /// Whether this is the public name, or a name in the gateway's own certificate.
+    pub fn is_for(&self, name: &ServerName<'_>) -> bool {
+        let public = self.public.read().unwrap_or_else(PoisonError::into_inner);
+        public.as_ref().is_some_and(|public| public.name == *name) || self.own_is_for(name)
+    }
+
+    fn own_is_for(&self, name: &ServerName<'_>) -> bool {
+        let own = self.own.cert.first().and_then(|first| ParsedCertificate::try_from(first).ok());
+        own.is_some_and(|own| verify_server_name(&own, name).is_ok())
     }
 
     /// Shown to an ACME authority for as long as the caller keeps it.

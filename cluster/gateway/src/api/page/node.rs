@@ -1,0 +1,77 @@
+//! Collects what the node view shows from the node's agent. Each part may be missing without hiding the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use orama_protocol::agent::Status;
+use orama_protocol::logs::{AGENT_SEARCH_PATH, LogExcerpt, LogPage, LogQuery, plain};
+
+use crate::clients::agents::{Agents, Ask};
+use crate::clients::status;
+use crate::registry::Node;
+
+/// Per request; with the fleet report, a refresh stays within the script's 15 s.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+pub struct Details {
+    pub status: Result<Status, String>,
+    pub metrics: Metrics,
+    pub log: Result<LogExcerpt, String>,
+}
+
+/// The agent's Prometheus text, which every agent version serves.
+#[derive(Default)]
+pub struct Metrics(String);
+
+impl Metrics {
+    pub fn of_service(&self, metric: &str, service: &str) -> Option<u64> {
+        let series = format!("orama_service_{metric}{{service=\"{service}\"}} ");
+        let value = self.0.lines().find_map(|line| line.strip_prefix(&series))?;
+        value.split('.').next()?.parse().ok()
+    }
+}
+
+impl Details {
+    pub fn unreachable(why: &str) -> Self {
+        Self {
+            status: Err(why.into()),
+            metrics: Metrics::default(),
+            log: Err("the node is unreachable".into()),
+        }
+    }
+
+    /// `query` names one log.
+    pub async fn fetch(agents: &Agents, node: &Node, query: &LogQuery) -> Self {
+        let metrics = agents.ask(node, Ask::Get("/v1/agent/metrics"), Some(TIMEOUT));
+        let (status, metrics, log) =
+            tokio::join!(status::agent(agents, node, TIMEOUT), metrics, log(agents, node, query));
+        let metrics = metrics.map(|reply| Metrics(String::from_utf8_lossy(&reply.body).into_owned()));
+        Self { status, metrics: metrics.unwrap_or_default(), log }
+    }
+}
+
+async fn log(agents: &Agents, node: &Node, query: &LogQuery) -> Result<LogExcerpt, String> {
+    let get = async |path: String| {
+        agents.ask(node, Ask::Get(&path), Some(TIMEOUT)).await.map_err(|error| error.to_string())
+    };
+    let service = query.service.as_deref().unwrap_or_default();
+    let reply = get(format!("{AGENT_SEARCH_PATH}?{}", query.encode())).await?;
+    let excerpt = if reply.status == StatusCode::NOT_FOUND {
+        // An older agent, which cannot search.
+        let tail = LogQuery { grep: None, ..query.clone() };
+        let reply = get(format!("/v1/agent/logs?{}", tail.encode())).await?;
+        let logs = serde_json::from_slice::<BTreeMap<String, String>>(&reply.body).unwrap_or_default();
+        logs.get(service).map(|text| LogExcerpt {
+            text: text.lines().map(|line| plain(line) + "\n").collect(),
+            error: query
+                .grep
+                .as_ref()
+                .map(|_| "this node's agent is too old to search; showing its last lines".into()),
+            ..LogExcerpt::default()
+        })
+    } else {
+        serde_json::from_slice::<LogPage>(&reply.body).ok().and_then(|mut page| page.logs.remove(service))
+    };
+    excerpt.ok_or_else(|| format!("the node returned no log for {service}"))
+}

@@ -1,0 +1,35 @@
+//! Configuration examples, read by the programs' own parsers. An example names its file in its first line. Profiles are
+//! checked by the tests of `orama policy`.
+
+use std::collections::BTreeSet;
+
+use crate::{pages, prose_and_blocks, read};
+
+fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join(file);
+    std::fs::write(&path, text)?;
+    match file {
+        "agent.toml" => drop(orama_config::load(&path)?),
+        "gateway.toml" => drop(orama_gateway::Config::load(&path)?),
+        "guardian.toml" => {
+            let file = vault_guardian::FileConfig::parse(text)?;
+            drop(file.complete(None, false, None, vault_guardian::Overrides::default())?);
+        }
+        other => return Err(format!("its first line must name a configuration file, not {other:?}").into()),
+    }
+    Ok(())
+}
+
+#[test]
+fn every_configuration_example_is_accepted() {
+    let mut kinds = BTreeSet::new();
+    for page in pages().iter().filter(|page| !page.ends_with("profiles.md")) {
+        for text in prose_and_blocks(&read(page)).1.iter().filter_map(|block| block.strip_prefix("toml\n")) {
+            let file = text.lines().next().unwrap().trim_start_matches("# ");
+            parse(file, text).unwrap_or_else(|error| panic!("{}: {error}\n{text}", page.display()));
+            kinds.insert(file.to_owned());
+        }
+    }
+    assert_eq!(Vec::from_iter(kinds), ["agent.toml", "gateway.toml", "guardian.toml"]);
+}

@@ -1,0 +1,31 @@
+//! The manual is true: its links resolve, its examples parse, and its reference tables are those of the code. It is tested
+//! here because this package links the agent, the gateway and the guardian.
+
+mod examples;
+mod links;
+mod reference;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Every page of the manual, and the Markdown files beside it.
+fn pages() -> Vec<PathBuf> {
+    let folders =
+        ["", "buildroot-external", "docs/install", "docs/operate", "docs/runbooks", "docs/reference"];
+    let files = folders.iter().flat_map(|folder| fs::read_dir(root().join(folder)).unwrap());
+    files.map(|entry| entry.unwrap().path()).filter(|path| path.extension() == Some("md".as_ref())).collect()
+}
+
+/// The text outside code fences, and the fenced blocks, each beginning with its language.
+fn prose_and_blocks(page: &str) -> (String, Vec<&str>) {
+    let parts = || page.split("```");
+    (parts().step_by(2).collect(), parts().skip(1).step_by(2).collect())
+}
