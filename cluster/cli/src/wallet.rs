@@ -142,7 +142,15 @@ fn open_keystore(path: &Path, password_file: Option<&Path>) -> Result<SecretKey,
     let text = bounded::read_text(path, keystore::FILE_LIMIT_BYTES as u64).map_err(|error| wrong(&error))?;
     let keystore = Keystore::parse(text.as_bytes()).map_err(|error| wrong(&error))?;
     let password = password::read(password_file, path)?;
-    let next = password_file
-        .map_or("check the password".into(), |file| format!("check the password in {}", file.display()));
-    keystore.open(password.as_bytes()).map_err(|error| wrong(&error).next(next))
+    // Trailing white space may be part of the password, but more often an editor added it.
+    let opened = keystore.open(password.as_bytes()).or_else(|error| match password.trim_end() {
+        trimmed if trimmed.len() < password.len() => keystore.open(trimmed.as_bytes()),
+        _ => Err(error),
+    });
+    let next = match password_file {
+        Some(file) if password.is_empty() => format!("{} is empty: write the password to it", file.display()),
+        Some(file) => format!("check the password in {}", file.display()),
+        None => "check the password".into(),
+    };
+    opened.map_err(|error| wrong(&error).next(next))
 }

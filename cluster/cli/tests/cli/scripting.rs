@@ -274,7 +274,7 @@ fn labels_are_changed_atomically_or_replaced_on_an_older_gateway() {
 fn keystore_and_password_may_come_from_flags_or_variables_in_any_encoding() {
     let key = SecretKey::from_bytes(&[7; 32]).unwrap();
     let keystore = Keystore::write(&key, "pass wörd".as_bytes(), Cost::Cheap).unwrap();
-    let bom = |text: &str| format!("\u{feff}{text}\r\n").into_bytes();
+    let bom = |text: &str| format!("\u{feff}{text} \r\n\r\n").into_bytes();
     let utf16 =
         |text: &str| format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for encode in [&bom as &dyn Fn(&str) -> Vec<u8>, &utf16] {
