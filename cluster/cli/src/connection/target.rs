@@ -149,7 +149,10 @@ impl Connection {
             // They name no cluster, so they complete only `--gateway` and handwritten profiles.
             let completes = self.gateway.is_some() || environment.is_some_and(|found| found.is_profile);
             let foreign = exported.api_key_file.as_ref().and_then(|key| other_owner(key, target, all));
-            return completes && (foreign.is_none() || is_pinned());
+            let own_ca = environment.and_then(|found| read_ca(found.settings.ca.as_ref()?).ok());
+            let other_ca =
+                own_ca.zip(certificate.as_ref()).is_some_and(|(own, theirs)| own.trim() != theirs.trim());
+            return completes && !other_ca && (foreign.is_none() || is_pinned());
         };
         match environment.filter(|found| found.urls().is_some()) {
             _ if target.selector == Selector::Variable => true,

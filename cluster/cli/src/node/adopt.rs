@@ -151,7 +151,7 @@ fn by_gateway(
     let node_id = &file.node_id;
     let common = common_of(&agent, node_id)?;
     let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
-    // A gateway of nodes begins with the first one, as `enroll --genesis` would have had it.
+    // A self-hosted cluster is identified by the key of its genesis node.
     let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
     let wallet = cluster
         .flatten()
@@ -194,7 +194,7 @@ fn complete(
     active::set(&environment.name)
 }
 
-/// Tells the gateway of the node, and the node of its peers. Gives the revision of their list.
+/// Registers the node with the gateway and sends it the peer list. Returns the list's revision.
 pub fn take_in(
     file: &NodeFile,
     (agent, cluster_secret): (&NodeAgent, Option<Redacted>),
@@ -234,7 +234,7 @@ pub fn take_in(
     Ok(taken.revision)
 }
 
-/// What the node has in common with those that join later. An older agent keeps it to itself.
+/// The cluster secret, which later nodes share. None: an older agent does not serve it.
 pub fn common_of(agent: &NodeAgent, node_id: &str) -> Result<Option<ClusterSecret>, Failure> {
     let answer = match agent.get(SECRET_PATH) {
         Err(CallError::Status { status: 404, .. }) => return Ok(None),

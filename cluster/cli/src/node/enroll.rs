@@ -171,8 +171,8 @@ fn introduce<'a>(
     sent.map(drop).map_err(|error| error.into_failure("cannot direct the node to this gateway"))
 }
 
-/// A node shows its code a moment before its own connection to the gateway stands, and one that just lost it comes
-/// back within seconds; nothing is used up by asking again.
+/// A node shows its code just before it connects to the gateway, and reconnects within seconds after a
+/// disconnect. A retry does not use up the invite.
 fn post(
     gateway: &Gateway,
     request: &EnrollRequest,
@@ -210,7 +210,7 @@ fn token(argument: Option<String>, file: Option<&Path>) -> Result<Redacted, Fail
     })
 }
 
-/// What a node shows: its code, its key, and whose it is.
+/// What a node shows: its code, its key and its owner.
 struct Shown {
     code: String,
     wireguard: Option<PublicKey>,
@@ -241,12 +241,12 @@ fn fetch_code(ip: Ipv4Addr, port: u16) -> Result<Shown, Failure> {
     })?;
     let code = parse_code(&answer.code)
         .map_err(|error| Failure::new(Exit::Failed, format!("{doing}: it sent {error}")))?;
-    // Checked here, because it is passed on: what it must match is the gateway's to say.
+    // Only the syntax is checked here; the gateway compares it with the key that the node connected with.
     let key =
         answer.wireguard_public_key.map(|text| text.parse::<PublicKey>()).transpose().map_err(|error| {
             Failure::new(Exit::Failed, format!("{doing}: it sent an invalid WireGuard key: {error}"))
         })?;
-    // Only a recovery key needs it; what it is worth, the node decides.
+    // Unverified, but the node accepts only its real owner's signatures.
     let owner = answer.genesis.and_then(|genesis| genesis.owner.parse().ok());
     Ok(Shown { code, wireguard: key, owner, gateway: answer.gateway })
 }
@@ -272,7 +272,7 @@ fn only_ipv4(found: impl Iterator<Item = SocketAddr>) -> Result<Ipv4Addr, String
     }
 }
 
-/// Checks the form only: it is the gateway that knows the codes.
+/// Checks only the syntax; the gateway knows the codes.
 pub fn parse_code(text: &str) -> Result<String, String> {
     let text = text.trim();
     let plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric());

@@ -40,10 +40,10 @@ pub struct NodeFile {
     /// Of the owner's wallet, secp256k1 in hex; recovered from its signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_public_key: Option<String>,
-    /// Absent while an enrollment is not answered yet.
+    /// Absent until the node has accepted the enrollment.
     pub agent_token: Option<Redacted>,
     operator: Operator,
-    /// Only in files that `--recovery` made.
+    /// Only in recovery files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<SealedKey>,
 }
@@ -233,7 +233,7 @@ impl NodeFiles {
         Ok(path)
     }
 
-    /// What belongs to a node's file: `nodes/<node id>.<extension>`.
+    /// Writes `nodes/<node id>.<extension>`.
     pub fn write_beside(&self, node_id: &str, extension: &str, content: &[u8]) -> Result<PathBuf, Failure> {
         let path = self.folder.join(format!("{node_id}.{extension}"));
         write_private(&path, content)?;

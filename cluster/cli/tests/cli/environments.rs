@@ -150,6 +150,17 @@ fn variables_still_complete_a_profile_of_their_own_cluster() {
 }
 
 #[test]
+fn a_key_exported_beside_another_ca_does_not_complete_a_profile() {
+    let b = Cluster::start("b");
+    let orama = operator().variable("ORAMA_API_KEY_FILE", "api.key").variable("ORAMA_CA", "a.pem");
+    orama.file("a.pem", &Authority::new().pem());
+    orama.file("b.pem", &b.certificate);
+    orama.file(".config/orama/config.toml", &format!("[env.b]\ngateway = {:?}\nca = '~/b.pem'\n", b.url));
+    fails(&orama, "monitor report --env b", 4, "was not used");
+    assert!(b.credentials().is_empty());
+}
+
+#[test]
 fn an_exported_pin_covers_other_nodes_of_its_cluster_only() {
     let (a, b) = (Cluster::start("a"), Cluster::start("b"));
     let orama = exporting(operator(), &gateway()).variable("ORAMA_CA", "a.pem");

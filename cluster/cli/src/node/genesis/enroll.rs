@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_mesh::{PrivateKey, PublicKey};
@@ -28,8 +28,8 @@ use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
 use crate::output::Output;
-use crate::text;
 use crate::wallet::Wallet;
+use crate::{suggest, text};
 
 /// How often the node's progress is polled, and how many polls may fail before port 9999 counts as closed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -71,8 +71,9 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
         "status": "enrolled", "node_id": file.node_id, "wg_ip": file.wg_ip, "file": path,
         "environment": environment.name,
     });
+    let adopt = how_to_adopt(&path, &environment, args.genesis.led_by_host);
     if args.no_wait && recovery.is_none() {
-        output.answer(&json, &format!("{} is enrolled", file.node_id));
+        output.answer(&json, &format!("{} is enrolled{adopt}", file.node_id));
         return Ok(());
     }
     let (agent, wait) = (NodeAgent::of(&file, args.genesis.tunnel)?, Duration::from_secs(args.wait));
@@ -89,9 +90,20 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
         && let Some(access) = own::begin((&file, &path), &agent, &environment, &wallet, wait, output)?
     {
         access.tell(&mut json, &mut said);
+    } else if args.genesis.led_by_host {
+        said += &adopt;
     }
     output.answer(&json, &said);
     Ok(())
+}
+
+fn how_to_adopt(file: &Path, environment: &Environment, external: bool) -> String {
+    let (file, name) = (file.to_string_lossy(), environment.name.as_str());
+    let mut words = vec!["node", "adopt", &file, "--env", name];
+    if external && environment.urls().is_none() {
+        words.extend(["--gateway", "URL", "--api-key-file", "FILE"]);
+    }
+    format!("\n\nNo gateway manages the cluster yet. Finish with:\n{}", suggest::local_command(&words))
 }
 
 /// The environment of the new cluster. One that `--env` names must not belong to another cluster.

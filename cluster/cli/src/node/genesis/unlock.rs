@@ -90,7 +90,7 @@ pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result
         challenge: fresh.challenge,
         signature,
         kind: match kind {
-            // What an older node, which knows no other, understands too.
+            // An empty kind means genesis, also to older nodes.
             UnlockKind::Genesis => String::new(),
             UnlockKind::Recovery => "recovery".into(),
         },
