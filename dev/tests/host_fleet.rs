@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use orama_gateway::api::PUBLIC_ROUTES;
 use orama_protocol::audit::{Entry, Head};
+use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
 use rig::Cluster;
 use serde_json::{Value, json};
 
@@ -25,6 +26,9 @@ fn a_day_of_an_operator() {
     assert_eq!(cluster.orama("--json node update --label eu").lines().count(), 2);
     cluster.fails("node leave berlin --yes", "no node berlin");
     answers_are_as_described(&cluster);
+    let page = cluster.page("/page/node/berlin?service=vault-guardian&grep=listening");
+    let log = page.split_once("<pre>").expect(&page).1;
+    assert!(log.contains("listening") && page.contains("Held by"), "{page}");
 
     let boots = || {
         [&first, &second, &third].map(|node| cluster.json(&format!("node status {node}"))["boot_id"].clone())
@@ -64,8 +68,9 @@ fn answers_are_as_described(cluster: &Cluster) {
         if route.method == "GET" && !done.is_null() {
             let names_node = operation["parameters"].to_string().contains("node_id");
             let query = if names_node { format!("?wg_ip={}", cluster.address(2)) } else { String::new() };
+            let topic = if route.path == NODE_DIAGNOSIS_PATH { "&topic=disks" } else { "" };
             let answer: Value =
-                serde_json::from_str(&cluster.curl(&format!("{}{query}", route.path), None)).unwrap();
+                serde_json::from_str(&cluster.curl(&format!("{}{query}{topic}", route.path), None)).unwrap();
             let problem = &operation["responses"]["default"]["content"]["application/problem+json"]["schema"];
             let schema = if answer["error"].is_string() { problem } else { done };
             checked += usize::from(schema == done);

@@ -27,7 +27,7 @@ fn run_services(member: &Member) {
         "agent": { "version": "1", "rss_bytes": 9 << 20, "root_processes": 1, "actor_restarts": {} },
         "services": { "gateway": service(273_500, 0, ""), "rqlite": service(5400, 1, "killed by SIGKILL"),
             "vault-guardian": service(273_560, 0, "") },
-        "os_update": { "state": "ready", "checked_seconds_ago": 240,
+        "os_update": { "state": "fetching", "checked_seconds_ago": 240,
             "target": { "version": "1.3.0", "sequence": 2, "sha256": "ab" } },
     }));
     let metrics =

@@ -381,6 +381,17 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     });
     println!("enrollments {wanted} sqlite {sqlite:.4} rqlite {rqlite:.4}");
 
+    for gateway in &gateways {
+        gateway.post("/v1/cluster/name", serde_json::json!({ "name": "mainnet" })).await;
+        assert_eq!(gateway.registry().cluster().unwrap().name, "mainnet");
+        let node_id = format!("node-{}", gateway.overlay(2));
+        let add = |label| {
+            gateway.post("/v1/node/label/change", serde_json::json!({ "node_id": node_id, "add": [label] }))
+        };
+        futures_util::future::join_all(["a", "b", "c", "d"].map(add)).await;
+        assert_eq!(gateway.registry().labels().unwrap()[&node_id], ["a", "b", "c", "d"]);
+    }
+
     cluster.truncate(1);
     wait("the loss of quorum", || {
         let status: serde_json::Value = serde_json::from_str(&get(cluster[0].number, "/status")?).ok()?;

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from selenium import webdriver
-from selenium.common.exceptions import WebDriverException
+from selenium.common.exceptions import TimeoutException, WebDriverException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.support.ui import WebDriverWait
 
@@ -16,7 +16,7 @@ url, key, read_key, stolen, owner, pictures = sys.argv[1:]
 ENTER, TAB = webdriver.Keys.ENTER, webdriver.Keys.TAB
 # EIP-1193, as a wallet's extension offers it.
 WALLET = """window.ethereum = { request: ({ method, params }) => method == "personal_sign"
-    ? new Promise((done) => (window.asked = { text: params[0], done })) : Promise.resolve(["%s"]) }""" % owner.lower()
+    ? new Promise((done) => (window.asked = { text: params[0], done })) : Promise.resolve(["OWNER"]) }""".replace("OWNER", owner.lower())
 
 
 def ask(wish: str) -> str:
@@ -25,7 +25,10 @@ def ask(wish: str) -> str:
 
 
 def until(holds: Callable[[], Any], what: str) -> Any:
-    return WebDriverWait(browser, 60, 0.1, [WebDriverException]).until(lambda _: holds(), what)
+    try:
+        return WebDriverWait(browser, 60, 0.1, [WebDriverException]).until(lambda _: holds(), what)
+    except TimeoutException:
+        sys.exit(f"timed out waiting for {what!r} at {browser.current_url}:\n{text()}")
 
 
 def text() -> str:
@@ -66,7 +69,7 @@ def rows() -> list[str]:
 
 
 def fits(name: str, width: int, height: int) -> None:
-    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", dict(width=width, height=height, deviceScaleFactor=1, mobile=False))
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False})
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width, name
     browser.save_screenshot(f"{pictures}/{name}.png")
 
@@ -86,7 +89,7 @@ options.accept_insecure_certs = True
 for argument in ["--headless", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]:
     options.add_argument(argument)
 with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver")) as browser:
-    browser.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", dict(value=True))
+    browser.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", {"value": True})
     browser.get(url)
     sign_in("wrong")
     sees("the API key is wrong")
@@ -106,20 +109,20 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     press("It was me: approve")
     sees("is approved")
 
-    browser.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", dict(value=False))
-    browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", dict(source=WALLET))
+    browser.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", {"value": False})
+    browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": WALLET})
     browser.get(url)
     assert browser.title.startswith("mainnet")
-    sees("5m")  # when the stolen node was last seen
-    fits("page", 1200, 900)
+    sees("s ago")  # when the stolen node was last seen
+    fits("page", 1200, 940)
 
     reach("Filter nodes")
     keys("BERL")
     until(lambda: len(rows()) == 1, "one row")
     press(rows()[0])
-    for words in ["vault-guardian", "48.0 MiB", "41% full", "generation 1", "1.3.0 is ready", "<b>peer</b> joined"]:
+    for words in ["vault-guardian", "48.0 MiB", "41% full", "generation 1", "fetching 1.3.0", "<b>peer</b> joined"]:
         sees(words)
-    fits("page-node", 1200, 1000)
+    fits("page-node", 1200, 940)
     fits("page-node-phone", 360, 2000)
     reach("Search the log")
     keys("ERROR")

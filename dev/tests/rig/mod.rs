@@ -114,6 +114,30 @@ impl Cluster {
         String::from_utf8(curl.output().unwrap().stdout).unwrap()
     }
 
+    /// Signs in to the fleet page and returns the HTML at `path`.
+    pub fn page(&self, path: &str) -> String {
+        let origin = format!("https://{}:8443", self.address(1));
+        let key = format!("key={}", self.read("gateway/admin.key"));
+        let curl = |arguments: &[&str]| {
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-s",
+                "--noproxy",
+                "*",
+                "-b",
+                "cookies",
+                "-c",
+                "cookies",
+                "--cacert",
+                "gateway/gateway.crt",
+            ]);
+            String::from_utf8(curl.args(arguments).current_dir(&self.folder).output().unwrap().stdout)
+                .unwrap()
+        };
+        curl(&["-H", &format!("Origin: {origin}"), "-d", &key, &format!("{origin}/page/sign-in")]);
+        curl(&[&format!("{origin}{path}")])
+    }
+
     /// As whoever has taken over the gateway.
     pub fn registry(&self) -> rusqlite::Connection {
         rusqlite::Connection::open(self.path("gateway/gateway.db")).unwrap()

@@ -1,4 +1,4 @@
-//! An alarm as a mail, through the operator's SMTP server.
+//! Sends an alarm by email through the operator's SMTP server.
 
 use std::time::Duration;
 

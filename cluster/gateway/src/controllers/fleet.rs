@@ -141,7 +141,7 @@ impl Fleet {
                 update.why = Some(why.clone());
             }
         }
-        // A failure is news until a node with the same id is enrolled.
+        // A failed enrollment is shown until a node with the same id is enrolled.
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
         let heard = self.health.fresh(Instant::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
@@ -214,7 +214,7 @@ impl Fleet {
     }
 }
 
-/// What the store knows, in one go.
+/// Everything that a report needs from the registry.
 struct Read {
     nodes: Vec<Node>,
     failures: Vec<Failure>,
@@ -253,7 +253,7 @@ struct Answer {
     confirms: bool,
 }
 
-/// A host without agent: all that can be seen of it is whether its guardian takes connections.
+/// A host has no agent, so the only check is whether its guardian accepts connections.
 async fn ask_peer(node: Node) -> Answer {
     let mut report = blank(&node, NodeRole::Peer);
     if node.guardian {

@@ -18,9 +18,9 @@ use crate::clients::webhook::{self, Notification};
 use crate::clock::now;
 use crate::registry::{AlarmTarget, Blocking as _, Registry};
 
-/// Between two looks at the fleet; an alarm of the guardians ends the pause.
+/// Between two checks of the fleet; a guardian's alarm ends the wait early.
 const LOOK: Duration = Duration::from_secs(20);
-/// A reboot is over by then, and an update's as well.
+/// Other problems are reported once they last this long, which a reboot or an update does not.
 const PATIENCE: Duration = Duration::from_secs(300);
 const AGAIN_SECONDS: i64 = 3600;
 /// Longest reason of a failure, characters.
@@ -48,7 +48,7 @@ impl Notifier {
         tokio::join!(self.keep_telling(None), self.keep_telling(Some(&agents)));
     }
 
-    /// Without `agents` the alarms that cannot wait for a look at the nodes; with them all else.
+    /// Without `agents`, sends the urgent alarms; with them, the problems that need a fleet report.
     async fn keep_telling(self: &Arc<Self>, agents: Option<&Agents>) {
         let mut seen = BTreeMap::new();
         loop {
@@ -62,7 +62,7 @@ impl Notifier {
         }
     }
 
-    /// Each target by itself: one that fails is tried again in the next round, whatever the others took.
+    /// Targets are independent: one that fails is retried in the next round.
     async fn round(
         self: &Arc<Self>,
         agents: Option<&Agents>,
@@ -109,16 +109,16 @@ impl Notifier {
     }
 }
 
-/// What earlier looks of this gateway found.
+/// What this gateway found in earlier rounds.
 #[derive(Default)]
 struct Seen {
     since: BTreeMap<(Kind, String), Instant>,
-    /// Told, and not there at the last look.
+    /// Already sent, but absent in the last round.
     missing: Troubles,
 }
 
 impl Seen {
-    /// What is to be told now, and what is over. That takes two looks: a gateway that just got the turn has not heard the guardians yet.
+    /// What to send now, and what is resolved. Resolving takes two rounds: a new leader has not asked the guardians yet.
     fn judge(
         &mut self,
         there: &Troubles,
@@ -139,7 +139,7 @@ impl Seen {
     }
 }
 
-/// What somebody reads who knows nothing yet.
+/// A notification, which must make sense without any context.
 pub struct Message {
     cluster: Option<ClusterInfo>,
     needs: Vec<Need>,

@@ -154,6 +154,13 @@ fn every_key_of_gateway_toml_keeps_its_meaning() {
     assert_eq!(config.owner.unwrap().address().to_string(), "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A");
 }
 
+/// Images get this file when their gateway profile reads /etc/orama/gateway.toml.
+#[test]
+fn the_configuration_for_older_gateway_profiles_is_accepted() {
+    let config = Config::parse("gateway.toml", include_str!("../../../../image/gateway.toml")).unwrap();
+    assert_eq!(config.local.unwrap().to_string(), "127.0.0.1:6001");
+}
+
 #[test]
 fn no_command_or_flag_has_disappeared() {
     command_line::assert_nothing_disappeared("orama-gateway", PROGRAM);
