@@ -28,7 +28,7 @@ pub fn profile(unit: &str, name: &str, uid: u32) -> Result<String, Failure> {
     let kind = draft.take("Type").pop().unwrap_or_default();
     let (program, arguments) = match draft.take("ExecStart").as_slice() {
         _ if kind == "oneshot" => {
-            return Err(refused("a unit with Type=oneshot is not a long-running service")
+            return Err(refused("a unit with Type=oneshot does its work and ends")
                 .next("profiles are for programs that keep running"));
         }
         [line] => command(line).ok_or_else(|| refused("a quote in ExecStart is left open"))?,
