@@ -5,8 +5,10 @@ pub mod kept;
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use orama_actors::service::log::search::Retained;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
@@ -23,6 +25,8 @@ const LINE_BYTES: usize = 512;
 #[derive(Clone, Default)]
 pub struct AgentLog {
     lines: Arc<Mutex<Ring>>,
+    /// Locked before `lines`.
+    files: Arc<Mutex<Option<kept::Files>>>,
 }
 
 #[derive(Default)]
@@ -30,6 +34,8 @@ struct Ring {
     lines: VecDeque<String>,
     /// Lines of this boot, including those that are forgotten.
     pushed: u64,
+    /// Size of the forgotten lines as text.
+    dropped_bytes: u64,
 }
 
 impl AgentLog {
@@ -42,7 +48,7 @@ impl AgentLog {
         }
         let mut ring = self.lock();
         if ring.lines.len() == LINES {
-            ring.lines.pop_front();
+            ring.dropped_bytes += ring.lines.pop_front().map_or(0, |line| line.len() as u64 + 1);
         }
         ring.lines.push_back(line);
         ring.pushed += 1;
@@ -65,7 +71,28 @@ impl AgentLog {
     pub fn since(&self, known: u64) -> (String, u64) {
         let ring = self.lock();
         let fresh = (ring.pushed - known).min(ring.lines.len() as u64) as usize;
-        (text(ring.lines.iter().skip(ring.lines.len() - fresh)), ring.pushed)
+        let mut lines = text(ring.lines.iter().skip(ring.lines.len() - fresh));
+        if let lost @ 1.. = ring.pushed - known - fresh as u64 {
+            lines.insert_str(0, &format!("[agent] {lost} lines were dropped from the log in memory\n"));
+        }
+        (lines, ring.pushed)
+    }
+
+    fn files(&self) -> MutexGuard<'_, Option<kept::Files>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Everything the node has of this log: the files in the volume while that is open, otherwise the ring. Blocks.
+    pub fn retained(&self) -> io::Result<Retained> {
+        let files = self.files();
+        let Some(kept) = &*files else {
+            let ring = self.lock();
+            return Ok(Retained::ring(text(ring.lines.iter()), ring.dropped_bytes));
+        };
+        let (opened, (unwritten, _)) = (kept.open()?, self.since(kept.written));
+        // The writer runs on the actors' thread, and must not wait for the read.
+        drop(files);
+        Ok(opened.read()?.followed_by(&unwritten))
     }
 
     /// The last `count` lines, oldest first, each ended by a line feed.
@@ -162,5 +189,6 @@ mod tests {
         assert_eq!(log.tail(2).lines().next().unwrap(), format!("line {}", LINES + 2));
         assert!(log.tail(1).len() <= LINE_BYTES + '…'.len_utf8() + 1);
         assert_eq!(log.tail(usize::MAX).lines().count(), LINES);
+        assert!(log.since(1).0.starts_with("[agent] 3 lines were dropped from the log in memory\nline 4\n"));
     }
 }

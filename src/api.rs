@@ -4,6 +4,7 @@
 mod audit;
 pub mod auth;
 mod command;
+mod diagnosis;
 mod genesis;
 mod logs;
 mod metrics;
@@ -31,7 +32,9 @@ use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::agent::{LOG_SERVICES, NEEDS_OWNER};
 use orama_protocol::audit::WITNESS_PATH;
+use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
+use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::DISMISSAL_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
@@ -39,6 +42,7 @@ use orama_wallet::Address;
 use orama_wallet::statement::{Deed, Order};
 
 use crate::agent_log::AgentLog;
+use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
 use auth::Gate;
 
@@ -84,20 +88,25 @@ impl Node {
         if signature.is_some_and(|signature| order.is_signed(signature, &owner)) {
             return None;
         }
-        tracing::warn!("rejected an order to {deed} that the owner did not sign");
-        Some(refuse(403, format!("the order to {deed} {NEEDS_OWNER}, {owner}, for this boot of {node}")))
+        tracing::warn!("rejected a command to {deed} that the owner did not sign");
+        Some(refuse(403, format!("the command to {deed} {NEEDS_OWNER}, {owner}, for this boot of {node}")))
     }
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.
 pub fn serve(node: Node, address: Ipv4Addr) -> std::io::Result<Server> {
+    let sources = Sources::of_volume(&node.volume_root);
+    serve_with(node, sources, address)
+}
+
+pub(crate) fn serve_with(node: Node, sources: Sources, address: Ipv4Addr) -> std::io::Result<Server> {
     if address.is_unspecified() {
         return Err(std::io::Error::other("refusing to listen on every address"));
     }
-    listen(node, orama_http::listen(SocketAddr::from((address, AGENT_PORT)))?)
+    listen(node, sources, orama_http::listen(SocketAddr::from((address, AGENT_PORT)))?)
 }
 
-fn listen(node: Node, socket: TcpListener) -> std::io::Result<Server> {
+fn listen(node: Node, sources: Sources, socket: TcpListener) -> std::io::Result<Server> {
     let connections = Connections::with_each(CONNECTIONS, CONNECTIONS_EACH);
     let terms = Terms {
         connections: Arc::clone(&connections),
@@ -110,14 +119,15 @@ fn listen(node: Node, socket: TcpListener) -> std::io::Result<Server> {
             .wrap(from_fn(check_token))
             .wrap(from_fn(orama_http::hold_body))
             .app_data(web::Data::from(Arc::clone(&connections)))
-            .configure(|config| routes(config, node.clone()))
+            .configure(|config| routes(config, node.clone(), sources.clone()))
     })
 }
 
-fn routes(config: &mut web::ServiceConfig, node: Node) {
+fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
     let gate = Gate::new(node.registry.facts.clone());
     config
         .app_data(web::Data::new(node))
+        .app_data(web::Data::new(sources))
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
         .app_data(
@@ -140,6 +150,8 @@ fn routes(config: &mut web::ServiceConfig, node: Node) {
         .service(resource("/v1/agent/cluster-secret", Method::GET, peers::cluster_secret))
         .service(resource(WITNESS_PATH, Method::POST, audit::witness))
         .service(resource("/v1/agent/logs", Method::GET, logs::logs))
+        .service(resource(AGENT_SEARCH_PATH, Method::GET, logs::search))
+        .service(resource(AGENT_DIAGNOSIS_PATH, Method::GET, diagnosis::diagnosis))
         .service(resource("/v1/agent/refusals", Method::GET, refusals::refusals))
         .service(resource("/v1/agent/metrics", Method::GET, metrics::metrics))
         .service(resource(UNLOCK_PATH, Method::POST, genesis::unlock))
@@ -211,7 +223,7 @@ fn bad_json(error: JsonPayloadError, _: &HttpRequest) -> Error {
         JsonPayloadError::Overflow { limit } | JsonPayloadError::OverflowKnownLength { limit, .. } => {
             refuse(413, format!("the body is over {limit} bytes"))
         }
-        _ => refuse(400, format!("the body is not the JSON that this path takes: {error}")),
+        _ => refuse(400, format!("the body is not the JSON that this route expects: {error}")),
     };
     InternalError::from_response(error, answer).into()
 }

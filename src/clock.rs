@@ -1,6 +1,7 @@
-//! Keeps the wall clock right, by SNTP. It is stepped only while WireGuard is down, whose peers reject a handshake that seems older than
-//! the last; after that it is slewed. Most of the servers that answer must agree: without NTS, nothing else speaks for them.
+//! Synchronizes the wall clock by SNTP or NTS. It is stepped only while WireGuard is down, because peers reject a handshake
+//! that looks older than the last one; afterwards it is slewed. A majority of the servers that respond must agree.
 
+mod kiss;
 mod nts;
 
 use std::collections::BTreeSet;
@@ -12,13 +13,16 @@ use futures_util::future::join_all;
 use orama_actors::facts::Facts;
 use orama_actors::ports::Console;
 use orama_uplink::UplinkStatus;
-use rsntp::AsyncSntpClient;
+use rsntp::{AsyncSntpClient, KissCode, ProtocolError, SynchronizationError};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use self::kiss::{Kiss, Kisses};
 use crate::pid1::time;
 use crate::ports::Wireguard;
 
+/// How the status line starts while the clock is not known to be right.
+pub const NOT_SYNCHRONIZED: &str = "not synchronized";
 const NTP_PORT: u16 = 123;
 /// For a name, and again for the answer: a boot waits for both.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -50,6 +54,8 @@ pub struct Clock {
 enum ClockError {
     #[error("no time server answers")]
     Silence,
+    #[error("no time server answers; some sent a kiss-o'-death and are not asked for now")]
+    Kissed,
     #[error("the time servers disagree")]
     Disagreement,
     #[error("one time server alone wants to move it by {0:+.0} s")]
@@ -75,7 +81,7 @@ impl Clock {
         {
             tracing::error!("cannot set the clock to the image's date: {error}");
         }
-        let mut was_right = None;
+        let (mut was_right, kisses) = (None, Kisses::default());
         loop {
             let Ok(leased) =
                 uplink.wait_for(|status| status.lease().is_some()).await.map(|status| status.clone())
@@ -84,16 +90,20 @@ impl Clock {
             };
             let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
             let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
-            let corrected = self.correct(match self.nts {
-                true => nts::ask(&self.servers, patience + 2 * PATIENCE).await,
-                false => ask(leased.chain(self.servers.clone()), patience).await,
-            });
+            let offsets = match self.nts {
+                true => ask_nts(&self.servers, patience + 2 * PATIENCE, &kisses).await,
+                false => ask(resolve(leased.chain(self.servers.clone()), patience).await, &kisses).await,
+            };
+            let corrected = match offsets.is_empty() && kisses.any_paused(Instant::now()) {
+                true => Err(ClockError::Kissed),
+                false => self.correct(offsets),
+            };
             if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING) {
                 facts.raise_alarm("the clock is far from the time servers'; a reboot sets it");
             }
             let is_right = corrected.is_ok();
             let line = corrected
-                .unwrap_or_else(|error| format!("not synchronized: {}", orama_failure::chain(&error)));
+                .unwrap_or_else(|error| format!("{NOT_SYNCHRONIZED}: {}", orama_failure::chain(&error)));
             if was_right.replace(is_right) != Some(is_right) {
                 console.line(&format!("clock: {line}"));
             }
@@ -126,8 +136,22 @@ impl Clock {
     }
 }
 
-/// By how many seconds each server that answers is ahead. Two names of one address have one vote.
-async fn ask(servers: impl Iterator<Item = String>, for_names: Duration) -> Vec<f64> {
+/// What the operator can do about a status line that starts with [`NOT_SYNCHRONIZED`].
+pub fn fix(line: &str) -> &'static str {
+    let says = |error: ClockError| line.ends_with(&error.to_string());
+    if says(ClockError::Kissed) {
+        "the servers refuse or rate-limit this address: name other ones in [time] servers of agent.toml"
+    } else if says(ClockError::Silence) || line.ends_with("yet") {
+        "allow outbound UDP port 123 (and TCP port 4460 for NTS) in the provider's firewall, and fix DNS if that check failed"
+    } else if line.contains("away from the time servers") {
+        "reboot the node: the clock is stepped only at boot, before WireGuard starts"
+    } else {
+        "name at least three independent servers in [time] servers of agent.toml, and check the NTP servers of the DHCP lease"
+    }
+}
+
+/// Two names of one address have one vote.
+async fn resolve(servers: impl Iterator<Item = String>, for_names: Duration) -> BTreeSet<SocketAddr> {
     let look_up = async |name: String| {
         timeout(for_names, tokio::net::lookup_host((name, NTP_PORT)))
             .await
@@ -135,12 +159,37 @@ async fn ask(servers: impl Iterator<Item = String>, for_names: Duration) -> Vec<
             .ok()?
             .find(SocketAddr::is_ipv4)
     };
-    let addresses: BTreeSet<_> = join_all(servers.map(look_up)).await.into_iter().flatten().collect();
+    join_all(servers.map(look_up)).await.into_iter().flatten().collect()
+}
+
+/// By how many seconds each server that responds is ahead.
+async fn ask(mut addresses: BTreeSet<SocketAddr>, kisses: &Kisses) -> Vec<f64> {
+    addresses.retain(|address| kisses.may_ask(&address.to_string(), Instant::now()));
     let offset = async |address: SocketAddr| {
-        let answer = timeout(PATIENCE, AsyncSntpClient::new().synchronize(address)).await.ok()?.ok()?;
-        Some(answer.clock_offset().as_secs_f64())
+        let kiss = match timeout(PATIENCE, AsyncSntpClient::new().synchronize(address)).await.ok()? {
+            Ok(answer) => return Some(answer.clock_offset().as_secs_f64()),
+            Err(SynchronizationError::ProtocolError(ProtocolError::KissODeath(code))) => match code {
+                KissCode::AccessDenied => Kiss::Deny,
+                KissCode::RateExceeded => Kiss::Rate,
+                _ => return None,
+            },
+            Err(_) => return None,
+        };
+        kisses.record(&address.to_string(), kiss, Instant::now());
+        None
     };
     join_all(addresses.into_iter().map(offset)).await.into_iter().flatten().collect()
+}
+
+async fn ask_nts(servers: &[String], limit: Duration, kisses: &Kisses) -> Vec<f64> {
+    let mut servers = servers.to_vec();
+    servers.retain(|name| kisses.may_ask(name, Instant::now()));
+    let kissed = |name: &str, code: &str| match code {
+        "DENY" | "RSTR" => kisses.record(name, Kiss::Deny, Instant::now()),
+        "RATE" => kisses.record(name, Kiss::Rate, Instant::now()),
+        _ => {}
+    };
+    nts::ask(&servers, limit, kissed).await
 }
 
 /// The median, and how many agree with it.
@@ -160,6 +209,44 @@ mod tests {
     use super::*;
 
     const YEAR: f64 = 365.0 * 86400.0;
+
+    #[tokio::test]
+    async fn a_server_that_sent_a_kiss_of_death_gets_no_further_request() {
+        for (code, requests) in [(b"DENY", 1), (b"RSTR", 1), (b"RATE", 1), (b"INIT", 2)] {
+            let server = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let (addresses, kisses) = (BTreeSet::from([server.local_addr().unwrap()]), Kisses::default());
+            let (mut packet, mut received) = ([0; 48], 0);
+            let serve = async {
+                while let Ok((_, client)) = server.recv_from(&mut packet).await {
+                    received += 1;
+                    // Unsynchronized, version 4, server mode; stratum 0.
+                    packet[..2].copy_from_slice(&[0b11_100_100, 0]);
+                    packet[12..16].copy_from_slice(code);
+                    packet.copy_within(40..48, 24);
+                    server.send_to(&packet, client).await.unwrap();
+                }
+            };
+            let twice =
+                async { [ask(addresses.clone(), &kisses).await, ask(addresses.clone(), &kisses).await] };
+            tokio::select! {
+                offsets = twice => assert!(offsets.concat().is_empty()),
+                () = serve => panic!("the server stopped"),
+            }
+            assert_eq!(received, requests, "{}", code.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn each_failure_has_its_fix() {
+        for (error, advice) in [
+            (ClockError::Silence, "UDP port 123"),
+            (ClockError::Kissed, "rate-limit"),
+            (ClockError::Far(400.0), "reboot"),
+            (ClockError::Disagreement, "three independent"),
+        ] {
+            assert!(fix(&format!("{NOT_SYNCHRONIZED}: {error}")).contains(advice), "{error}");
+        }
+    }
 
     #[test]
     fn a_liar_moves_no_clock_far_and_two_that_agree_do() {

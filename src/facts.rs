@@ -40,7 +40,7 @@ fn is_root_process(process: &Path) -> bool {
     !is_kernel_thread(&stat) && uids.is_some_and(|uids| uids.split_whitespace().any(|uid| uid == "0"))
 }
 
-fn is_kernel_thread(stat: &str) -> bool {
+pub fn is_kernel_thread(stat: &str) -> bool {
     // Fields count from the last `)`: the command name may hold spaces and brackets. Field 9 is the 7th after it.
     let flags = stat.rfind(')').and_then(|end| stat.get(end + 2..)).and_then(|rest| rest.split(' ').nth(6));
     flags.and_then(|flags| flags.parse::<u64>().ok()).is_some_and(|flags| flags & PF_KTHREAD != 0)

@@ -27,7 +27,7 @@ pub enum ImageError {
     Release(#[source] std::io::Error),
     #[error("{OS_RELEASE} has no IMAGE_VERSION")]
     NoVersion,
-    #[error("cannot tell which slot runs")]
+    #[error("cannot determine the active slot")]
     Slot(#[source] RunningSlotError),
 }
 

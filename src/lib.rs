@@ -4,6 +4,7 @@ pub mod agent_log;
 pub mod api;
 mod clock;
 pub mod console;
+pub mod diagnosis;
 mod facts;
 pub mod firewall;
 pub mod image;

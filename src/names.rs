@@ -25,7 +25,9 @@ pub fn keep(
             }
             match write_atomically(&file, text.as_bytes(), 0o644) {
                 Ok(()) => written = text,
-                Err(error) => tracing::error!("names of the cluster: {}", orama_failure::chain(&error)),
+                Err(error) => {
+                    tracing::error!("cannot write the hosts file: {}", orama_failure::chain(&error))
+                }
             }
         }
     })

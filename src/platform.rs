@@ -28,7 +28,7 @@ pub type Failure = Box<dyn std::error::Error>;
 
 const POLICIES: &str = "/etc/orama/policies";
 /// Below [`RUN`].
-const RESOLV_CONF: &str = "names/resolv.conf";
+pub(crate) const RESOLV_CONF: &str = "names/resolv.conf";
 
 /// Each method is called once per boot, inside the actix system.
 pub trait Platform {
@@ -50,6 +50,20 @@ pub trait Platform {
         uid
     }
     fn timings(&self) -> Timings;
+    /// How much of the machine diagnosis may show. By default, nothing.
+    fn visibility(&self) -> Visibility {
+        Visibility::Guest
+    }
+}
+
+/// How much of the machine belongs to the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// Only its folder: processes, sockets, network and kernel are another system's.
+    Guest,
+    /// Its processes and network, but not the kernel.
+    Namespaces,
+    Machine,
 }
 
 /// The release that runs, and this boot of it.

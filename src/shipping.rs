@@ -10,6 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use orama_actors::facts::Facts;
 use orama_actors::service::log::Logs;
+use orama_protocol::logs::plain;
 
 use crate::agent_log::AgentLog;
 
@@ -53,7 +54,7 @@ impl Queue {
             }
             // A service that floods does not silence the agent.
             if self.bytes < QUEUE_BYTES || (service == AGENT && self.bytes < 2 * QUEUE_BYTES) {
-                let text = String::from_utf8_lossy(begun.trim_ascii_end()).replace(char::is_control, " ");
+                let text = plain(&String::from_utf8_lossy(begun.trim_ascii_end())).replace('\t', " ");
                 self.bytes += text.len() + OVERHEAD_BYTES;
                 self.lines.push(Line { at: Timestamp::now(), service: service.into(), text });
             } else {
@@ -128,7 +129,7 @@ mod tests {
         let mut queue = Queue::default();
         queue.hear("loud", &vec![b'\n'; 100_000]);
         queue.hear("endless", &vec![b'x'; 10 * LINE_BYTES]);
-        queue.hear(AGENT, b"still heard\n");
+        queue.hear(AGENT, b"\x1b[31mstill\x1b[0m heard\n");
         let [flood @ .., own, count] = &queue.take()[..] else { panic!("no lines") };
         assert!(flood.len() < 6000 && own.text == "still heard");
         assert!(count.text.starts_with(&format!("{} lines", 100_010 - flood.len())), "{}", count.text);

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use orama_actors::describe;
 use orama_actors::ports::{SlotFailure, Slots, StandbySlot};
+use orama_protocol::states::NodePhase;
 use orama_protocol::update::FailedBoot;
 use orama_release::stream::{Layout, Part};
 use orama_release::{Manifest, ReadAt};
@@ -18,8 +19,6 @@ use orama_slots::{Device, Slot, boot_count, record, secure_boot};
 
 /// Lines that are told of a boot that failed.
 const LAST_LINES: usize = 20;
-/// How far a boot came that said nothing of phases.
-const KERNEL: &str = "kernel";
 
 pub struct DiskSlots {
     disk: BootDisk,
@@ -63,7 +62,7 @@ impl Slots for DiskSlots {
             0
         });
         let silent = (counted as usize).saturating_sub(recorded.len());
-        let silent = std::iter::repeat_n(FailedBoot { phase: KERNEL.into(), last_lines: vec![] }, silent);
+        let silent = std::iter::repeat_n(FailedBoot { phase: NodePhase::Kernel, last_lines: vec![] }, silent);
         silent.chain(recorded).collect()
     }
 
@@ -101,11 +100,11 @@ impl ReadAt for Running {
 }
 
 /// How far a boot came, by what it said: the kernel and the first program say nothing of phases.
-fn phase_in(lines: &[String]) -> String {
-    let phase = |line: &String| Some(line.split_once("orama: phase ")?.1.split_once(':')?.0.to_owned());
+fn phase_in(lines: &[String]) -> NodePhase {
+    let phase = |line: &String| Some(NodePhase::from(line.split_once("orama: phase ")?.1.split_once(':')?.0));
     // That it rebooted is how it ended, and not how far it came.
-    let mut phases = lines.iter().rev().filter_map(phase).filter(|phase| phase != "rebooting");
-    phases.next().unwrap_or_else(|| KERNEL.into())
+    let mut phases = lines.iter().rev().filter_map(phase).filter(|phase| NodePhase::Rebooting != *phase);
+    phases.next().unwrap_or(NodePhase::Kernel)
 }
 
 fn last(mut lines: Vec<String>) -> Vec<String> {

@@ -43,7 +43,7 @@ pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause
         match judge.look(standing(&registry.facts, &sick_before), limit) {
             Some(Verdict::Waits) if trial.tries_done <= FREE_BOOTS => {
                 if count(&esp, &trial, Counter::Tries(trial.tries_left + 1)).await {
-                    tracing::info!("the node waits for its key: this boot does not count as a try");
+                    tracing::info!("the node is waiting for its key: this boot does not count as a try");
                 }
             }
             None | Some(Verdict::Waits) => {}

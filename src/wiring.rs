@@ -21,6 +21,7 @@ use tokio::sync::watch;
 
 pub use self::actors::Actors;
 use crate::api::{self, Node};
+use crate::diagnosis::Sources;
 use crate::image::Image;
 use crate::pid1::power::End;
 use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
@@ -35,7 +36,7 @@ pub const RUN: &str = "/run/orama";
 /// The service that may change WireGuard peers, and where, below [`RUN`]; its profile names the same.
 const GATEWAY_SERVICE: &str = "gateway";
 const GATEWAY_SOCKET: &str = "gateway/agent.sock";
-const ARCH: &str = "amd64";
+pub(crate) const ARCH: &str = "amd64";
 /// Below [`RUN`].
 const HOSTS: &str = "names/hosts";
 /// Pause before the API is bound again: its address appears a moment after the interface.
@@ -76,9 +77,14 @@ pub async fn run_on(
     if let Some(config) = config.logs.clone() {
         shipping::start(config, &logs, screen.log.clone(), facts.clone());
     }
+    let sources = Sources::new(platform, &settings, &roster, logs.clone());
     let launcher = platform.launcher(&policies, facts)?;
     let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
-    tracing::info!("{} services have a policy, {} were refused", roster.plans.len(), roster.refused.len());
+    tracing::info!(
+        "{} services have a profile, {} profiles were rejected",
+        roster.plans.len(),
+        roster.refused.len()
+    );
     let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);
     let user_of = |service: &str| {
@@ -99,7 +105,7 @@ pub async fn run_on(
         });
     }
 
-    actix_rt::spawn(serve_api(Node {
+    let node = Node {
         registry: registry.clone(),
         log: screen.log.clone(),
         version: Arc::clone(&system.image.version),
@@ -113,7 +119,8 @@ pub async fn run_on(
         boot_id: system.boot_id.clone(),
         booted_seconds: system.booted_seconds,
         volume_root: volume.data.root().into(),
-    }));
+    };
+    actix_rt::spawn(serve_api_with(node, sources));
     start_updates(&actors, config, system, timings);
     actors.boot(screen.log.clone());
 
@@ -208,12 +215,17 @@ fn serve_gateway(actors: &Actors, uid: u32) {
 
 /// Listens once the node has a WireGuard address and a token, and not before.
 pub async fn serve_api(node: Node) {
+    let sources = Sources::of_volume(&node.volume_root);
+    serve_api_with(node, sources).await;
+}
+
+async fn serve_api_with(node: Node, sources: Sources) {
     let mut facts = node.registry.facts.watch();
     let ready = facts.wait_for(|facts| facts.identity.is_some() && facts.api_token.is_some()).await;
     let Some(identity) = ready.ok().and_then(|facts| facts.identity.clone()) else { return };
     let mut said = false;
     loop {
-        match api::serve(node.clone(), identity.wg_ip) {
+        match api::serve_with(node.clone(), sources.clone(), identity.wg_ip) {
             Ok(server) => {
                 tracing::info!("agent API listens on {}:{}", identity.wg_ip, orama_protocol::AGENT_PORT);
                 said = false;
@@ -222,7 +234,7 @@ pub async fn serve_api(node: Node) {
                 }
             }
             Err(error) if !said => {
-                tracing::info!("agent API waits for {}: {error}", identity.wg_ip);
+                tracing::info!("agent API is waiting for {}: {error}", identity.wg_ip);
                 said = true;
             }
             Err(_) => {}

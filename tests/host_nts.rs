@@ -19,7 +19,9 @@ const SERVE: &str = r#"ip link set lo up && mkdir -m 700 run && \
 #[tokio::test]
 async fn the_time_is_taken_from_a_server_only_under_the_name_in_its_certificate() {
     if std::env::var_os("ORAMA_BESIDE_CHRONY").is_some() {
-        let ask = async |name: &str| nts::ask(&[name.into(), name.into()], Duration::from_secs(20)).await;
+        let ask = async |name: &str| {
+            nts::ask(&[name.into(), name.into()], Duration::from_secs(20), |_, _| {}).await
+        };
         let offsets = ask("127.0.0.1").await;
         assert!(matches!(offsets[..], [90.0..101.0]), "{offsets:?}");
         return assert!(ask("localhost").await.is_empty());

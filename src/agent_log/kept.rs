@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_actors::facts::Facts;
+use orama_actors::service::log::search::Opened;
 
 use super::AgentLog;
 
@@ -18,7 +19,29 @@ const LIMIT_BYTES: u64 = 512 * 1024;
 /// A power cut loses the lines of so long.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 
-/// Brings back what the last boots said, then follows the log for as long as the volume is open.
+/// Where the log is stored, and how many lines of this boot are there.
+pub(super) struct Files {
+    folder: PathBuf,
+    pub(super) written: u64,
+}
+
+impl Files {
+    pub(super) fn open(&self) -> io::Result<Opened> {
+        Opened::at(&self.folder.join(FORMER), &self.folder.join(FILE))
+    }
+}
+
+/// Appends the lines that are not in the files yet.
+fn flush(log: &AgentLog, folder: &Path) -> io::Result<()> {
+    let mut files = log.files();
+    let files = files.get_or_insert_with(|| Files { folder: folder.to_owned(), written: 0 });
+    let (text, until) = log.since(files.written);
+    append(folder, &text)?;
+    files.written = until;
+    Ok(())
+}
+
+/// Loads the log of earlier boots, then stores new lines for as long as the volume is open.
 pub async fn keep(log: AgentLog, facts: Facts, folder: PathBuf) {
     let mut node = facts.watch();
     if node.wait_for(|node| node.volume_ready).await.is_err() {
@@ -28,19 +51,19 @@ pub async fn keep(log: AgentLog, facts: Facts, folder: PathBuf) {
         Ok(text) => log.precede(text.lines()),
         Err(error) => tracing::warn!("cannot read the log of earlier boots: {error}"),
     }
-    let (mut written, mut failing) = (0, false);
+    let mut failing = false;
     while node.borrow_and_update().volume_ready {
-        let (text, until) = log.since(written);
-        match append(&folder, &text) {
-            Ok(()) => (written, failing) = (until, false),
+        match flush(&log, &folder) {
+            Ok(()) => failing = false,
             Err(error) if !std::mem::replace(&mut failing, true) => {
-                tracing::warn!("cannot keep the agent's log: {error}");
+                tracing::warn!("cannot write the agent's log to the volume: {error}");
             }
             Err(_) => {}
         }
         // Each change of phase, too: a reboot closes the volume soon after it.
         let _ = tokio::time::timeout(WRITE_EVERY, node.changed()).await;
     }
+    *log.files() = None;
 }
 
 fn earlier(folder: &Path) -> io::Result<String> {
@@ -75,7 +98,28 @@ fn append(folder: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use orama_actors::service::log::search::Filter;
+
     use super::*;
+
+    #[test]
+    fn a_search_covers_the_files_and_a_cursor_survives_their_rotation() {
+        let (folder, log) = (tempfile::tempdir().unwrap(), AgentLog::default());
+        let mut lines = (0..).map(|number| format!("line {number} {:x<100}", ""));
+        let mut push = |count| lines.by_ref().take(count).for_each(|line| log.push(line));
+        for _ in 0..4 {
+            push(1000);
+            flush(&log, folder.path()).unwrap();
+        }
+        push(1000);
+        let first = Filter { lines: 9, grep: Some("line 0 ".into()), ..Filter::default() };
+        let (found, cursor) = log.retained().unwrap().page(&first, None, 9999);
+        assert_eq!(found.text.lines().count(), 1, "the ring has forgotten it");
+        flush(&log, folder.path()).unwrap();
+        log.push("new".into());
+        let (new, _) = log.retained().unwrap().page(&Filter::default(), Some(cursor), 9999);
+        assert_eq!((new.text.as_str(), new.gap, new.rotated), ("new\n", false, true));
+    }
 
     #[test]
     fn lines_of_earlier_boots_come_first_and_files_stay_small() {

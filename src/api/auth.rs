@@ -26,7 +26,7 @@ impl Rejection {
             Self::WrongToken => (HttpResponse::Unauthorized(), "the bearer token is not this node's"),
             Self::NotOpen => (
                 HttpResponse::ServiceUnavailable(),
-                "the volume is not open: until then the node tells its status and logs, and can be rebooted or switched off",
+                "the volume is not open: a locked node only reports status, logs and diagnosis, reboots and powers off; unlock it first",
             ),
         };
         if self != Self::NotOpen {

@@ -1,4 +1,4 @@
-//! `POST /v1/agent/command`: orders for services and for the node itself.
+//! `POST /v1/agent/command`: commands for services and for the node itself.
 
 use std::time::Duration;
 
@@ -114,7 +114,7 @@ async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
         Ok(Ok(Err(error @ LeaveRefused::NotNow(_)))) => refuse(409, error.to_string()),
         Ok(Ok(Err(error @ LeaveRefused::Mark(_)))) => refuse(500, error.to_string()),
         Ok(Err(error)) => unavailable(error),
-        Err(_) => refuse(500, "the order to leave ended in a fault of the agent"),
+        Err(_) => refuse(500, "cannot leave: the agent failed internally; see the agent's log"),
     }
 }
 

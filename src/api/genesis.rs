@@ -57,7 +57,7 @@ async fn read(mut body: web::Payload) -> Result<UnlockRequest, (u16, String)> {
     // The error's text could repeat the key.
     serde_json::from_slice(&bytes).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        (400, format!("the body is not the JSON that this path takes, at line {line} column {column}"))
+        (400, format!("the body is not the JSON that this route expects, at line {line} column {column}"))
     })
 }
 
@@ -87,20 +87,7 @@ fn message(request: &UnlockRequest) -> Result<OwnerUnlock, (u16, String)> {
 }
 
 fn challenge(text: &str) -> Option<[u8; 32]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let digits = text.as_bytes();
-    let mut bytes = [0; 32];
-    if digits.len() != 2 * bytes.len() {
-        return None;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(bytes)
+    base16ct::lower::decode_vec(text).ok()?.try_into().ok()
 }
 
 pub async fn sealed_key(node: web::Data<Node>) -> HttpResponse {

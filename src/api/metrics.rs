@@ -75,19 +75,19 @@ fn render(snapshot: &Snapshot) -> String {
     page.sample(&[("version", &snapshot.version)], 1);
     page.family("orama_node_phase", "gauge", "1 for the phase that the node is in.");
     page.sample(&[("phase", snapshot.phase.name())], 1);
-    page.family("orama_node_uptime_seconds", "gauge", "Since the kernel started.");
+    page.family("orama_node_uptime_seconds", "gauge", "Seconds since boot.");
     page.sample(&[], format_args!("{:.0}", snapshot.uptime_seconds));
-    page.family("orama_node_alarms", "gauge", "Alarms that need a person.");
+    page.family("orama_node_alarms", "gauge", "Alarms that need an operator.");
     page.sample(&[], snapshot.alarms);
     page.family("orama_agent_resident_bytes", "gauge", "Resident memory of the agent.");
     page.sample(&[], snapshot.rss_bytes);
-    page.family("orama_actor_restarts_total", "counter", "Actors made anew after a panic.");
+    page.family("orama_actor_restarts_total", "counter", "Actors restarted after a panic.");
     for (actor, count) in &snapshot.panics {
         page.sample(&[("actor", actor)], count);
     }
     services(&mut page, &snapshot.services);
     boxes(&mut page, &snapshot.usage);
-    let help = "System calls that the profile did not allow, by what became of them.";
+    let help = "System calls that the profile did not allow, by the action taken.";
     page.family("orama_service_refusals_total", "counter", help);
     for Counter { service, syscall, action, count } in &snapshot.refusals {
         page.sample(&[("service", service), ("syscall", syscall), ("action", action)], count);
@@ -106,11 +106,11 @@ fn services(page: &mut Page, services: &BTreeMap<String, ServiceStatus>) {
     for (name, service) in services {
         page.sample(&[("service", name)], u8::from(service.healthy));
     }
-    page.family("orama_service_restarts_total", "counter", "Since the agent started.");
+    page.family("orama_service_restarts_total", "counter", "Restarts since the agent started.");
     for (name, service) in services {
         page.sample(&[("service", name)], service.restarts);
     }
-    page.family("orama_service_uptime_seconds", "gauge", "Since its main process was started.");
+    page.family("orama_service_uptime_seconds", "gauge", "Seconds since the service's main process started.");
     for (name, service) in services {
         if let Some(seconds) = service.uptime_seconds {
             page.sample(&[("service", name)], seconds);
@@ -121,10 +121,12 @@ fn services(page: &mut Page, services: &BTreeMap<String, ServiceStatus>) {
 fn boxes(page: &mut Page, usage: &BTreeMap<String, Usage>) {
     type Gauge = (&'static str, &'static str, fn(&Usage) -> Option<u64>);
     let gauges: [Gauge; 4] = [
-        ("orama_service_memory_bytes", "Memory of its control group.", |usage| usage.memory_bytes),
+        ("orama_service_memory_bytes", "Memory used by the service's cgroup.", |usage| usage.memory_bytes),
         ("orama_service_processes", "Processes and threads.", |usage| usage.pids),
-        ("orama_service_disk_bytes", "What its uid owns on the data volume.", |usage| usage.disk_bytes),
-        ("orama_service_disk_limit_bytes", "What its uid may own there.", |usage| usage.disk_limit_bytes),
+        ("orama_service_disk_bytes", "Space that the service uses on the data volume.", |usage| {
+            usage.disk_bytes
+        }),
+        ("orama_service_disk_limit_bytes", "The service's disk quota.", |usage| usage.disk_limit_bytes),
     ];
     for (family, help, value) in gauges {
         page.family(family, "gauge", help);
@@ -134,18 +136,22 @@ fn boxes(page: &mut Page, usage: &BTreeMap<String, Usage>) {
             }
         }
     }
-    page.family("orama_service_cpu_seconds_total", "counter", "Processor time of its control group.");
+    page.family("orama_service_cpu_seconds_total", "counter", "CPU time used by the service's cgroup.");
     for (name, usage) in usage {
         if let Some(microseconds) = usage.cpu_microseconds {
             page.sample(&[("service", name)], format_args!("{:.3}", microseconds as f64 / 1e6));
         }
     }
     // Gauges, because the kernel counts from zero again with each start.
-    page.family("orama_service_oom_kills", "gauge", "Processes killed for want of memory, this run.");
+    page.family("orama_service_oom_kills", "gauge", "Out-of-memory kills since the service started.");
     for (name, usage) in usage {
         page.sample(&[("service", name)], usage.oom_kills);
     }
-    page.family("orama_service_forks_refused", "gauge", "Processes not made because of the limit, this run.");
+    page.family(
+        "orama_service_forks_refused",
+        "gauge",
+        "Forks refused by the process limit since the service started.",
+    );
     for (name, usage) in usage {
         page.sample(&[("service", name)], usage.forks_refused);
     }

@@ -88,7 +88,7 @@ pub async fn cluster_secret(
 pub async fn endpoints(node: web::Data<Node>, asked: web::Json<Endpoints>) -> HttpResponse {
     let asked = asked.into_inner().endpoints;
     if asked.len() > PEERS_MAX {
-        return refuse(400, format!("{} endpoints, at most {PEERS_MAX} are taken", asked.len()));
+        return refuse(400, format!("{} endpoints, but at most {PEERS_MAX} are allowed", asked.len()));
     }
     let mut endpoints: Vec<(PublicKey, SocketAddr)> = Vec::with_capacity(asked.len());
     for (index, peer) in asked.iter().enumerate() {

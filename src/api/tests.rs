@@ -12,11 +12,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
+mod diagnosis;
+
 const TOKEN: &str = "0123456789abcdef";
 /// One character more than a service name may have.
 const NAME_OVER: usize = 65;
 
-const ROUTES: [(&str, &str); 13] = [
+const ROUTES: [(&str, &str); 15] = [
+    ("GET", AGENT_SEARCH_PATH),
+    ("GET", AGENT_DIAGNOSIS_PATH),
     ("POST", WITNESS_PATH),
     ("GET", "/v1/agent/status"),
     ("GET", "/v1/agent/health"),
@@ -58,8 +62,8 @@ async fn call(
     token: Option<&str>,
     body: &str,
 ) -> (StatusCode, serde_json::Value) {
-    let node = node.clone();
-    let app = App::new().wrap(from_fn(check_token)).configure(|config| routes(config, node));
+    let (node, sources) = (node.clone(), Sources::with_rqlite(&node.volume_root));
+    let app = App::new().wrap(from_fn(check_token)).configure(|config| routes(config, node, sources));
     let app = test::init_service(app).await;
     let mut request = test::TestRequest::with_uri(path)
         .method(Method::from_bytes(method.as_bytes()).unwrap())
@@ -115,6 +119,8 @@ async fn paths_methods_and_bodies_are_checked() {
         ("{", "not the JSON"),
         ("[]", "not the JSON"),
         (r#"{"service":"rqlite"}"#, "not the JSON"),
+        (r#"{"action":"stop","servce":"rqlite"}"#, "unknown field `servce`"),
+        (r#"{"action":"start","Service":"rqlite"}"#, "unknown field `Service`"),
         (r#"{"action":"restart"}"#, "needs a service"),
         (r#"{"action":"reload"}"#, "needs a service"),
         (r#"{"action":"reboot","service":"rqlite"}"#, "takes no service"),
@@ -191,7 +197,9 @@ async fn metrics_are_text_with_bounded_labels() {
         let refusals = node.registry.facts.refusals();
         refusals.record("rqlite", Call::new(number, [0; 6]), Consequence::Killed);
     }
-    let app = App::new().wrap(from_fn(check_token)).configure(|config| routes(config, node.clone()));
+    let app = App::new()
+        .wrap(from_fn(check_token))
+        .configure(|config| routes(config, node.clone(), Sources::of_volume(&node.volume_root)));
     let app = test::init_service(app).await;
     let request = test::TestRequest::with_uri("/v1/agent/metrics")
         .insert_header(("Authorization", format!("Bearer {TOKEN}")));
@@ -263,9 +271,10 @@ async fn an_actor_that_is_not_there_is_said_and_not_a_crash() {
     for (method, path, body) in [
         ("GET", "/v1/agent/status", ""),
         ("GET", "/v1/agent/health", ""),
-        ("GET", "/v1/agent/logs?service=rqlite", ""),
         ("POST", "/v1/agent/command", r#"{"action":"restart","service":"rqlite"}"#),
         ("POST", "/v1/agent/command", r#"{"action":"stop"}"#),
+        ("POST", "/v1/agent/command", r#"{"action":"stop","service":""}"#),
+        ("POST", "/v1/agent/command", r#"{"action":"stop","service":null,"force":true}"#),
         ("POST", "/v1/agent/command", r#"{"action":"start"}"#),
         ("GET", "/v1/agent/genesis-key", ""),
     ] {
@@ -277,7 +286,9 @@ async fn an_actor_that_is_not_there_is_said_and_not_a_crash() {
 async fn no_member_of_the_mesh_keeps_the_gateway_out() {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
-    let server = actix_web::rt::spawn(listen(node_with_token(Scope::Full), socket).unwrap());
+    let server = actix_web::rt::spawn(
+        listen(node_with_token(Scope::Full), Sources::of_volume(&PathBuf::new()), socket).unwrap(),
+    );
     let connect = async |from: [u8; 4]| {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind((from, 0).into()).unwrap();

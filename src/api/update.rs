@@ -1,4 +1,4 @@
-//! `POST /v1/agent/update`: orders about the operating system's updates.
+//! `POST /v1/agent/update`: commands that control OS updates.
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::update::{GetUpdate, Order, OrderRefused};
@@ -25,14 +25,14 @@ pub async fn update(
     let plain =
         |text: &String| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".~^-+".contains(&byte));
     if version.as_ref().is_some_and(|version| version.len() > VERSION_LIMIT || !plain(version)) {
-        return refuse(400, "a version has at most 64 letters, digits and the signs . ~ ^ - +");
+        return refuse(400, "a version has at most 64 letters, digits and the characters . ~ ^ - +");
     }
     if let (UpdateOrder::Check, Some(version)) = (order, &version)
         && let Some(refusal) = node.refuse_unsigned(Deed::Install(version), signature.as_deref())
     {
         return refusal;
     }
-    tracing::info!(%order, version, "order for updates from the gateway");
+    tracing::info!(%order, version, "update command from the gateway");
     match node.registry.update.ask(Order { order, version }).await {
         Ok(Ok(())) => match node.registry.update.ask(GetUpdate).await {
             Ok(status) => HttpResponse::Ok().json(CommandResponse { status: status.state.name().into() }),

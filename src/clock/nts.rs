@@ -4,17 +4,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rkik_nts::{AddressFamily, NtsClient, NtsClientConfig};
+use rkik_nts::{AddressFamily, Error, NtsClient, NtsClientConfig};
 
 /// By how many seconds each server that answers in time is ahead. Two names of one address have one vote.
-pub async fn ask(servers: &[String], limit: Duration) -> Vec<f64> {
+/// `kissed` receives the name and code of each server that sends a kiss-o'-death.
+pub async fn ask(servers: &[String], limit: Duration, kissed: impl Fn(&str, &str)) -> Vec<f64> {
     let offset = async |name: &String| {
-        let mut client = NtsClient::new(NtsClientConfig::new(name).with_address_family(AddressFamily::Ipv4));
+        // The client reports a kiss only when its own timeout expires, and by default it would ask again first.
+        let config = NtsClientConfig::new(name).with_timeout(limit * 2 / 3).with_max_retries(0);
+        let mut client = NtsClient::new(config.with_address_family(AddressFamily::Ipv4));
         let exchange = async {
             client.connect().await?;
             client.get_time().await
         };
         let answer = tokio::time::timeout(limit, exchange).await.ok()?;
+        if let Err(Error::KissOfDeath(code)) = &answer {
+            kissed(name, code);
+        }
         let time =
             answer.inspect_err(|error| tracing::warn!("cannot get the time from {name}: {error}")).ok()?;
         Some((client.ntp_server(), -time.offset_signed() as f64 / 1000.0))

@@ -15,8 +15,8 @@ use orama_slots::disk::BootDisk;
 use orama_volume::LuksVolume;
 use tokio::sync::watch;
 
-use super::{Failure, Network, Platform, System, Volume, addresses_of, bring_up_uplink};
-use crate::clock::Clock;
+use super::{Failure, Network, Platform, System, Visibility, Volume, addresses_of, bring_up_uplink};
+use crate::clock::{Clock, NOT_SYNCHRONIZED};
 use crate::firewall::Firewall;
 use crate::image::Image;
 use crate::pid1::orphans;
@@ -88,7 +88,7 @@ impl Platform for Hardware {
         actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
         let uplink = bring_up_uplink(config, console);
-        let (state, clock) = watch::channel("not synchronized yet".to_owned());
+        let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
         let keeper = Clock {
             servers: config.time.servers.clone(),
             nts: config.time.nts,
@@ -112,5 +112,9 @@ impl Platform for Hardware {
 
     fn timings(&self) -> Timings {
         Timings::standard()
+    }
+
+    fn visibility(&self) -> Visibility {
+        Visibility::Machine
     }
 }

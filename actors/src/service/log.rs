@@ -1,20 +1,23 @@
-//! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending, rotation and reading the
-//! last lines; knows no pipe. Names come from the roster, never from a request.
+//! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending and rotation; `search` reads.
+//! Names come from the roster, never from a request.
 
-use std::collections::{BTreeMap, VecDeque};
+pub mod search;
+
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+use self::search::{Filter, Opened, Retained};
 use crate::supervise::lock;
 
 /// Size at which a log is rotated, bytes. Two of these per service are kept.
 pub const ROTATE_BYTES: u64 = 1 << 20;
 /// Most that is read from a pipe at once, bytes: the kernel's own pipe buffer.
 pub const READ_BYTES: usize = 64 * 1024;
-/// Most text one answer carries, bytes: all services together must fit a 1 MiB answer.
+/// Most text that [`tail`] returns, and that is kept of a log from before the unlock, bytes.
 pub const TAIL_BYTES: usize = 96 * 1024;
 
 /// Before a time and a space, at the first line of each write; the lines behind it have the same time. One for each line would let a
@@ -126,6 +129,9 @@ impl Logs {
         if text.is_empty() {
             return Ok(());
         }
+        if fs::metadata(&path)?.len() > text.len() as u64 || rotated(&path).exists() {
+            file.append(b"[agent] earlier output from before the unlock was dropped\n")?;
+        }
         file.append(&text)?;
         for old in [rotated(&path), path] {
             match fs::remove_file(old) {
@@ -182,37 +188,15 @@ impl LogFile {
     }
 }
 
-/// The last `lines` lines, the rotated file included, at most [`TAIL_BYTES`] of them. A log that does not exist is
-/// empty. Control characters other than tab and line feed are shown as `?`: a log is read on terminals.
-/// `timestamps`: each line begins with when it was written, where that is known.
-pub fn tail(path: &Path, lines: usize, timestamps: bool) -> io::Result<String> {
-    let mut bytes = last_bytes(path, TAIL_BYTES)?;
-    if bytes.len() < TAIL_BYTES && count_lines(&bytes) < lines {
-        let mut older = last_bytes(&rotated(path), TAIL_BYTES - bytes.len())?;
-        older.append(&mut bytes);
-        bytes = older;
-    }
-    let text = String::from_utf8_lossy(&bytes);
-    let mut last = VecDeque::new();
-    for (index, written) in text.split(STAMP).enumerate() {
-        let stamped =
-            written.split_at_checked(TIME_BYTES).filter(|(time, _)| index > 0 && time.ends_with("Z "));
-        let (time, written) = stamped.unwrap_or(("", written));
-        for line in written.split_inclusive('\n') {
-            last.push_back([if timestamps { time } else { "" }, line]);
-            last.drain(..last.len().saturating_sub(lines));
-        }
-    }
-    let mut size: usize = last.iter().flatten().map(|part| part.len()).sum();
-    while let Some([time, line]) = last.pop_front_if(|_| size > TAIL_BYTES) {
-        size -= time.len() + line.len();
-    }
-    let text: String = last.into_iter().flatten().collect();
-    Ok(text.chars().map(|c| if c.is_control() && c != '\n' && c != '\t' { '?' } else { c }).collect())
+/// Everything that is kept of the log at `path`. A log that does not exist is empty. Blocks.
+pub fn retained(path: &Path) -> io::Result<Retained> {
+    Opened::at(&rotated(path), path)?.read()
 }
 
-fn count_lines(bytes: &[u8]) -> usize {
-    bytes.iter().filter(|byte| **byte == b'\n').count()
+/// The last `lines` lines as plain text, at most [`TAIL_BYTES`] of them.
+/// `timestamps`: each line starts with the time it was written, if that is known.
+pub fn tail(path: &Path, lines: usize, timestamps: bool) -> io::Result<String> {
+    Ok(retained(path)?.tail(&Filter { lines, timestamps, ..Filter::default() }, TAIL_BYTES).0)
 }
 
 fn last_bytes(path: &Path, limit: usize) -> io::Result<Vec<u8>> {

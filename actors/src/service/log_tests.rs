@@ -47,7 +47,7 @@ fn an_answer_is_bounded_and_clean() {
     let path = log_path(folder.path(), "olric");
     let mut log = LogFile::open(&path).unwrap();
     log.append(b"\x1b[31mred\r\n\xff\ttab\n").unwrap();
-    assert_eq!(tail(&path, 10, false).unwrap(), "?[31mred?\n\u{fffd}\ttab\n");
+    assert_eq!(tail(&path, 10, false).unwrap(), "red\n\u{fffd}\ttab\n");
     let line = "y".repeat(999) + "\n";
     log.append(line.repeat(200).as_bytes()).unwrap();
     let text = tail(&path, 1000, false).unwrap();

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use orama_protocol::logs::plain;
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
@@ -53,21 +54,18 @@ impl Output {
     }
 }
 
-/// The last line of `bytes` with anything to read in it, cut to [`LAST_LINE_CHARS`], control characters left out.
+/// The last line of `bytes` with anything to read in it, cut to [`LAST_LINE_CHARS`], as plain text.
 fn last_line(bytes: &[u8]) -> String {
-    let readable = |line: &&[u8]| line.iter().any(|byte| byte.is_ascii_graphic() || !byte.is_ascii());
-    let line = bytes.rsplit(|byte| *byte == b'\n').find(readable).unwrap_or_default();
-    // A character has at most four bytes: what lies beyond them cannot be among the first ones.
-    let line = String::from_utf8_lossy(&line[..line.len().min(4 * LAST_LINE_CHARS)]);
-    let shown: String = line.trim().chars().filter(|c| !c.is_control()).take(LAST_LINE_CHARS).collect();
-    shown
+    let mut lines = bytes.rsplit(|byte| *byte == b'\n').map(|line| plain(&String::from_utf8_lossy(line)));
+    let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
+    line.trim().replace('\t', " ").chars().take(LAST_LINE_CHARS).collect()
 }
 
 /// Carries output into the log until every writer has closed it. When the log cannot be written, output is dropped:
-/// a service must not stand still because a disk is full.
+/// a service must not hang because a disk is full. The log says how much is missing once it can be written again.
 pub(super) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, output: Arc<Output>) {
     let mut log: Option<Arc<Mutex<LogFile>>> = None;
-    let mut told = false;
+    let (mut told, mut lost_bytes) = (false, 0);
     loop {
         if reader.readable().await.is_err() {
             break;
@@ -82,15 +80,21 @@ pub(super) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
         }
         output.saw(&buffer);
         let (logs, service, taken) = (logs.clone(), service.clone(), log.take());
+        let read_bytes = buffer.len();
         let written = tokio::task::spawn_blocking(move || {
             let file = match taken.filter(|file| logs.is_current(&service, file)) {
                 Some(file) => file,
                 None => logs.open(&service)?,
             };
+            if lost_bytes > 0 {
+                let note = format!("[agent] {lost_bytes} bytes of output were lost: cannot write the log\n");
+                logs.write(&service, &file, note.as_bytes())?;
+            }
             logs.write(&service, &file, &buffer)?;
             Ok::<_, std::io::Error>(file)
         })
         .await;
+        lost_bytes = if matches!(written, Ok(Ok(_))) { 0 } else { lost_bytes + read_bytes };
         match written {
             Ok(Ok(file)) => log = Some(file),
             Ok(Err(error)) if !told => {
@@ -105,13 +109,35 @@ pub(super) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt;
+
     use super::*;
+
+    #[tokio::test]
+    async fn output_that_could_not_be_logged_is_announced() {
+        let folder = tempfile::tempdir().unwrap();
+        let (blocked, working) = (folder.path().join("early"), folder.path().join("logs"));
+        std::os::unix::fs::symlink("missing", &blocked).unwrap();
+        // The first write goes to a folder that cannot be created.
+        let (tried, mut has_tried) = tokio::sync::watch::channel(false);
+        let logs = Logs::with_early(&working, &blocked, move || tried.send_replace(true));
+        let (mut writer, reader) = pipe::pipe().unwrap();
+        let pumping = tokio::spawn(pump(reader, logs, "a".into(), Arc::default()));
+        writer.write_all(b"lost\n").await.unwrap();
+        has_tried.wait_for(|tried| *tried).await.unwrap();
+        writer.write_all(b"kept\n").await.unwrap();
+        drop(writer);
+        pumping.await.unwrap();
+        let text = super::super::log::tail(&working.join("a.log"), 9, false).unwrap();
+        assert_eq!(text, "[agent] 5 bytes of output were lost: cannot write the log\nkept\n");
+    }
 
     #[test]
     fn the_last_line_is_short_and_harmless() {
         assert_eq!(last_line(b"one\ntwo\n\n  \n"), "two");
-        assert_eq!(last_line(b"one\n\x1b[31m panic: disk \xff\r\n"), "[31m panic: disk \u{fffd}");
+        assert_eq!(last_line(b"one\n\x1b[31m panic: disk \xff\r\n"), "panic: disk \u{fffd}");
         assert_eq!(last_line(b"\n\n"), "");
+        assert_eq!(last_line(b"\x1b[31mfailed\n\x1b[0m"), "failed");
         assert_eq!(last_line("é".repeat(5000).as_bytes()), "é".repeat(LAST_LINE_CHARS));
         assert_eq!(last_line(&[b'x'; 70_000]).len(), LAST_LINE_CHARS);
     }

@@ -1,8 +1,7 @@
 //! The resolver file: written whole or not at all, because services read it at any time.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Resolvers that a C library looks at (MAXNS of resolv.h).
@@ -19,20 +18,11 @@ pub(crate) fn text(dns: &[Ipv4Addr]) -> String {
     text
 }
 
-/// temp + fsync + rename; the folder is made when it is missing.
+/// Creates the folder if it is missing.
 pub(crate) fn write(path: &Path, dns: &[Ipv4Addr]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     std::fs::create_dir_all(directory)?;
-    let temporary = path.with_extension("new");
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        other => other?,
-    }
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(&temporary)?;
-    file.write_all(text(dns).as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    std::fs::File::open(directory)?.sync_all()
+    orama_files::replace(path, text(dns).as_bytes(), 0o644)
 }
 
 #[cfg(test)]

@@ -1,0 +1,28 @@
+//! `GET /v1/agent/diagnosis?topic=TOPIC`. It changes nothing, so it also works while the node is locked.
+
+use actix_web::{HttpResponse, web};
+use orama_actors::describe;
+use orama_protocol::diagnosis::Topic;
+use serde::Deserialize;
+
+use super::{Node, refuse};
+use crate::diagnosis::{DiagnosisError, Sources};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Query {
+    topic: Topic,
+}
+
+pub async fn diagnosis(
+    node: web::Data<Node>,
+    sources: web::Data<Sources>,
+    query: web::Query<Query>,
+) -> HttpResponse {
+    match sources.diagnose(&node, query.topic).await {
+        Ok(diagnosis) => HttpResponse::Ok().json(diagnosis),
+        Err(error @ DiagnosisError::Shared(_)) => refuse(409, describe(&error)),
+        Err(error @ (DiagnosisError::Busy | DiagnosisError::Timeout)) => refuse(503, describe(&error)),
+        Err(error @ DiagnosisError::Read { .. }) => refuse(500, describe(&error)),
+    }
+}

@@ -1,0 +1,164 @@
+//! Diagnosis without a shell: the doctor's checks, the kernel log, processes, disk use and sockets.
+//! Each request runs on a thread and runtime of its own, so a hung disk or resolver blocks neither the actors nor the API.
+//! Nothing here reads a command line, an environment or a service's file, or reports a name inside a service's folder.
+
+mod disks;
+mod dns;
+mod doctor;
+pub mod echo;
+mod kernel;
+mod processes;
+mod sockets;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::Ipv4Net;
+use orama_actors::service::log::Logs;
+use orama_actors::services::Roster;
+use orama_protocol::diagnosis::{Diagnosis, ENTRIES_MAX, Topic};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::api::Node;
+use crate::platform::{Platform, RESOLV_CONF, Settings, Visibility};
+
+/// Requests at a time: a node's page and an operator at the CLI. A thread that hangs keeps its place.
+const THREADS: usize = 4;
+/// For a place and the result together. The gateway waits 15 s.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+const PROC: &str = "/proc";
+
+/// Where logs and diagnosis come from.
+#[derive(Clone)]
+pub struct Sources {
+    pub(crate) logs: Logs,
+    visibility: Visibility,
+    /// Each service with the user it runs as.
+    users: Vec<(String, u32)>,
+    run: PathBuf,
+    mesh_network: Ipv4Net,
+    time_servers: Vec<String>,
+    update_url: Option<String>,
+    threads: Arc<Semaphore>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DiagnosisError {
+    #[error(
+        "cannot show `{0}`: this development node shares the host's kernel and would expose the host; use the host's own tools"
+    )]
+    Shared(Topic),
+    #[error("cannot start a diagnosis: {THREADS} are still running; try again in a few seconds")]
+    Busy,
+    #[error("cannot finish the diagnosis within {} s: the node is overloaded or its disk hangs; check the kernel log", TIME_LIMIT.as_secs())]
+    Timeout,
+    #[error("cannot examine `{topic}`")]
+    Read { topic: Topic, source: io::Error },
+}
+
+impl Sources {
+    pub(crate) fn new(platform: &dyn Platform, settings: &Settings, roster: &Roster, logs: Logs) -> Self {
+        let users = roster.plans.iter().map(|plan| (plan.name.clone(), platform.service_user(plan.uid)));
+        Self {
+            logs,
+            visibility: platform.visibility(),
+            users: users.collect(),
+            run: settings.run.clone(),
+            mesh_network: settings.mesh_network,
+            time_servers: settings.config.time.servers.clone(),
+            update_url: settings.config.update.url.clone(),
+            threads: Arc::new(Semaphore::new(THREADS)),
+        }
+    }
+
+    /// For a node of which only the volume is known.
+    pub(crate) fn of_volume(root: &Path) -> Self {
+        Self {
+            logs: Logs::at(&root.join("logs")),
+            visibility: Visibility::Guest,
+            users: Vec::new(),
+            run: PathBuf::new(),
+            mesh_network: orama_mesh::MESH_NETWORK,
+            time_servers: Vec::new(),
+            update_url: None,
+            threads: Arc::new(Semaphore::new(THREADS)),
+        }
+    }
+
+    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
+        self.users.iter().map(|(name, _)| name.as_str())
+    }
+
+    fn service_of(&self, uid: u32) -> String {
+        let service = self.users.iter().find(|(_, user)| *user == uid).map(|(name, _)| name.as_str());
+        service.unwrap_or(if uid == 0 { "agent" } else { "" }).to_owned()
+    }
+
+    fn resolv_conf(&self) -> PathBuf {
+        self.run.join(RESOLV_CONF)
+    }
+
+    pub(crate) async fn diagnose(&self, node: &Node, topic: Topic) -> Result<Diagnosis, DiagnosisError> {
+        let allowed = match topic {
+            Topic::Kernel => self.visibility == Visibility::Machine,
+            Topic::Processes | Topic::Sockets => self.visibility != Visibility::Guest,
+            Topic::Doctor | Topic::Disks => true,
+        };
+        if !allowed {
+            return Err(DiagnosisError::Shared(topic));
+        }
+        let deadline = tokio::time::Instant::now() + TIME_LIMIT;
+        let place = tokio::time::timeout(TIME_LIMIT / 4, Arc::clone(&self.threads).acquire_owned()).await;
+        let Ok(Ok(place)) = place else { return Err(DiagnosisError::Busy) };
+        let (sources, node, (send, result)) = (self.clone(), node.clone(), oneshot::channel());
+        let work = move || {
+            // Released last: dropping the runtime waits for name lookups that outlived their timeout.
+            let _place = place;
+            let _caller_gone = match actix_rt::Runtime::new() {
+                Ok(runtime) => send.send(runtime.block_on(sources.examine(&node, topic))),
+                Err(error) => send.send(Err(error)),
+            };
+        };
+        let failed = |source| DiagnosisError::Read { topic, source };
+        std::thread::Builder::new().name("diagnosis".into()).spawn(work).map_err(failed)?;
+        let result = tokio::time::timeout_at(deadline, result).await.map_err(|_| DiagnosisError::Timeout)?;
+        result.unwrap_or_else(|_| Err(io::Error::other("the thread panicked"))).map_err(failed)
+    }
+
+    async fn examine(&self, node: &Node, topic: Topic) -> io::Result<Diagnosis> {
+        let mut found = Diagnosis::default();
+        let notes = &mut found.notes;
+        match topic {
+            Topic::Doctor => found.checks = first(doctor::check(self, node).await, "checks", notes),
+            Topic::Kernel => found.kernel = kernel::read(notes)?,
+            Topic::Processes => {
+                found.processes = first(processes::list(Path::new(PROC), self)?, "smaller processes", notes);
+            }
+            Topic::Disks => found.disks = first(disks::measure(self, node, notes)?, "folders", notes),
+            Topic::Sockets => {
+                let sockets = sockets::list(&Path::new(PROC).join("net"), self, notes)?;
+                found.sockets = first(sockets, "entries", notes);
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The first [`ENTRIES_MAX`] entries, with a note if there were more.
+fn first<T>(mut entries: Vec<T>, what: &str, notes: &mut Vec<String>) -> Vec<T> {
+    if entries.len() > ENTRIES_MAX {
+        notes.push(format!("{} {what} are not shown", entries.len() - ENTRIES_MAX));
+        entries.truncate(ENTRIES_MAX);
+    }
+    entries
+}
+
+#[cfg(test)]
+impl Sources {
+    /// With one service, `rqlite`, that runs as user 1001.
+    pub(crate) fn with_rqlite(root: &Path) -> Self {
+        Self { users: vec![("rqlite".into(), 1001)], run: root.into(), ..Self::of_volume(root) }
+    }
+}
