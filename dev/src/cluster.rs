@@ -1,217 +1,219 @@
-//! The host around the nodes: wallet, gateway and guardians in this process, a process for each node, and `orama` to enroll them.
+//! `orama dev up`: starts the control plane and a process for each machine, enrolls them with the CLI, and registers the
+//! cluster as an environment.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::process::{ExitCode, Stdio};
+use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use orama_actors::ports::Mesh as _;
-use orama_actors::socket::{AgentSocket, line_of};
-use orama_gateway::registry::{Node, Role};
-use orama_gateway::{Config, Running, token};
-use orama_mesh::{PrivateKey, WgConfig};
-use orama_protocol::mesh_control::{LINE_LIMIT_BYTES, MeshResponse};
-use orama_protocol::{ENROLL_PORT, GUARDIAN_PORT, WIREGUARD_PORT, node_id};
-use orama_wallet::keystore::Cost;
-use orama_wallet::{Keystore, SecretKey};
+use orama_protocol::gateway::FleetReport;
+use orama_protocol::{ENROLL_PORT, fleet};
 use tokio::process::Command;
 
-use crate::loopback::Loopback;
 use crate::node::REBOOT;
-use crate::{Failure, GATEWAY_PORT, PASSWORD, Place, beside};
+use crate::place::{self, Place};
+use crate::{Failure, background, host, say};
 
 const BANNER: &str =
     "DEVELOPMENT CLUSTER: no encryption at rest, no WireGuard, no sandbox. Keep nothing of value in it.";
-/// Last octets. Five, so that the first node has two to spare.
-const GUARDIANS: std::ops::Range<u8> = 201..206;
+/// How the last line of a successful start begins.
+pub const LAST_LINE: &str = "stop it     ";
 const STEP_LIMIT: Duration = Duration::from_secs(60);
 
-pub async fn up(nodes: u8, mut place: Place) -> Result<ExitCode, Failure> {
-    println!("{BANNER}");
-    let began = Instant::now();
-    if let Some(missing) = ["orama", "vault-guardian"].map(beside).iter().find(|path| !path.exists()) {
-        return Err(format!("there is no {}: `cargo build` makes it", missing.display()).into());
+#[derive(clap::Args)]
+pub struct Up {
+    /// Number of nodes to enroll.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=20))]
+    nodes: u8,
+    /// Number of further machines that wait for `orama node enroll`.
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=20))]
+    spare: u8,
+    /// Return once the cluster is ready, and leave it running until `orama dev down`.
+    #[arg(long, short)]
+    pub(crate) detach: bool,
+    /// Leave the host's guardians off and do not wait for nodes to unlock, to practice `orama node unlock`.
+    #[arg(long)]
+    without_guardians: bool,
+    #[command(flatten)]
+    pub(crate) place: Place,
+}
+
+impl Up {
+    /// These options without `--detach`.
+    pub(crate) fn foreground_arguments(&self) -> Vec<OsString> {
+        let Self { nodes, spare, detach: _, without_guardians, place: Place { folder, network } } = self;
+        let mut words = vec![format!("--nodes={nodes}"), format!("--spare={spare}")];
+        words.push(format!("--network={network}"));
+        words.extend(without_guardians.then(|| "--without-guardians".into()));
+        let mut words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+        words.push([OsString::from("--folder="), folder.into()].into_iter().collect());
+        words
     }
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(place.folder.join("policies/sets"))?;
-    place.folder = place.folder.canonicalize()?;
-    let folder = place.folder.display();
-    let log = File::options().append(true).create(true).open(place.folder.join("host.log"))?;
-    log.try_lock().map_err(|_| format!("a cluster runs in {folder} already"))?;
+}
+
+struct Cluster {
+    up: Up,
+    cli: PathBuf,
+    claim: File,
+}
+
+/// Runs until SIGINT or SIGTERM.
+pub async fn run(mut up: Up, cli: PathBuf) -> Result<(), Failure> {
+    say(BANNER);
+    let began = Instant::now();
+    let folder = &mut up.place.folder;
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder.join("policies/sets"));
+    made.map_err(|error| format!("cannot create {}: {error}; choose another --folder", folder.display()))?;
+    *folder = folder.canonicalize()?;
+    let claim = background::claim(folder)?;
     tracing_subscriber::fmt()
         .with_env_filter("info,actix_server=warn,actix_http=off")
         .with_ansi(false)
-        .with_writer(log)
+        .with_writer(File::options().append(true).create(true).open(folder.join("host.log"))?)
         .init();
-    furnish(&place)?;
-    let gateway = start_host(&place).await?;
+    place::furnish(&up.place)?;
+    let gateway = host::start(&up.place, !up.without_guardians).await?;
+    let cluster = Cluster { up, cli, claim };
     let ready = async {
-        for number in 1..=nodes {
-            start_node(&place, number).await?;
-        }
-        // Not `monitor report`, which also fails when this machine's disk is rather full.
-        until(async || {
-            let status = orama(&place, &["status"]).await?;
-            let healthy = status.split(' ').next().and_then(|count| count.parse().ok());
-            if healthy >= Some(nodes) { Ok(()) } else { Err(status.into()) }
-        })
-        .await?;
-        println!(
-            "{nodes} nodes are up after {:.1} s; Ctrl-C ends them. In another terminal:\n",
-            began.elapsed().as_secs_f64()
-        );
-        println!("  . {folder}/env\n  orama status\n");
-        println!(
-            "fleet page  {0}/ (key in {folder}/gateway/admin.key)\nAPI         {0}/v1/openapi.json",
-            place.gateway()
-        );
-        println!(
-            "agents      http://{}:9998 and up (token in {folder}/machine-1/mounted/agent/agent.token)",
-            place.address(2)
-        );
+        let environment = cluster.register().await?;
+        cluster.start_machines().await?;
+        cluster.describe(environment.as_deref(), began.elapsed());
         std::future::pending().await
     };
     tokio::select! {
         failed = ready => failed,
-        () = gateway.wait() => Ok(ExitCode::SUCCESS),
+        () = gateway.wait() => Ok(()),
     }
 }
 
-fn environment(place: &Place) -> [(&'static str, String); 5] {
-    let path = |name: &str| place.folder.join(name).display().to_string();
-    [
-        ("ORAMA_GATEWAY", place.gateway()),
-        ("ORAMA_CA", place.certificate().display().to_string()),
-        ("ORAMA_API_KEY_FILE", path("gateway/admin.key")),
-        ("ORAMA_KEYSTORE", path("wallet.json")),
-        ("ORAMA_PASSWORD_FILE", path("password")),
-    ]
+impl Cluster {
+    /// Adds the cluster to the user's environments and selects it. A user without a home has none.
+    async fn register(&self) -> Result<Option<String>, Failure> {
+        let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let homes: Vec<_> = ["HOME", "XDG_CONFIG_HOME"].into_iter().filter(is_set).collect();
+        if homes.is_empty() {
+            return Ok(None);
+        }
+        let place = &self.up.place;
+        let name = place.name();
+        let [url, ca, key, keystore, password] = place::variables(place).map(|(_, value)| value);
+        let add = ["env", "add", &name, &url, "--ca-file", &ca, "--api-key-file", &key];
+        let wallet = ["--keystore", &keystore, "--password-file", &password];
+        for words in [&[&add[..], &wallet].concat()[..], &["env", "use", &name]] {
+            let mut command = Command::new(&self.cli);
+            command.env_clear().envs(homes.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+            output(command, words).await.map_err(|error| {
+                format!(
+                    "{error}\nif `{name}` is another cluster of yours, choose another --network and --folder"
+                )
+            })?;
+        }
+        Ok(Some(name))
+    }
+
+    async fn start_machines(&self) -> Result<(), Failure> {
+        let Up { nodes, spare, without_guardians, ref place, .. } = self.up;
+        for number in 1..=nodes + spare {
+            let is_enrolled = place.machine(number).join("token.json").exists();
+            self.power_on(number)?;
+            if is_enrolled {
+                continue;
+            }
+            let public = place.public(number);
+            until(async || Ok(tokio::net::TcpStream::connect((public, ENROLL_PORT)).await?)).await?;
+            if number <= nodes && !without_guardians {
+                self.enroll(&public.to_string()).await?;
+            } else {
+                say(&format!("machine {number} is waiting for enrollment at {public}"));
+            }
+        }
+        if without_guardians {
+            return Ok(());
+        }
+        // Not `monitor report`, which also fails when this machine's disk is nearly full.
+        until(async || {
+            let status: serde_json::Value = serde_json::from_str(&self.orama(&["--json", "status"]).await?)?;
+            let report: FleetReport = serde_json::from_value(status["report"].clone())?;
+            match fleet::nodes(&report).filter(|node| fleet::is_well(node)).count() {
+                healthy if healthy >= usize::from(nodes) => Ok(()),
+                healthy => {
+                    let logs = place.folder.join("machine-*/console.log");
+                    let cause = format!("only {healthy} of {nodes} nodes are healthy");
+                    Err(format!("cannot start the cluster: {cause}; see {}", logs.display()).into())
+                }
+            }
+        })
+        .await
+    }
+
+    fn power_on(&self, number: u8) -> Result<(), Failure> {
+        let place = &self.up.place;
+        let folder = place.machine(number);
+        fs::create_dir_all(&folder)?;
+        let mut command = Command::new(&self.cli);
+        command
+            .args(["dev", "node", &number.to_string(), "--network", &place.network.to_string(), "--folder"])
+            .arg(&place.folder)
+            .current_dir(&folder)
+            .process_group(0)
+            .stdin(Stdio::piped())
+            // A node prints nothing there. It shares the lock, so that `down` also waits for the nodes.
+            .stdout(self.claim.try_clone()?)
+            .stderr(File::create(folder.join("console.log"))?);
+        actix_rt::spawn(async move {
+            while boot(&mut command).await == Some(REBOOT.into()) {}
+            say(&format!("machine {number} is off: see {}/console.log", folder.display()));
+        });
+        Ok(())
+    }
+
+    async fn enroll(&self, address: &str) -> Result<(), Failure> {
+        let file = self.up.place.folder.join("invite");
+        orama_files::replace(&file, self.orama(&["node", "invite"]).await?.as_bytes(), 0o600)?;
+        let words = ["node", "enroll", "--node-ip", address, "--token-file", "invite", "--wait", "1m"];
+        say(self.orama(&words).await?.trim_end());
+        Ok(fs::remove_file(file)?)
+    }
+
+    /// Runs the CLI against this cluster, whatever the user has configured.
+    async fn orama(&self, words: &[&str]) -> Result<String, Failure> {
+        let place = &self.up.place;
+        let mut command = Command::new(&self.cli);
+        command.current_dir(&place.folder).env_clear().envs(place::variables(place));
+        command.env("XDG_CONFIG_HOME", &place.folder);
+        output(command, words).await
+    }
+
+    fn describe(&self, environment: Option<&str>, elapsed: Duration) {
+        let Up { nodes, without_guardians, ref place, .. } = self.up;
+        let (folder, gateway, agent) = (place.folder.display(), place.gateway(), place.address(2));
+        let state = if without_guardians { "powered on" } else { "up" };
+        say(&format!("{nodes} nodes are {state} after {:.1} s\n", elapsed.as_secs_f64()));
+        if without_guardians {
+            say("guardians   off: a node stays locked unless the other nodes hold enough of its shares");
+            say("unlock      `orama node unlock` needs --tunnel never here, because there is no WireGuard");
+        }
+        match environment {
+            Some(name) => say(&format!("environment {name} is now current; try `orama status --env {name}`")),
+            None => say(&format!("variables   in {folder}/env")),
+        }
+        if environment.is_some() && std::env::var_os("ORAMA_GATEWAY").is_some_and(|url| url != *gateway) {
+            say("warning     ORAMA_GATEWAY names another cluster; unset it, or pass --env");
+        }
+        say(&format!("fleet page  {gateway}/ (key in {folder}/gateway/admin.key)"));
+        say(&format!("API         {gateway}/v1/openapi.json"));
+        let token = format!("{folder}/machine-1/mounted/agent/agent.token");
+        say(&format!("agents      http://{agent}:9998 and up (token in {token})"));
+        let quoted = folder.to_string().replace('\'', r"'\''");
+        say(&format!("{LAST_LINE}orama dev down --folder '{quoted}'"));
+    }
 }
 
-/// What is there already stays as the developer left it.
-fn furnish(place: &Place) -> Result<(), Failure> {
-    let keep = |name: &str, text: &str| {
-        let path = place.folder.join(name);
-        if path.exists() { Ok(()) } else { fs::write(path, text) }
-    };
-    keep("wallet.json", &Keystore::write(&SecretKey::generate()?, PASSWORD.as_bytes(), Cost::Cheap)?)?;
-    keep("password", PASSWORD)?;
-    keep("policies/vault-guardian.toml", include_str!("../../policies/vault-guardian.toml"))?;
-    for (name, text) in orama_policy::Sets::BUILTIN {
-        keep(&format!("policies/sets/{name}.toml"), text)?;
-    }
-    let exports =
-        environment(place).map(|(name, value)| format!("export {name}='{}'\n", value.replace('\'', r"'\''")));
-    fs::write(place.folder.join("env"), exports.concat())?;
-    let (own, folder) = (place.address(1), place.folder.display());
-    let config = format!(
-        "[public]\nlisten = '{own}:{GATEWAY_PORT}'\n[store]\npath = '{folder}/gateway/gateway.db'\n\
-         [overlay]\nnetwork = '{}'\naddress = '{own}'\n[mesh]\ncontrol = '{folder}/mesh.sock'\nendpoint = '{own}:{WIREGUARD_PORT}'\n\
-         [owner]\npublic_key = '{}'\n",
-        place.mesh(),
-        place.wallet()?.public_key(),
-    );
-    fs::create_dir_all(place.folder.join("gateway"))?;
-    Ok(keep("gateway/gateway.toml", &config)?)
-}
-
-async fn start_host(place: &Place) -> Result<Running, Failure> {
-    let (mesh, key) = (Loopback::default(), PrivateKey::from_bytes([7; 32].into()));
-    let (public_key, own) = (key.public().to_string(), place.address(1));
-    let addresses = [1]
-        .into_iter()
-        .chain(GUARDIANS)
-        .map(|last| ipnet::Ipv4Net::new_assert(place.address(last), 24))
-        .collect();
-    mesh.up(&WgConfig { private_key: Some(key), addresses, listen_port: None, peers: vec![] })?;
-    let socket = AgentSocket::bind(&place.folder.join("mesh.sock"), nix::unistd::geteuid().as_raw())?;
-    actix_rt::spawn(socket.serve(LINE_LIMIT_BYTES, async move |line| {
-        let answer =
-            mesh.answer(&line).unwrap_or_else(|error| MeshResponse::Error { error: error.to_string() });
-        line_of(&answer, LINE_LIMIT_BYTES)
-    }));
-    let config = Config::load(&place.folder.join("gateway/gateway.toml"))?;
-    if config.overlay.address != own {
-        return Err(format!(
-            "this folder has a cluster in {}: give the same --network",
-            config.overlay.network
-        )
-        .into());
-    }
-    let (registry, token) = (orama_gateway::open_registry(&config)?, token::generate()?);
-    for wg_ip in GUARDIANS.map(|last| place.address(last)) {
-        let mut guardian = vault_guardian::Config::new(
-            (wg_ip, GUARDIAN_PORT).into(),
-            place.folder.join(format!("guardians/{wg_ip}")),
-        );
-        guardian.operator_sha256 = Some(token::digest(&token));
-        actix_rt::spawn(vault_guardian::serve(guardian)?.1);
-        registry.put_peer(&Node {
-            node_id: node_id(wg_ip),
-            wg_ip,
-            public_key: public_key.clone(),
-            public_ip: own,
-            wg_port: WIREGUARD_PORT,
-            agent_token: None,
-            confirmed_at: None,
-            guardian: true,
-            role: Role::Peer,
-            phase: "peer".into(),
-            detail: String::new(),
-        })?;
-        registry.set_guardian_token(&node_id(wg_ip), &token)?;
-    }
-    Ok(orama_gateway::start(config, None).await?)
-}
-
-async fn start_node(place: &Place, number: u8) -> Result<(), Failure> {
-    let folder = place.machine(number);
-    fs::create_dir_all(&folder)?;
-    let is_enrolled = folder.join("token.json").exists();
-    let mut command = Command::new(std::env::current_exe()?);
-    command
-        .args(["node", &number.to_string(), "--network", &place.network.to_string(), "--folder"])
-        .arg(&place.folder);
-    command
-        .current_dir(&folder)
-        .process_group(0)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(File::create(folder.join("console.log"))?);
-    actix_rt::spawn(async move {
-        while boot(&mut command).await == Some(REBOOT.into()) {}
-        println!("machine {number} is off: see {}/console.log", folder.display());
-    });
-    if !is_enrolled {
-        let public = place.public(number);
-        until(async || Ok(tokio::net::TcpStream::connect((public, ENROLL_PORT)).await?)).await?;
-        let invite = orama(place, &["node", "invite"]).await?;
-        let file = place.folder.join("invite");
-        fs::write(&file, invite)?;
-        print!(
-            "{}",
-            orama(
-                place,
-                &[
-                    "node",
-                    "enroll",
-                    "--node-ip",
-                    &public.to_string(),
-                    "--token-file",
-                    "invite",
-                    "--wait",
-                    "1m"
-                ]
-            )
-            .await?
-        );
-        fs::remove_file(file)?;
-    }
-    Ok(())
-}
-
-/// Gives the exit code. No service outlives its node.
+/// Returns the exit code. No service outlives its node.
 async fn boot(command: &mut Command) -> Option<i32> {
     let mut node = command.spawn().ok()?;
     let (group, _power) = (Pid::from_raw(node.id()?.cast_signed()), node.stdin.take());
@@ -220,19 +222,12 @@ async fn boot(command: &mut Command) -> Option<i32> {
     status.ok()?.code()
 }
 
-async fn orama(place: &Place, arguments: &[&str]) -> Result<String, Failure> {
-    let mut command = Command::new(beside("orama"));
-    command
-        .args(arguments)
-        .current_dir(&place.folder)
-        .env_clear()
-        .envs(environment(place))
-        .env("XDG_CONFIG_HOME", &place.folder);
-    let output = command.kill_on_drop(true).output().await?;
+async fn output(mut cli: Command, words: &[&str]) -> Result<String, Failure> {
+    let failed = |cause: &str| format!("cannot run `orama {}`: {cause}", words.join(" "));
+    let output = cli.args(words).kill_on_drop(true).output().await;
+    let output = output.map_err(|error| failed(&error.to_string()))?;
     if !output.status.success() {
-        return Err(
-            format!("orama {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr)).into()
-        );
+        return Err(failed(String::from_utf8_lossy(&output.stderr).trim()).into());
     }
     Ok(String::from_utf8(output.stdout)?)
 }

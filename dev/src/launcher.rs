@@ -1,4 +1,5 @@
-//! Starts a service as its profile says, but as a plain process: a node's paths lead into its folder, and its programs lie beside this one.
+//! Starts a service from its profile as an unconfined process. Paths on the node are mapped into the machine's folder.
+//! The guardian is built into the CLI; other programs of /opt/orama/bin are expected beside the CLI.
 
 use std::io::{self, PipeReader};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -15,13 +16,14 @@ use orama_agent::wiring::{RUN, VOLUME_ROOT};
 use orama_policy::{Common, Policy};
 use orama_volume::vault::Vault;
 
-use crate::{Failure, beside};
+use crate::Failure;
 
 pub struct Unconfined {
     pub policies: Vec<Arc<Policy>>,
     pub facts: Facts,
     pub volume: PathBuf,
     pub run: PathBuf,
+    pub cli: PathBuf,
 }
 
 impl Unconfined {
@@ -38,7 +40,8 @@ impl Unconfined {
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Option<Box<dyn Child>>, Failure> {
-        let policy = self.policies.iter().find(|policy| policy.name == service).ok_or("it has no policy")?;
+        let policy =
+            self.policies.iter().find(|policy| policy.name == service).ok_or("the service has no profile")?;
         let variables = self.facts.variables().ok_or("the node has no name yet")?;
         let expand = |template| policy.expand(template, &variables);
         policy.filesystem.writable.iter().try_for_each(|path| std::fs::create_dir_all(self.here(path)))?;
@@ -58,9 +61,13 @@ impl Unconfined {
                 std::fs::write(self.here(path), self.here(&*text))?;
             }
         }
-        let program =
-            policy.binary.strip_prefix("/opt/orama/bin").map_or_else(|_| policy.binary.clone(), beside);
+        let (program, subcommand): (_, &[&str]) = match policy.binary.strip_prefix("/opt/orama/bin") {
+            Ok(name) if name == Path::new("vault-guardian") => (self.cli.clone(), &["dev", "guardian"]),
+            Ok(name) => (self.cli.with_file_name(name), &[]),
+            Err(_) => (policy.binary.clone(), &[]),
+        };
         let mut command = Command::new(&program);
+        command.args(subcommand);
         command
             .args(arguments.iter().map(|text| self.here(text)))
             .stdin(Stdio::null())
@@ -90,8 +97,9 @@ impl Launcher for Unconfined {
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Box<dyn Child>, LaunchFailure> {
-        let started =
-            self.start(service, None, stdout, stderr).and_then(|child| Ok(child.ok_or("it was left out")?));
+        let started = self
+            .start(service, None, stdout, stderr)
+            .and_then(|child| Ok(child.ok_or("the service was skipped")?));
         started.map_err(|error| LaunchFailure(error.to_string()))
     }
 

@@ -15,12 +15,12 @@ use std::process::{Child, Command, ExitCode, Stdio};
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigSet, Signal};
+use orama_dev::node::REBOOT;
 
 use self::cgroup::Cgroup;
 use self::devices::Devices;
 pub use self::platform::boot;
 use crate::Failure;
-use crate::node::REBOOT;
 
 /// The node's network card.
 const CARD: &str = "eth0";

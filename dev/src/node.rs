@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::os::fd::AsFd as _;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,17 +28,17 @@ pub fn screen() -> Result<Arc<Screen>, Failure> {
     Ok(Screen::install(Terminal::on(vec![errors])?, filter))
 }
 
-/// One boot. Why it failed goes to the console, and so into the boot record.
-pub fn run(platform: &dyn Platform, settings: Result<Settings, Failure>, screen: &Arc<Screen>) -> ExitCode {
+/// One boot; returns the exit code. Why it failed goes to the console, and so into the boot record.
+pub fn run(platform: &dyn Platform, settings: Result<Settings, Failure>, screen: &Arc<Screen>) -> u8 {
     let system = actix_rt::System::new();
     let ended =
         settings.and_then(|settings| system.block_on(wiring::run_on(platform, settings, Arc::clone(screen))));
     let code = match ended {
-        Ok(End::Reboot) => REBOOT.into(),
-        Ok(End::PowerOff) => ExitCode::SUCCESS,
+        Ok(End::Reboot) => REBOOT,
+        Ok(End::PowerOff) => 0,
         Err(error) => {
             screen.line(&orama_actors::describe(&*error));
-            ExitCode::FAILURE
+            1
         }
     };
     // Until the answer to the command is out.

@@ -3,7 +3,6 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -24,7 +23,8 @@ use orama_volume::DirectoryVolume;
 
 use crate::launcher::Unconfined;
 use crate::loopback::Loopback;
-use crate::{Failure, Place, node};
+use crate::place::Place;
+use crate::{Failure, node};
 
 /// So that nobody takes it for a real one.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "~dev");
@@ -34,17 +34,18 @@ const RUN: &str = "run";
 struct Unprivileged {
     folder: PathBuf,
     public: Ipv4Addr,
+    cli: PathBuf,
 }
 
 /// One boot, in a process group of its own.
-pub fn boot(number: u8, place: &Place) -> Result<ExitCode, Failure> {
+pub fn boot(number: u8, place: &Place, cli: PathBuf) -> Result<u8, Failure> {
     // However the cluster ends, it closes this pipe: the end of the node and its services.
     std::thread::spawn(|| {
         let _closed = std::io::stdin().read_line(&mut String::new());
         killpg(nix::unistd::getpid(), Signal::SIGKILL)
     });
     std::fs::create_dir_all(RUN)?;
-    let platform = Unprivileged { folder: place.machine(number), public: place.public(number) };
+    let platform = Unprivileged { folder: place.machine(number), public: place.public(number), cli };
     Ok(node::run(&platform, settings(place, platform.public), &node::screen()?))
 }
 
@@ -105,6 +106,7 @@ impl Platform for Unprivileged {
             policies: policies.to_vec(),
             facts: facts.clone(),
             volume,
+            cli: self.cli.clone(),
             run: RUN.into(),
         }))
     }

@@ -23,6 +23,7 @@ use orama_agent::slots::DiskSlots;
 use orama_agent::timings::Timings;
 use orama_agent::wiring::{RUN, VOLUME_ROOT};
 use orama_config::Config;
+use orama_dev::node;
 use orama_mesh::Backend;
 use orama_policy::Policy;
 use orama_slots::cmdline::{self, VerityRoot};
@@ -34,7 +35,7 @@ use orama_volume::LuksVolume;
 use super::devices::{NAMES, VOLUME, boot_disk};
 use super::volume::PlainVolume;
 use super::{Boot, CARD, root};
-use crate::{Failure, node};
+use crate::Failure;
 
 const TIMINGS: Timings = Timings {
     // Each takes three of the 120 requests a minute that a guardian allows a node.
@@ -66,7 +67,7 @@ pub fn boot(boot: &Boot) -> Result<ExitCode, Failure> {
     screen.terminal.keep(Record::begin(disk.rootfs(slot), &boot_id)?);
     screen.line(&format!("agent {} is PID 1, slot {slot}, as a process", env!("CARGO_PKG_VERSION")));
     let platform = Processes { image: image::read_in(slot)?, disk, root, boot_id };
-    Ok(node::run(&platform, settings(), &screen))
+    Ok(node::run(&platform, settings(), &screen).into())
 }
 
 fn device(index: usize) -> PathBuf {
