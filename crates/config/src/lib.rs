@@ -27,7 +27,7 @@ const TIME_SERVERS_MAX: usize = 8;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Without one the owner's wallet enrolls the node, or names it the gateway of its cluster.
+    /// An external gateway to enroll with. Without it, `[owner]` is required and the owner's wallet names the gateway.
     pub gateway: Option<Gateway>,
     #[serde(default)]
     pub enrollment: Enrollment,
@@ -50,7 +50,7 @@ pub struct Config {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tpm {
-    /// Whether a node seals its early state to a TPM. One that has done so goes on.
+    /// Seal the early state to a TPM, if there is one. A sealed node stays sealed. Default: true.
     pub seal: bool,
 }
 
@@ -63,9 +63,9 @@ impl Default for Tpm {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Time {
-    /// Names or IPv4 addresses of NTP servers, beside those of the DHCP lease.
+    /// Up to 8 names or IPv4 addresses of NTP servers, beside those of the DHCP lease. Default: four public servers.
     pub servers: Vec<String>,
-    /// Only these are asked, and by NTS.
+    /// Use only `servers`, authenticated by NTS. Default: false.
     #[serde(default)]
     pub nts: bool,
 }
@@ -86,20 +86,20 @@ impl Default for Time {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Update {
-    /// A folder of releases on any web server; without it only other nodes are asked.
+    /// A release directory on any web server. Without it the node asks only its peers.
     pub url: Option<String>,
-    /// Wallets that sign releases; without it the owner's.
+    /// Addresses of the wallets that sign releases. Default: the owner.
     #[serde(default)]
     pub signers: Vec<Address>,
-    /// How many of them are needed.
+    /// How many signatures a release needs. Default: 1.
     #[serde(default = "one")]
     pub threshold: u8,
-    /// How old a release must be, hours, before this node installs it without an order.
+    /// How old a release must be before it is installed automatically. Default: 0.
     #[serde(default)]
     pub minimum_age_hours: u16,
-    /// When the gateway may reboot this node into one: `"sat,sun 01:30-05:00"`, UTC.
+    /// When the gateway may reboot this node for an update, in UTC: `"sat,sun 01:30-05:00"`. Default: always.
     pub window: Option<Window>,
-    /// How long a new release may take to be well, minutes; a boot that takes longer has failed.
+    /// A boot of a new release fails if it is not healthy within this time. Default: 5.
     #[serde(default = "trial_minutes")]
     pub trial_minutes: u16,
 }
@@ -135,7 +135,7 @@ fn trial_minutes() -> u16 {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Owner {
-    /// Address of the wallet that may enroll the first node of a cluster and open its volume.
+    /// Address of the owner's wallet. Mixed case must be a valid checksum.
     pub wallet: Address,
 }
 
@@ -145,15 +145,16 @@ pub struct Owner {
 pub struct Gateway {
     /// `https://host[:port]`.
     pub url: String,
-    /// PEM file with the only certificate authority that may have signed the gateway's certificate.
+    /// PEM file of the gateway's CA; `--gateway-ca` puts it at `/etc/orama/gateway-ca.pem`.
     pub ca: Option<PathBuf>,
-    /// `sha256:<64 hex>` of the gateway's certificate (DER).
+    /// Instead of `ca`: `sha256:<64 hex>` of the gateway's certificate (DER).
     pub fingerprint: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Enrollment {
+    /// `"websocket"` (default), or `"sealed-push"` for gateways that push to port 9999.
     #[serde(default)]
     pub mode: EnrollmentMode,
 }
@@ -172,6 +173,7 @@ pub enum EnrollmentMode {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wireguard {
+    /// UDP port. Default: 51820.
     #[serde(default = "wireguard_port")]
     pub port: u16,
 }
@@ -189,6 +191,7 @@ fn wireguard_port() -> u16 {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guardian {
+    /// TCP port of the peers' guardians. Default: 7500.
     #[serde(default = "guardian_port")]
     pub port: u16,
 }
@@ -253,7 +256,7 @@ pub fn load(path: &Path) -> Result<Config, ConfigError> {
     if size_bytes > SIZE_LIMIT_BYTES {
         return Err(ConfigError::TooLarge { path: path.into(), size_bytes });
     }
-    parse(path, &fs::read_to_string(path).map_err(read_error)?)
+    parse(path, &orama_files::read_text(path, SIZE_LIMIT_BYTES).map_err(read_error)?)
 }
 
 fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
@@ -327,6 +330,16 @@ mod tests {
         check(&updated("url = \"releases.example.com\"\n"), Err("must begin with https:// or http://"));
         check(&updated("threshold = 0\n"), Err("update.threshold is 0, and 1 wallets"));
         check(&updated("threshold = 2\n"), Err("update.threshold is 2, and 1 wallets"));
+    }
+
+    #[test]
+    fn a_file_saved_on_windows_is_read() {
+        let text = "\u{feff}[owner]\r\nwallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()] {
+            fs::write(file.path(), bytes).unwrap();
+            assert!(load(file.path()).unwrap().owner.is_some());
+        }
     }
 
     fn of_previous_release(name: &str) -> Config {

@@ -21,8 +21,11 @@ pub enum Receiver {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Form {
+    /// `tcp://HOST:PORT` or `tls://HOST:PORT` for syslog, or Loki's `http(s)://HOST:3100/loki/api/v1/push`.
     url: String,
+    /// PEM text of the receiver's CA, for `tls` and `https`.
     ca: Option<String>,
+    /// Names of the profiles to ship, or `agent`. Default: all.
     #[serde(default)]
     services: Vec<String>,
 }
@@ -31,8 +34,7 @@ impl TryFrom<Form> for Logs {
     type Error = &'static str;
 
     fn try_from(Form { url, ca, services }: Form) -> Result<Self, Self::Error> {
-        const FORMS: &str =
-            "logs.url is tcp://HOST:PORT or tls://HOST:PORT for syslog, or the http(s):// push URL of a Loki";
+        const FORMS: &str = "logs.url is tcp://HOST:PORT or tls://HOST:PORT for syslog, or the http(s):// push URL of a Loki server";
         let (scheme, rest) = url.split_once("://").ok_or(FORMS)?;
         let receiver = match (scheme, rest.rsplit_once(':')) {
             ("tcp" | "tls", Some((host, port))) => {

@@ -19,8 +19,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UplinkConfig {
+    /// Name of the public interface. Default: detected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interface: Option<String>,
+    /// `"dhcp"` (default), or a table `[network.mode.static]` with `address` (such as `"192.0.2.10/24"`), and optionally
+    /// `gateway` and a list `dns`.
     #[serde(default)]
     pub mode: Mode,
 }

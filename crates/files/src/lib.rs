@@ -1,0 +1,10 @@
+//! Reads the text files that users write, and writes files atomically.
+//! Errors state the cause only; the caller adds the operation and the path.
+
+#![forbid(unsafe_code)]
+
+mod read;
+mod write;
+
+pub use read::{read_secret, read_secret_from, read_text};
+pub use write::{TEMPORARY_PREFIX, create, replace, replace_via};
