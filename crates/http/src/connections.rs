@@ -114,7 +114,7 @@ impl Table {
                 closed,
                 open,
                 most_from = %peer.ip(),
-                "too many connections without a credential: closing the oldest of whoever has the most"
+                "too many connections without a credential: closing the oldest of the busiest client"
             ),
             None => tracing::warn!(open, "too many connections: no room for another"),
         }

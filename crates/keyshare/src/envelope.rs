@@ -295,10 +295,5 @@ pub fn digest(encoded: &[u8]) -> [u8; 32] {
 
 /// The name under which every guardian keeps its share of this split.
 pub fn secret_name(volume: [u8; 16], generation: u64) -> String {
-    let mut name = String::from("luks-");
-    for byte in volume {
-        name.push_str(&format!("{byte:02x}"));
-    }
-    name.push_str(&format!("-g{generation}"));
-    name
+    format!("luks-{}-g{generation}", base16ct::lower::encode_string(&volume))
 }

@@ -88,14 +88,12 @@ impl Drop for ShareSeal {
 
 #[cfg(test)]
 mod tests {
+    use base16ct::lower::encode_string as hex;
+
     use super::*;
 
     const VOLUME: [u8; 16] =
         [0x00, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, 0xff];
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
 
     /// Derived by Python's `cryptography` 48.0.0.
     #[test]

@@ -34,7 +34,7 @@ pub enum LatestError {
     Json(#[source] serde_json::Error),
     #[error(transparent)]
     Version(ManifestError),
-    #[error("{0:?} is no place for a manifest: neither https://… nor a path below the release folder")]
+    #[error("{0:?} is not a valid manifest location: neither https://… nor a path below the release folder")]
     Url(String),
     #[error("a manifest has 1 to {MANIFEST_LIMIT_BYTES} bytes, not {0}")]
     Size(u64),
@@ -88,7 +88,7 @@ pub enum JudgeError {
     Hash { expected: Hash, found: Hash },
     #[error("this node does not trust the release")]
     Trust(#[source] TrustError),
-    #[error("the release changes who signs, and the new signers have not signed it")]
+    #[error("the release changes the signers, and the new signers have not signed it")]
     NewTrust(#[source] TrustError),
     #[error(transparent)]
     Manifest(ManifestError),

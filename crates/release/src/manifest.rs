@@ -73,7 +73,7 @@ pub struct RecipeFile {
 pub enum ManifestError {
     #[error("a manifest has at most {MANIFEST_LIMIT_BYTES} bytes, not {0}")]
     TooLarge(usize),
-    #[error("the manifest is no JSON object")]
+    #[error("the manifest is not a JSON object")]
     Json(#[source] serde_json::Error),
     #[error("the manifest has format {0}, which needs a newer agent")]
     Newer(u64),
@@ -97,11 +97,11 @@ pub enum ManifestError {
     Blocks(u64),
     #[error("a UKI of {0} bytes is empty or too large")]
     Uki(u64),
-    #[error("nobody could sign what comes after this release")]
+    #[error("the signers of future releases are invalid")]
     Trust(#[source] TrustError),
     #[error("there are {0} recipes; there can be {RECIPES_LIMIT}")]
     Recipes(usize),
-    #[error("there is no recipe that begins with nothing")]
+    #[error("there is no recipe for a full download")]
     NoFull,
     #[error("two recipes have the same base")]
     SameBase,

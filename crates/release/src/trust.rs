@@ -22,9 +22,9 @@ pub enum TrustError {
     Signers(usize),
     #[error("{0} is named twice as a signer")]
     Twice(Address),
-    #[error("a threshold of {threshold} does not go with {signers} signers")]
+    #[error("a threshold of {threshold} is not possible with {signers} signers")]
     Threshold { threshold: u8, signers: usize },
-    #[error("{0} signatures are more than the {SIGNERS_LIMIT} that there can be")]
+    #[error("{0} signatures exceed the limit of {SIGNERS_LIMIT}")]
     TooMany(usize),
     #[error("{found} of {needed} needed signatures{}", list(.uncounted))]
     TooFew { needed: u8, found: usize, uncounted: Vec<(usize, Uncounted)> },

@@ -231,9 +231,9 @@ mod tests {
         let slot = partition();
         for line in include_str!("../../../tests/compatibility/9ed1074/boot-record.hex").lines() {
             let (sector, hex) = line.split_once(' ').unwrap();
-            let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
+            let bytes = base16ct::lower::decode_vec(hex).unwrap();
             let at = 4096 + 512 * sector.parse::<u64>().unwrap();
-            slot.as_file().write_all_at(&bytes.collect::<Vec<_>>(), at).unwrap();
+            slot.as_file().write_all_at(&bytes, at).unwrap();
         }
         let boots = [2, 3, 4, 5].map(|number| {
             let failed = format!("orama: boot {number} failed: “déjà vu”");

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+pub(crate) use base16ct::lower::encode_string as hex;
 use sha2::{Digest, Sha256};
 
 use crate::Slot;
@@ -151,10 +152,6 @@ fn superblock_disagreement(superblock: &[u8; SUPERBLOCK_BYTES], root: &VerityRoo
         (salt.as_ref() == Some(&root.salt), "salt"),
     ];
     checks.into_iter().find(|(agrees, _)| !agrees).map(|(_, what)| what)
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::path::Path;
 
-use crate::gpt::{self, HEAD_BYTES, Plan, TableError};
+use orama_formats::gpt::growth::{self, HEAD_BYTES, Plan, TableError};
 
 /// What became of the partition.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub fn grow_data_partition(disk: &Path, partition: u32) -> Result<Growth, GrowEr
     let disk_bytes = file.seek(SeekFrom::End(0)).map_err(read)?;
     let mut head = [0; HEAD_BYTES];
     file.read_exact_at(&mut head, 0).map_err(read)?;
-    let plan = match gpt::plan(&head, disk_bytes, partition) {
+    let plan = match growth::plan(&head, disk_bytes, partition) {
         Ok(Some(plan)) => plan,
         Ok(None) => return Ok(Growth::AlreadyFull),
         Err(source) => return Err(GrowError::Table { disk: name(), source }),
@@ -154,7 +154,7 @@ mod tests {
             let plan = |disk_bytes| {
                 let mut head = [0; HEAD_BYTES];
                 file.read_exact_at(&mut head, 0).unwrap();
-                gpt::plan(&head, disk_bytes, 1).unwrap().unwrap()
+                growth::plan(&head, disk_bytes, 1).unwrap().unwrap()
             };
             file.set_len(16 << 20).unwrap();
             fdisk(b"g\nn\n\n\n\nw\n");

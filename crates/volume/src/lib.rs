@@ -10,7 +10,6 @@ mod data_volume;
 #[cfg(feature = "stand-in")]
 mod directory;
 mod early_state;
-mod gpt;
 mod grow;
 mod header;
 mod held;
@@ -33,7 +32,6 @@ pub use data_volume::{
 #[cfg(feature = "stand-in")]
 pub use directory::{CrashPoint, DirectoryVolume};
 pub use early_state::{Dismissed, EarlyState, EarlyStateError, PeerState, PrivateKeyText, WireguardState};
-pub use gpt::TableError;
 pub use grow::{GrowError, Growth, grow_data_partition};
 pub use held::{
     HELD_FACTS_LIMIT_BYTES, HELD_LIMIT_BYTES, HELD_SECRETS_LIMIT_BYTES, Held, HeldError, HeldIdentity,
@@ -41,6 +39,7 @@ pub use held::{
 };
 pub use leaving::LeaveError;
 pub use luks::{DEFAULT_MAPPER_NAME, LuksVolume};
+pub use orama_formats::gpt::growth::TableError;
 pub use program::RunError;
 pub use seal::{MacKey, MacMismatch, RandomError, SealedRecord};
 pub use tpm::TpmError;

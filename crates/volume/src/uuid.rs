@@ -1,5 +1,7 @@
 //! The volume's UUID as 16 bytes and as the text that LUKS2 headers carry. No other UUID version than 4 is made here.
 
+pub(crate) use base16ct::lower::encode_string as hex;
+
 /// Canonical text, lowercase with dashes, as `cryptsetup luksUUID` prints it.
 pub fn uuid_text(uuid: [u8; 16]) -> String {
     let hex = hex(&uuid);
@@ -23,34 +25,11 @@ pub(crate) fn version_4(mut random: [u8; 16]) -> [u8; 16] {
     random
 }
 
-/// Lowercase hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    // At its final size from the start: some callers pass secrets, and a text that grows leaves copies behind.
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
-    text
-}
-
 /// Exactly `2 * N` lowercase hex digits; uppercase is refused so that every value has one text.
 pub(crate) fn parse_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
-    let value = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = value(pair[0])? << 4 | value(pair[1])?;
-    }
-    Some(bytes)
+    let length = base16ct::lower::decode(text, &mut bytes).ok()?.len();
+    (length == N).then_some(bytes)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Every write is temp + fsync + rename + fsync of the folder. Service data is not touched here.
 
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -244,17 +244,7 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut temporary_name = std::ffi::OsString::from(".");
     temporary_name.push(name);
     temporary_name.push(".new");
-    let temporary = directory.join(temporary_name);
-    // What a crashed write left behind; create_new below also refuses to follow a link put there.
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        other => other?,
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    sync_directory(directory)
+    orama_files::replace_via(&directory.join(temporary_name), path, content, mode)
 }
 
 fn sync_directory(directory: &Path) -> io::Result<()> {

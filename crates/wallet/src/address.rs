@@ -18,7 +18,7 @@ pub enum AddressError {
     Length(usize),
     #[error("an address is 40 hex digits, with or without 0x; this text has another character")]
     Digit,
-    #[error("the address was mistyped: its capital letters are a checksum (EIP-55), and it does not fit")]
+    #[error("the address was mistyped: its capital letters are a checksum (EIP-55), which does not match")]
     Checksum,
 }
 

@@ -16,7 +16,7 @@ pub type Files = BTreeMap<String, Zeroizing<String>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("it is no sealed archive")]
+    #[error("it is not an encrypted archive")]
     Format,
     #[error("it is damaged or cut short")]
     Damaged,

@@ -42,9 +42,9 @@ pub enum SealError {
 /// Why nothing was opened. What is wrong behind a sound point is one error, whatever it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    #[error("something sealed has {SEALED_OVERHEAD_BYTES} to {SEALED_LIMIT_BYTES} bytes, not {0}")]
+    #[error("a ciphertext has {SEALED_OVERHEAD_BYTES} to {SEALED_LIMIT_BYTES} bytes, not {0}")]
     Length(usize),
-    #[error("this is nothing sealed: it does not begin with an uncompressed public key")]
+    #[error("invalid ciphertext: it does not begin with an uncompressed public key")]
     Point,
     #[error("this was sealed for another key, or was changed since")]
     Refused,
@@ -53,7 +53,7 @@ pub enum OpenError {
 /// A text that is not the hex of something sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealedTextError {
-    #[error("something sealed is written in an even number of hex digits and nothing else")]
+    #[error("a ciphertext must be an even number of hex digits")]
     Digit,
     #[error(transparent)]
     Length(OpenError),

@@ -1,16 +1,6 @@
-//! Hex text of the wallet's world: written in lower case, read in any case and with or without `0x`.
+//! Hexadecimal as wallets use it: written in lowercase, read in any case, with or without `0x`.
 
-/// Lowercase digits without a prefix.
-pub(crate) fn encode(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    // At its final size from the start: some callers pass secrets, and a text that grows leaves copies behind.
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        text.push(char::from(DIGITS[usize::from(byte & 15)]));
-    }
-    text
-}
+pub(crate) use base16ct::lower::encode_string as encode;
 
 /// The digits behind an optional `0x`.
 pub(crate) fn digits(text: &str) -> &str {
@@ -20,35 +10,18 @@ pub(crate) fn digits(text: &str) -> &str {
 /// Digits, without a prefix, into exactly as many bytes as `bytes` has. On false `bytes` is undefined.
 #[must_use]
 pub(crate) fn decode_into(digits: &[u8], bytes: &mut [u8]) -> bool {
-    if digits.len() != 2 * bytes.len() {
-        return false;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let (Some(high), Some(low)) = (value(pair[0]), value(pair[1])) else { return false };
-        *byte = high << 4 | low;
-    }
-    true
+    digits.len() == 2 * bytes.len() && base16ct::mixed::decode(digits, bytes).is_ok()
 }
 
 /// Digits, without a prefix, as bytes.
 pub(crate) fn decode(digits: &str) -> Option<Vec<u8>> {
-    let mut bytes = vec![0; digits.len() / 2];
-    decode_into(digits.as_bytes(), &mut bytes).then_some(bytes)
+    base16ct::mixed::decode_vec(digits).ok()
 }
 
 /// Exactly `2 * N` digits, without a prefix.
 pub(crate) fn decode_array<const N: usize>(digits: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     decode_into(digits.as_bytes(), &mut bytes).then_some(bytes)
-}
-
-fn value(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
 }
 
 /// Serde of a type that has `Display` and `FromStr`: as that text.

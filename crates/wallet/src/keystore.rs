@@ -26,27 +26,29 @@ type Cipher = ctr::Ctr128BE<Aes128>;
 /// Why a file is not read as a keystore.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
-    #[error("this is no keystore: it has {0} bytes, and a keystore at most {FILE_LIMIT_BYTES}")]
+    #[error("not a keystore: it has {0} bytes, and the limit is {FILE_LIMIT_BYTES}")]
     TooLong(usize),
     /// Only the place: a file that was given by mistake may hold a secret in the clear.
-    #[error("this is no keystore of version 3: unexpected JSON at line {line}, column {column}")]
+    #[error("not a version 3 keystore: unexpected JSON at line {line}, column {column}")]
     Json { line: usize, column: usize },
-    #[error("this is no sound keystore: {field} is wrong")]
+    #[error("invalid keystore: {field} is wrong")]
     Field { field: &'static str },
     #[error("keystores with {field} {found} are not supported, only with {supported}")]
     Unsupported { field: &'static str, found: String, supported: &'static str },
-    #[error("the keystore's {field} is {found}, which asks for more than {limit}: not taken from a file")]
+    #[error("the keystore's {field} is {found}, which asks for more than {limit}")]
     TooCostly { field: &'static str, found: String, limit: &'static str },
 }
 
 /// Why a keystore did not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    #[error("wrong password (or a damaged keystore: its MAC does not fit)")]
+    #[error("wrong password (or a damaged keystore: its MAC does not match)")]
     WrongPassword,
-    #[error("the password fits, but what the keystore holds is no secret key of secp256k1")]
+    #[error("the password is correct, but the keystore does not hold a secp256k1 secret key")]
     NoKey,
-    #[error("the password fits, but the key inside is that of {found}, not of {named} as the keystore says")]
+    #[error(
+        "the password is correct, but the key inside is that of {found}, not of {named} as the keystore says"
+    )]
     OtherAddress { named: Address, found: Address },
 }
 

@@ -22,7 +22,7 @@ pub enum PublicKeyError {
     Length(usize),
     #[error("a public key begins with 02, 03 or 04 according to its length, not with {0:02x}")]
     Tag(u8),
-    #[error("the public key is no point of secp256k1")]
+    #[error("the public key is not a point on secp256k1")]
     Point,
     #[error("a public key is written in hex digits, with or without 0x")]
     Digit,

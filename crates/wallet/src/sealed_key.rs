@@ -11,7 +11,7 @@ pub const KEY_BYTES: usize = 32;
 
 /// What the wallet opened is no volume key. Never shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what the wallet opened is no volume key: expected 64 hex digits, or 32 bytes; found {0} bytes")]
+#[error("the decrypted data is not a volume key: expected 64 hex digits, or 32 bytes; found {0} bytes")]
 pub struct OpenedKeyError(usize);
 
 /// Seals a volume key for the owner's wallet; the text is what `rw decrypt` takes.

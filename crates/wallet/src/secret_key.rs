@@ -19,7 +19,7 @@ pub struct RandomError(#[source] pub(crate) getrandom::Error);
 
 /// 32 bytes that are 0 or not below the order of the curve. Never shows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("these 32 bytes are no secret key: a secret key is above 0 and below the order of secp256k1")]
+#[error("invalid secret key: it must be above 0 and below the order of secp256k1")]
 pub struct SecretKeyError;
 
 /// Wiped on drop; no Debug, no Clone, no Serialize. Boxed, so that moving the value leaves no copy behind.

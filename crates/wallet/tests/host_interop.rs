@@ -8,6 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
+use base16ct::lower::encode_string as hex;
 use orama_wallet::keystore::{Cost, OpenError};
 use orama_wallet::statement::{Unlock, UnlockKind, VolumeId};
 use orama_wallet::{
@@ -59,14 +60,10 @@ fn text<'a>(answer: &'a Value, member: &str) -> &'a str {
     answer[member].as_str().unwrap_or_else(|| panic!("{member} in {answer}"))
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn secret(hex: &str) -> SecretKey {
     let digits = hex.strip_prefix("0x").unwrap_or(hex);
-    let byte = |at: usize| u8::from_str_radix(&digits[2 * at..][..2], 16).expect("hex");
-    SecretKey::from_bytes(&std::array::from_fn(byte)).expect("a key")
+    let bytes = base16ct::mixed::decode_vec(digits).expect("hex");
+    SecretKey::from_bytes(&bytes.try_into().expect("32 bytes")).expect("a key")
 }
 
 fn random<const N: usize>() -> [u8; N] {

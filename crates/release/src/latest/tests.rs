@@ -90,7 +90,7 @@ fn the_announcement_stays_in_its_folder_and_in_bounds() {
         "a%2e",
         "a?b",
     ] {
-        assert!(with("url", json!(url)).unwrap_err().contains("no place for a manifest"), "{url}");
+        assert!(with("url", json!(url)).unwrap_err().contains("not a valid manifest location"), "{url}");
     }
     assert!(with("version", json!("../1")).unwrap_err().contains("version"));
     assert!(with("size", json!(1 << 20)).unwrap_err().contains("not 1048576"));

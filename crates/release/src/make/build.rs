@@ -47,7 +47,7 @@ pub enum BuildError {
     Waiting(String),
     #[error("sequence {sequence} is not above that of the newest release, {newest}")]
     Sequence { sequence: u64, newest: u64 },
-    #[error("cannot make the pieces")]
+    #[error("cannot create the pieces")]
     Pieces(#[source] io::Error),
     #[error("a recipe came out at {0} bytes, which is more than nodes take")]
     Recipe(usize),

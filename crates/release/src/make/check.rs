@@ -35,7 +35,7 @@ pub enum PassedOver {
     #[error("the boot loader starts the highest version, and {version} is not above {earlier}")]
     Version { version: String, earlier: String },
     #[error(
-        "its root file system is that of {0}, by which nodes know what they run: build the image with a new version, which is a part of the root"
+        "its root file system is that of {0}, and nodes identify a release by its root hash: rebuild the image with a new version"
     )]
     SameRoot(String),
     #[error(transparent)]

@@ -109,6 +109,5 @@ fn parse_verity(text: &str) -> Option<Root> {
 
 /// Bytes of a salt that a manifest has checked.
 fn salt_bytes(salt: &str) -> Vec<u8> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).unwrap_or_default() as u8;
-    salt.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+    base16ct::mixed::decode_vec(salt).unwrap_or_default()
 }

@@ -2,9 +2,8 @@
 //! complete; `v1/latest` is written last, so that a cut build or signature leaves the release before it in place.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::content::Content;
 use crate::recipe::RECIPE_LIMIT_BYTES;
@@ -46,7 +45,7 @@ pub enum FolderError {
     Chunk { version: String, chunk: usize, source: MakeError },
     #[error("chunk {chunk} of {version} has the wrong length")]
     Length { version: String, chunk: usize },
-    #[error("{version} is not signed as nodes demand")]
+    #[error("{version} lacks the signatures that nodes require")]
     Judge { version: String, source: JudgeError },
     #[error("there is no release {0} that waits for signatures")]
     NotPending(String),
@@ -276,20 +275,5 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
         fs::create_dir_all(folder)?;
         folder.parent().map_or(Ok(()), |above| File::open(above)?.sync_all())?;
     }
-    // Two threads may write the same piece.
-    static NUMBER: AtomicU32 = AtomicU32::new(0);
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    let half = folder.join(format!(".{name}.{}.{number}", std::process::id()));
-    let written = File::create(&half).and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&half, path)?;
-        File::open(folder)?.sync_all()
-    });
-    if written.is_err() {
-        // What went wrong is said already.
-        let _ = fs::remove_file(&half);
-    }
-    written
+    orama_files::replace(path, bytes, 0o666)
 }

@@ -73,7 +73,13 @@ fn a_node_gets_the_next_release_for_a_small_part_of_it() {
     assert!(sign(&folder, "1.0.1", &second, 1).is_none());
 
     let Published { manifest, .. } = folder.judge(&trust(1, &[1])).unwrap();
-    assert!(folder.judge(&trust(1, &[2])).unwrap_err().to_string().contains("not signed as nodes demand"));
+    assert!(
+        folder
+            .judge(&trust(1, &[2]))
+            .unwrap_err()
+            .to_string()
+            .contains("lacks the signatures that nodes require")
+    );
     assert_eq!((manifest.sequence, manifest.previous), (2, Some(first)));
     assert_eq!(folder.content(&manifest).unwrap().root(), new);
     let running = Content::new(old.clone(), &uki(&old));

@@ -29,8 +29,8 @@ fn each_wrong_field_has_its_own_words() {
         ("expires", json!(1000), "expires before it is published"),
         ("previous", json!("00"), "cannot read previous of the manifest: a SHA-256"),
         ("minimum", json!(2), "minimum 2 is not below sequence 2"),
-        ("trust", json!({"threshold": 0, "signers": []}), "nobody could sign"),
-        ("recipes", json!([]), "no recipe that begins with nothing"),
+        ("trust", json!({"threshold": 0, "signers": []}), "signers of future releases are invalid"),
+        ("recipes", json!([]), "no recipe for a full download"),
         ("notes", json!("n".repeat(20_000)), "notes have 20000 bytes"),
     ] {
         let refused = refused(|manifest| manifest[name] = wrong);

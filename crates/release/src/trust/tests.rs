@@ -30,7 +30,7 @@ fn each_malformed_signature_has_its_own_words() {
     let trust = trust(1, &[1]);
     let mut wrong_v = good.to_bytes();
     wrong_v[64] = 29;
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = base16ct::lower::encode_string;
     for (signature, words) in [
         (hex(&high_s(&good)), "upper half"),
         (hex(&wrong_v), "v of the signature is 29"),
@@ -51,7 +51,7 @@ fn each_malformed_signature_has_its_own_words() {
 fn rules_that_let_nobody_or_anybody_sign_are_refused() {
     for (trust, words) in [
         (trust(0, &[1]), "threshold of 0"),
-        (trust(3, &[1, 2]), "threshold of 3 does not go with 2"),
+        (trust(3, &[1, 2]), "threshold of 3 is not possible with 2"),
         (trust(1, &[]), "not 0"),
         (trust(2, &[1, 1]), "named twice"),
     ] {

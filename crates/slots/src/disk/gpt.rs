@@ -2,68 +2,15 @@
 //! the kernel; this exists only because older kernels do not show the ids.
 
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Logical block sizes a disk can have, in bytes.
-const BLOCK_BYTES: [u64; 2] = [512, 4096];
+use orama_formats::gpt;
+pub(super) use orama_formats::gpt::ReadError as TableError;
 
-/// UEFI 2.10 table 5-6: 128 bytes an entry is the rule; we bound both so that a table cannot exhaust memory.
-const ENTRY_BYTES_LIMIT: u32 = 1024;
-const ENTRIES_LIMIT: u32 = 256;
-
-/// Why a disk's partition ids are not known.
-#[derive(Debug, thiserror::Error)]
-pub enum TableError {
-    #[error("cannot read the disk")]
-    Read(#[source] io::Error),
-    #[error("no GPT header")]
-    NoHeader,
-    #[error("GPT header describes {entries} entries of {bytes} bytes")]
-    Shape { entries: u32, bytes: u32 },
-}
-
-/// The ids of all used entries, lowercase and hyphenated.
 pub(super) fn partition_ids(device: &Path) -> Result<Vec<String>, TableError> {
     let disk = File::open(device).map_err(TableError::Read)?;
-    for block in BLOCK_BYTES {
-        let mut header = [0; 92];
-        disk.read_exact_at(&mut header, block).map_err(TableError::Read)?;
-        if header.starts_with(b"EFI PART") {
-            return entries(&disk, &header, block);
-        }
-    }
-    Err(TableError::NoHeader)
-}
-
-fn entries(disk: &File, header: &[u8; 92], block: u64) -> Result<Vec<String>, TableError> {
-    let word = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-    let start = u64::from(word(72)) | u64::from(word(76)) << 32;
-    let (count, bytes) = (word(80), word(84));
-    let sane = (1..=ENTRIES_LIMIT).contains(&count)
-        && (128..=ENTRY_BYTES_LIMIT).contains(&bytes)
-        && start < u64::MAX / block;
-    if !sane {
-        return Err(TableError::Shape { entries: count, bytes });
-    }
-    let mut table = vec![0; (count * bytes) as usize];
-    disk.read_exact_at(&mut table, start * block).map_err(TableError::Read)?;
-    let used = table.chunks_exact(bytes as usize).filter(|entry| entry[..16] != [0; 16]);
-    Ok(used.map(|entry| guid(&entry[16..32])).collect())
-}
-
-/// The first three fields are little-endian, the rest is in order (UEFI 2.10 appendix A).
-fn guid(raw: &[u8]) -> String {
-    const ORDER: [usize; 16] = [3, 2, 1, 0, 5, 4, 7, 6, 8, 9, 10, 11, 12, 13, 14, 15];
-    let mut text = String::with_capacity(36);
-    for (position, index) in ORDER.into_iter().enumerate() {
-        if matches!(position, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        text.push_str(&format!("{:02x}", raw[index]));
-    }
-    text
+    gpt::partition_ids(|buffer, offset| disk.read_exact_at(buffer, offset))
 }
 
 #[cfg(test)]

@@ -161,7 +161,7 @@ fn tree_and_superblock_are_those_of_veritysetup() {
     for blocks in [1, 2, 128, 129, 300, 16385] {
         let data: Vec<u8> = (0..blocks * 4096).map(|at| (at / 4096 * 7 + at % 251) as u8).collect();
         let root = VerityRoot { root_hash: String::new(), salt: hex(0xa5), data_blocks: blocks as u64 };
-        let id = superblock(&root)[16..32].iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let id = base16ct::lower::encode_string(&superblock(&root)[16..32]);
         let id = [&id[..8], &id[8..12], &id[12..16], &id[16..20], &id[20..]].join("-");
         let theirs = formatted(&path, &data, &root.salt, &id);
         let (root_hash, tree) = tree_of(&data, &root);

@@ -62,6 +62,5 @@ fn uuid(salt: &str) -> [u8; 16] {
 
 /// A salt that the command line's parser has passed.
 fn bytes_of(hex: &str) -> Vec<u8> {
-    let digit = |byte: u8| (byte as char).to_digit(16).unwrap_or_default() as u8;
-    hex.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+    base16ct::mixed::decode_vec(hex).unwrap_or_default()
 }

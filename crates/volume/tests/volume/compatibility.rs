@@ -101,7 +101,7 @@ fn the_shares_held_for_others_open() {
         vec![format!("{} secrets", held.count().0), String::from_utf8(held.facts().into()).unwrap()];
     // The host guardian keeps shares of the same nodes.
     for name in previous::names_in("guardians/1").into_iter().filter(|name| name != "facts") {
-        let identity = std::array::from_fn(|at| u8::from_str_radix(&name[2 * at..][..2], 16).unwrap());
+        let identity = base16ct::lower::decode_vec(&name).unwrap().try_into().unwrap();
         lines.extend(held.secrets_of(&identity).map(|(secret, it)| {
             format!("{name} {secret} {} {} {} {}", it.version, it.created_ns, it.updated_ns, hex(&it.share))
         }));

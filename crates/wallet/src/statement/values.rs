@@ -231,7 +231,7 @@ pub(super) fn hex_text(bytes: &[u8]) -> String {
 
 /// Lowercase digits only, so that every value has one text.
 pub(super) fn hex_bytes(text: &str) -> Option<Vec<u8>> {
-    if text.bytes().any(|byte| byte.is_ascii_uppercase()) { None } else { hex::decode(text) }
+    base16ct::lower::decode_vec(text).ok()
 }
 
 #[cfg(test)]

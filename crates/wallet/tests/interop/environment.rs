@@ -21,7 +21,7 @@ pub fn programs() -> PathBuf {
     let requirements =
         fs::read_to_string(REQUIREMENTS).unwrap_or_else(|error| panic!("{REQUIREMENTS}: {error}"));
     let pin = Sha256::new().chain_update(&version).chain_update(&requirements).finalize();
-    let pin: String = pin.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    let pin: String = base16ct::lower::encode_string(&pin[..8]);
     let folder = Path::new(CACHE).join(format!("wallet-interop-{pin}"));
     // One test program at a time makes it.
     let lock = File::create(Path::new(CACHE).join("wallet-interop.lock")).expect("the cache can be written");

@@ -14,7 +14,7 @@ fn key(byte: u8) -> SecretKey {
 
 /// n - s for big-endian bytes.
 fn negated(s: &[u8]) -> Vec<u8> {
-    let order: Vec<u8> = (0..32).map(|at| u8::from_str_radix(&ORDER[2 * at..][..2], 16).unwrap()).collect();
+    let order: Vec<u8> = base16ct::mixed::decode_vec(ORDER).unwrap();
     let mut borrow = 0;
     let mut out = vec![0; 32];
     for at in (0..32).rev() {
@@ -30,7 +30,7 @@ fn negated(s: &[u8]) -> Vec<u8> {
 fn the_documented_example() {
     let document = include_str!("../../../../docs/reference/formats.md");
     let signature = key(0x11).sign("OramaOS");
-    let hash: String = orama_wallet::digest("OramaOS").iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash: String = base16ct::lower::encode_string(&orama_wallet::digest("OramaOS"));
     for part in [signature.to_string(), hash] {
         assert!(document.contains(&part), "docs/reference/formats.md lacks {part}");
     }

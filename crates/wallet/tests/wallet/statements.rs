@@ -180,7 +180,7 @@ fn the_documented_examples() {
         assert!(DOCUMENT.contains(&format!("\n{text}\n")), "docs/reference/formats.md lacks:\n{text}");
         let signature = wallet.sign(&text).to_string();
         assert!(DOCUMENT.contains(&signature), "docs/reference/formats.md lacks {signature} of\n{text}");
-        let hash: String = orama_wallet::digest(&text).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash: String = base16ct::lower::encode_string(&orama_wallet::digest(&text));
         assert!(DOCUMENT.contains(&hash), "docs/reference/formats.md lacks the digest {hash} of\n{text}");
         let owner: Address = wallet.public_key().address();
         signature.parse::<Signature>().unwrap().verify(&text, &owner).unwrap();

@@ -50,7 +50,7 @@ const PUBLISHED: &str = include_str!("../fixtures/published.json");
 
 fn bytes(hex: &str) -> Vec<u8> {
     let digits = hex.strip_prefix("0x").unwrap_or(hex);
-    (0..digits.len() / 2).map(|index| u8::from_str_radix(&digits[2 * index..][..2], 16).unwrap()).collect()
+    base16ct::mixed::decode_vec(digits).unwrap()
 }
 
 fn secret(hex: &str) -> SecretKey {

@@ -1,5 +1,6 @@
 //! The envelope's bytes: the vector of docs/reference/formats.md, and everything that is not an envelope.
 
+use base16ct::lower::encode_string as hex;
 use orama_keyshare::{Envelope, EnvelopeError, Share, Threshold, VolumeKey, combine, digest, secret_name};
 use proptest::prelude::*;
 
@@ -15,10 +16,6 @@ fn envelope(x: u8, value: u8, generation: u64) -> Envelope {
 
 fn encoded(x: u8, value: u8, generation: u64) -> Vec<u8> {
     envelope(x, value, generation).encode().unwrap().to_vec()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn error(bytes: &[u8]) -> EnvelopeError {

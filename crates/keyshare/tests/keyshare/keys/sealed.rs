@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 
+use base16ct::lower::encode_string as hex;
 use orama_keyshare::collector::{Collector, Verdict};
 use orama_keyshare::{
     EncodeEnvelopeError, Envelope, EnvelopeError, KeptEnvelope, OpenError, Share, ShareSeal, Threshold,
@@ -20,10 +21,6 @@ const ENVELOPE_BYTES: usize = LABEL_BYTES + 12 + 32 + 16;
 
 fn seal() -> ShareSeal {
     ShareSeal::new(&WIREGUARD, VOLUME)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Counts up from a number: the nonces of the examples.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use base16ct::lower::encode_string as hex;
 use orama_keyshare::{ShareSeal, VolumeKey};
 
 use crate::keys::{VOLUME, WIREGUARD, envelopes, sealed_envelopes};
@@ -18,10 +19,6 @@ fn error(output: &Output) -> String {
     assert!(!output.status.success(), "the tool was content");
     assert!(output.stdout.is_empty(), "a failed run prints no key");
     String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[test]

@@ -1,33 +1,26 @@
-//! A GPT whose last partition is to reach the end of a larger disk, as bytes in and bytes out (UEFI 2.10, chapter 5).
-//! Pure: reading, writing and telling the kernel is `grow`.
+//! Plans the writes that extend the last partition to the end of a larger disk.
+//! A power failure after any sector leaves a valid primary table. The caller reads, writes and notifies the kernel.
 
-/// What is read of a disk: protective MBR, header, the entries and their spare place, with the largest sectors.
-pub(crate) const HEAD_BYTES: usize = 2 * 4096 + 2 * ENTRIES_BYTES;
+use super::{
+    CRC_AT, ENTRIES_CRC_AT, ENTRIES_LBA_AT, ENTRY_BYTES, ENTRY_COUNT_AT, FIRST_LBA_AT, FIRST_USABLE_AT,
+    HEADER_BYTES, LAST_LBA_AT, LAST_USABLE_AT, MY_LBA_AT, OTHER_LBA_AT, SECTOR_BYTES, SIGNATURE, is_used,
+};
+use crate::number;
+
+/// How much of the disk [`plan`] needs: protective MBR, header, entries and their spare area, with the largest sectors.
+pub const HEAD_BYTES: usize = 2 * 4096 + 2 * ENTRIES_BYTES;
 /// Partitions end at a multiple of this, as they begin.
 const ALIGNMENT_BYTES: u64 = 1 << 20;
 
-const ENTRY_BYTES: usize = 128;
 const ENTRY_COUNT: usize = 128;
 const ENTRIES_BYTES: usize = ENTRY_COUNT * ENTRY_BYTES;
 const ENTRIES_LBA: u64 = 2;
-/// Header fields, bytes from the header's start.
-const HEADER_BYTES: usize = 92;
-const CRC_AT: usize = 16;
-const MY_LBA_AT: usize = 24;
-const OTHER_LBA_AT: usize = 32;
-const FIRST_USABLE_AT: usize = 40;
-const LAST_USABLE_AT: usize = 48;
-const ENTRIES_LBA_AT: usize = 72;
-const ENTRIES_CRC_AT: usize = 88;
-/// Entry fields, bytes from the entry's start.
-const FIRST_LBA_AT: usize = 32;
-const LAST_LBA_AT: usize = 40;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
-    #[error("the first copy of the partition table is broken: {0}")]
+    #[error("the primary partition table is corrupt: {0}")]
     Broken(&'static str),
-    #[error("the partition table is laid out in a way that is not ours: {0}")]
+    #[error("the partition table has an unsupported layout: {0}")]
     Layout(&'static str),
     #[error("the disk has {found} sectors, its partition table needs {needed}")]
     DiskTooSmall { found: u64, needed: u64 },
@@ -37,10 +30,10 @@ pub enum TableError {
     NotLast(u32),
 }
 
-/// What to write, and what comes out of it.
+/// The writes, and the resulting partition.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Plan {
-    /// Where and what; each is on the disk before the next begins.
+pub struct Plan {
+    /// Offset and content. Each must be synced before the next begins.
     pub writes: Vec<(u64, Vec<u8>)>,
     pub partition_start: u64,
     pub old_partition_length: u64,
@@ -48,23 +41,20 @@ pub(crate) struct Plan {
 }
 
 /// `None` when the partition ends where it would anyway. Positions and lengths of the plan are in bytes.
-pub(crate) fn plan(
-    head: &[u8; HEAD_BYTES],
-    disk_bytes: u64,
-    partition: u32,
-) -> Result<Option<Plan>, TableError> {
-    let sector = [512, 4096].into_iter().find(|at| head[*at..].starts_with(b"EFI PART"));
+pub fn plan(head: &[u8; HEAD_BYTES], disk_bytes: u64, partition: u32) -> Result<Option<Plan>, TableError> {
+    let sector = SECTOR_BYTES.into_iter().find(|at| head[*at..].starts_with(SIGNATURE));
     let sector = sector.ok_or(TableError::Broken("no signature"))?;
     let (sectors, bytes) = (|bytes: u64| bytes / sector as u64, |sectors: u64| sectors * sector as u64);
     let (disk_sectors, entries_sectors) = (sectors(disk_bytes), sectors(ENTRIES_BYTES as u64));
     let mut entries = checked_entries(head, sector)?.to_vec();
     let mut header = head[sector..2 * sector].to_vec();
-    let old_other = number(&header, OTHER_LBA_AT);
+    let old_other = number::<8>(&header, OTHER_LBA_AT);
     if old_other >= disk_sectors {
         return Err(TableError::DiskTooSmall { found: disk_sectors, needed: old_other.saturating_add(1) });
     }
     let entry_at = entry_of(&entries, partition)?;
-    let (start, end) = (number(&entries, entry_at + FIRST_LBA_AT), number(&entries, entry_at + LAST_LBA_AT));
+    let (start, end) =
+        (number::<8>(&entries, entry_at + FIRST_LBA_AT), number::<8>(&entries, entry_at + LAST_LBA_AT));
     let (last, second_entries) = (disk_sectors - 1, disk_sectors - 1 - entries_sectors);
     let new_end = sectors(bytes(second_entries) / ALIGNMENT_BYTES * ALIGNMENT_BYTES).saturating_sub(1);
     if new_end <= end {
@@ -72,8 +62,9 @@ pub(crate) fn plan(
     }
 
     // A provider's tool may have rewritten the table, and called the spare place usable.
-    let first_usable = number(&header, FIRST_USABLE_AT).max(ENTRIES_LBA + 2 * entries_sectors);
-    if entries.chunks(ENTRY_BYTES).any(|entry| (1..first_usable).contains(&number(entry, FIRST_LBA_AT))) {
+    let first_usable = number::<8>(&header, FIRST_USABLE_AT).max(ENTRIES_LBA + 2 * entries_sectors);
+    if entries.chunks(ENTRY_BYTES).any(|entry| (1..first_usable).contains(&number::<8>(entry, FIRST_LBA_AT)))
+    {
         return Err(TableError::Layout("a partition begins right behind it"));
     }
     put(&mut header, FIRST_USABLE_AT, first_usable);
@@ -81,7 +72,7 @@ pub(crate) fn plan(
     put(&mut header, LAST_USABLE_AT, second_entries - 1);
     header[ENTRIES_CRC_AT..HEADER_BYTES].copy_from_slice(&crc32(&entries).to_le_bytes());
     // Entries are never written where a header points: the first copy moves to a spare place, and back.
-    let is_home = number(&header, ENTRIES_LBA_AT) == ENTRIES_LBA;
+    let is_home = number::<8>(&header, ENTRIES_LBA_AT) == ENTRIES_LBA;
     let spare = is_home.then_some((1, last, ENTRIES_LBA + entries_sectors));
     let mut writes = Vec::new();
     for (own, other, entries_at) in
@@ -103,7 +94,7 @@ pub(crate) fn plan(
     }))
 }
 
-/// Of a whole first copy in the one layout that the image has.
+/// The entries, if the primary table is intact and has the layout of an OramaOS image.
 fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], TableError> {
     let header = &head[sector..2 * sector];
     if header[8..16] != [0, 0, 1, 0, HEADER_BYTES as u8, 0, 0, 0] {
@@ -115,9 +106,9 @@ fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], Tabl
         return Err(TableError::Broken("the header's checksum is wrong"));
     }
     let counts = [ENTRY_COUNT as u32, ENTRY_BYTES as u32].map(u32::to_le_bytes).concat();
-    let (at, length) = (number(header, ENTRIES_LBA_AT), (ENTRIES_BYTES / sector) as u64);
+    let (at, length) = (number::<8>(header, ENTRIES_LBA_AT), (ENTRIES_BYTES / sector) as u64);
     let is_placed = [ENTRIES_LBA, ENTRIES_LBA + length].contains(&at);
-    if number(header, MY_LBA_AT) != 1 || !is_placed || header[80..88] != counts {
+    if number::<8>(header, MY_LBA_AT) != 1 || !is_placed || header[ENTRY_COUNT_AT..ENTRIES_CRC_AT] != counts {
         return Err(TableError::Layout("entries in another place, number or size"));
     }
     let entries = &head[at as usize * sector..][..ENTRIES_BYTES];
@@ -133,14 +124,14 @@ fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], Tabl
 /// Where the entry of a partition (counted from 1) lies, after checking that nothing lies behind the partition.
 fn entry_of(entries: &[u8], partition: u32) -> Result<usize, TableError> {
     let at = |index: usize| index * ENTRY_BYTES;
-    let used = |&index: &usize| entries[at(index)..][..16] != [0; 16];
+    let used = |&index: &usize| is_used(&entries[at(index)..]);
     let index = (partition as usize).checked_sub(1).filter(|index| *index < ENTRY_COUNT && used(index));
     let index = index.ok_or(TableError::NoPartition(partition))?;
-    let end_of = |index: usize| number(entries, at(index) + LAST_LBA_AT);
+    let end_of = |index: usize| number::<8>(entries, at(index) + LAST_LBA_AT);
     if (0..ENTRY_COUNT).filter(used).any(|other| other != index && end_of(other) >= end_of(index)) {
         return Err(TableError::NotLast(partition));
     }
-    let start = number(entries, at(index) + FIRST_LBA_AT);
+    let start = number::<8>(entries, at(index) + FIRST_LBA_AT);
     // The bound keeps byte positions within 64 bits.
     if start > end_of(index) || end_of(index) > u64::MAX >> 13 {
         return Err(TableError::Broken("the partition ends before it begins"));
@@ -153,12 +144,6 @@ fn seal(header: &mut [u8]) {
     header[CRC_AT..CRC_AT + 4].fill(0);
     let crc = crc32(&header[..HEADER_BYTES]);
     header[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_le_bytes());
-}
-
-fn number(bytes: &[u8], at: usize) -> u64 {
-    let mut field = [0; 8];
-    field.copy_from_slice(&bytes[at..at + 8]);
-    u64::from_le_bytes(field)
 }
 
 fn put(bytes: &mut [u8], at: usize, value: u64) {
