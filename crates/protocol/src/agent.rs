@@ -6,18 +6,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::peers::CustodyStatus;
+use crate::states::NodePhase;
 use crate::update::UpdateStatus;
 use crate::words::words;
 use crate::{Redacted, empty_is_absent};
 
-/// In the words with which an agent rejects an order that only its owner may give.
+/// Part of the error with which an agent rejects a command that needs the owner's signature.
 pub const NEEDS_OWNER: &str = "needs the signature of the node's owner";
 /// Most log lines one request may ask for.
 pub const LOG_LINES_MAX: usize = 1000;
-/// Lines answered when the request names no number.
+/// Lines returned when the request gives no number.
 pub const LOG_LINES_DEFAULT: usize = 100;
 
-/// How many log lines are asked for: 1 to [`LOG_LINES_MAX`], which more is cut to.
+/// The number of log lines requested, from 1 to [`LOG_LINES_MAX`]. Larger values are capped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLines(usize);
 
@@ -56,44 +57,44 @@ pub struct Status {
     pub version: String,
     /// Phase of the boot machine: `starting`, `enrolling`, `provisioning`, `joining`, `unlocking`,
     /// `waiting-for-peers`, `waiting-for-owner`, `mounting`, `starting-services`, `running`, `degraded`, `rebooting`, ...
-    pub phase: String,
-    /// Why the node is in this phase and what it waits for, for a person; empty when nothing is.
+    pub phase: NodePhase,
+    /// Why the node is in this phase and what it is waiting for. May be empty.
     pub reason: String,
     /// True when the phase is `running` and every service is healthy.
     pub healthy: bool,
     pub uptime_seconds: u64,
-    /// Another one after each boot. An order that the owner signs names it.
+    /// Changes with each boot. Commands signed by the owner include it.
     #[serde(default)]
     pub boot_id: String,
     /// Active rootfs slot, `a` or `b`.
     pub slot: String,
-    /// Whether the firmware checked the signatures of what it started.
+    /// Whether Secure Boot was enforced for this boot.
     #[serde(default)]
     pub secure_boot: bool,
-    /// Whether the machine has a TPM and the early state is sealed to it, for a person.
+    /// Human-readable: whether the machine has a TPM and the early state is sealed to it.
     #[serde(default)]
     pub tpm: String,
-    /// How full the data volume is; null while it is closed.
+    /// Usage of the data volume; null while it is locked.
     #[serde(default)]
     pub disk_percent: Option<u8>,
-    /// How the clock compared with the time servers when they were last asked, for a person.
+    /// Human-readable result of the last comparison with the time servers.
     #[serde(default)]
     pub clock: String,
-    /// What passes outside the mesh. Empty: an older node, without a packet filter.
+    /// Traffic allowed outside the mesh. Empty on older nodes, which have no firewall.
     #[serde(default)]
     pub firewall: Vec<FirewallRule>,
     pub wireguard: Option<WireguardStatus>,
     pub unlock: Option<UnlockStatus>,
-    /// Revision of the last list of peers that the node took; 0 before the first.
+    /// Revision of the last peer list that the node accepted; 0 before the first.
     #[serde(default)]
     pub peers_revision: u64,
-    /// Who keeps the volume key; null until the volume is open and its record found genuine.
+    /// Who holds the volume key; null until the volume is unlocked and its header is authenticated.
     #[serde(default)]
     pub custody: Option<CustodyStatus>,
-    /// What the node's own guardian keeps for others; null where no guardian runs.
+    /// What the node's guardian stores for other nodes; null if no guardian runs.
     #[serde(default)]
     pub held: Option<HeldStatus>,
-    /// Alarms that need a person, newest last: early state edited, policy refused, ...
+    /// Alarms that need an operator, newest last, such as a modified header or a rejected profile.
     pub alarms: Vec<String>,
     pub services: BTreeMap<String, ServiceStatus>,
     pub agent: AgentStatus,
@@ -104,15 +105,15 @@ pub struct Status {
 }
 
 impl Status {
-    /// Whether the node waits for its key. It has nothing to lose by going down then.
+    /// Whether the node is waiting for its key, in which case a reboot interrupts nothing.
     pub fn is_locked(&self) -> bool {
-        matches!(self.phase.as_str(), "joining" | "unlocking" | "waiting-for-peers" | "waiting-for-owner")
+        self.phase.is_locked()
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FirewallRule {
-    /// A service, or what the agent needs it for.
+    /// The service, or the agent's function, that needs the rule.
     pub of: String,
     /// `in` or `out`.
     pub direction: String,
@@ -122,13 +123,13 @@ pub struct FirewallRule {
     pub port: Option<u16>,
 }
 
-/// What the node's own guardian keeps.
+/// What the node's guardian stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldStatus {
     pub secrets: u64,
-    /// Whose they are: how many identities.
+    /// Number of identities that own them.
     pub owners: u64,
-    /// False while the volume is not open: shares are given out then, and none is taken or deleted.
+    /// False while the volume is locked: shares are then served, but not stored or deleted.
     pub writable: bool,
 }
 
@@ -137,7 +138,7 @@ pub struct AgentStatus {
     pub version: String,
     /// Resident set of the agent, bytes, from /proc/self/statm.
     pub rss_bytes: u64,
-    /// How many processes on the node run with uid 0, kernel threads not counted. 1 is the only good answer.
+    /// Processes that run as root, excluding kernel threads. Should be 1.
     pub root_processes: u32,
     /// Times an actor was restarted after a panic, by actor name.
     pub actor_restarts: BTreeMap<String, u32>,
@@ -161,14 +162,14 @@ pub struct WireguardPeerStatus {
     pub tx_bytes: u64,
 }
 
-/// How the last (or current) gathering of key shares goes.
+/// Progress of the current or last collection of key shares.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnlockStatus {
     pub generation: u64,
     pub needed: u8,
     pub holders: u8,
     pub good: u8,
-    /// One line per guardian: what it answered.
+    /// The response of each guardian.
     pub guardians: Vec<GuardianStatus>,
     /// Seconds until the next attempt; null when none is planned.
     pub next_try_seconds: Option<u64>,
@@ -182,29 +183,29 @@ pub struct GuardianStatus {
     pub wg_ip: String,
     /// `good`, `asked`, `unreachable`, `timed-out`, `refused`, `no-share`, `wrong-digest`, `wrong-generation`, `malformed`.
     pub answer: String,
-    /// Detail for a person, empty when `answer` says it all.
+    /// Human-readable detail. May be empty.
     pub detail: String,
 }
 
 words! {
     /// What a service is doing.
     ServiceState, "state of a service":
-    /// For its turn, or for the volume.
+    /// Waiting for the volume or for services that start before it.
     Waiting = "waiting",
     /// A prepare step runs.
     Preparing = "preparing",
     /// Executed, not ready yet.
     Starting = "starting",
     Running = "running",
-    /// It ended, and is started again after a pause.
+    /// Exited, and will be restarted after a delay.
     Backoff = "backoff",
     Stopping = "stopping",
     Stopped = "stopped",
-    /// Given up: it ended too often.
+    /// Exited too often and will not be restarted.
     Failed = "failed",
     /// Its policy did not load.
     Refused = "refused",
-    /// What a newer agent says and this program does not know; no agent sends it.
+    /// Stands for a value from a newer agent. Never sent.
     Unknown = "unknown",
 }
 
@@ -229,14 +230,14 @@ pub struct ServiceStatus {
     pub pid: Option<u32>,
     pub restarts: u32,
     pub uptime_seconds: Option<u64>,
-    /// Why it is not running, or how it last ended.
+    /// Why it is not running, or how it last exited.
     pub reason: String,
     /// `audit` or `enforce`.
     pub seccomp: String,
-    /// System calls that its profile did not allow, since the agent started: every call, not every kind.
+    /// Number of system calls outside its profile since the agent started.
     #[serde(default)]
     pub refusals: u64,
-    /// What the service last said of itself (`STATUS=` of sd_notify); empty when it says nothing.
+    /// The service's last `STATUS=` message (sd_notify). May be empty.
     #[serde(default)]
     pub message: String,
 }
@@ -258,19 +259,19 @@ pub struct Health {
 }
 
 words! {
-    /// What a node can be told to do.
+    /// A command for a node.
     Action, "action":
     Restart = "restart",
-    /// All that are stopped, when no service is named.
+    /// Without a service name, starts all stopped services.
     Start = "start",
-    /// All of them, when no service is named: what an existing gateway sends when a node leaves.
+    /// Without a service name, stops all services. Some gateways send this when a node leaves.
     Stop = "stop",
     /// The signal of the profile's `[reload]`.
     Reload = "reload",
     Status = "status",
     Reboot = "reboot",
     Poweroff = "poweroff",
-    /// Out of the cluster, for good. Only a gateway says so, when nobody's shares are on the node any more.
+    /// Leave the cluster permanently. The gateway sends this once the node holds no shares.
     Leave = "leave",
 }
 
@@ -281,20 +282,21 @@ impl Action {
     }
 }
 
-/// `POST /v1/agent/command`, and `POST /v1/node/command` at the gateway, which passes it on. Unknown fields are accepted:
-/// existing gateways may add some.
+/// `POST /v1/agent/command`, and `POST /v1/node/command` at the gateway, which forwards it. Unknown fields are rejected,
+/// because `stop` with a misspelled `service` would stop every service.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct CommandRequest {
     pub action: Action,
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
-    /// For the gateway: reboot or power off although somebody's key loses too many guardians by that.
+    /// For the gateway: reboot or power off even if that leaves a node with too few guardians.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
-    /// To leave: the owner's signature, where the owner admits the cluster's nodes.
+    /// For `leave`: the owner's signature, in clusters where the owner admits each node.
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
-    /// To power off: the owner's signature over the statement `order`, where the image names an owner.
+    /// For `poweroff`: the owner's signature over the `order` statement, if the image names an owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
 }
@@ -305,7 +307,7 @@ impl From<Action> for CommandRequest {
     }
 }
 
-/// `{"status":"restarted"}` and its kind.
+/// The result of a command, such as `{"status":"restarted"}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommandResponse {
     pub status: String,

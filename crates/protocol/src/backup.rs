@@ -19,7 +19,7 @@ pub const KEY_FILE: &str = "gateway.key";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRequest {
-    /// Not a new one, but the one from before the last update.
+    /// Return the backup made before the last update instead of a new one.
     #[serde(default)]
     pub before_update: bool,
 }

@@ -51,20 +51,20 @@ pub const PLACE_PATH: &str = "/v1/node/enroll/place";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlaceAnswer {
-    /// None: this cluster takes nodes without their owner's word.
+    /// Null if this cluster admits nodes without the owner's signature.
     pub place: Option<Place>,
 }
 
-/// Held for the invite for some minutes.
+/// The identity reserved for an invite, for a few minutes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Place {
-    /// Which node the machine will be.
+    /// The node ID that the machine will get.
     pub node_id: String,
     /// WireGuard key of the cluster's first node.
     pub cluster: String,
 }
 
-/// The owner's word that a node, which is known from elsewhere, belongs to a cluster.
+/// The owner's signed statement that a node belongs to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Admission {
     /// WireGuard key of the cluster's first node.
@@ -169,14 +169,14 @@ pub struct EnrollRequest {
     pub token: Redacted,
     /// IPv4 address of the node as the operator reaches it; becomes its WireGuard endpoint.
     pub node_ip: String,
-    /// The key that the node at `node_ip` showed beside its code. The gateway enrolls no other: a stranger who read
-    /// the code and reached the gateway first is found out.
+    /// The key that the node at `node_ip` displayed with its code. The gateway enrolls no other key, which defeats an
+    /// attacker who read the code and reached the gateway first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard_public_key: Option<String>,
-    /// The operator wants the node's key sealed to the owner's wallet. Existing gateways do not know of it: ask before.
+    /// Requests a recovery key, encrypted to the owner's wallet. Not every gateway supports it: check first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryRequest>,
-    /// For the [`Place`] that the gateway named.
+    /// The owner's admission for the node ID that the gateway reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
 use crate::peers::PeerList;
+use crate::states::{AlarmKind, CustodyState, Keeper, NodePhase, NodeRole};
 use crate::update::{UpdateRequest, UpdateStatus};
 
 /// `POST /v1/node/invite`.
@@ -15,7 +16,7 @@ pub struct InviteRequest {
     /// Lifetime of the invite, seconds; 60 to 30 days.
     #[schemars(range(min = 60, max = 2_592_000))]
     pub expiry_seconds: u64,
-    /// Who asked, for the record; at most 64 characters.
+    /// Who requested the invite; at most 64 characters.
     #[serde(default)]
     #[schemars(pattern(r"^[^\x00-\x1f\x7f-\x9f]{0,64}$"))]
     pub created_by: String,
@@ -29,7 +30,7 @@ pub struct InviteResponse {
     pub expires: String,
 }
 
-/// `GET /v1/node/invite`: those that can still be used.
+/// `GET /v1/node/invite`: the invites that are still valid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InviteList {
     pub invites: Vec<Invite>,
@@ -37,7 +38,7 @@ pub struct InviteList {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Invite {
-    /// The first [`INVITE_ID_CHARS`] hex digits of the token's SHA-256: names it, and admits nobody.
+    /// The first 12 hex digits of the token's SHA-256. Identifies the invite but cannot be used to enroll.
     pub id: String,
     pub created_by: String,
     /// RFC 3339, UTC.
@@ -52,14 +53,14 @@ pub struct WithdrawnInvite {
     pub id: String,
 }
 
-/// `GET`, for everybody: from this who has the owner's wallet and nothing else knows a gateway of the owner's cluster.
+/// `GET`, unauthenticated: lets a client that has only the owner's wallet verify a gateway.
 pub const CLUSTER_PATH: &str = "/v1/cluster";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterIdentity {
-    /// PEM text of what the gateway shows in TLS.
+    /// The gateway's TLS certificate, in PEM.
     pub certificate: String,
-    /// The owner's, over the statement `certificate`.
+    /// The owner's signature over the `certificate` statement.
     pub signature: String,
 }
 
@@ -71,14 +72,14 @@ pub struct CertificateSignature {
     pub signature: String,
 }
 
-/// `POST`: what all gateways of the cluster show to who calls them by a public name.
+/// `POST`: the certificate that all gateways present under the cluster's public name.
 pub const PUBLIC_CERTIFICATE_PATH: &str = "/v1/cluster/public-certificate";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GivenCertificate {
     /// Such as `orama.example.com`.
     pub name: String,
-    /// PEM text: the server's certificate, then those that lead to its CA.
+    /// The certificate chain in PEM, server certificate first.
     pub certificate: String,
     /// PEM text.
     pub key: Redacted,
@@ -89,24 +90,24 @@ pub const ACME_PATH: &str = "/v1/cluster/acme";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AcmeRequest {
-    /// It must lead to port 443 of gateways.
+    /// A DNS name that resolves to gateways listening on port 443.
     pub name: String,
     /// `https://` URL of the authority's directory.
     pub directory: String,
-    /// PEM text of the only CA that the directory's own certificate may come from; absent: the public ones.
+    /// The only CA trusted for the directory's TLS certificate, in PEM. Default: the public CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory_ca: Option<String>,
 }
 
-/// The answer to both.
+/// The installed public certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublicCertificate {
     pub name: String,
-    /// Of the first certificate, lowercase hex.
+    /// SHA-256 of the server certificate, in lowercase hex.
     pub sha256: String,
 }
 
-/// `POST`: `${secret}` of a service's profile, for clients that are no services themselves.
+/// `POST`: the `${secret}` of a service's profile, for external clients.
 pub const SECRET_PATH: &str = "/v1/cluster/secret";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -120,10 +121,10 @@ pub struct ServiceSecret {
     pub secret: Redacted,
 }
 
-/// `GET` lists where alarms are told, `POST` adds or replaces one; below it are `/remove` and `/test`.
+/// `GET` lists the alarm targets and `POST` adds or replaces one; see also `/remove` and `/test` below this path.
 pub const ALARM_TARGETS_PATH: &str = "/v1/alarms/target";
 
-/// What is understood where alarms are told.
+/// The format in which a target receives alarms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlarmForm {
@@ -152,11 +153,11 @@ impl AlarmForm {
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewTarget {
-    /// As that of a key.
+    /// 1 to 32 characters of `A-Z a-z 0-9 . - _ @`.
     #[schemars(pattern(WORD))]
     pub name: String,
     pub form: AlarmForm,
-    /// `https://` or `http://`, with whatever secret belongs to it; for mail `smtp[s]://user:password@host?from=…&to=…`.
+    /// An `https://` or `http://` URL, including any secret; for mail, `smtp[s]://user:password@host?from=…&to=…`.
     pub url: Redacted,
 }
 
@@ -164,7 +165,7 @@ pub struct NewTarget {
 pub struct ShownTarget {
     pub name: String,
     pub form: AlarmForm,
-    /// Of its address, whose rest is a secret.
+    /// The host of the target's URL. The rest of the URL is secret.
     pub host: String,
 }
 
@@ -178,7 +179,7 @@ pub struct NamedTarget {
     pub name: String,
 }
 
-/// What became of a test.
+/// The result of a test alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmTest {
     pub answers: Vec<AlarmAnswer>,
@@ -188,14 +189,14 @@ pub struct AlarmTest {
 pub struct AlarmAnswer {
     pub name: String,
     pub done: bool,
-    /// `arrived`, or why not.
+    /// `arrived`, or the cause of the failure.
     pub answer: String,
 }
 
 /// `GET` lists the operators' keys, `POST` makes one; `/withdraw` below it withdraws one.
 pub const KEYS_PATH: &str = "/v1/operator/key";
 
-/// What a key is good for. Each role has those before it.
+/// What a credential may do. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperatorRole {
@@ -239,7 +240,7 @@ pub struct KeyList {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorKey {
-    /// `first`: the key that the gateway began with.
+    /// The gateway's initial key is named `first`.
     pub name: String,
     pub role: OperatorRole,
     pub made_by: String,
@@ -263,7 +264,7 @@ pub struct OperatorWallet {
     #[schemars(pattern("^0x[0-9a-fA-F]{40}$"))]
     pub address: String,
     pub role: OperatorRole,
-    /// The owner's, over the statement `operator`; empty in a list.
+    /// The owner's signature over the `operator` statement; empty in listings.
     pub signature: String,
 }
 
@@ -288,14 +289,15 @@ pub struct AdoptRequest {
     pub network: String,
     /// WireGuard key of the node, base64.
     pub public_key: String,
-    /// Where its WireGuard listens in public, `ip:port`.
+    /// Its public WireGuard endpoint, `ip:port`.
     pub endpoint: String,
     pub agent_token: Redacted,
-    /// secp256k1 key of the wallet, hex: it keeps the keys of nodes that join while there are too few guardians.
+    /// The wallet's secp256k1 public key, in hex. It holds the volume keys of nodes that join while there are too few
+    /// guardians.
     pub owner_public_key: String,
     /// Overlay address of the owner's machine, which no node may get.
     pub operator_address: String,
-    /// What the node's services have in common with those of nodes that join: a gateway without nodes takes it over.
+    /// The cluster secret of the node's services. A gateway without nodes adopts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_secret: Option<Redacted>,
     /// WireGuard key of the cluster's first node, where the owner admits each.
@@ -304,8 +306,8 @@ pub struct AdoptRequest {
     /// The owner's signatures over admissions, by WireGuard key: the node's, and that of the gateway's host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub admissions: BTreeMap<String, String>,
-    /// Also where others say that the address is one of a guardian of theirs, and where the cluster's services began their data
-    /// elsewhere.
+    /// Adopt even if other nodes list this address as one of their guardians, or the cluster's replicated state was
+    /// bootstrapped elsewhere.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -314,7 +316,7 @@ pub struct AdoptRequest {
 pub struct AdoptResponse {
     /// `adopted`.
     pub status: String,
-    /// What the node must be told before the gateway reaches it.
+    /// The peer list that the node needs before the gateway can reach it.
     pub list: PeerList,
 }
 
@@ -323,10 +325,10 @@ pub struct AdoptResponse {
 pub struct LeaveRequest {
     #[schemars(pattern(NODE_ID_PATTERN))]
     pub node_id: String,
-    /// Remove it at once, whoever still has shares there: for a node that is dead.
+    /// Remove the node immediately, even if it still holds shares. Meant for dead nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
-    /// The owner's signature over the [`DismissalText`] of this node, where there is one.
+    /// The owner's signature over the statement from `GET /v1/node/dismissal`, if there is one.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
 }
@@ -347,7 +349,7 @@ pub struct LeaveResponse {
 /// `GET /v1/node/leave`, and the answer 202 of the `POST` while others still move their shares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveProgress {
-    /// `leaving`, or `staying` when nobody asked the node to leave. One that has left is not known any more.
+    /// `leaving`, or `staying` if no removal was requested. A node that has left is unknown.
     pub status: String,
     pub node_id: String,
     pub wg_ip: String,
@@ -356,19 +358,19 @@ pub struct LeaveProgress {
     pub waiting_for: Vec<LeaveWait>,
 }
 
-/// A node that may still have a share of its key with the one that leaves.
+/// A node whose key may still have a share on the leaving node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveWait {
     pub node_id: String,
     pub why: String,
 }
 
-/// `POST /v1/node/update?node_id=…`: what the node is told, and a word for the gateway.
+/// `POST /v1/node/update?node_id=…`: an update command for one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeUpdateRequest {
     #[serde(flatten)]
     pub request: UpdateRequest,
-    /// With `apply`: although somebody's key loses too many guardians by that, or the release is stopped.
+    /// With `apply`: proceed even if that leaves a node with too few guardians, or the release is stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -379,51 +381,53 @@ pub struct FleetReport {
     /// RFC 3339, UTC.
     pub at: String,
     pub nodes: Vec<NodeReport>,
-    /// Somebody must look: see [`Alarm`].
+    /// Alarms that need an operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<Alarm>,
-    /// Absent where the gateway reboots no nodes: it has no mesh, or is older than updates.
+    /// Absent if the gateway does not manage rollouts: it has no mesh interface, or is too old.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutReport>,
     /// The gateways' public name, when less than a sixth of its certificate's life is left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiring_certificate: Option<String>,
-    /// Why a registry that was restored from a backup tells the nodes nothing yet.
+    /// Why a registry restored from a backup is not yet sending peer lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<String>,
+    /// Absent from older gateways.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<crate::cluster::ClusterInfo>,
 }
 
-/// Something that does not mend itself.
+/// A problem that needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Need {
     pub what: String,
-    /// What to type or to do.
+    /// The next step.
     pub next: String,
 }
 
-/// How the gateway brings releases of the OS to the nodes. Also the answer of `POST /v1/fleet/update`, which takes an
-/// `UpdateRequest` with `pause` or `resume`.
+/// The state of OS rollouts. Also the response of `POST /v1/fleet/update`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutReport {
     pub paused: bool,
     pub releases: Vec<RolloutRelease>,
 }
 
-/// Numbers of nodes.
+/// The progress of one release, in numbers of nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutRelease {
     pub version: String,
     /// SHA-256 of the manifest.
     pub sha256: String,
     pub updated: usize,
-    /// Fell back from it, or did not come back well.
+    /// Rolled back, or unhealthy after the reboot.
     pub failed: usize,
-    /// Rebooted, and not known to be well yet.
+    /// Rebooted and not yet confirmed healthy.
     pub down: usize,
     pub of: usize,
-    /// Why nobody else gets it.
+    /// Why the rollout was stopped.
     pub stopped: Option<String>,
-    /// RFC 3339, UTC: the last time, also when it went on since.
+    /// RFC 3339, UTC: when the rollout was last stopped, even if it has been resumed.
     pub stopped_at: Option<String>,
 }
 
@@ -439,7 +443,7 @@ const NODE_ID_PATTERN: &str = "^[A-Za-z0-9.-]{1,64}$";
 pub struct NodeName {
     #[schemars(pattern(NODE_ID_PATTERN))]
     pub node_id: String,
-    /// Null takes it away.
+    /// Null removes the name.
     #[schemars(pattern("^[a-z][a-z0-9-]{0,31}$"))]
     pub name: Option<String>,
 }
@@ -456,7 +460,7 @@ pub struct Problem {
     pub error: String,
 }
 
-/// All labels of a node; each is a word like the name of a key.
+/// All labels of a node. Each is 1 to 32 characters of `A-Z a-z 0-9 . - _ @`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeLabels {
     pub node_id: String,
@@ -467,17 +471,17 @@ pub struct NodeLabels {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeReport {
     pub node_id: String,
-    /// What operators call it.
+    /// The name given by an operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     pub wg_ip: String,
     pub public_ip: String,
     /// `agent` (an OramaOS node), or `peer` (a gateway or guardian host without an agent).
-    pub role: String,
+    pub role: NodeRole,
     pub reachable: bool,
     pub healthy: bool,
     /// `enrolling` until the node has provisioned its volume, then its phase.
-    pub phase: String,
+    pub phase: NodePhase,
     pub version: String,
     pub uptime_seconds: Option<u64>,
     /// Names of services that are not healthy.
@@ -489,15 +493,18 @@ pub struct NodeReport {
     /// How full its data volume is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_percent: Option<u8>,
-    /// It is on its way out of the cluster.
+    /// The node is leaving the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Who keeps its volume key; absent when it never said so.
+    /// Who holds its volume key; absent if the node has never reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub custody: Option<CustodyReport>,
-    /// How far its OS update is, in short: no sources, and one line of each failed boot. Absent when it does not say.
+    /// Summary of its OS update, without sources and with one line for each failed boot. Absent if not reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_update: Option<UpdateStatus>,
+    /// RFC 3339, UTC: when the node last answered a gateway. Absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_seen: Option<String>,
 }
 
 impl NodeReport {
@@ -506,26 +513,26 @@ impl NodeReport {
     }
 }
 
-/// The custody of one node's key, as the whole cluster shows it.
+/// The custody of one node's key, combined with the reachability of its guardians.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CustodyReport {
     /// `wallet` or `guardians`.
-    pub keeper: String,
+    pub keeper: Keeper,
     pub generation: u64,
     /// Shares needed and made; 0 while the wallet has the key.
     pub k: u8,
     pub n: u8,
-    /// Holders that answer now.
+    /// Guardians that are reachable now.
     pub reachable: u8,
-    /// What the node does with it: `settled`, `gathering`, ...
-    pub state: String,
-    /// RFC 3339, UTC: when the node said so; null: just now.
+    /// The reshare state: `settled`, `gathering`, ...
+    pub state: CustodyState,
+    /// RFC 3339, UTC: when the node reported this; null if just now.
     pub seen: Option<String>,
     /// What an operator should know, most urgent first.
     pub warnings: Vec<String>,
 }
 
-/// `GET /v1/node/alarms`: what the guardians hold down or found strange.
+/// `GET /v1/node/alarms`: held or suspicious requests for shares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmList {
     /// RFC 3339, UTC.
@@ -533,26 +540,26 @@ pub struct AlarmList {
     pub alarms: Vec<Alarm>,
 }
 
-/// Somebody asks for the shares of a node's key from where it is not expected, or after it was absent.
+/// A node's shares were requested from an unexpected address or after an absence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alarm {
     pub node_id: String,
-    /// Overlay address that asks.
+    /// The requester's mesh address.
     pub wg_ip: String,
-    /// `held`, `released` (the time ran out and nobody objected), `returned` (signs of life after an absence, no request
-    /// for a share), `old-header`, or `update-stopped` (`node_id` names the release then).
-    pub kind: String,
-    /// Public address that asks; null: not known.
+    /// `held`, `released` (the hold expired without an objection), `returned` (heartbeats resumed after an absence,
+    /// without a request for shares), `old-header`, or `update-stopped` (`node_id` then names the release).
+    pub kind: AlarmKind,
+    /// The requester's public address; null if unknown.
     pub address: Option<String>,
     pub usual_address: Option<String>,
     /// RFC 3339, UTC.
     pub since: String,
-    /// Until when the last of the guardians holds the shares down.
+    /// When the last guardian's hold expires.
     pub until: Option<String>,
-    /// Guardians that say so, and guardians that were asked.
+    /// Guardians that report this, of those queried.
     pub guardians: u32,
     pub of_guardians: u32,
-    /// All of it in a sentence, with what to type.
+    /// Human-readable summary, with the next step.
     pub text: String,
 }
 
@@ -561,10 +568,10 @@ pub struct Alarm {
 pub struct DecisionRequest {
     #[schemars(pattern(NODE_ID_PATTERN))]
     pub node_id: String,
-    /// Approve: which public address; may be absent when only one asks.
+    /// For approve: the public address to approve; optional if there is only one.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Revoke: as in [`LeaveRequest`].
+    /// For revoke: the owner's signature over the statement from `GET /v1/node/dismissal`, if there is one.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
 }
@@ -580,8 +587,8 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuardianAnswer {
     pub node_id: String,
-    /// Whether it did so, for good.
+    /// Whether the guardian has stored the decision durably.
     pub done: bool,
-    /// What it said.
+    /// The guardian's response.
     pub answer: String,
 }

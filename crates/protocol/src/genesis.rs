@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::states::GenesisState;
 
 /// Takes [`GenesisRequest`], on port 9999.
 pub const GENESIS_ENROLL_PATH: &str = "/v1/agent/enroll/genesis";
@@ -68,7 +69,7 @@ pub struct GenesisAccepted {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisProgress {
     /// `waiting`, `enrolling` or `failed`.
-    pub state: String,
+    pub state: GenesisState,
     /// Steps so far, in order.
     pub steps: Vec<String>,
     /// Why the last attempt failed.

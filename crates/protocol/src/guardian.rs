@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::states::HoldState;
 
 /// Header that carries `<identity>:<expiry_ns>:<tag>`.
 pub const SESSION_HEADER: &str = "X-Session-Token";
@@ -99,8 +100,7 @@ pub struct SecretEntry {
     pub updated_ns: i128,
 }
 
-/// `PUT /v2/vault/presence`: a sign of life of the owner of secrets. Guardians that are older, or other programs, do not
-/// have this route (404 or 405).
+/// `PUT /v2/vault/presence`: a node's heartbeat. Older or third-party guardians respond with 404 or 405.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum Presence {
@@ -113,7 +113,7 @@ pub enum Presence {
 
 /// Longest time that an announced reboot may take, seconds.
 pub const REBOOT_SECONDS_MAX: u64 = 3600;
-/// How often an owner gives a sign of life, seconds.
+/// Interval between heartbeats, in seconds.
 pub const PRESENCE_SECONDS: u64 = 60;
 /// How the error of a share that is held down begins; the time in RFC 3339 follows, then a colon and the reason.
 pub const HELD_DOWN: &str = "held down until ";
@@ -157,12 +157,12 @@ pub struct Hold {
     pub usual_wg_ip: Option<String>,
     pub usual_address: Option<String>,
     /// `held`, `released` (the time ran out) or `approved`.
-    pub state: String,
+    pub state: HoldState,
     /// RFC 3339, UTC: since when, and until when it is held or was.
     pub since: String,
     pub until: String,
     pub reason: String,
-    /// Requests for shares; 0: the owner only gave signs of life again.
+    /// Requests for shares; 0 if the node has only resumed its heartbeats.
     pub requests: u64,
 }
 

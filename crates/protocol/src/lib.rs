@@ -1,22 +1,26 @@
-//! Wire types shared by the agent, the gateway, the guardian and the `orama` command.
-//! Owns field names, bounds, and what both ends must read the same way; no I/O, no keys. Never used as actix messages.
+//! Wire types shared by the agent, the gateway, the guardian and the CLI: field names, limits, and the rules that both
+//! ends must interpret alike. No I/O and no keys. Never used as actix messages.
 
 #![forbid(unsafe_code)]
 
 pub mod agent;
 pub mod audit;
 pub mod backup;
+pub mod cluster;
+pub mod diagnosis;
 pub mod enroll;
 pub mod fleet;
 pub mod gateway;
 pub mod genesis;
 pub mod guardian;
 pub mod guardian_store;
+pub mod logs;
 pub mod mesh_control;
 pub mod peers;
 pub mod recovery;
 mod redacted;
 pub mod refusals;
+pub mod states;
 pub mod troubles;
 pub mod update;
 pub mod window;
@@ -36,16 +40,12 @@ pub const WIREGUARD_PORT: u16 = 51820;
 /// Largest request or response body that any of our HTTP endpoints takes, in bytes.
 pub const BODY_LIMIT_BYTES: usize = 1 << 20;
 
-/// Lowercase.
+/// Lowercase hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    // All room at once: a text that grows leaves copies of a token behind.
-    let mut text = String::with_capacity(2 * bytes.len());
-    text.extend(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])));
-    text
+    base16ct::lower::encode_string(bytes)
 }
 
-/// A node is called after its address in the mesh: `node-10.0.0.2`.
+/// A node's ID is derived from its mesh address: `node-10.0.0.2`.
 pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {
     format!("node-{wg_ip}")
 }
@@ -53,6 +53,6 @@ pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {
 /// `{"error": "..."}`: the body of every failed request, on every API.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ErrorBody {
-    /// What was wrong and with what, for a person.
+    /// Human-readable description of the failure.
     pub error: String,
 }

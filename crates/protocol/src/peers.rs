@@ -1,37 +1,36 @@
-//! The cluster as the gateway tells it to a node, and the custody of the node's key as the node tells it back.
+//! The peer list that the gateway sends to a node, and the key custody that the node reports.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::enroll::Admission;
+use crate::states::{CustodyState, Keeper};
 
 /// Most peers in one list: a mesh is a /24.
 pub const PEERS_MAX: usize = 250;
-/// How many nodes decide about data that services have in common: two may fail. The others have a copy.
+/// Number of voters for the services' replicated state, so that two may fail. The other nodes are replicas.
 pub const VOTERS: usize = 5;
 
-/// `PUT /v1/agent/peers`: everybody in the cluster but the node itself.
+/// `PUT /v1/agent/peers`: all members of the cluster except the node itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerList {
-    /// Grows with every change; a node takes no older list than it has.
+    /// Increases with every change. A node rejects an older list.
     pub revision: u64,
     pub peers: Vec<Peer>,
-    /// Public keys of peers that were revoked: a node drops them even if they keep a share of its key. Any other guardian
-    /// of its key that `peers` leaves out stays its peer until the key is split anew.
+    /// Public keys of revoked peers, which a node drops even if they hold a share of its key. Any other guardian
+    /// missing from `peers` remains a peer until the next reshare.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expelled: Vec<String>,
-    /// Id of the node with which the common data of the nodes' services begins; null where they have none.
+    /// ID of the node that bootstraps the services' replicated state; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begins: Option<String>,
-    /// Ids of nodes that have left for good, and that nobody has again: services count with them no more. Existing gateways name
-    /// none.
+    /// IDs of nodes that have left permanently and were not reused. Services remove them from their membership.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gone: Vec<String>,
-    /// Of the node that is told. Once it has one, it takes no new peer that the owner did not admit, and lets no node go that he did
-    /// not dismiss.
+    /// The receiving node's admission. Once it has one, it adds and removes peers only with the owner's signature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,
-    /// Of nodes that leave or have left, the latest first.
+    /// Dismissals of nodes that are leaving or have left, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dismissals: Vec<Dismissal>,
 }
@@ -39,7 +38,7 @@ pub struct PeerList {
 /// `POST` of a [`Dismissal`] to an agent, where the nodes have no gateway any more that could tell it.
 pub const DISMISSAL_PATH: &str = "/v1/agent/dismissal";
 
-/// The owner's word that a machine is no node of his cluster any more.
+/// The owner's signed statement that a node is no longer a member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Dismissal {
     pub node_id: String,
@@ -57,11 +56,11 @@ pub struct Peer {
     pub wg_ip: String,
     /// Base64 of 32 bytes.
     pub public_key: String,
-    /// `host:port`; null for a peer that always calls.
+    /// `host:port`; null for a peer that always initiates the connection.
     pub endpoint: Option<String>,
     /// Whether it can keep shares.
     pub guardian: bool,
-    /// It leaves the cluster: no new shares go to it, old ones are fetched and deleted there.
+    /// The peer is leaving: it gets no new shares, and existing ones are retrieved and deleted.
     #[serde(default)]
     pub leaving: bool,
     /// Whether it is a node, so that the cluster's services run there.
@@ -109,8 +108,8 @@ pub struct EndpointsTaken {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CustodyStatus {
     /// `wallet` or `guardians`.
-    pub keeper: String,
-    /// Of the split that opens the volume; 0 while the wallet has the key.
+    pub keeper: Keeper,
+    /// The generation of shares that unlocks the volume; 0 while the wallet holds the key.
     pub generation: u64,
     /// The highest generation ever begun.
     pub begun: u64,
@@ -118,10 +117,10 @@ pub struct CustodyStatus {
     pub k: u8,
     pub n: u8,
     pub holders: Vec<CustodyHolder>,
-    /// `settled`, `waiting` (a split of before the boot still opens), `gathering`, `recording`, `dealing`, `storing`,
-    /// `reading-back`, `comparing`, `committing`, `sweeping`.
-    pub state: String,
-    /// Why the last attempt at a new split failed; null after a success.
+    /// `settled`, `waiting` (a reshare is due), `gathering`, `recording`, `dealing`, `storing`, `reading-back`,
+    /// `comparing`, `committing` or `sweeping`.
+    pub state: CustodyState,
+    /// Why the last reshare failed; null after a success.
     pub why: Option<String>,
     pub next_try_seconds: Option<u64>,
     /// Guardians that may still keep obsolete shares.

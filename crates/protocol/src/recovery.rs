@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::states::RecoveryState;
 
 /// `GET` on the gateway with the invite token: [`RecoveryHandout`].
 pub const RECOVERY_PATH: &str = "/v1/node/enroll/recovery";
@@ -15,7 +16,7 @@ pub const RECOVERY_ANSWER_LIMIT_BYTES: usize = 8192;
 /// What a [`RecoveryAnswer`] is sealed for; the raw WireGuard public keys of node and operator follow it.
 pub const RECOVERY_ANSWER_INFO: &[u8] = b"orama recovery answer v1";
 
-/// The owner's wish, on its way through the gateway to the node.
+/// The owner's signed request for a recovery key, which the gateway forwards to the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecoveryRequest {
@@ -42,17 +43,17 @@ pub struct RecoveryAnswer {
     pub agent_token: Redacted,
 }
 
-/// How far the recovery key of an enrollment is, at the gateway.
+/// Whether the gateway has the recovery key of an enrollment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryHandout {
     /// `none` (nothing was asked for with this invite), `waiting`, `there` or `failed`.
-    pub state: String,
+    pub state: RecoveryState,
     /// A sealed [`RecoveryAnswer`], hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// A node that enrolls now gets no guardians at first, so that only a recovery key would open it after a reboot.
+    /// A node that enrolls now starts without guardians, so only a recovery key can unlock it after a reboot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needed: bool,
 }

@@ -21,7 +21,7 @@ pub struct Refusals {
     pub patches: BTreeMap<String, String>,
 }
 
-/// Calls of one service that are one thing to its author: the same call with the same shape of arguments.
+/// A service's denied calls, grouped by system call and shape of arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
     pub service: String,
@@ -33,7 +33,7 @@ pub struct Refusal {
     pub args: [u64; 6],
     /// The first call in words: `socket(AF_NETLINK, SOCK_RAW|SOCK_CLOEXEC, 0)`.
     pub call: String,
-    /// What became of the last one: `ran` (audit mode), `killed`, or `errno EPERM`.
+    /// The outcome of the last call: `ran` (audit mode), `killed` or `errno EPERM`.
     pub action: String,
     pub count: u64,
     /// RFC 3339, UTC.

@@ -1,44 +1,45 @@
-//! Updates of the operating system: what a node says of them (`os_update` in its status), and the orders it takes.
+//! OS updates: the status that a node reports (`os_update`) and the commands that it accepts.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::states::NodePhase;
 use crate::words::words;
 
-/// TCP port at which a node shows other nodes which release it has, on its mesh address only.
+/// TCP port on which a node serves releases to its peers, on its mesh address only.
 pub const RELEASE_PORT: u16 = 9997;
 
 words! {
-    /// How far an update is.
+    /// The state of an update.
     UpdateState, "state of an update":
-    /// Nothing to do: the newest release runs, or none was looked for yet.
+    /// The newest release is running, or no check has been made yet.
     Idle = "idle",
     Checking = "checking",
     /// Pieces are fetched and written to the standby slot.
     Fetching = "fetching",
-    /// The whole slot is read back.
+    /// The whole standby slot is being verified.
     Verifying = "verifying",
-    /// It is complete in the standby slot, and runs when the gateway or an operator orders it.
+    /// Installed in the standby slot; boots when the gateway or an operator applies it.
     Ready = "ready",
-    /// The running release is not good yet: it may still fall back.
+    /// The running release is not confirmed yet and may still be rolled back.
     Trial = "trial",
     /// An operator stopped it.
     Paused = "paused",
-    /// What a newer agent says and this program does not know; no agent sends it.
+    /// Stands for a value from a newer agent. Never sent.
     Unknown = "unknown",
 }
 
 words! {
-    /// What a node can be told about its updates.
+    /// An update command for a node.
     UpdateOrder, "order for updates":
     /// Look for a release now.
     Check = "check",
-    /// No fetching until `resume`, also after a reboot.
+    /// Stop downloading until `resume`, even across reboots.
     Pause = "pause",
     Resume = "resume",
-    /// Reboot into the release that is ready. Any other reboot stays with the one that runs.
+    /// Reboot into the release that is ready. Any other reboot keeps the running release.
     Apply = "apply",
 }
 
@@ -46,8 +47,9 @@ words! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdateRequest {
     pub order: UpdateOrder,
-    /// With `check`: this release instead of the latest, also when it failed here before. With `apply`: only when this is
-    /// the one that is ready. For all nodes together: `pause` stops this release, and `resume` goes on with it.
+    /// With `check`: install this release instead of the latest, even if it failed here before. With `apply`: proceed
+    /// only if this release is the one that is ready. For the fleet: `pause` stops this release and `resume` continues
+    /// it.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// With `check` and a version: the owner's signature over the statement `order`, where the image names an owner.
@@ -60,24 +62,24 @@ pub struct UpdateRequest {
 pub struct UpdateStatus {
     #[serde(deserialize_with = "state_or_unknown")]
     pub state: UpdateState,
-    /// Why nothing moves, for a person: no source, a problem, a pause.
+    /// Why the update is not progressing: no source, an error or a pause.
     #[serde(default)]
     pub why: Option<String>,
     /// The release that is fetched, ready, or on trial.
     #[serde(default)]
     pub target: Option<Release>,
-    /// The newest release that this node heard of and that its signers signed.
+    /// The newest validly signed release known to this node.
     #[serde(default)]
     pub newest: Option<Release>,
     #[serde(default)]
     pub progress: Option<Progress>,
-    /// The last release that this node gave up, and why. It is not tried again by itself.
+    /// The last release that this node rolled back, and why. It is not retried automatically.
     #[serde(default)]
     pub rolled_back: Option<RolledBack>,
-    /// When the image lets the gateway reboot the node; see [`crate::window::Window`].
+    /// The maintenance window in which the gateway may reboot the node, such as `sat,sun 01:30-05:00`.
     #[serde(default)]
     pub window: Option<String>,
-    /// Since the last successful look at the source.
+    /// Time since the last successful check.
     #[serde(default)]
     pub checked_seconds_ago: Option<u64>,
 }
@@ -90,14 +92,14 @@ impl fmt::Display for UpdateStatus {
             UpdateState::Idle | UpdateState::Unknown => {
                 f.write_str(self.why.as_deref().unwrap_or("nothing to do"))
             }
-            UpdateState::Checking => f.write_str("looking for a new release"),
+            UpdateState::Checking => f.write_str("checking for a new release"),
             UpdateState::Fetching => {
                 write!(f, "fetching {version}")?;
                 let Some(progress) = &self.progress else { return Ok(()) };
                 write!(f, ": {} %", progress.percent())?;
                 progress.seconds_left.map_or(Ok(()), |seconds| write!(f, ", {seconds} s left"))
             }
-            UpdateState::Verifying => write!(f, "reading {version} back"),
+            UpdateState::Verifying => write!(f, "verifying {version}"),
             UpdateState::Ready => write!(f, "{version} is ready and runs when it is ordered"),
             UpdateState::Trial => write!(f, "{version} is on trial"),
             UpdateState::Paused => f.write_str("paused"),
@@ -108,7 +110,7 @@ impl fmt::Display for UpdateStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Release {
     pub version: String,
-    /// Rises with each release; a node never goes back by itself.
+    /// Increases with each release. A node never downgrades automatically.
     pub sequence: u64,
     /// SHA-256 of the manifest, lowercase hex: the release's identity.
     pub sha256: String,
@@ -116,11 +118,11 @@ pub struct Release {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Progress {
-    /// Of the release's chunks of 1 MiB, in the standby slot.
+    /// Chunks of 1 MiB written to the standby slot.
     pub chunks_done: u64,
     pub chunks: u64,
     pub fetched_bytes: u64,
-    /// What did not have to be fetched, because the running release has it.
+    /// Bytes reused from the running release instead of downloaded.
     pub saved_bytes: u64,
     pub seconds_left: Option<u64>,
     pub sources: Vec<Source>,
@@ -132,13 +134,13 @@ impl Progress {
     }
 }
 
-/// Where pieces came from.
+/// A download source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
     /// A node's id, or the update server's host.
     pub from: String,
     pub bytes: u64,
-    /// Why it is asked no more.
+    /// Why this source is no longer used.
     pub left_out: Option<String>,
 }
 
@@ -152,7 +154,7 @@ pub struct RolledBack {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailedBoot {
     /// Phase of the node when it ended; `kernel` before the agent ran.
-    pub phase: String,
+    pub phase: NodePhase,
     /// The last lines of its console.
     pub last_lines: Vec<String>,
 }

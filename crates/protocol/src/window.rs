@@ -40,7 +40,7 @@ impl FromStr for Window {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong =
-            || format!("{text:?} is no time for reboots such as \"01:30-05:00\" or \"sat,sun 01:30-05:00\"");
+            || format!("{text:?} is not a reboot window such as \"01:30-05:00\" or \"sat,sun 01:30-05:00\"");
         let (days, times) = text.rsplit_once(' ').map_or((None, text), |(days, times)| (Some(days), times));
         let (from, to) = times.split_once('-').ok_or_else(wrong)?;
         let (from, to) = (minutes(from).ok_or_else(wrong)?, minutes(to).ok_or_else(wrong)?);
