@@ -15,6 +15,12 @@ pub struct Door {
     dismissed: Vec<Dismissed>,
 }
 
+/// Supplies the current admission rules, so that `wg` need not import `custody`, which stores them.
+pub trait DoorSource {
+    /// `None` if this cluster admits peers without the owner's signature.
+    fn read_door(&self) -> impl Future<Output = Result<Option<Door>, String>>;
+}
+
 impl Door {
     /// `cluster` is the WireGuard key of its first node.
     pub fn new(owner: Option<Address>, cluster: &str, dismissed: Vec<Dismissed>) -> Self {

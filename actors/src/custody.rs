@@ -13,13 +13,14 @@ use orama_mesh::PrivateKey;
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::guardian::PRESENCE_SECONDS;
 use orama_protocol::peers::{CustodyHolder, CustodyStatus, Dismissal, Peer, PeerList};
+use orama_protocol::states::Keeper;
 use tokio::sync::{Mutex, Notify};
 
 use crate::describe;
 use crate::facts::{CustodyFact, Facts};
 use crate::ports::Console;
+use crate::shares::GuardianClient;
 use crate::supervise::Link;
-use crate::unlock::GuardianClient;
 use crate::wg::{GetWireguard, WgActor};
 
 mod ask;
@@ -139,7 +140,7 @@ pub enum PeersProblem {
     #[error("revision {revision} is older than {known}, which this node has")]
     Older { revision: u64, known: u64 },
     #[error(
-        "revision {revision} is more than a day ahead of this node's clock: no later list would count. Is the hardware clock right?"
+        "revision {revision} is more than a day ahead of this node's clock: later lists would be rejected; check the hardware clock"
     )]
     Future { revision: u64 },
     #[error("the owner of this node's cluster did not sign that this machine is gone")]
@@ -422,7 +423,7 @@ impl CustodyActor {
             wg_ip: guardian.wg_ip.to_string(),
         };
         let status = CustodyStatus {
-            keeper: if custody.shares().is_some() { "guardians" } else { "wallet" }.into(),
+            keeper: if custody.shares().is_some() { Keeper::Guardians } else { Keeper::Wallet },
             generation: custody.generation(),
             begun: custody.begun(),
             k,

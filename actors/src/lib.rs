@@ -18,6 +18,7 @@ pub mod refusals;
 pub mod registry;
 pub mod service;
 pub mod services;
+pub mod shares;
 pub mod socket;
 pub mod supervise;
 pub mod unlock;

@@ -129,7 +129,7 @@ async fn read_line(stream: &mut UnixStream, limit: usize) -> io::Result<Zeroizin
 pub fn line_of(answer: &impl Serialize, limit: usize) -> Zeroizing<Vec<u8>> {
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
     if let Err(error) = serde_json::to_writer(&mut *line, answer) {
-        tracing::error!("an answer is no JSON: {error}");
+        tracing::error!("cannot encode a response: {error}");
         line.clear();
     }
     line.push(b'\n');

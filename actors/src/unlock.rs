@@ -19,22 +19,18 @@ use crate::ports::Console;
 use crate::supervise::{Link, Outlet};
 use crate::wg::WgActor;
 
-mod ahead;
 mod challenges;
 mod comeback;
-mod dealt;
+mod first_shares;
 mod gather;
-mod guardian_client;
 mod machine;
 mod owner;
 mod provision;
 mod recovery;
 
 #[cfg(feature = "loopback")]
-pub use ahead::CALLS_FROM;
-pub(crate) use dealt::{Encoded, SplitFor, deal};
-pub(crate) use gather::ask_all;
-pub use guardian_client::{GUARDIAN_TIMEOUT, GuardianClient};
+pub use crate::shares::CALLS_FROM;
+pub use crate::shares::{GUARDIAN_TIMEOUT, GuardianClient};
 pub use owner::{GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;

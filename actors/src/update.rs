@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, SpawnHandle, WrapFuture};
 use orama_protocol::agent::ServiceState;
+use orama_protocol::states::CustodyState;
 use orama_protocol::update::{Progress, UpdateOrder, UpdateState, UpdateStatus};
 use orama_protocol::window::Window;
 use orama_release::Trust;
@@ -42,6 +43,7 @@ use select::Chosen;
 pub(crate) use serve::MEMBERS_PATH;
 pub use serve::serve;
 pub(crate) use source::get;
+pub use source::{Source, client};
 pub use store::Store;
 
 /// How often the machine is asked whether something is due.
@@ -386,9 +388,12 @@ impl Handler<Order> for UpdateActor {
             return Err(OrderRefused::NotNow(format!("the node is {}", phase.name())));
         }
         if order == UpdateOrder::Apply
-            && let Some((custody, _)) = custody.filter(|(custody, _)| custody.state != "settled")
+            && let Some((custody, _)) = custody.filter(|(custody, _)| custody.state != CustodyState::Settled)
         {
-            return Err(OrderRefused::NotNow(format!("the volume's key is being split ({})", custody.state)));
+            return Err(OrderRefused::NotNow(format!(
+                "the volume key is being reshared ({})",
+                custody.state
+            )));
         }
         let actions = open.machine.order(order, version).map_err(OrderRefused::Denied)?;
         if actions.contains(&Action::Arm)

@@ -11,9 +11,7 @@ use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};
 use orama_protocol::mesh_control::{LINE_LIMIT_BYTES, MeshRequest, MeshResponse};
 use zeroize::Zeroizing;
 
-use crate::admission::Door;
-use crate::custody::Record;
-use crate::describe;
+use crate::admission::{Door, DoorSource};
 use crate::ports::{Console, Mesh, MeshFailure};
 use crate::socket::line_of;
 
@@ -158,12 +156,12 @@ impl Handler<GetWireguard> for WgActor {
 /// peers names them. Where the owner admits each node, the gateway cannot do without his word either.
 pub async fn answer_line(
     mesh: Arc<dyn Mesh>,
-    record: Record,
+    record: impl DoorSource,
     line: Zeroizing<Vec<u8>>,
 ) -> Zeroizing<Vec<u8>> {
-    let answered = match record.door().await {
+    let answered = match record.read_door().await {
         Ok(door) => blocking(mesh, move |mesh| Ok(answer(mesh, door.as_ref(), &line))).await,
-        Err(error) => Err(MeshFailure(describe(&error))),
+        Err(why) => Err(MeshFailure(why)),
     };
     let answer = answered.unwrap_or_else(|error| MeshResponse::Error { error: error.to_string() });
     line_of(&answer, LINE_LIMIT_BYTES)

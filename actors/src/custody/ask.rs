@@ -12,7 +12,7 @@ use orama_protocol::guardian::Presence;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-use crate::unlock::{Encoded, GuardianClient, ask_all};
+use crate::shares::{Encoded, GuardianClient, ask_all};
 
 /// Guardians asked at a time: each question is three connections, and a split has at most 255 guardians.
 const PARALLEL: usize = 32;

@@ -11,7 +11,7 @@ use orama_mesh::PrivateKey;
 use zeroize::Zeroizing;
 
 use crate::describe;
-use crate::unlock::{Encoded, SplitFor, deal};
+use crate::shares::{Encoded, SplitFor, deal};
 
 /// Whose key it is.
 pub(super) struct Owner {

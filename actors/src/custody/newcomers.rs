@@ -32,7 +32,7 @@ pub(super) fn keep(volume_root: &Path, peers: &[Peer]) {
         peers.iter().filter(|peer| peer.admission.is_some() && !peer.leaving).collect();
     let text = serde_json::to_vec(&admitted).unwrap_or_default();
     if let Err(error) = write_atomically(&file(volume_root), &text, 0o600) {
-        tracing::warn!("this node cannot tell others who belongs to the cluster: {}", describe(&error));
+        tracing::warn!("cannot store the member list for other nodes: {}", describe(&error));
     }
 }
 
@@ -62,7 +62,7 @@ pub async fn ask(registry: Registry, every: Duration) {
         match met {
             Ok(Ok(())) => {}
             Ok(Err(problem)) => tracing::debug!("{} names others: {}", asked.node_id, describe(&problem)),
-            Err(why) => tracing::debug!("cannot hear of others: {why}"),
+            Err(why) => tracing::debug!("cannot query a peer for new members: {why}"),
         }
     }
 }

@@ -44,7 +44,7 @@ pub enum ListProblem {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Conflict {
     #[error(
-        "{address} belongs to a peer of another key that is no node of the cluster: remove that peer first"
+        "{address} belongs to a peer with another key that is not a node of the cluster: remove that peer first"
     )]
     Taken { address: Ipv4Addr },
     #[error("{address} is the address of {guardian}, which keeps a share of this node's key")]

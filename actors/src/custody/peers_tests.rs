@@ -167,7 +167,7 @@ fn an_entry_in_the_way_of_what_the_node_needs_is_left_out_and_the_rest_counts() 
     let after = merged(&state, &list, None).unwrap();
     let said: Vec<String> = after.left_out.iter().map(Conflict::to_string).collect();
     assert_eq!(said[0], "10.0.0.4 is the address of node-10.0.0.4, which keeps a share of this node's key");
-    assert!(said.len() == 2 && said[1].starts_with("10.0.0.1 belongs to a peer of another key"), "{said:?}");
+    assert!(said.len() == 2 && said[1].starts_with("10.0.0.1 belongs to a peer with another"), "{said:?}");
     let shown: Vec<_> = after.peers.iter().map(|peer| (peer.allowed_ips[0].as_str(), peer.leaving)).collect();
     let expected =
         [("10.0.0.1/32", false), ("10.0.0.2/32", false), ("10.0.0.6/32", false), ("10.0.0.4/32", true)];

@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 use super::PeersProblem;
 use super::newcomers;
 use super::peers::{self, Merged};
-use crate::admission::Door;
+use crate::admission::{Door, DoorSource};
 use crate::describe;
 
 /// How far a list's revision may be ahead of the clock, seconds.
@@ -195,9 +195,7 @@ impl Record {
                 Err(problem) => return Ok(Err(PeersProblem::List(problem))),
             };
             for node_id in newcomers.iter().filter_map(|peer| peer.node_id.as_ref()) {
-                tracing::info!(
-                    "{node_id} belongs to the cluster, says another node and the owner's signature"
-                );
+                tracing::info!("{node_id} is a member: a peer presented the owner's signature for it");
             }
             let after = [before.clone(), newcomers].concat();
             let peers = after.clone();
@@ -327,6 +325,12 @@ impl Record {
     }
 }
 
+impl DoorSource for Record {
+    async fn read_door(&self) -> Result<Option<Door>, String> {
+        self.door().await.map_err(|error| describe(&error))
+    }
+}
+
 fn door(state: &EarlyState, owner: Option<Address>) -> Option<Door> {
     state.cluster.as_ref().map(|cluster| Door::new(owner, cluster, state.dismissed.clone()))
 }
@@ -361,7 +365,7 @@ fn change_peers(
 ) -> Result<PeersChange, RecordProblem> {
     let Merged { peers: after, left_out, cluster, gone, dismissed } = merged;
     for conflict in left_out {
-        tracing::warn!("a peer that was named is left out: {conflict}");
+        tracing::warn!("ignoring a reported peer: {conflict}");
     }
     let mut before = after.clone();
     change(volume, kept, |state| {

@@ -83,10 +83,10 @@ impl Signs {
             Ok(true) => {}
             Ok(false) => {
                 self.unknown_route.insert(guardian.wg_ip, now + UNKNOWN_ROUTE_PAUSE);
-                tracing::info!("the guardian of {} does not support signs of life", guardian.node_id);
+                tracing::info!("the guardian of {} does not support heartbeats", guardian.node_id);
             }
             // WireGuard's silence and a guardian's are told elsewhere.
-            Err(refusal) => tracing::debug!("a sign of life for {}: {refusal:?}", guardian.node_id),
+            Err(refusal) => tracing::debug!("cannot send a heartbeat to {}: {refusal:?}", guardian.node_id),
         }
     }
 }

@@ -24,7 +24,7 @@ pub fn registration_code() -> Result<String, getrandom::Error> {
 pub fn sealed_push_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; SEALED_CODE_BYTES];
     getrandom::fill(&mut random)?;
-    Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(base16ct::lower::encode_string(&random))
 }
 
 #[cfg(test)]

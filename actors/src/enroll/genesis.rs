@@ -8,6 +8,7 @@ use actix::{Context, Handler, Message};
 use orama_mesh::{PrivateKey, WgConfig};
 use orama_protocol::Redacted;
 use orama_protocol::genesis::{GenesisAccepted, GenesisOffer, GenesisProgress, GenesisRequest};
+use orama_protocol::states::GenesisState;
 use orama_volume::vault::AgentToken;
 use orama_wallet::statement::OneTimeKey;
 use orama_wallet::{RandomError, SealError, SecretKey, seal, sealed_to_text};
@@ -28,7 +29,8 @@ pub struct Progress(Arc<Mutex<GenesisProgress>>);
 
 impl Default for Progress {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(GenesisProgress { state: "waiting".into(), ..GenesisProgress::default() })))
+        let waiting = GenesisProgress { state: GenesisState::Waiting, ..GenesisProgress::default() };
+        Self(Arc::new(Mutex::new(waiting)))
     }
 }
 
@@ -38,7 +40,7 @@ impl Progress {
     }
 
     fn begin(&self, agent_token_sealed: String) {
-        let state = "enrolling".into();
+        let state = GenesisState::Enrolling;
         let agent_token_sealed = Some(agent_token_sealed);
         *lock(&self.0) = GenesisProgress { state, agent_token_sealed, ..GenesisProgress::default() };
     }
@@ -53,8 +55,8 @@ impl Progress {
     /// Only what the owner began is the owner's business here.
     pub(super) fn failed(&self, why: &str) {
         let mut progress = lock(&self.0);
-        if progress.state == "enrolling" {
-            progress.state = "failed".into();
+        if progress.state == GenesisState::Enrolling {
+            progress.state = GenesisState::Failed;
             progress.why = Some(orama_keyshare::printable(why));
             progress.agent_token_sealed = None;
         }

@@ -19,7 +19,7 @@ pub struct UseGateway(pub GatewayIntroduction);
 
 #[derive(Debug, thiserror::Error)]
 pub enum IntroductionRejected {
-    #[error("this node's image names no owner, who alone could name another gateway")]
+    #[error("this node's image names no owner, and only an owner can introduce another gateway")]
     NoOwner,
     #[error("this node is being enrolled already")]
     NotNow,

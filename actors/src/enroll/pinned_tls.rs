@@ -47,15 +47,8 @@ impl Pin {
         let wrong = || PinError::Fingerprint(text.chars().take(100).collect());
         let hex: String =
             text.strip_prefix("sha256:").ok_or_else(wrong)?.chars().filter(|c| *c != ':').collect();
-        if hex.len() != 64 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(wrong());
-        }
-        let mut digest = [0; 32];
-        for (byte, pair) in digest.iter_mut().zip(hex.as_bytes().chunks(2)) {
-            let pair = std::str::from_utf8(pair).map_err(|_| wrong())?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| wrong())?;
-        }
-        Ok(Self::Fingerprint(digest))
+        let digest = base16ct::mixed::decode_vec(hex).map_err(|_| wrong())?;
+        digest.try_into().map(Self::Fingerprint).map_err(|_| wrong())
     }
 
     /// A client configuration that trusts what is pinned and nothing else.

@@ -28,14 +28,14 @@ const KEPT_LIMIT: Duration = Duration::from_secs(20);
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryProblem {
     #[error(
-        "a recovery key is asked for, but this node's image names no owner: [owner] wallet in agent.toml"
+        "a recovery key was requested, but this node's image names no owner: [owner] wallet in agent.toml"
     )]
     NoOwner,
     #[error("the recovery statement's signature")]
     Signature(#[source] SignatureError),
     #[error("the recovery statement's signature")]
     Recover(#[source] RecoverError),
-    #[error("a recovery key is asked for, but not by the owner of this node's image: {0}")]
+    #[error("a recovery key was requested, but not by the owner of this node's image: {0}")]
     Signer(VerifyError),
     #[error("the recovery statement")]
     Statement(#[source] StatementError),

@@ -22,7 +22,7 @@ pub enum SealError {
     Short(usize),
     #[error("the body does not decrypt with this node's code")]
     Wrong,
-    #[error("no random numbers for the nonce")]
+    #[error("cannot get random bytes for the nonce")]
     Random(#[source] getrandom::Error),
     #[error("cannot seal the answer")]
     Seal,
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_key_is_the_one_existing_gateways_derive() {
-        let hex: String = derive(CODE).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex: String = base16ct::lower::encode_string(&derive(CODE)[..]);
         assert_eq!(hex, "976100a197b185882e962b389a5c06af7fae9c9f83d8cbfdbca7e3845a7f3bdf");
     }
 

@@ -3,6 +3,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use base16ct::lower::encode_string as hex;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_protocol::Redacted;
@@ -170,19 +171,7 @@ fn refused(problem: HeldProblem) -> StoreResponse {
 }
 
 fn parse_identity(text: &str) -> Option<HeldIdentity> {
-    let mut identity = [0; 32];
-    let lowercase = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    if text.len() != 64 || !lowercase {
-        return None;
-    }
-    for (byte, pair) in identity.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(identity)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::decode_vec(text).ok()?.try_into().ok()
 }
 
 fn encoded(bytes: &[u8]) -> Redacted {

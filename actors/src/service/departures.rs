@@ -81,16 +81,17 @@ impl CommonServices {
                 let client = client(&self.volume_root, &service.policy.name, PATIENCE);
                 for departed in departed {
                     while let Err(why) = service.settle(&client, variables, departed, AGREE_LIMIT).await {
-                        tracing::info!("{} still counts with who leaves: {why}", service.policy.name);
+                        tracing::info!(
+                            "{} still lists a departing node as a member: {why}",
+                            service.policy.name
+                        );
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }
                 }
             }
         });
         if tokio::time::timeout(OWN_LIMIT, futures_util::future::join_all(each)).await.is_err() {
-            tracing::warn!(
-                "this node leaves, and a service that it has in common with others still counts with it"
-            );
+            tracing::warn!("this node is leaving, but a replicated service still lists it as a member");
         }
     }
 }
@@ -130,15 +131,13 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
                 Ok(Outcome::Later) => settled = false,
                 Ok(Outcome::Begins) => {
                     let name = &service.policy.name;
-                    tracing::info!(
-                        "{name} begins its data here: it is this node's turn, and no other has any"
-                    );
+                    tracing::info!("bootstrapping {name} on this node: no other node has its data");
                     restart(name).await;
                     settled = false;
                 }
                 Ok(Outcome::Decides) => {
                     let name = &service.policy.name;
-                    tracing::info!("{name} had a copy here, and joins again as one of those that decide");
+                    tracing::info!("promoting {name} from replica to voter");
                     restart(name).await;
                     settled = false;
                 }
@@ -201,7 +200,7 @@ impl Service {
         let mut problem = None;
         for node_id in &left {
             match take_out(client, &remove, node_id).await {
-                Ok(()) => tracing::info!("{} counts without {node_id} now, which has left", self.policy.name),
+                Ok(()) => tracing::info!("removed {node_id} from the members of {}", self.policy.name),
                 Err(why) => problem = Some(why),
             }
         }

@@ -17,7 +17,7 @@ pub type Challenge = [u8; 32];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChallengeError {
-    #[error("the challenge was never given out, is used up, or is older than {} s", LIFETIME.as_secs())]
+    #[error("the challenge was never issued, was already used, or is older than {} s", LIFETIME.as_secs())]
     Unknown,
 }
 

@@ -4,18 +4,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use orama_keyshare::collector::{Collector, Failure};
+use futures_util::StreamExt;
+use orama_keyshare::collector::Collector;
 use orama_keyshare::{ShareSeal, ShareSet, VolumeKey, secret_name};
 use orama_mesh::PrivateKey;
 use orama_protocol::agent::UnlockStatus;
 use orama_volume::{DataVolume, EarlyState, OpenError};
 use tokio::sync::Mutex;
-use zeroize::Zeroizing;
 
-use super::guardian_client::GuardianClient;
 use super::machine::{self, Action, Event, State};
 use super::{Links, comeback};
 use crate::boot::event::BootEvent;
@@ -23,6 +19,7 @@ use crate::boot::machine as boot;
 use crate::describe;
 use crate::facts::Facts;
 use crate::ports::Console;
+use crate::shares::{Asks, GuardianClient, ask_all};
 
 /// Largest part of a pause that jitter adds or takes: nodes that lost power together shall not ask together.
 const JITTER: f64 = 0.2;
@@ -83,7 +80,7 @@ impl Gathering {
                         tokio::select! {
                             () = tokio::time::sleep(until_release(pause, &collector)) => {}
                             back = comeback::somebody(&self.links.wg, &waiting, asked) => {
-                                tracing::info!("{back} is heard from again: asking its guardian");
+                                tracing::info!("{back} is reachable again: asking its guardian");
                             }
                         }
                         Some(Event::PauseOver)
@@ -248,21 +245,6 @@ async fn hear_out(facts: Facts, fresh: impl Fn() -> Collector, mut status: Unloc
             facts.set_unlock(status.clone());
         }
     }
-}
-
-pub(crate) type GuardianAnswer = (usize, Result<Zeroizing<Vec<u8>>, Failure>);
-pub(crate) type Asks = FuturesUnordered<LocalBoxFuture<'static, GuardianAnswer>>;
-
-/// One request per holder, under way at once.
-pub(crate) fn ask_all(client: &GuardianClient, name: &str, collector: &Collector, holders: &[usize]) -> Asks {
-    let set = collector.set().holders();
-    let known = holders.iter().filter_map(|index| set.get(*index).map(|holder| (*index, holder.wg_ip)));
-    known
-        .map(|(index, guardian)| {
-            let (client, name) = (client.clone(), name.to_owned());
-            async move { (index, client.get(guardian, &name).await) }.boxed_local()
-        })
-        .collect()
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -67,7 +67,7 @@ pub enum OwnerRejection {
     #[error("{0}")]
     NotWaiting(String),
     #[error(
-        "this image names no owner, so nobody's signature can open this node: boot the image that enrolled it"
+        "this image names no owner, so no signature can unlock this node: boot the image that enrolled it"
     )]
     NoOwner,
     #[error(
@@ -133,7 +133,7 @@ impl UnlockActor {
         getrandom::fill(&mut challenge).map_err(OwnerRejection::Random)?;
         wait.challenges.give(challenge, Instant::now());
         Ok(Some(UnlockChallenge {
-            challenge: challenge.iter().map(|byte| format!("{byte:02x}")).collect(),
+            challenge: base16ct::lower::encode_string(&challenge),
             node_id: wait.state.node_id.clone(),
             volume: uuid_text(wait.state.volume_uuid),
             expires_seconds: LIFETIME.as_secs(),

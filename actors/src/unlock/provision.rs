@@ -21,9 +21,9 @@ use orama_volume::{
 use orama_wallet::{PublicKey, SealError, seal_key};
 use tokio::sync::{mpsc, oneshot};
 
-use super::dealt::{SplitFor, deal, read_back, store};
-use super::guardian_client::GuardianClient;
+use super::first_shares::{read_back, store};
 use crate::ports::Console;
+use crate::shares::{DealError, GuardianClient, SplitFor, deal};
 
 /// The first split of a volume's key.
 const FIRST_GENERATION: u64 = 1;
@@ -115,6 +115,16 @@ pub enum ProvisionError {
     Commit(#[source] WriteStateError),
     #[error("a blocking volume call panicked")]
     Panicked,
+}
+
+impl From<DealError> for ProvisionError {
+    fn from(error: DealError) -> Self {
+        match error {
+            DealError::Split(source) => Self::Split(source),
+            DealError::Envelope { x, source } => Self::Envelope { x, source },
+            DealError::ShareSet(source) => Self::ShareSet(source),
+        }
+    }
 }
 
 /// Does everything, and closes the volume again when it fails. `progress` takes a step's name at its begin; a

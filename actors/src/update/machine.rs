@@ -112,7 +112,7 @@ pub enum Denied {
     Installing(String),
     #[error("updates are paused; resume them first")]
     Paused,
-    #[error("the running release is on trial: wait until it is good")]
+    #[error("the running release is on trial: wait until it is confirmed")]
     OnTrial,
     #[error("the node is about to reboot into the release that was ready")]
     Rebooting,

@@ -48,7 +48,7 @@ impl Memory {
         }
         let bytes = read_bounded(&path, LIMIT_BYTES)?;
         Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-            tracing::warn!("{} is damaged ({error}) and is begun anew", path.display());
+            tracing::warn!("{} is damaged ({error}) and will be recreated", path.display());
             Self::default()
         }))
     }

@@ -77,6 +77,8 @@ impl Store {
         self.write(LATEST, &serde_json::to_vec(latest)?)
     }
 
+    /// Deliberately not `orama_files::replace`: this is a cache whose content is verified when read, and two syncs for
+    /// each piece would slow the services that share the disk.
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let fresh = self.0.join(format!(".{name}.new"));
         fs::write(&fresh, bytes)?;

@@ -231,7 +231,7 @@ fn operator_sha256(token: &str) -> String {
     assert_eq!(token.len(), 64);
     let inner = Sha256::digest([pad(0x36), b"orama guardian operator v1".to_vec()].concat());
     let outer = Sha256::digest([pad(0x5c), inner.to_vec()].concat());
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = base16ct::lower::encode_string;
     hex(&Sha256::digest(hex(&outer).as_bytes()))
 }
 

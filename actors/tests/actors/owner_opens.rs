@@ -94,9 +94,7 @@ async fn enrolled() -> (tempfile::TempDir, String) {
 
 fn answer(wallet: &SecretKey, given: &GenesisKey) -> Option<([u8; 32], orama_wallet::Signature)> {
     let mut challenge = [0; 32];
-    for (byte, pair) in challenge.iter_mut().zip(given.challenge.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    }
+    base16ct::lower::decode(&given.challenge, &mut challenge).expect("a challenge is hex");
     let statement = Unlock {
         kind: UnlockKind::Genesis,
         node: given.node_id.parse().unwrap(),

@@ -90,9 +90,7 @@ async fn enrolled(base: &Path, gateway: &mut Gateway, guardians: &Guardians) -> 
 
 fn answer(given: &UnlockChallenge, kind: UnlockKind) -> Option<([u8; 32], Signature)> {
     let mut challenge = [0; 32];
-    for (byte, pair) in challenge.iter_mut().zip(given.challenge.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    }
+    base16ct::lower::decode(&given.challenge, &mut challenge).expect("a challenge is hex");
     let (node, volume) = (given.node_id.parse().unwrap(), given.volume.parse().unwrap());
     let statement = Unlock { kind, node, volume, challenge };
     Some((challenge, owner().sign(&statement.to_string())))

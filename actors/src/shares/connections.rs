@@ -14,7 +14,7 @@ use awc::http::Uri;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::guardian_client::GUARDIAN_TIMEOUT;
+use super::client::GUARDIAN_TIMEOUT;
 
 struct Line {
     guardian: SocketAddr,

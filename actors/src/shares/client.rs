@@ -10,7 +10,10 @@ use awc::http::header::RETRY_AFTER;
 use awc::{ClientRequest, ClientResponse};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orama_keyshare::collector::Failure;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use orama_keyshare::collector::{Collector, Failure};
 use orama_protocol::guardian::{
     Challenge, ChallengeRequest, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret, SecretList, Session,
     SessionRequest, Stored,
@@ -20,7 +23,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use super::ahead;
+use super::connections;
 
 /// Longest a guardian may take for everything, from the first connection to the share.
 pub const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -132,7 +135,7 @@ impl GuardianClient {
 
     /// A session, and a client that has the connection for the next request.
     async fn session(&self, guardian: Ipv4Addr) -> Result<(awc::Client, String), Failure> {
-        let client = ahead::client((guardian, self.port).into(), REQUESTS);
+        let client = connections::client((guardian, self.port).into(), REQUESTS);
         let ask = ChallengeRequest { identity: self.identity.clone() };
         let request = client.post(self.url(guardian, "auth/challenge"));
         let challenge: Challenge = answer(send_json(request, &ask).await?).await?;
@@ -157,6 +160,21 @@ impl GuardianClient {
     fn url(&self, guardian: Ipv4Addr, path: &str) -> String {
         format!("http://{guardian}:{}/v2/vault/{path}", self.port)
     }
+}
+
+pub(crate) type GuardianAnswer = (usize, Result<Zeroizing<Vec<u8>>, Failure>);
+pub(crate) type Asks = FuturesUnordered<LocalBoxFuture<'static, GuardianAnswer>>;
+
+/// One request per holder, under way at once.
+pub(crate) fn ask_all(client: &GuardianClient, name: &str, collector: &Collector, holders: &[usize]) -> Asks {
+    let set = collector.set().holders();
+    let known = holders.iter().filter_map(|index| set.get(*index).map(|holder| (*index, holder.wg_ip)));
+    known
+        .map(|(index, guardian)| {
+            let (client, name) = (client.clone(), name.to_owned());
+            async move { (index, client.get(guardian, &name).await) }.boxed_local()
+        })
+        .collect()
 }
 
 async fn in_time<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
