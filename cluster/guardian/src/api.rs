@@ -148,7 +148,7 @@ async fn put(
         .map_err(|_| ApiError::BadRequest("share is not base64".into()))?;
     if !(1..=SHARE_LIMIT_BYTES).contains(&share.len()) {
         return Err(ApiError::BadRequest(format!(
-            "share has {} bytes, 1 to {SHARE_LIMIT_BYTES} are kept",
+            "share has {} bytes; expected 1 to {SHARE_LIMIT_BYTES}",
             share.len()
         )));
     }
@@ -248,7 +248,7 @@ fn source(request: &HttpRequest) -> Result<IpAddr, ApiError> {
 
 fn secret_name(request: &HttpRequest) -> Result<SecretName, ApiError> {
     SecretName::parse(request.match_info().query("name")).ok_or_else(|| {
-        ApiError::BadRequest("a secret's name has 1 to 128 characters of A-Z, a-z, 0-9, _ and -".into())
+        ApiError::BadRequest("a secret name must have 1 to 128 characters of A-Z, a-z, 0-9, _ and -".into())
     })
 }
 

@@ -1,6 +1,7 @@
 //! Challenges and sessions: nothing is kept but one secret of this process, everything else travels with the
 //! client under an HMAC tag. A restart makes a new secret and so ends every session.
 
+pub(crate) use base16ct::lower::encode_string as hex;
 use hmac::{Hmac, KeyInit, Mac};
 use orama_protocol::guardian::{CHALLENGE_SECONDS, Challenge, SESSION_SECONDS, Session, SessionRequest};
 use sha2::Sha256;
@@ -124,14 +125,6 @@ impl Authority {
 
 fn same(expected: &str, found: &str) -> bool {
     expected.as_bytes().ct_eq(found.as_bytes()).into()
-}
-
-/// Lowercase hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        text.push_str(&format!("{byte:02x}"));
-        text
-    })
 }
 
 #[cfg(test)]

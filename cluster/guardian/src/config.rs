@@ -52,14 +52,23 @@ pub enum StorePlace {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileConfig {
+    /// Mesh address and port, such as `10.0.0.11:7500`.
     pub listen: Option<String>,
+    /// Allow `listen` to be `0.0.0.0`. Requests are encrypted only by WireGuard. Default: false.
     pub listen_anywhere: Option<bool>,
+    /// Directory for the shares.
     pub data: Option<PathBuf>,
+    /// On a node, instead of `data`: the agent's socket.
     pub agent: Option<PathBuf>,
+    /// Rate limit for each client address. Default: 120.
     pub requests_per_minute: Option<u32>,
+    /// A node without a heartbeat for this long is absent. Default: `"15m"`.
     pub window: Option<String>,
+    /// How long shares are held, up to a week; `"0s"` disables holds. Default: `"10m"`.
     pub hold_down: Option<String>,
+    /// SHA-256 of the gateway's token. Without it a guardian host raises no alarms and takes no decisions.
     pub operator_token_sha256: Option<String>,
+    /// Socket of `orama mesh serve`. Without it a guardian host cannot tell that a node's public address changed.
     pub mesh_control: Option<PathBuf>,
 }
 
@@ -75,7 +84,7 @@ pub struct Overrides {
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    #[error("the configuration is not valid TOML of a guardian")]
+    #[error("cannot parse the guardian's configuration")]
     Toml(#[source] toml::de::Error),
     #[error("`{0}` is not an address to listen on, such as 10.0.0.11:7500")]
     Listen(String),
@@ -83,11 +92,11 @@ pub enum ConfigError {
     NoListen,
     #[error("no data directory: give --data or `data` in the configuration (on a node: --agent)")]
     NoData,
-    #[error("both a data directory and an agent's socket are given: secrets are kept in one place")]
+    #[error("cannot use both a data directory and an agent's socket: choose one")]
     TwoStores,
     #[error("requests_per_minute must be at least 1")]
     NoRequests,
-    #[error("{0} `{1}` is not a time such as 15m, 90s or 2h, of at most a week; 0s is none")]
+    #[error("{0} `{1}` is not a time such as 15m, 90s or 2h, of at most a week; 0s disables it")]
     Span(&'static str, String),
     #[error("operator_token_sha256 must be 64 lowercase hex characters: the SHA-256 of the operators' token")]
     OperatorToken,

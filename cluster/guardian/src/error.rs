@@ -18,7 +18,7 @@ pub(crate) enum ApiError {
     Unauthorized(String),
     #[error("{0}")]
     NotFound(&'static str),
-    #[error("{method} is not for this path")]
+    #[error("{method} is not allowed on this path")]
     MethodNotAllowed { method: String, allow: &'static str },
     #[error("more than {limit} requests in 60 s, try again in {seconds} s")]
     TooManyRequests { limit: u32, seconds: u64 },
@@ -155,7 +155,7 @@ impl From<ListError> for ApiError {
 
 impl From<getrandom::Error> for ApiError {
     fn from(error: getrandom::Error) -> Self {
-        tracing::error!("the kernel gave no random bytes: {error}");
+        tracing::error!("cannot get random bytes: {error}");
         ApiError::Internal("no random bytes".into())
     }
 }

@@ -11,6 +11,7 @@ mod config;
 mod error;
 mod names;
 mod operator;
+pub mod program;
 mod rate;
 mod record;
 mod release;

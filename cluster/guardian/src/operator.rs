@@ -71,6 +71,6 @@ async fn admit(state: &web::Data<State>, request: &HttpRequest) -> Result<(), Ap
     if bool::from(found.as_bytes().ct_eq(expected.as_bytes())) {
         Ok(())
     } else {
-        Err(ApiError::Unauthorized("the operator token is not right".into()))
+        Err(ApiError::Unauthorized("the operator token is invalid".into()))
     }
 }

@@ -39,9 +39,9 @@ pub(crate) const TICK: Duration = Duration::from_secs(10);
 /// Why a guardian does not know whom it watched over.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("cannot read the note of facts")]
+    #[error("cannot read the presence and revocation record")]
     Read(#[from] FactsError),
-    #[error("the note of facts is damaged")]
+    #[error("the presence and revocation record is damaged")]
     Damaged(#[from] FactsProblem),
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum DecideError {
     Approve(#[from] ApproveError),
     #[error(transparent)]
     Revoke(#[from] machine::TooManyRevoked),
-    #[error("this node does not know yet that the cluster's owner dismissed that one")]
+    #[error("this guardian has not yet received the owner's signed dismissal of that node")]
     NotDismissed,
 }
 
@@ -172,7 +172,7 @@ impl Watch {
         if let Some(newest) = generations.max().filter(|newest| *newest > asked) {
             tracing::warn!(
                 owner = identity.short(), overlay = %place.overlay, asked, newest,
-                "an old generation was asked for: from a copy of an old header?"
+                "an obsolete generation was requested, possibly from a copy of an old LUKS header"
             );
             let now = self.now();
             self.machine().old_header(identity, place, asked, newest, now);
@@ -331,7 +331,7 @@ impl Watch {
         if let Some(error) = &problem {
             self.machine().set_dirty(true);
             if failing.as_ref() != Some(error) {
-                tracing::warn!("cannot write the facts about owners yet: {error}");
+                tracing::warn!("cannot write the presence and revocation record yet: {error}");
             }
         }
         *failing = problem;
@@ -351,7 +351,7 @@ impl Watch {
                 address: hold.place.public.map(|address| address.to_string()),
                 usual_wg_ip: usual.map(|usual| usual.overlay.to_string()),
                 usual_address: usual.and_then(|usual| usual.public).map(|address| address.to_string()),
-                state: spoken::state(hold.state(now)).into(),
+                state: spoken::state(hold.state(now)),
                 since: self.wall(hold.begun, now),
                 until: self.wall(hold.ends, now),
                 reason: hold.why.to_string(),

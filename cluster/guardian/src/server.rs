@@ -48,10 +48,10 @@ pub enum ServeError {
     #[error("cannot open the store")]
     Store(#[from] OpenStoreError),
     #[error(
-        "cannot tell whose keys are watched over; without the note, every absent owner would count as present again"
+        "cannot restore the presence and revocation record, without which absent nodes would count as present"
     )]
     Facts(#[from] RestoreError),
-    #[error("the kernel gave no random bytes for the session secret")]
+    #[error("cannot get random bytes for the session secret")]
     Random(#[source] getrandom::Error),
     #[error("cannot listen on {0}")]
     Bind(SocketAddr, #[source] io::Error),
@@ -122,7 +122,7 @@ async fn watch_over(watch: Weak<Watch>) {
         tokio::time::sleep(TICK).await;
         let Some(watch) = watch.upgrade() else { return };
         if tokio::task::spawn_blocking(move || watch.tick()).await.is_err() {
-            tracing::error!("watching over owners panicked");
+            tracing::error!("the presence check panicked");
         }
     }
 }

@@ -69,13 +69,13 @@ pub trait Store: Send + Sync {
 /// Why the store cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenStoreError {
-    #[error("cannot make the data directory {0}")]
+    #[error("cannot create the data directory {0}")]
     Create(PathBuf, #[source] io::Error),
-    #[error("cannot close the data directory {0} to other users")]
+    #[error("cannot restrict the permissions of the data directory {0}")]
     Protect(PathBuf, #[source] io::Error),
     #[error("cannot lock the data directory {0}: is another guardian running on it?")]
     Lock(PathBuf, #[source] io::Error),
-    #[error("cannot clean {0} of unfinished files")]
+    #[error("cannot remove temporary files from {0}")]
     Clean(PathBuf, #[source] io::Error),
     #[error("cannot use the agent's socket {0}")]
     Agent(PathBuf, #[source] AgentError),
@@ -115,7 +115,7 @@ pub enum ReadError {
     Damaged(#[source] RecordError),
     #[error("cannot read the secret")]
     Io(#[source] io::Error),
-    #[error("the agent did not give the secret")]
+    #[error("the agent did not return the secret")]
     Agent(#[source] AgentError),
 }
 
@@ -146,16 +146,16 @@ pub enum ListError {
 /// Why the guardian's own note was not read or kept.
 #[derive(Debug, thiserror::Error)]
 pub enum FactsError {
-    #[error("the note has {0} bytes, which is more than is kept")]
+    #[error("the record has {0} bytes, which exceeds the limit")]
     TooLong(usize),
     #[error("{0}")]
     Full(String),
     #[error("{0}")]
     Locked(String),
-    #[error("cannot read the note")]
+    #[error("cannot read the record")]
     Read(#[source] io::Error),
-    #[error("cannot write the note")]
+    #[error("cannot write the record")]
     Write(#[source] io::Error),
-    #[error("the agent did not keep or give the note")]
+    #[error("the agent did not store or return the record")]
     Agent(#[source] AgentError),
 }

@@ -13,7 +13,7 @@ const FIRST_LINE: &str = "orama guardian facts 1";
 /// Why the note of facts cannot be used.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FactsProblem {
-    #[error("it does not begin with `{FIRST_LINE}`: from a newer guardian, or no note of a guardian")]
+    #[error("it does not begin with `{FIRST_LINE}`: it was written by a newer guardian or another program")]
     Version,
     #[error("line {0} is not one of `owner` or `revoked`")]
     Line(usize),

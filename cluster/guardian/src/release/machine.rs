@@ -81,22 +81,22 @@ pub enum Sign<'a> {
 pub enum ApproveError {
     #[error("no such owner has keys here")]
     NoOwner,
-    #[error("nothing of this owner is held down; name an address to expect it there")]
+    #[error("this node has no held request; name an address to approve it in advance")]
     NothingHeld,
-    #[error("it asks from several addresses: name the one to approve")]
+    #[error("requests come from several addresses: name the one to approve")]
     WhichAddress,
     #[error("the mesh address of this owner is not known yet")]
     NoOverlay,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this guardian refuses {REVOKED_MAX} identities already, and forgets none of them")]
+#[error("this guardian has reached its limit of {REVOKED_MAX} revoked identities")]
 pub struct TooManyRevoked;
 
 /// Why no keys of one more owner are taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Crowded {
-    #[error("this guardian already watches over the keys of {OWNERS_MAX} nodes")]
+    #[error("this guardian already tracks the keys of {OWNERS_MAX} nodes")]
     Guardian,
     #[error("this guardian already keeps keys of {OWNERS_PER_PEER} nodes that are or were at {0}")]
     Peer(IpAddr),

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use orama_protocol::states;
+
 use super::machine::Why;
 use super::owner::HoldState;
 
@@ -10,22 +12,22 @@ impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Why::Absent => "its owner was absent without having announced a reboot",
-            Why::OtherAddress => "it is asked for from another public address than usual",
+            Why::OtherAddress => "it is requested from another public address than usual",
             Why::TwoAddresses => {
-                "it is asked for from two public addresses: a copy of its disk may be in use"
+                "it is requested from two public addresses: a copy of its disk may be in use"
             }
-            Why::OtherNode => "it is asked for from another mesh address than its owner's",
-            Why::AddressUnknown => "the public address of who asks is not known",
-            Why::TooManyPlaces => "it is asked for from too many addresses at a time",
+            Why::OtherNode => "it is requested from another mesh address than its owner's",
+            Why::AddressUnknown => "the requester's public address is not known",
+            Why::TooManyPlaces => "it is requested from too many addresses at a time",
         })
     }
 }
 
-pub(super) fn state(state: HoldState) -> &'static str {
+pub(super) fn state(state: HoldState) -> states::HoldState {
     match state {
-        HoldState::Held => "held",
-        HoldState::Released => "released",
-        HoldState::Approved => "approved",
+        HoldState::Held => states::HoldState::Held,
+        HoldState::Released => states::HoldState::Released,
+        HoldState::Approved => states::HoldState::Approved,
     }
 }
 

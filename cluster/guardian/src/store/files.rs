@@ -2,7 +2,7 @@
 //! modes, the lock against a second guardian and the cleaning after a crash; a secret's text is `record`'s.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -286,25 +286,7 @@ fn open_existing(path: &Path) -> io::Result<File> {
 /// Temp, fsync, rename, fsync of the folder: after a power cut the file is the old one or the new one.
 fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let temp = folder.join(format!("{TEMP_PREFIX}{name}"));
-    let written = write_and_sync(&temp, bytes).and_then(|()| fs::rename(&temp, folder.join(name)));
-    if let Err(error) = written {
-        // Best effort: the next start removes it too, and the first error is the one to report.
-        let _ = fs::remove_file(&temp);
-        return Err(error);
-    }
-    sync_folder(folder)
-}
-
-fn write_and_sync(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .custom_flags(OFlag::O_NOFOLLOW.bits())
-        .open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
+    orama_files::replace_via(&temp, &folder.join(name), bytes, 0o600)
 }
 
 fn sync_folder(folder: &Path) -> io::Result<()> {

@@ -203,7 +203,7 @@ fn a_new_address_is_held_down_shown_and_approved() {
     assert_eq!(guardian.get(&token, NAME).status, 429);
     // Nobody can ask the interface: nothing goes out by its address.
     std::fs::remove_file(&control).unwrap();
-    assert!(guardian.get(&token, NAME).error().ends_with("the public address of who asks is not known"));
+    assert!(guardian.get(&token, NAME).error().ends_with("the requester's public address is not known"));
 }
 
 /// WireGuard knows where the key's last packet came from, and a node and a copy of its disk both send.
@@ -372,7 +372,7 @@ fn whom_its_owner_did_not_dismiss_no_operator_revokes() {
     let owner = vault_guardian::Identity::parse(&identity('a')).unwrap().digest();
     let refused = decide(&guardian, &json!(owner), "revoke");
     assert!(
-        refused.status == 409 && refused.error().contains("owner dismissed that one"),
+        refused.status == 409 && refused.error().contains("signed dismissal of that node"),
         "{}",
         refused.body
     );

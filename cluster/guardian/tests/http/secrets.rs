@@ -90,7 +90,7 @@ fn shares_have_1_byte_to_512_kib() {
     assert_eq!(guardian.put(&token, "large", &largest, 1).status, 200);
     assert!(guardian.share(&token, "large") == largest);
     let over = guardian.put(&token, "over", &vec![0xa5; 512 * 1024 + 1], 1);
-    assert_eq!((over.status, over.error()), (400, "share has 524289 bytes, 1 to 524288 are kept"));
+    assert_eq!((over.status, over.error()), (400, "share has 524289 bytes; expected 1 to 524288"));
     assert_eq!(guardian.get(&token, "over").status, 404);
 }
 
@@ -206,7 +206,7 @@ fn unknown_paths_and_wrong_methods() {
     ] {
         let answer = guardian.send(method, path, None, b"");
         assert_eq!(answer.status, 405, "{method} {path}");
-        assert_eq!(answer.error(), format!("{method} is not for this path"));
+        assert_eq!(answer.error(), format!("{method} is not allowed on this path"));
         assert!(answer.head.to_lowercase().contains(&format!("\r\nallow: {}", allow.to_lowercase())));
     }
 }

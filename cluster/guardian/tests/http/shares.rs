@@ -42,7 +42,7 @@ fn any_three_of_five_store_files_give_the_key_and_two_do_not() {
         answers.push(answer.to_str().unwrap().to_owned());
     }
     assert!(combine(&fetched[2..], 3).unwrap().matches(&key));
-    let expected: String = key.expose().iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected: String = base16ct::lower::encode_string(key.expose());
     for chosen in
         [&files[..3], &files[2..], &answers[1..4], &[files[0].clone(), answers[4].clone(), files[2].clone()]]
     {
