@@ -29,7 +29,7 @@ pub enum FetchError {
 
 /// The identity that belongs to a WireGuard private key in base64.
 pub fn identity(private_key: &str) -> String {
-    Sha256::digest(private_key.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+    base16ct::lower::encode_string(&Sha256::digest(private_key.as_bytes()))
 }
 
 /// Every share of the split that the early state records, in the order of the guardians: as each guardian hands it out

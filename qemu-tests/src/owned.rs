@@ -55,7 +55,7 @@ impl OwnedCluster {
     }
 
     /// These exit codes come with an answer.
-    fn run<T: DeserializeOwned>(&self, arguments: &[&str], good: &[i32]) -> Result<T, OperatorError> {
+    pub fn run<T: DeserializeOwned>(&self, arguments: &[&str], good: &[i32]) -> Result<T, OperatorError> {
         let command = arguments.join(" ");
         let mut orama = self.fleet.network().command(&self.program);
         orama.arg("--json").args(arguments).env_clear().env("XDG_CONFIG_HOME", self.fleet.folder());

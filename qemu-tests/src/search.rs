@@ -39,7 +39,7 @@ pub fn places(path: &Path, needles: &[&[u8]]) -> Result<Vec<Vec<u64>>, SearchErr
     let mut child = python.spawn().map_err(run)?;
     if let Some(mut stdin) = child.stdin.take() {
         for needle in needles {
-            let hex: String = needle.iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex: String = base16ct::lower::encode_string(needle);
             writeln!(stdin, "{hex}").map_err(run)?;
         }
     }

@@ -137,9 +137,7 @@ fn leaves_by_its_owners_word_only(genesis: &mut Genesis) {
 
 fn unlock(key: &[u8; 32], wallet: [u8; 32], given: &GenesisKey) -> String {
     let mut challenge = [0; 32];
-    for (byte, pair) in challenge.iter_mut().zip(given.challenge.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).or_fail(), 16).or_fail();
-    }
+    base16ct::lower::decode(&given.challenge, &mut challenge).expect("a challenge is hex");
     let statement = Unlock {
         kind: UnlockKind::Genesis,
         node: given.node_id.parse().or_fail(),

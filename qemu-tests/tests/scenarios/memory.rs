@@ -54,7 +54,7 @@ fn search_memory(scenario: &mut Scenario, when: &str) {
     let key = combine(&shares, 3).or_fail();
     assert!(header.opens_with(key.expose()).or_fail(), "the stored shares do not open the header");
 
-    let hex: String = key.expose().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex: String = base16ct::lower::encode_string(key.expose());
     let base64 = STANDARD.encode(key.expose());
     let mut needles: Vec<(String, &[u8])> = vec![
         ("the WireGuard key".into(), wireguard.expose()),
@@ -83,9 +83,7 @@ fn shares(scenario: &mut Scenario, state: &serde_json::Value, wireguard: &Privat
     let kept = guardian_client::fetch_all(scenario.network(), &guardians, state).or_fail();
     let uuid: Vec<u8> = state["volume_uuid"].as_str().expect("text").replace('-', "").into_bytes();
     let mut volume = [0; 16];
-    for (byte, digits) in volume.iter_mut().zip(uuid.chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).or_fail(), 16).or_fail();
-    }
+    base16ct::lower::decode(&uuid, &mut volume).expect("a UUID is hex");
     let seal = ShareSeal::new(wireguard.expose(), volume);
     kept.iter().map(|envelope| Envelope::decode_sealed(envelope, &seal).or_fail().share).collect()
 }

@@ -134,6 +134,7 @@ impl Cluster {
     /// The files that the first enrollment wrote are lost. Any node tells who its owner is, and lets in nobody else.
     fn the_wallet_alone_leads(&mut self) {
         let access = std::mem::take(&mut self.owned.access);
+        self.owned.orama::<Value>(&["env", "remove", "default"]).or_fail();
         assert!(self.owned.report().is_err(), "there is no way to the cluster");
         let url = format!("https://{}", self.owned.fleet.public_address(1));
         let session = self.owned.with_wallet(&["login", "--gateway", &url]).or_fail();
