@@ -9,9 +9,9 @@ use serde::Deserialize;
 use crate::workspace::{self, TestTarget, Workspace};
 
 /// Named to cargo, it keeps our flags from macros and build scripts.
-const TARGET: &str = "x86_64-unknown-linux-gnu";
+pub(crate) const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// There is no loader in an initramfs, and there are no libraries for our programs in an image.
-const STATIC: &str = "-Ctarget-feature=+crt-static";
+pub(crate) const STATIC: &str = "-Ctarget-feature=+crt-static";
 
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
@@ -65,9 +65,9 @@ pub fn probes_folder(workspace: &Workspace) -> PathBuf {
     workspace.target.join("debug")
 }
 
-/// Compiles what plain `cargo test` would run.
+/// Compiles what plain `cargo test` would run, and the wallet program that the CLI's tests start.
 pub fn unit_tests(workspace: &Workspace) -> Result<Vec<Executable>, BuildError> {
-    compile(workspace, &["--tests"], "the unit tests")
+    compile(workspace, &["--tests", "--example", "fake-rw"], "the unit tests")
 }
 
 /// Compiles test targets with `test = false`, which `--tests` leaves out even when they are named beside it.

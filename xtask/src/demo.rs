@@ -7,10 +7,10 @@ pub struct Arguments {
     /// End after the reboot: exit 0, or the failed step, its reason and the serial log.
     #[arg(long)]
     pub once: bool,
-    /// Another story: a node is updated while it runs, and a broken release rolls back by itself.
+    /// Show an A/B update of a running node, and the automatic rollback of a broken release.
     #[arg(long)]
     pub update: bool,
-    /// The story of a cluster: as many blank machines and their owner's wallet, a leader failure and a power outage.
+    /// Show a self-hosted cluster of this many nodes, with a leader failure and a power outage.
     #[arg(long, value_name = "N", conflicts_with = "update", value_parser = clap::value_parser!(u8).range(2..=6))]
     pub nodes: Option<u8>,
     /// Port of the gateway on 127.0.0.1; any free one when it is taken.
@@ -22,7 +22,7 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Names of the test images that this story boots.
+    /// Names of the test images that this demo boots.
     pub fn images(&self) -> &'static [&'static str] {
         match (self.update, self.nodes) {
             (true, _) => &["Small", "Next", "Broken"],

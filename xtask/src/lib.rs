@@ -5,6 +5,7 @@
 
 pub mod build;
 pub mod demo;
+pub mod dist;
 pub mod host;
 pub mod images;
 pub mod setup;

@@ -16,7 +16,7 @@ use orama_failure::chain;
 use xtask::images::{self, Wanted};
 use xtask::setup::{self, For};
 use xtask::workspace::Workspace;
-use xtask::{build, demo};
+use xtask::{build, demo, dist};
 
 /// Builds, boots, tests and measures OramaOS.
 #[derive(Parser)]
@@ -37,6 +37,8 @@ enum Command {
     /// Build the disk image of a node; `cargo xtask image --help` lists the options.
     #[command(disable_help_flag = true)]
     Image(Forwarded),
+    /// Build the release archive: programs, systemd units, man pages, completions, image and checksums.
+    Dist(dist::Arguments),
     /// Build images for scenarios and print their folder, the value for ORAMA_TEST_IMAGES.
     TestImages {
         /// Variants of `Image` in qemu-tests, such as Small.
@@ -65,6 +67,7 @@ fn main() -> ExitCode {
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
+        Command::Dist(arguments) => build_archive(&arguments),
         Command::TestImages { images } => build_test_images(images),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),
         Command::Bench(forwarded) => run_bench(&forwarded.arguments),
@@ -97,10 +100,16 @@ fn run_demo(arguments: &demo::Arguments) -> Outcome {
 fn build_image(arguments: &[OsString]) -> Outcome {
     let has = |flag| arguments.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag));
     // Another build system brings its own tools, and need not run on Debian.
-    if !["--system-root", "--help", "-h"].into_iter().any(has) {
+    if !["--system-root", "--parts", "--help", "-h"].into_iter().any(has) {
         setup::ensure(For::Image)?;
     }
     become_program(process::Command::new(build::program(&Workspace::find()?, "orama-image")?).args(arguments))
+}
+
+fn build_archive(arguments: &dist::Arguments) -> Outcome {
+    setup::ensure(For::Image)?;
+    println!("{}", dist::build(&Workspace::find()?, arguments)?.display());
+    Ok(true)
 }
 
 fn build_test_images(images: Vec<String>) -> Outcome {

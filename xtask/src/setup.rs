@@ -109,7 +109,7 @@ pub enum SetupError {
     Query(#[source] std::io::Error),
     #[error("missing Debian packages: {0}")]
     Missing(String),
-    #[error("not installed, as nobody agreed: run `sudo apt-get install {0}`, or use --yes")]
+    #[error("cannot install packages without confirmation: run `sudo apt-get install {0}`, or use --yes")]
     Declined(String),
     #[error("cannot run {command}")]
     Run {

@@ -25,7 +25,7 @@ pub enum ConfigurationError {
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot parse {}", path.display())]
-    Parse { path: PathBuf, source: toml::de::Error },
+    Parse { path: PathBuf, source: Box<toml::de::Error> },
 }
 
 /// Fills etc/orama below `root`, whose folders exist.
@@ -55,7 +55,7 @@ fn install_gateway_toml(given: Option<&Path>, orama: &Path) -> Result<(), Config
     };
     let text = read(given)?;
     toml::from_slice::<Table>(&text)
-        .map_err(|source| ConfigurationError::Parse { path: given.into(), source })?;
+        .map_err(|error| ConfigurationError::Parse { path: given.into(), source: error.into() })?;
     write(&to, &text)?;
     for (path, mut profile) in profiles {
         if profile.get("binary").and_then(Value::as_str) == Some(GATEWAY_PROGRAM) && !reads_it(&profile) {
