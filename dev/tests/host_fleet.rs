@@ -114,9 +114,11 @@ fn a_bundle_has_no_secret(cluster: &Cluster, node: &str) {
         .column("SELECT agent_token FROM wireguard_peers UNION SELECT guardian_token FROM wireguard_peers");
     secrets.extend(["gateway/admin.key", "gateway/cluster.secret", "hook"].map(|name| cluster.read(name)));
     secrets.extend(cluster.read("gateway/gateway.key").lines().nth(2).map(String::from));
-    for (line, field) in
-        [("node invite", "token"), ("operator key add x --role read", "key"), ("secret rqlite", "secret")]
-    {
+    for (line, field) in [
+        ("node invite", "token"),
+        ("operator key add x --role read", "key"),
+        ("secret vault-guardian", "secret"),
+    ] {
         secrets.push(cluster.json(line)[field].as_str().unwrap().into());
     }
     for machine in 1..=3 {
@@ -151,7 +153,8 @@ fn a_gateway_is_taken_over_and_built_anew() {
     fs::create_dir_all(cluster.path(".config/orama/recovery")).unwrap();
     std::os::unix::fs::chown(cluster.path(".config/orama"), Some(65534), None).unwrap();
     fs::write(cluster.path(".config/orama/recovery/a.toml"), "sealed").unwrap();
-    cluster.orama("cluster backup --output backup");
+    fs::write(cluster.path("b.toml"), "sealed").unwrap();
+    cluster.orama("cluster backup --output backup --with b.toml");
     assert_eq!(cluster.json("audit verify")["witnesses"], 3);
 
     // Nobody verifies between the order and its removal: the nodes heard of it by themselves.
@@ -191,9 +194,10 @@ fn a_gateway_is_taken_over_and_built_anew() {
     a_stale_backup_cuts_nobody_off(&mut cluster);
     cluster.orama("unpack backup --into opened");
     assert!(
-        cluster.read("opened/recovery/a.toml") == "sealed"
+        cluster.read("opened/with/b.toml") == "sealed"
             && cluster.read("opened/audit.jsonl").contains("berlin")
     );
+    assert!(!cluster.path("opened/recovery/a.toml").exists(), "it belongs to no node of this cluster");
 }
 
 fn a_stale_backup_cuts_nobody_off(cluster: &mut Cluster) {

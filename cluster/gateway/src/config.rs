@@ -429,7 +429,7 @@ window = "sat,sun 01:00-05:00"
             ("http://10.0.0.2:4001", "http://db:4001", "[store] rqlite: \"http://db:4001\" is not like http"),
             ("http://10.0.0.2", "http://192.0.2.2", "[store] rqlite: 192.0.2.2:4001 is neither in the mesh"),
             ("rqlite = [", "rqlite = [] #", "[store] rqlite: 0 addresses are not 1 to 16"),
-            ("05:00", "5am", "[updates] window: \"sat,sun 01:00-5am\" is no time"),
+            ("05:00", "5am", "[updates] window: \"sat,sun 01:00-5am\" is not a reboot window"),
             ("window = ", "windows = ", "line 21"),
         ] {
             assert!(WHOLE.contains(from));

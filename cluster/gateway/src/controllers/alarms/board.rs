@@ -291,7 +291,10 @@ mod tests {
         assert_eq!(texts.len(), 3);
         assert!(texts[0].contains("198.51.100.7 (usually 203.0.113.4), and nobody objected"), "{texts:?}");
         assert!(texts[1].contains("203.0.113.4, its usual address, held"), "{texts:?}");
-        assert!(texts[2].starts_with("somebody asks 1 of 2 guardians from an unknown address"), "{texts:?}");
+        assert!(
+            texts[2].starts_with("node-10.0.0.9: 1 of 2 guardians were asked from an unknown address"),
+            "{texts:?}"
+        );
         assert!(texts[2].ends_with("orama node revoke node-10.0.0.9"), "{texts:?}");
     }
 
