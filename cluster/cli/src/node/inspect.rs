@@ -95,6 +95,10 @@ fn fetch(node: &Node, topic: Topic, gateway: &Gateway) -> Result<Diagnosis, Fail
             )
             .next(format!("update both; until then, read `{logs}`")))
         }
+        // The node's own message ends with the next step.
+        Err(CallError::Status { status: 409, error, .. }) => {
+            Err(Failure::new(Exit::Failed, format!("{node}: {}", text::printable(&error, TEXT_CHARS))))
+        }
         Err(error) => Err(error.into_failure(&doing)),
     }
 }
