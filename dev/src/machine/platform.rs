@@ -17,7 +17,9 @@ use orama_agent::console::uptime_seconds;
 use orama_agent::firewall::Firewall;
 use orama_agent::image::{self, Image};
 use orama_agent::pid1::orphans;
-use orama_agent::platform::{Network, Platform, Settings, System, Volume, addresses_of, bring_up_uplink};
+use orama_agent::platform::{
+    Network, Platform, Settings, System, Visibility, Volume, addresses_of, bring_up_uplink,
+};
 use orama_agent::ports::Wireguard;
 use orama_agent::slots::DiskSlots;
 use orama_agent::timings::Timings;
@@ -152,6 +154,10 @@ impl Platform for Processes {
 
     fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure> {
         Ok(Arc::new(SandboxLauncher::new(policies.to_vec(), facts.clone(), VOLUME_ROOT.into())?))
+    }
+
+    fn visibility(&self) -> Visibility {
+        Visibility::Namespaces
     }
 
     fn timings(&self) -> Timings {
