@@ -1,6 +1,7 @@
 //! The manual is true: its links resolve, its examples parse, and its reference tables are those of the code. It is tested
 //! here because this package links the agent, the gateway and the guardian.
 
+mod commands;
 mod examples;
 mod links;
 mod reference;

@@ -32,7 +32,7 @@ fn fill(page: &str, table: impl Fn(&str) -> String) -> String {
 fn the_api_reference_lists_the_routes() {
     let rows = PUBLIC_ROUTES.iter().map(|route| {
         let access = match route.access {
-            Access::Key(role) => format!("`{role}`"),
+            Access::Key(role) => format!("`{}`", role.name()),
             Access::Invite => "an invite".to_owned(),
             Access::Anyone => "none".to_owned(),
         };
@@ -45,7 +45,7 @@ fn the_api_reference_lists_the_routes() {
 /// One row for each field of a struct. A field whose type is a struct in one of the files is a section.
 fn keys(sources: &str, name: &str, section: &str) -> Option<String> {
     let (before, rest) = sources.split_once(&format!("struct {name} {{\n"))?;
-    if let Some((_, form)) = before.lines().last()?.split_once("try_from = \"") {
+    if let Some((_, form)) = before.trim_end_matches("pub ").lines().last()?.split_once("try_from = \"") {
         return keys(rest, form.split_once('"')?.0, section);
     }
     let body = rest.split_once("\n}")?.0;
@@ -86,7 +86,7 @@ fn value(source: &str, name: &str) -> Option<String> {
     let expression = source.split_once(&format!("const {name}: "))?.1.split_once(" = ")?.1.split_once(';')?.0;
     let seconds = expression.strip_prefix("Duration::from_secs(").and_then(|rest| rest.strip_suffix(')'));
     let factors =
-        seconds.unwrap_or(expression).split(" * ").map(|factor| factor.replace('_', "").parse().ok());
+        seconds.unwrap_or(expression).split(" * ").map(|factor| factor.replace('_', "").parse::<u64>().ok());
     let number: u64 = factors.product::<Option<u64>>()?;
     let units: &[(u64, &str)] = if seconds.is_some() || name.contains("SECONDS") {
         &[(3600, " h"), (60, " min"), (1, " s")]
