@@ -66,7 +66,7 @@ pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause
                 // A wait may have given it back.
                 count(&esp, &trial, Counter::Tries(trial.tries_left)).await;
                 let ailing = ailing(&registry.facts, &sick_before);
-                let why = format!("image {} is on trial and not well: {ailing}", trial.name);
+                let why = format!("image {} is on trial and unhealthy: {ailing}", trial.name);
                 let _ = registry.boot.ask(ShutDown { exit: Exit::Reboot, why }).await;
                 return;
             }

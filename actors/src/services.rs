@@ -376,7 +376,7 @@ impl Handler<RestartService> for ServicesActor {
 
     fn handle(&mut self, message: RestartService, _: &mut Self::Context) -> Self::Result {
         let link = self.startable(&message.name)?;
-        let restart = service::Restart { why: "restart ordered".into() };
+        let restart = service::Restart { why: "restart requested".into() };
         link.tell(restart).map_err(|_| OrderError::Unavailable(message.name))
     }
 }
@@ -403,7 +403,7 @@ impl Handler<StopService> for ServicesActor {
     fn handle(&mut self, message: StopService, _: &mut Self::Context) -> Self::Result {
         let link = self.link(&message.name);
         let stop = async move {
-            let stop = service::Stop { why: "stop ordered".into() };
+            let stop = service::Stop { why: "stop requested".into() };
             link?.ask(stop).await.map_err(|_| OrderError::Unavailable(message.name))
         };
         Box::pin(stop.into_actor(self))

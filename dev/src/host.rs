@@ -65,4 +65,3 @@ pub async fn start(place: &Place, with_guardians: bool) -> Result<Running, Failu
     }
     Ok(orama_gateway::start(config, None).await?)
 }
-

@@ -102,4 +102,3 @@ pub fn furnish(place: &Place) -> Result<(), Failure> {
     fs::create_dir_all(place.folder.join("gateway"))?;
     Ok(keep("gateway/gateway.toml", &config)?)
 }
-

@@ -144,8 +144,7 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
                 Ok(Outcome::BeginsAnew(stay)) => {
                     let name = &service.policy.name;
                     facts.raise_alarm(&format!(
-                        "{name} begins anew with {stay}: so many nodes have left that these could not agree any more; what it wrote \
-                         last may be missing"
+                        "{name} lost quorum and was recovered with {stay}: its last writes may be missing"
                     ));
                     restart(name).await;
                     settled = false;

@@ -78,7 +78,7 @@ impl LaunchThread {
         let stderr = writer.try_clone().map_err(|error| format!("making the log pipe: {error}"))?;
         let (answer, answered) = oneshot::channel();
         let order = Order { service: service.to_owned(), step, stdout: writer, stderr, answer };
-        self.orders.try_send(order).map_err(|_| "the launch thread takes no orders".to_owned())?;
+        self.orders.try_send(order).map_err(|_| "the launch thread is not accepting requests".to_owned())?;
         let child = answered.await.map_err(|_| "the launch thread is gone".to_owned())?;
         let Some(child) = child.map_err(|failure| failure.to_string())? else { return Ok(None) };
         let output = Arc::new(Output::default());

@@ -95,7 +95,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             phase: Phase::Waiting,
-            reason: "waits for its turn".into(),
+            reason: "waiting to be started".into(),
             restarts: 0,
             step: 0,
             recent: Vec::new(),

@@ -146,7 +146,7 @@ async fn a_share_that_a_guardian_lost_is_missed() {
     guardians.lose_all(2);
     wait_custody(&node, |custody| custody.generation == 2).await;
     assert_eq!(guardians.generations(2), [2]);
-    assert!(node.console.says("has lost its share of the volume key; it is split anew"));
+    assert!(node.console.says("has lost its share of the volume key; resharing"));
 }
 
 #[actix::test]

@@ -195,7 +195,7 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     write(&cluster, 3, "INSERT INTO met VALUES (4)").await;
     rows(&cluster, 3, 4).await;
     assert!(
-        three.node().alarms.iter().any(|alarm| alarm.contains("begins anew with")),
+        three.node().alarms.iter().any(|alarm| alarm.contains("lost quorum and was recovered with")),
         "{:?}",
         three.node().alarms
     );

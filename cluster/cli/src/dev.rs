@@ -27,3 +27,12 @@ pub fn run(_: Vec<OsString>) -> Result<(), Failure> {
     Err(Failure::new(crate::failure::Exit::Usage, what)
         .next("install the CLI with its default features on a Linux machine or in a Linux VM"))
 }
+
+/// The CLI's definition with that of `orama dev` in it, for man pages, completions and the reference.
+pub fn documented(cli: clap::Command) -> clap::Command {
+    #[cfg(all(target_os = "linux", target_arch = "x86_64", feature = "dev"))]
+    let cli = cli.mut_subcommand("dev", |_| {
+        <orama_dev::Command as clap::CommandFactory>::command().name("dev").disable_version_flag(true)
+    });
+    cli
+}

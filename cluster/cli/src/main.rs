@@ -27,7 +27,7 @@ mod operator;
 mod output;
 mod platform;
 mod policy;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
 mod reference;
 mod release;
 mod secret;
@@ -221,12 +221,12 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Logout => login::end(connection, output)?,
         Command::Completion { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut command(), "orama", &mut script);
+            clap_complete::generate(shell, &mut dev::documented(command()), "orama", &mut script);
             output.write(&String::from_utf8_lossy(&script));
         }
         Command::Man { folder } => {
-            let written =
-                std::fs::create_dir_all(&folder).and_then(|()| clap_mangen::generate_to(command(), &folder));
+            let written = std::fs::create_dir_all(&folder)
+                .and_then(|()| clap_mangen::generate_to(dev::documented(command()), &folder));
             written.map_err(|error| {
                 Failure::new(Exit::Usage, format!("cannot write to {}: {error}", folder.display()))
             })?;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 
-const UPDATE: &str = "ORAMA_UPDATE_DOCS=1 cargo test --bin orama reference";
+const UPDATE: &str = "ORAMA_UPDATE_DOCS=1 cargo xtask test unit --only reference";
 
 /// Help text on one line, with `<` and `*` escaped outside code spans.
 fn prose(text: Option<&clap::builder::StyledStr>) -> String {
@@ -80,7 +80,7 @@ fn describe_subcommands(command: &Command, path: &str, page: &mut String) {
 }
 
 fn page() -> String {
-    let mut orama = crate::command();
+    let mut orama = crate::dev::documented(crate::command());
     orama.build();
     let global: String = options(&orama).map(option).collect();
     let wallet = orama.find_subcommand("wallet").unwrap();

@@ -215,7 +215,7 @@ fn a_program_that_cannot_be_executed_is_named() {
 fn it_is_said_when_it_is_ready_and_that_it_never_was() {
     let rig = Rig::new();
     // Nobody listens at the port of TCP's multiplexer.
-    for (port, says) in [(rig.port(), "ready after 0."), (1, "it was never ready")] {
+    for (port, says) in [(rig.port(), "ready after 0."), (1, "it never became ready")] {
         let mut running = rig.start(Mode::ReadyAt(port), &["echo"]);
         if port == rig.port() {
             running.wait_until_it_says("ready after");

@@ -106,7 +106,7 @@ fn life(spec: &Spec) -> Vec<String> {
     if let Some(Membership { members, remove, raft, .. }) = &spec.cluster.membership {
         lines.push(format!("lists its members at {members}; departed nodes are removed at {remove}"));
         if let Some(raft) = raft {
-            lines.push(format!("begins anew from {} when too few are left to agree", raft.file));
+            lines.push(format!("is recovered from {} when removed nodes cost it its quorum", raft.file));
         }
     }
     lines.push(match &spec.readiness {

@@ -33,7 +33,7 @@ words! {
 
 words! {
     /// An update command for a node.
-    UpdateOrder, "order for updates":
+    UpdateOrder, "update command":
     /// Look for a release now.
     Check = "check",
     /// Stop downloading until `resume`, even across reboots.
@@ -100,7 +100,9 @@ impl fmt::Display for UpdateStatus {
                 progress.seconds_left.map_or(Ok(()), |seconds| write!(f, ", {seconds} s left"))
             }
             UpdateState::Verifying => write!(f, "verifying {version}"),
-            UpdateState::Ready => write!(f, "{version} is ready and runs when it is ordered"),
+            UpdateState::Ready => {
+                write!(f, "{version} is ready and waits for the gateway to reboot the node")
+            }
             UpdateState::Trial => write!(f, "{version} is on trial"),
             UpdateState::Paused => f.write_str("paused"),
         }

@@ -34,7 +34,7 @@ pub enum ClearError {
     Esp(#[from] EspError),
     #[error("no entry of the boot partition starts the running system")]
     NoEntry,
-    #[error("running system is on trial, and {other} is the one to fall back to")]
+    #[error("running system is on trial, and {other} is its rollback target")]
     OnTrial { other: String },
     #[error("cannot invalidate the standby slot")]
     Slot(#[source] io::Error),

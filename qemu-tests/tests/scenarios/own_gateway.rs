@@ -227,7 +227,7 @@ impl Cluster {
         log.lines()
             .last()
             .expect("a gateway that knows whose turn it is")
-            .contains("this gateway has the turn")
+            .contains("this gateway holds the leader lease")
     }
 
     /// One of two, and with it the majority of everything that they have in common.

@@ -34,7 +34,7 @@ fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
     machine.power_on().or_fail();
     for _ in 0..2 {
         machine.wait_for("is PID 1, slot b", BOOT_LIMIT).or_fail();
-        let told = machine.wait_for("is on trial and not well", UPDATE_LIMIT).or_fail();
+        let told = machine.wait_for("is on trial and unhealthy", UPDATE_LIMIT).or_fail();
         assert!(told.contains("rqlite not healthy"), "{told}");
     }
     machine.wait_for("is PID 1, slot a", BOOT_LIMIT).or_fail();

@@ -48,7 +48,7 @@ fn rolls_back(scenario: &mut Scenario, node: &Enrolled) {
     scenario.operator.look_for_releases(&node.node_id).or_fail();
     scenario.machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
     for _ in 0..3 {
-        let told = scenario.machine.wait_for("is on trial and not well", UPDATE_LIMIT).or_fail();
+        let told = scenario.machine.wait_for("is on trial and unhealthy", UPDATE_LIMIT).or_fail();
         assert!(told.contains("rqlite not healthy"), "{told}");
     }
     let told = scenario.machine.wait_for("release 0.4.0 failed in 3 boots", UPDATE_LIMIT).or_fail();

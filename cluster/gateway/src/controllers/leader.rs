@@ -92,7 +92,7 @@ impl LeaderLease {
         forwarding.abort();
         // Until it has ended, it accepts connections from the same socket.
         let _ended = forwarding.await;
-        tracing::info!("this gateway has the turn");
+        tracing::info!("this gateway holds the leader lease");
         Ok(socket)
     }
 

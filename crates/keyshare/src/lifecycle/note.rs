@@ -61,7 +61,7 @@ impl fmt::Display for Note {
                 let seconds = pause.as_secs();
                 write!(
                     f,
-                    "the volume key was not split anew: {why}; what opened it before still does, next try in {seconds} s"
+                    "cannot reshare the volume key: {why}; the previous shares still work, next try in {seconds} s"
                 )
             }
             Note::NoRecord => {
@@ -75,7 +75,7 @@ impl fmt::Display for Note {
                 )
             }
             Note::Missing { guardian } => {
-                write!(f, "{} has lost its share of the volume key; it is split anew", guardian.node_id)
+                write!(f, "{} has lost its share of the volume key; resharing", guardian.node_id)
             }
         }
     }
