@@ -221,7 +221,7 @@ impl Cluster {
     }
 
     fn has_the_turn(&self, node: &str) -> bool {
-        let order = ["node", "logs", node, "--service", "gateway", "--lines", "1000", "--grep", "the turn"];
+        let order = ["node", "logs", node, "--service", "gateway", "--lines", "1000", "--grep", "holds the"];
         let logs = self.owned.orama::<Value>(&order).or_fail();
         let log = logs["gateway"].as_str().unwrap_or_default();
         log.lines()
