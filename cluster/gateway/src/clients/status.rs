@@ -51,7 +51,7 @@ pub fn is_past_enrollment(status: &Status) -> bool {
     !matches!(status.phase, NodePhase::Starting | NodePhase::Enrolling | NodePhase::Provisioning)
 }
 
-/// Its key is being split anew: whoever needs to know where the shares are must not go by what was.
+/// Its key is being reshared, so its last report of where the shares are may be stale.
 pub fn is_moving(custody: &CustodyStatus) -> bool {
     !matches!(custody.state, CustodyState::Settled | CustodyState::Sweeping | CustodyState::Waiting)
 }

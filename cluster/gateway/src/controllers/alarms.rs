@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// Guardians asked at once.
 const AT_ONCE: usize = 32;
 
-/// What each guardian said last. In memory: after a restart they are asked anew.
+/// What each guardian said last. In memory: after a restart they are polled again.
 #[derive(Default)]
 struct Watch(Mutex<Heard>);
 
@@ -177,7 +177,7 @@ impl Alarms {
         Ok(())
     }
 
-    /// While a node is well, its guardians say who it is. Whoever steals its WireGuard key can be seen at its address, too.
+    /// Guardians identify a node while it is healthy. An attacker with its WireGuard key also appears at its address.
     async fn remember_owners(self: &Arc<Self>, known: &Known) -> Result<(), SqlError> {
         let lists = self.watch.lists();
         let unknown = known.nodes.iter().filter(|node| !known.owners.contains_key(&node.public_key));
