@@ -150,7 +150,7 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
                     settled = false;
                 }
                 Err(why) => {
-                    tracing::info!("{} is not settled after a departure: {why}", service.policy.name);
+                    tracing::info!("cannot update the members of {}: {why}", service.policy.name);
                     settled = false;
                 }
             }
@@ -328,7 +328,7 @@ pub(super) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, St
         return Err(format!("{url} answered {}", answer.status()));
     }
     let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| format!("{url}: {error}"))?;
-    let json = serde_json::from_slice(&body).map_err(|error| format!("{url} answered no JSON: {error}"))?;
+    let json = serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
     let mut counted = Counted::new();
     note_nodes(&json, &mut counted);
     Ok(counted)

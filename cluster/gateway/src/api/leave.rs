@@ -43,7 +43,7 @@ pub async fn order(
     dismissal::take(&membership, &node, asked.dismissal).await?;
     let how = if asked.force { Leave::Forced } else { Leave::Orderly };
     membership.begin_leave(&node, how).await?;
-    tracing::info!(node_id = node.node_id, ?how, wait, "leaves");
+    tracing::info!(node_id = node.node_id, ?how, wait, "node is leaving");
     if !wait {
         membership.finish_leave(&agents, &node).await.map_err(|error| match error {
             FinishError::Mesh(error) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),

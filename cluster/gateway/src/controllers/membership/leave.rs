@@ -55,7 +55,7 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
     let why = |other: &Node| match visits.get(&other.node_id) {
         // Its first shares are with hosts.
         _ if other.confirmed_at.is_none() => {
-            (node.role == Role::Peer).then(|| "is being enrolled, perhaps with a share there".to_owned())
+            (node.role == Role::Peer).then(|| "is being enrolled, and may store a share there".to_owned())
         }
         None => Some("has not been contacted yet".to_owned()),
         Some(Seen::Silent(why)) => Some(why.clone()),
@@ -85,7 +85,7 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
         .filter_map(|other| why(other).map(|why| LeaveWait { node_id: other.node_id.clone(), why }))
         .collect();
     if cluster.enrolling && node.role == Role::Peer {
-        let why = "is being enrolled, perhaps with a share there".to_owned();
+        let why = "is being enrolled, and may store a share there".to_owned();
         waits.push(LeaveWait { node_id: "a new node".to_owned(), why });
     }
     waits
