@@ -49,7 +49,7 @@ pub use store::Store;
 /// How often the machine is asked whether something is due.
 const TICK: Duration = Duration::from_secs(2);
 const NO_SIGNER: &str =
-    "nobody signs releases for this image: its agent.toml has neither [update] signers nor an [owner]";
+    "this image trusts no release signer: its agent.toml has neither [update] signers nor an [owner]";
 /// Between two looks at the sources.
 pub const CHECK_EVERY: Duration = Duration::from_secs(3600);
 
@@ -190,7 +190,7 @@ impl UpdateActor {
                 return self
                     .links
                     .facts
-                    .raise_alarm(&format!("updates are off: cannot read what they left: {why}"));
+                    .raise_alarm(&format!("updates are disabled: cannot read the update state: {why}"));
             }
         };
         let running = Running {

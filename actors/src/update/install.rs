@@ -52,7 +52,9 @@ impl Job {
         let mut sources = self.nodes().await;
         sources.extend(settings.url.clone().map(|url| Source::Server { url }));
         if sources.is_empty() {
-            return Err("no update server is configured, and no other node is there".into());
+            return Err(
+                "cannot check for releases: no update server is configured and no peer is reachable".into()
+            );
         }
         let ask = async |version: Option<&str>| {
             join_all(sources.iter().map(|source| source.offer(&client, &settings.arch, version))).await
@@ -173,7 +175,7 @@ impl Job {
         if let (Err(why), Some(from_nothing)) =
             (&standby, from_nothing.filter(|other| *other != from_running))
         {
-            tracing::warn!("update: cannot build on the running release: {why}; fetching all of the new one");
+            tracing::warn!("update: cannot apply the delta: {why}; downloading the full release");
             standby = self.write(&swarm, &chosen, from_nothing, store, progress).await;
         }
         let mut standby = standby?;
@@ -190,10 +192,10 @@ impl Job {
         store: &Store,
         progress: &RefCell<Progress>,
     ) -> Result<Box<dyn StandbySlot>, String> {
-        let keep = |error: std::io::Error| format!("cannot keep the release in the volume: {error}");
+        let keep = |error: std::io::Error| format!("cannot store the release in the volume: {error}");
         let (latest, layout) = (&chosen.offers[0].latest, chosen.manifest.layout());
         swarm.fetch(vec![(file.sha256, file.bytes)]).await?;
-        let recipe = store.get(&file.sha256).ok_or("the recipe is gone from the volume")?;
+        let recipe = store.get(&file.sha256).ok_or("cannot read the recipe from the volume")?;
         let recipe = Recipe::parse(&recipe, &layout).map_err(|error| describe(&error))?;
         let wanted: BTreeMap<Hash, u64> = recipe.steps.iter().filter_map(|step| step.piece()).collect();
 
@@ -221,7 +223,7 @@ impl Job {
             let running = slots.running().map_err(|error| error.to_string())?;
             for (index, step) in recipe.steps.iter().enumerate() {
                 // Dropped with the job: the volume is about to be closed, or an operator said stop.
-                let Some(count) = count.upgrade() else { return Err("given up".into()) };
+                let Some(count) = count.upgrade() else { return Err("the download was cancelled".into()) };
                 let place = layout.chunk(index);
                 let mut there = vec![0; (place.end - place.start) as usize];
                 standby
@@ -251,7 +253,7 @@ impl Job {
 
 fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {
     let volume = nix::sys::statvfs::statvfs(volume_root)
-        .map_err(|error| format!("cannot measure the volume: {error}"))?;
+        .map_err(|error| format!("cannot read the volume's free space: {error}"))?;
     let free = volume.blocks_available() * volume.fragment_size();
     if free >= bytes + SPARE_BYTES {
         return Ok(());

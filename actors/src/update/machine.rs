@@ -106,7 +106,7 @@ pub struct Look {
 pub enum Denied {
     #[error("no release is ready: {0}")]
     NotReady(&'static str),
-    #[error("another release is ready meanwhile: {0}")]
+    #[error("a different release is ready: {0}")]
     Another(String),
     #[error("release {0} is being installed; name another one when it is ready")]
     Installing(String),
@@ -114,7 +114,7 @@ pub enum Denied {
     Paused,
     #[error("the running release is on trial: wait until it is confirmed")]
     OnTrial,
-    #[error("the node is about to reboot into the release that was ready")]
+    #[error("the node is about to reboot into another release")]
     Rebooting,
 }
 
@@ -298,9 +298,11 @@ impl Machine {
                 Ok(actions)
             }
             (UpdateOrder::Apply, Phase::Idle) => Err(Denied::NotReady("nothing newer was found")),
-            (UpdateOrder::Apply, Phase::Checking) => Err(Denied::NotReady("the sources are being asked")),
-            (UpdateOrder::Apply, Phase::Fetching) => Err(Denied::NotReady("it is being fetched")),
-            (UpdateOrder::Apply, Phase::Verifying) => Err(Denied::NotReady("it is being read back")),
+            (UpdateOrder::Apply, Phase::Checking) => {
+                Err(Denied::NotReady("a check for releases is in progress"))
+            }
+            (UpdateOrder::Apply, Phase::Fetching) => Err(Denied::NotReady("it is being downloaded")),
+            (UpdateOrder::Apply, Phase::Verifying) => Err(Denied::NotReady("it is being verified")),
         }
     }
 

@@ -68,7 +68,7 @@ fn a_release_is_found_installed_tried_and_good() {
     assert_eq!(machine.step(Event::Tick, at(61)), [], "one look at a time");
     assert_eq!(machine.step(found(2), at(62)).len(), 3);
     assert_eq!(machine.order(UpdateOrder::Check, None), Ok(vec![]), "two orders are one update");
-    assert_eq!(machine.order(UpdateOrder::Apply, None), Err(Denied::NotReady("it is being fetched")));
+    assert_eq!(machine.order(UpdateOrder::Apply, None), Err(Denied::NotReady("it is being downloaded")));
     machine.step(Event::Written, at(70));
     machine.step(Event::Sealed(Ok(())), at(71));
     assert_eq!(machine.state(), UpdateState::Ready);
@@ -214,7 +214,7 @@ fn who_orders_a_look_does_not_get_what_was_ready_before() {
         assert_eq!(actions, Ok(vec![Action::Abandon, look(&version)]));
         assert_eq!(machine.order(UpdateOrder::Check, None), Ok(vec![]), "two orders are one look");
         assert_eq!(machine.state(), UpdateState::Checking, "no gateway reboots it");
-        let denied = Err(Denied::NotReady("the sources are being asked"));
+        let denied = Err(Denied::NotReady("a check for releases is in progress"));
         assert_eq!(machine.order(UpdateOrder::Apply, None), denied);
     }
     machine.step(found(2), at(50));

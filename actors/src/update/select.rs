@@ -55,7 +55,7 @@ pub fn choose(
         match &mut chosen {
             Some(best) if best.offers[0].latest.sha256 == offer.latest.sha256 => best.offers.push(offer),
             Some(best) if manifest.sequence == best.manifest.sequence => problems.push(format!(
-                "{} and {} have different releases with number {}, both signed: ask who signs them",
+                "{} and {} offer different signed releases with sequence number {}; notify the release signers",
                 best.offers[0].pieces.from, offer.pieces.from, manifest.sequence
             )),
             Some(best) if manifest.sequence < best.manifest.sequence => {}
@@ -115,7 +115,7 @@ fn why_not(
     if !here.minimum_age.is_zero() && now < old_enough && !by_order {
         let hours = here.minimum_age.as_secs() / 3600;
         return Some(format!(
-            "{version} is not {hours} hours old yet by this node's clock, as it wants releases to be"
+            "{version} is not {hours} hours old yet by this node's clock ([update] minimum_age_hours)"
         ));
     }
     if let Err(error) = manifest.fits(here.arch, here.slot_bytes) {
@@ -126,16 +126,19 @@ fn why_not(
         return Some(format!("{version} is older than {}, which runs", here.version));
     }
     if needs_another(memory, manifest) {
-        return Some(format!("{version} needs a release between it and {} first", here.version));
+        return Some(format!(
+            "{version} needs a release between it and {} to be installed first",
+            here.version
+        ));
     }
     if manifest.minimum > 0 && memory.floor == 0 && !by_order {
         let running = here.version;
         return Some(format!(
-            "{version} may need another release first, and nobody has the manifest of {running}, which runs"
+            "{version} may need another release first, and no source has the manifest of the running release {running}"
         ));
     }
     if now > manifest.expires && !by_order {
-        return Some(format!("{version} has expired: its signers have to sign it again, or a newer one"));
+        return Some(format!("{version} has expired; sign it again or publish a newer release"));
     }
     let given_up = memory.given_up.iter().any(|failed| failed.release.sha256 == newest.release.sha256);
     given_up.then(|| format!("{version} failed on this node before"))

@@ -145,7 +145,7 @@ impl Pieces {
         if Hash::of(&piece) == *hash {
             Ok(Some(piece))
         } else {
-            Err("it sent something else than it was asked for".into())
+            Err("it sent a piece with the wrong hash".into())
         }
     }
 }
@@ -188,7 +188,7 @@ fn resolve(base: &str, url: &str) -> Result<String, String> {
     if url.contains("://") {
         return match url.strip_prefix(&origin) {
             Some(path) if path.starts_with('/') => Ok(url.to_owned()),
-            _ => Err(format!("{base}: the manifest is said to be on another server")),
+            _ => Err(format!("{base}: the manifest's address points to another server")),
         };
     }
     Ok(match url.strip_prefix('/') {

@@ -71,7 +71,7 @@ impl<'a> Swarm<'a> {
             held: BTreeMap::new(),
             not_given: BTreeMap::new(),
             advanced: Instant::now(),
-            problem: "nobody has it".into(),
+            problem: "no source has the piece".into(),
         };
         Self {
             client,
@@ -145,7 +145,7 @@ impl<'a> Swarm<'a> {
             match source.get(self.client, &hash, bytes).await {
                 Ok(Some(piece)) => {
                     let stored = self.store.put(&hash, &piece);
-                    stored.map_err(|error| format!("cannot keep a piece in the volume: {error}"))?;
+                    stored.map_err(|error| format!("cannot store a piece in the volume: {error}"))?;
                     self.received(source, bytes);
                     return Ok(true);
                 }
@@ -158,7 +158,7 @@ impl<'a> Swarm<'a> {
                         of_node.len()
                     };
                     if not_given > FEW {
-                        self.failed(source, "it lists pieces that it does not give".into());
+                        self.failed(source, "it lists pieces that it does not serve".into());
                     }
                 }
                 Ok(None) => {}
@@ -173,7 +173,7 @@ impl<'a> Swarm<'a> {
         if known.advanced.elapsed() <= STALLED {
             return Ok(());
         }
-        Err(format!("no piece came in {} minutes: {}", STALLED.as_secs() / 60, known.problem))
+        Err(format!("the download has stalled for {} minutes: {}", STALLED.as_secs() / 60, known.problem))
     }
 
     /// Nodes that have the piece, beginning with another one for each piece.

@@ -66,7 +66,7 @@ async fn a_neighbour_that_lists_all_and_gives_nothing_is_left_out() {
     Swarm::new(&client, &store, vec![liar, seed], &progress, "own").fetch(wanted).await.unwrap();
     let progress = progress.borrow();
     let liar = progress.sources.iter().find(|source| source.from == "liar").unwrap();
-    assert_eq!(liar.left_out.as_deref(), Some("it lists pieces that it does not give"));
+    assert_eq!(liar.left_out.as_deref(), Some("it lists pieces that it does not serve"));
 }
 
 #[actix::test]

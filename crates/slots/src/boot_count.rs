@@ -39,7 +39,7 @@ pub enum Counter {
 pub enum PendingError {
     #[error("cannot tell whether the booted image is on trial")]
     Variable(#[from] EfiVarError),
-    #[error("boot loader counts an entry we do not know: {path}")]
+    #[error("the boot loader counts an unknown entry: {path}")]
     ForeignEntry { path: String },
 }
 

@@ -39,9 +39,9 @@ pub enum EspError {
     Read(#[source] io::Error),
     #[error("cannot write the boot partition")]
     Write(#[source] io::Error),
-    #[error("cannot read what goes to the boot partition")]
+    #[error("cannot read the file to copy to the boot partition")]
     Source(#[source] io::Error),
-    #[error("boot partition is no FAT32 that we know: {what}")]
+    #[error("boot partition is not a supported FAT32 file system: {what}")]
     Format { what: &'static str },
     #[error("boot partition has no folder {}", UKI_FOLDER.join("/"))]
     NoFolder,
@@ -51,7 +51,7 @@ pub enum EspError {
     FolderFull,
     #[error("boot partition has a file {name} already")]
     Exists { name: String },
-    #[error("what was written to the boot partition has another SHA-256")]
+    #[error("the file written to the boot partition has the wrong SHA-256")]
     Damaged,
 }
 

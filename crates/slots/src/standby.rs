@@ -70,7 +70,7 @@ pub enum InstallError {
     Version { version: String },
     #[error("cannot read the new kernel image")]
     Uki(#[source] io::Error),
-    #[error("new kernel image starts another root file system than the standby slot's")]
+    #[error("new kernel image does not match the standby slot's root file system")]
     OtherRoot,
     #[error(transparent)]
     Esp(#[from] EspError),

@@ -31,7 +31,7 @@ pub enum HoldsError {
     TooShort { have: u64, need: u64 },
     #[error("verity superblock disagrees: {what}")]
     Superblock { what: &'static str },
-    #[error("top of the hash tree is another")]
+    #[error("the hash tree has a different root hash")]
     RootHash,
 }
 

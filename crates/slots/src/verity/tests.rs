@@ -54,7 +54,7 @@ fn the_slot_is_found_by_what_it_holds() {
         let error = find_slot(&disk, &one).unwrap_err().to_string();
         assert!(
             error.ends_with(
-                "slot a: top of the hash tree is another, slot b: top of the hash tree is another"
+                "slot a: the hash tree has a different root hash, slot b: the hash tree has a different root hash"
             )
         );
     }
