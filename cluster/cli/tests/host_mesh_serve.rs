@@ -115,7 +115,7 @@ fn a_port_or_a_name_in_use_is_an_error_and_leaves_nothing() {
     let _taken = UdpSocket::bind("0.0.0.0:51821").unwrap();
     let (code, text) = wait(serve(folder.path(), "oramatest1", 51821));
     assert_eq!(code, 1, "{text}");
-    assert!(text.contains("cannot give oramatest1 its key and port"), "{text}");
+    assert!(text.contains("cannot set the key and port of oramatest1"), "{text}");
     assert!(!links().contains("oramatest1"));
     let (code, text) = wait(serve(folder.path(), "lo", 51822));
     assert_eq!(code, 1, "{text}");

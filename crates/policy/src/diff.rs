@@ -93,7 +93,11 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
 
     // What belongs to a user or group is open to whoever runs as it, whatever its number.
     changes.subject = "rights";
-    changes.replaced(was.uid != *uid, || format!("is user {uid}"), || format!("is user {}", was.uid));
+    changes.replaced(
+        was.uid != *uid,
+        || format!("runs as user {uid}"),
+        || format!("runs as user {}", was.uid),
+    );
     changes.replaced(was.gid != *gid, || format!("is in group {gid}"), || format!("is in group {}", was.gid));
 
     changes.subject = "life";
@@ -181,7 +185,7 @@ fn environment(
         changes.add(Direction::Changed, format!("environment: {name}={value}"));
     }
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
-        changes.add(Direction::Changed, format!("environment: {name} is gone"));
+        changes.add(Direction::Changed, format!("environment: {name} is removed"));
     }
 }
 
@@ -192,7 +196,7 @@ fn files(changes: &mut Changes, before: &Filesystem, after: &Filesystem) {
         // The sizes are compared below.
         let Filesystem { writable, readable, libraries, devices, tmp_bytes: _, disk_bytes: _ } = to;
         for path in writable.iter().filter(|path| !under(path, &from.writable)) {
-            changes.add(direction, format!("may change {}", path.display()));
+            changes.add(direction, format!("may write to {}", path.display()));
         }
         let seen = |path: &Path| {
             [&from.readable, &from.libraries, &from.writable].iter().any(|roots| under(path, roots))
@@ -241,7 +245,7 @@ fn fence(changes: &mut Changes, before: &Landlock, after: &Landlock) {
         LandlockMode::Off => 0,
     };
     let (before, now) = (strictness(before.mode), strictness(*mode));
-    let words = ["off", "as far as the kernel has it", "required"];
+    let words = ["off", "best effort", "required"];
     let text = format!("Landlock: {} -> {}", words[before], words[now]);
     match now.cmp(&before) {
         std::cmp::Ordering::Less => changes.add(Direction::Gained, text),
@@ -284,13 +288,13 @@ fn shared(changes: &mut Changes, before: &Namespaces, after: &Namespaces) {
         !before.net,
         !net,
         "the machine's network",
-        "the machine's network: only its own lo is left",
+        "the machine's network: only loopback remains",
     );
     changes.subject = "rights";
     let shares = [
         (before.uts, uts, "shares the machine's host name"),
-        (before.ipc, ipc, "shares System V IPC with the rest of the machine"),
-        (before.pid, pid, "shares process numbers with the rest of the machine"),
+        (before.ipc, ipc, "shares the IPC namespace of the machine"),
+        (before.pid, pid, "shares the PID namespace of the machine"),
     ];
     for (before, now, what) in shares {
         changes.toggled(!before, !now, what, what);

@@ -63,7 +63,7 @@ fn program(spec: &Spec) -> Vec<String> {
         },
     ];
     if spec.namespaces.uts {
-        lines.push(format!("on a machine that it sees as called `{}`", spec.hostname));
+        lines.push(format!("with the host name `{}`", spec.hostname));
     }
     lines
 }
@@ -84,7 +84,7 @@ fn life(spec: &Spec) -> Vec<String> {
         lines.push(format!("starts when {} ready", listed_are(&spec.after)));
     }
     for file in &spec.files {
-        let each = if file.each.is_some() { ", with the other nodes in it" } else { "" };
+        let each = if file.each.is_some() { ", with an entry for each peer" } else { "" };
         lines.push(format!("before each start: its private file {} is written{each}", file.path));
     }
     for step in &spec.prepare {
@@ -97,11 +97,11 @@ fn life(spec: &Spec) -> Vec<String> {
     }
     if !spec.cluster.join.is_empty() {
         let words = shell_words(&spec.cluster.join);
-        lines.push(format!("joins the same service on other nodes: has `{words}` before its arguments until it has been ready once, except on the node where their data begins"));
+        lines.push(format!("joins its cluster: `{words}` precedes its arguments until it has been ready once, except on the bootstrap node"));
     }
     if !spec.cluster.replica.is_empty() {
         let words = shell_words(&spec.cluster.replica);
-        lines.push(format!("has `{words}` instead where five other nodes decide about their data"));
+        lines.push(format!("joins as a non-voter with `{words}` when there are already five voters"));
     }
     if let Some(Membership { members, remove, raft, .. }) = &spec.cluster.membership {
         lines.push(format!("lists its members at {members}; departed nodes are removed at {remove}"));
@@ -110,28 +110,31 @@ fn life(spec: &Spec) -> Vec<String> {
         }
     }
     lines.push(match &spec.readiness {
-        Readiness::None => "counts as ready as soon as it has been executed".to_owned(),
+        Readiness::None => "is ready as soon as it starts".to_owned(),
         Readiness::Probe { probe, timeout } => {
-            format!("is ready when {}; not within {} is a failed start", answers(probe), time(*timeout))
+            format!("is ready when {}; the start fails after {}", answers(probe), time(*timeout))
         }
         Readiness::Notify { timeout } => {
-            format!("is ready when it says so (sd_notify); not within {} is a failed start", time(*timeout))
+            format!("is ready when it reports so (sd_notify); the start fails after {}", time(*timeout))
         }
     });
     if let Some(Liveness { probe, interval, timeout, failures }) = &spec.liveness {
-        let question = format!("asked every {} whether {}", time(*interval), answers(probe));
-        lines.push(format!("is {question} within {}; {failures} times not is a restart", time(*timeout)));
+        let question = format!("probed every {}: {}", time(*interval), answers(probe));
+        lines.push(format!(
+            "is {question} within {}; {failures} consecutive failures restart it",
+            time(*timeout)
+        ));
     }
     let Restart { initial, maximum, intensity, window } = spec.restart;
     lines.push(format!(
-        "is restarted when it ends: after {}, then twice that each time up to {}; more than {intensity} times in {} \
-         and it stays down",
+        "is restarted when it exits: after {}, doubling up to {}; after more than {intensity} restarts in {} \
+         it stays down",
         time(initial),
         time(maximum),
         time(window)
     ));
     if let Some(signal) = spec.reload {
-        lines.push(format!("reads its configuration again on {}", signal.name()));
+        lines.push(format!("reloads its configuration on {}", signal.name()));
     }
     let signal = spec.stop.signal.name();
     lines.push(format!(
@@ -152,22 +155,22 @@ fn limits(spec: &Spec) -> Vec<String> {
     let (group, mut lines) = (&spec.cgroup, Vec::new());
     lines.push(match group.memory_bytes {
         Some(bytes) => format!("{} of memory, no swap; beyond that the whole service is killed", size(bytes)),
-        None => "no limit of memory".to_owned(),
+        None => "no memory limit".to_owned(),
     });
     lines.push(match group.pids {
         Some(pids) => format!("{pids} processes and threads"),
-        None => "no limit of processes and threads".to_owned(),
+        None => "no limit on processes and threads".to_owned(),
     });
     let cpu = match group.cpu_quota_percent {
         Some(percent) => format!("at most {percent} % of one CPU"),
-        None => "as much CPU as there is".to_owned(),
+        None => "no CPU limit".to_owned(),
     };
     lines.push(match group.cpu_weight {
-        Some(weight) => format!("{cpu}, with weight {weight} (100 is usual) when there is not enough"),
+        Some(weight) => format!("{cpu}; CPU weight {weight} under contention (default 100)"),
         None => cpu,
     });
     if let Some(weight) = group.io_weight {
-        lines.push(format!("disk with weight {weight} (100 is usual) when there is not enough"));
+        lines.push(format!("I/O weight {weight} under contention (default 100)"));
     }
     if let Some(bytes) = spec.filesystem.disk_bytes {
         lines.push(format!("{} on the data volume", size(bytes)));
@@ -231,8 +234,8 @@ pub(crate) fn size(bytes: u64) -> String {
 pub(crate) fn consequence(policy: &Spec) -> String {
     use crate::Consequence;
     match policy.seccomp.consequence() {
-        Consequence::Runs => "is recorded and runs all the same (mode audit)".to_owned(),
-        Consequence::Killed => "is not executed, and ends the process (SIGSYS)".to_owned(),
+        Consequence::Runs => "is recorded and still runs (audit mode)".to_owned(),
+        Consequence::Killed => "is not executed, and kills the process (SIGSYS)".to_owned(),
         Consequence::Errno(errno) => format!("is not executed, and fails with {}", names::errno_name(errno)),
     }
 }

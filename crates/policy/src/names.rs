@@ -136,9 +136,9 @@ impl Capability {
 pub(crate) fn withheld(name: &str) -> Option<&'static str> {
     Some(match name.strip_prefix("CAP_")? {
         "SYS_ADMIN" | "SYS_MODULE" | "SYS_RAWIO" | "SYS_PTRACE" | "BPF" | "SETFCAP" | "MKNOD"
-        | "SYS_BOOT" => "it amounts to root",
+        | "SYS_BOOT" => "it is equivalent to root",
         "DAC_OVERRIDE" | "DAC_READ_SEARCH" | "CHOWN" | "FOWNER" | "FSETID" | "LINUX_IMMUTABLE" | "LEASE" => {
-            "it passes over the owners of files; what the service needs belongs to its user"
+            "it bypasses file permissions; the service's files belong to its user"
         }
         "SETUID" | "SETGID" | "SETPCAP" => "a service is one user from its first instruction to its last",
         "KILL" | "IPC_OWNER" | "CHECKPOINT_RESTORE" => "it reaches other services' processes",
@@ -147,9 +147,9 @@ pub(crate) fn withheld(name: &str) -> Option<&'static str> {
             "it is for administrators of the whole machine"
         }
         "SYSLOG" | "PERFMON" | "AUDIT_CONTROL" | "AUDIT_READ" | "AUDIT_WRITE" => {
-            "it reads or writes the kernel's own records"
+            "it reads or writes the kernel's logs"
         }
-        "MAC_OVERRIDE" | "MAC_ADMIN" => "it undoes what confines services",
+        "MAC_OVERRIDE" | "MAC_ADMIN" => "it can disable the sandbox",
         _ => return None,
     })
 }

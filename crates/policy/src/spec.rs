@@ -239,8 +239,8 @@ impl Firewall {
     /// One sentence for each opening.
     pub(crate) fn in_words(&self) -> Vec<String> {
         let Self { public_tcp, public_udp, outbound_tcp, outbound_udp } = self;
-        let tcp = public_tcp.iter().map(|port| format!("is open to everybody at TCP port {port}"));
-        let udp = public_udp.iter().map(|port| format!("is open to everybody at UDP port {port}"));
+        let tcp = public_tcp.iter().map(|port| format!("accepts public connections on TCP port {port}"));
+        let udp = public_udp.iter().map(|port| format!("accepts public traffic on UDP port {port}"));
         let connects = outbound_tcp.then(|| "may connect over TCP outside the mesh".to_owned());
         let sends = outbound_udp.iter().map(|port| format!("may send to UDP port {port} outside the mesh"));
         tcp.chain(udp).chain(connects).chain(sends).collect()

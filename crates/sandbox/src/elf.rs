@@ -46,7 +46,7 @@ pub(crate) fn loader(path: &Path) -> Result<Option<PathBuf>, PrepareError> {
     let size = usize::from(u16::from_le_bytes([header[54], header[55]]));
     let count = usize::from(u16::from_le_bytes([header[56], header[57]]));
     if size != PROGRAM_HEADER || count > MAX_PROGRAM_HEADERS {
-        return Err(unfit("has an odd program header table"));
+        return Err(unfit("has an invalid program header table"));
     }
     let mut table = vec![0; size * count];
     file.read_exact_at(&mut table, offset).map_err(read)?;
@@ -56,7 +56,7 @@ pub(crate) fn loader(path: &Path) -> Result<Option<PathBuf>, PrepareError> {
     let field = |at: usize| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight bytes"));
     let (offset, length) = (field(8), field(32));
     if !(2..=libc::PATH_MAX as u64).contains(&length) {
-        return Err(unfit("names an odd loader"));
+        return Err(unfit("names an invalid interpreter"));
     }
     let mut name = vec![0; length as usize];
     file.read_exact_at(&mut name, offset).map_err(read)?;

@@ -15,13 +15,13 @@ pub enum PrepareError {
     },
     #[error("binary {path} {what}")]
     UnfitBinary { path: PathBuf, what: &'static str },
-    #[error("make data directory {path}")]
+    #[error("create data directory {path}")]
     DataDirectory {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("write private files: this node has no secret in common with others")]
+    #[error("write private files: this node has no cluster secret")]
     NoSecret,
     #[error("find readable path {path}")]
     Readable {
@@ -40,7 +40,7 @@ pub enum PrepareError {
         #[source]
         source: io::Error,
     },
-    #[error("the seccomp filter has {instructions} instructions, the kernel takes {limit}")]
+    #[error("the seccomp filter has {instructions} instructions, the kernel's limit is {limit}")]
     FilterTooLarge { instructions: usize, limit: usize },
     #[error("[landlock] mode = \"require\", and this kernel lacks {missing}")]
     Landlock { missing: String },
@@ -99,15 +99,15 @@ stages! {
     /// Nothing that can fail has happened.
     Nothing = "start the child",
     /// Processes of an earlier start are still in the cgroup.
-    Leftovers = "start beside processes of an earlier start",
+    Leftovers = "start while processes of an earlier run remain",
     /// The object is the path.
     WriteFile = "write private file",
-    Cgroup = "look into the cgroup",
+    Cgroup = "read the cgroup",
     BuildRoot = "build the private root",
     /// The object is the path.
     ShowPath = "show path",
     BuildDev = "build the private /dev",
-    Namespace = "make the mount namespace",
+    Namespace = "create the mount namespace",
     Private = "make the mounts private",
     AttachRoot = "attach the private root at",
     AttachPath = "attach path",
@@ -133,9 +133,9 @@ stages! {
     Uid = "become user",
     Capset = "set the capabilities",
     Ambient = "raise the ambient capability",
-    DeathSignal = "bind the life of the service to the agent",
+    DeathSignal = "set the parent-death signal",
     Signals = "unblock the signals",
-    NoNewPrivs = "forbid new privileges",
+    NoNewPrivs = "set no_new_privs",
     Landlock = "enter the Landlock domain",
     Seccomp = "install the seccomp filter",
     CloseFds = "close the inherited descriptors",

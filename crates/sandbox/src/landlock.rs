@@ -112,8 +112,8 @@ impl fmt::Display for Missing {
         out.write_str(match self {
             Missing::Landlock => "Landlock itself (Linux 5.19, and `landlock` in the kernel's lsm= list)",
             Missing::TcpPorts => "tcp_bind and tcp_connect (Linux 6.7)",
-            Missing::Truncation => "truncation as a right of its own (Linux 6.2)",
-            Missing::Scopes => "abstract unix sockets and signals kept inside (Linux 6.12)",
+            Missing::Truncation => "the truncate right (Linux 6.2)",
+            Missing::Scopes => "scoping of abstract unix sockets and signals (Linux 6.12)",
         })
     }
 }

@@ -16,13 +16,13 @@ pub enum ClientError {
     Connect(PathBuf, #[source] io::Error),
     #[error("no answer from the mesh control socket {0}")]
     Answer(PathBuf, #[source] io::Error),
-    #[error("the answer of the mesh control socket {0} is not understood")]
+    #[error("cannot parse the response of the mesh control socket {0}")]
     Malformed(PathBuf, #[source] serde_json::Error),
-    #[error("the answer of the mesh control socket {0} is too long or cut short")]
+    #[error("the response of the mesh control socket {0} is too long or truncated")]
     Length(PathBuf),
     #[error("the mesh refused: {0}")]
     Refused(String),
-    #[error("the mesh answered a question that was not asked")]
+    #[error("the response of the mesh control socket does not match the request")]
     Unexpected,
 }
 

@@ -80,7 +80,7 @@ impl Server {
         if let Some(group) = config.group {
             std::os::unix::fs::chown(&draft, None, Some(group)).map_err(failed("set the group of"))?;
         }
-        fs::rename(&draft, &path).map_err(failed("put in place"))?;
+        fs::rename(&draft, &path).map_err(failed("rename"))?;
         listener.set_nonblocking(true).map_err(failed("prepare"))?;
         Ok(Self { listener, path, allowed_uids: config.allowed_uids.clone() })
     }
@@ -151,8 +151,11 @@ impl Server {
                 return Ok(());
             }
             if line.last() != Some(&b'\n') {
-                let what =
-                    if read > LINE_LIMIT_BYTES { "the line is too long" } else { "the line has no end" };
+                let what = if read > LINE_LIMIT_BYTES {
+                    "the line is too long"
+                } else {
+                    "the request does not end with a newline"
+                };
                 refuse(&stream, what);
                 return Ok(());
             }

@@ -196,7 +196,7 @@ fn malformed_lines_are_answered_and_do_no_harm() {
         let answer = running.raw(bytes);
         assert!(answer.starts_with("{\"result\":\"error\"") && answer.ends_with('\n'), "{bytes:?}: {answer}");
     }
-    assert!(running.raw(b"{\"do\":\"show\"}").contains("the line has no end"));
+    assert!(running.raw(b"{\"do\":\"show\"}").contains("the request does not end with a newline"));
     assert!(running.raw(b"").is_empty());
     running.client().show().unwrap();
 }

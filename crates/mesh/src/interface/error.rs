@@ -24,7 +24,7 @@ pub enum UpError {
     Create(String, #[source] io::Error),
     #[error("cannot start a userspace {0}")]
     CreateUserspace(String, #[source] WireguardInterfaceError),
-    #[error("cannot give {0} its key and port")]
+    #[error("cannot set the key and port of {0}")]
     Configure(String, #[source] WireguardInterfaceError),
     #[error("cannot {action} {name}")]
     Link {
@@ -49,7 +49,7 @@ pub enum PeerError {
     Route(String, Ipv4Net, #[source] io::Error),
     #[error("peer {1} on {0} is allowed 0.0.0.0/0, which would take all traffic of this machine")]
     DefaultRoute(String, PublicKey),
-    #[error("cannot find {0} any more")]
+    #[error("{0} no longer exists")]
     Gone(String, #[source] io::Error),
 }
 

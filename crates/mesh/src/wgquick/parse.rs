@@ -40,7 +40,7 @@ pub enum WgQuickErrorKind {
     SecondInterface,
     #[error("unknown section {0:?}, expected [Interface] or [Peer]")]
     UnknownSection(String),
-    #[error("{0:?} stands before any section")]
+    #[error("{0:?} appears before any section")]
     OutsideSection(String),
     #[error("not `Key = value`")]
     NotAnAssignment,

@@ -52,7 +52,7 @@ fn errors_name_line_and_key() {
     for (text, expected) in [
         (String::new(), "no [Interface] section".to_owned()),
         ("[Peer]\n".into(), "no [Interface] section".into()),
-        ("Address = 10.0.0.1\n".into(), "line 1: \"Address\" stands before any section".into()),
+        ("Address = 10.0.0.1\n".into(), "line 1: \"Address\" appears before any section".into()),
         ("[Interface]\n\n[Interface]".into(), "line 3: a second [Interface] section".into()),
         (
             "[Interface]\n[Peers]".into(),

@@ -35,8 +35,8 @@ pub(super) fn files(
         if let Some((_, span)) =
             each.as_ref().filter(|(each, _)| each.variables().any(|it| !known.contains(&it)))
         {
-            let hint = "known of other nodes: node_id, wg_ip, libp2p_id".to_owned();
-            report.add_with(span.clone(), "`each` names what is not known of other nodes", hint);
+            let hint = "peer variables: node_id, wg_ip, libp2p_id".to_owned();
+            report.add_with(span.clone(), "`each` uses a variable that peers do not have", hint);
         }
         if text.is_none() && each.is_none() {
             report.add(file.path.span(), "a file without `text` and `each`");
@@ -216,7 +216,7 @@ pub(super) fn cluster(report: &mut Report<'_>, raw: &raw::Cluster, filesystem: &
         (Some(_), Some(_), _) | (None, None, None) => None,
     };
     if let Some(text) = lonely {
-        report.add(text.span(), "`members` and `remove` belong together: both are needed to take a node out");
+        report.add(text.span(), "`members` and `remove` belong together: both are needed to remove a node");
     }
     let half = match (&raw.voters, raw.replica.first(), &raw.members) {
         (Some(text), None, _) | (None, Some(text), _) | (Some(text), Some(_), None) => Some(text),
@@ -225,7 +225,7 @@ pub(super) fn cluster(report: &mut Report<'_>, raw: &raw::Cluster, filesystem: &
     if let Some(text) = half {
         report.add(
             text.span(),
-            "`replica`, `voters` and `members` belong together: who decides is replaced by who has a copy",
+            "`replica`, `voters` and `members` belong together: all are needed to promote a replica to voter",
         );
     }
     let membership =

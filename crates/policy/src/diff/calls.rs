@@ -28,7 +28,7 @@ fn outside(changes: &mut Changes, old: &Seccomp, new: &Seccomp) {
         Consequence::Runs => 2,
     };
     let words = |consequence: Consequence| match consequence {
-        Consequence::Killed => "ends the process".to_owned(),
+        Consequence::Killed => "kills the process".to_owned(),
         Consequence::Errno(errno) => format!("fails with {}", errno_name(errno)),
         Consequence::Runs => "runs and is recorded".to_owned(),
     };
@@ -54,7 +54,7 @@ fn denials(changes: &mut Changes, old: &Seccomp, new: &Seccomp) {
     };
     for call in named(old).union(&named(new)) {
         let shown = |errno: Option<u32>, seccomp: &Seccomp| match errno {
-            Some(errno) => format!("fails quietly with {}", errno_name(errno)),
+            Some(errno) => format!("fails silently with {}", errno_name(errno)),
             None if seccomp.consequence() == Consequence::Runs => "runs and is recorded".to_owned(),
             None => "is recorded when refused".to_owned(),
         };

@@ -19,11 +19,11 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
     let filesystem = &spec.filesystem;
     let mut lines = Vec::new();
     lines.push(match spec.data_dir() {
-        None => "may change nothing but its private /tmp".to_owned(),
+        None => "may write only to its private /tmp".to_owned(),
         Some(data) => {
             let others = &filesystem.writable[1..];
             let more = if others.is_empty() { String::new() } else { format!(", and {}", shown(others)) };
-            format!("may change {} (its data and working directory){more}", data.display())
+            format!("may write to {} (its data and working directory){more}", data.display())
         }
     });
     if !filesystem.readable.is_empty() {
@@ -33,10 +33,10 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
         lines.push(format!("may load libraries from {}", shown(&filesystem.libraries)));
     }
     let devices: Vec<&str> = filesystem.devices.iter().map(|device| device.name()).collect();
-    lines.push(format!("has a private /tmp of {}, lost when it ends", size(filesystem.tmp_bytes)));
+    lines.push(format!("has a private /tmp of {}, cleared when it exits", size(filesystem.tmp_bytes)));
     lines.push(format!(
-        "sees its binary, the machine's libraries, the public part of /etc, in /dev {}, in /proc only its own \
-         processes",
+        "sees its binary, the machine's libraries, the public part of /etc, the devices {}, and only its own \
+         processes in /proc",
         listed(&devices)
     ));
     lines.push("sees nothing else: no other service's files, no /sys, no /home, no disk".to_owned());
@@ -44,14 +44,8 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
 }
 
 pub(super) fn network(spec: &Spec) -> Vec<String> {
-    const FAMILIES: [(u64, &str); 6] = [
-        (2, "IPv4"),
-        (10, "IPv6"),
-        (1, "unix"),
-        (16, "netlink (the kernel's network configuration)"),
-        (17, "packet (frames as they are on the wire)"),
-        (40, "vsock"),
-    ];
+    const FAMILIES: [(u64, &str); 6] =
+        [(2, "IPv4"), (10, "IPv6"), (1, "unix"), (16, "netlink"), (17, "packet (raw frames)"), (40, "vsock")];
     const TYPES: [(u64, &str); 3] = [(1, "TCP"), (2, "UDP"), (3, "raw")];
     let socket = |family: u64, kind: Option<u64>| {
         let equal = |index, mask, value| Condition {
@@ -90,9 +84,9 @@ pub(super) fn network(spec: &Spec) -> Vec<String> {
     }
     let any = |call| may(&spec.seccomp, call, &Space::everything());
     lines.push(match (any(Sysno::bind) && any(Sysno::listen), any(Sysno::connect)) {
-        (true, true) => "may listen, and connect to others".to_owned(),
+        (true, true) => "may listen and connect".to_owned(),
         (true, false) => "may listen, but not connect".to_owned(),
-        (false, true) => "may connect to others, and not listen".to_owned(),
+        (false, true) => "may connect, but not listen".to_owned(),
         (false, false) => "may neither listen nor connect".to_owned(),
     });
     if spec.namespaces.net {
@@ -102,7 +96,7 @@ pub(super) fn network(spec: &Spec) -> Vec<String> {
     let landlock = &spec.landlock;
     let certain = match landlock.mode {
         LandlockMode::Require => "",
-        LandlockMode::BestEffort => " (where the kernel can see to it: Linux 6.7)",
+        LandlockMode::BestEffort => " (enforced on Linux 6.7 or later)",
         LandlockMode::Off => return lines,
     };
     for (ports, verb) in [(&landlock.tcp_bind, "listen on"), (&landlock.tcp_connect, "connect to")] {
@@ -119,10 +113,10 @@ pub(super) fn rights(spec: &Spec) -> Vec<String> {
         spec.capabilities.iter().map(|capability| format!("{} ({})", capability.name(), capability.means()));
     let held: Vec<String> = held.collect();
     let own: Vec<&str> = [
-        (true, "file tree"),
-        (spec.namespaces.uts, "host name"),
-        (spec.namespaces.ipc, "System V IPC and message queues"),
-        (spec.namespaces.pid, "process numbers"),
+        (true, "mount"),
+        (spec.namespaces.uts, "UTS"),
+        (spec.namespaces.ipc, "IPC"),
+        (spec.namespaces.pid, "PID"),
         (spec.namespaces.net, "network"),
     ]
     .iter()
@@ -130,14 +124,14 @@ pub(super) fn rights(spec: &Spec) -> Vec<String> {
     .collect();
     vec![
         match held.is_empty() {
-            true => "no capabilities: nothing of root's powers".to_owned(),
-            false => format!("of root's powers {}, and no other", listed(&held)),
+            true => "no capabilities".to_owned(),
+            false => format!("capabilities: {}", listed(&held)),
         },
-        "can gain no rights by executing anything (no_new_privs)".to_owned(),
-        format!("has of its own: {}", listed(&own)),
+        "cannot gain privileges through execve (no_new_privs)".to_owned(),
+        format!("private namespaces: {}", listed(&own)),
         match spec.landlock.mode {
-            LandlockMode::Require => "Landlock must hold on top of that, or it does not start".to_owned(),
-            LandlockMode::BestEffort => "Landlock on top of that, as far as the kernel has it".to_owned(),
+            LandlockMode::Require => "Landlock is required: it does not start without it".to_owned(),
+            LandlockMode::BestEffort => "Landlock applies as far as the kernel supports it".to_owned(),
             LandlockMode::Off => "no Landlock".to_owned(),
         },
     ]
@@ -147,8 +141,8 @@ pub(super) fn rights(spec: &Spec) -> Vec<String> {
 pub(super) fn calls(spec: &Spec) -> Vec<Section> {
     let outside = [
         format!("a call that nothing below allows {}", consequence(spec)),
-        "whatever the profile says: calls of another architecture (32-bit, x32) kill; clone3 fails with ENOSYS; the \
-         end of a process and the return from a signal are allowed"
+        "in every profile: calls of another architecture (32-bit, x32) kill the process; clone3 fails with ENOSYS; \
+         exiting and returning from a signal handler are allowed"
             .to_owned(),
     ];
     let lines = outside.into_iter().map(Line::plain).collect();

@@ -30,7 +30,7 @@ pub(super) fn checks(spec: &Spec) -> Vec<Check> {
     let opened = |mut check: Check| {
         if check.code != "seccomp-mode" {
             check.openness = 10;
-            "mode audit lets every call run".clone_into(&mut check.state);
+            "audit mode lets every call run".clone_into(&mut check.state);
             check.remedy = Some("mode = \"enforce\"".to_owned());
         }
         check
@@ -40,7 +40,7 @@ pub(super) fn checks(spec: &Spec) -> Vec<Check> {
 
 fn mode(spec: &Spec) -> Check {
     let (openness, state, remedy) = match spec.seccomp.consequence() {
-        Consequence::Killed => (0, "a call outside the rules ends the process", ""),
+        Consequence::Killed => (0, "a call outside the rules kills the process", ""),
         Consequence::Errno(_) => (
             2,
             "a call outside the rules fails, and an attacker can keep trying",
@@ -75,7 +75,7 @@ fn breadth(spec: &Spec) -> Check {
     let remedy = "fewer sets, or single rules: `orama policy learn` shows what the service uses";
     let all = Sysno::iter().count();
     let openness = u32::try_from(over).unwrap_or(10);
-    check(("calls", "System calls in reach", 8), openness, format!("{count} of {all}"), remedy)
+    check(("calls", "Allowed system calls", 8), openness, format!("{count} of {all}"), remedy)
 }
 
 /// Calls that are many calls by their arguments.

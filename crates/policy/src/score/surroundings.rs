@@ -58,7 +58,7 @@ fn network(spec: &Spec) -> Check {
 fn landlock(spec: &Spec) -> Check {
     let (openness, state) = match spec.landlock.mode {
         LandlockMode::Require => (0, "required"),
-        LandlockMode::BestEffort => (2, "as far as the kernel has it"),
+        LandlockMode::BestEffort => (2, "best effort"),
         LandlockMode::Off => (10, "off"),
     };
     check(("landlock", "Landlock", 3), openness, state, "[landlock] mode = \"require\"")
@@ -93,10 +93,10 @@ fn readable(spec: &Spec) -> Check {
 
 fn namespaces(spec: &Spec) -> Check {
     let shared: Vec<(&str, u32)> = [
-        (spec.namespaces.ipc, "System V IPC", 5),
-        (spec.namespaces.uts, "host name", 2),
+        (spec.namespaces.ipc, "IPC", 5),
+        (spec.namespaces.uts, "UTS", 2),
         // Other users' processes are invisible all the same, and cannot be signalled.
-        (spec.namespaces.pid, "process numbers", 2),
+        (spec.namespaces.pid, "PID", 2),
     ]
     .iter()
     .filter_map(|(own, name, open)| (!own).then_some((*name, *open)))
@@ -105,7 +105,7 @@ fn namespaces(spec: &Spec) -> Check {
     let names: Vec<&str> = shared.iter().map(|(name, _)| *name).collect();
     let state =
         if names.is_empty() { "all its own".to_owned() } else { format!("shared: {}", names.join(", ")) };
-    let remedy = if names == ["process numbers"] {
+    let remedy = if names == ["PID"] {
         "[namespaces] pid = true, if it handles SIGTERM and reaps"
     } else {
         "[namespaces] uts, ipc and pid = true"

@@ -224,7 +224,7 @@ fn everything_missing_or_of_the_wrong_kind_is_told_at_once() {
 fn capabilities_that_are_never_given_are_told_so() {
     check_section(
         "[capabilities]\nambient = [\"CAP_SYS_ADMIN\"]\n",
-        "p.toml:14:12: `CAP_SYS_ADMIN` is never given: it amounts to root",
+        "p.toml:14:12: `CAP_SYS_ADMIN` is never given: it is equivalent to root",
     );
 }
 

@@ -83,7 +83,7 @@ fn a_call_is_explained_by_its_lines() {
     assert_eq!(socket.signature, "socket(domain, type, protocol)");
     assert_eq!(socket.rules[0].when.as_deref(), Some("domain is AF_INET, type is SOCK_STREAM"));
     assert_eq!(socket.rules[0].set.as_deref(), Some("network"));
-    assert_eq!(socket.otherwise, "is not executed, and ends the process (SIGSYS)");
+    assert_eq!(socket.otherwise, "is not executed, and kills the process (SIGSYS)");
 }
 
 /// Two rules that together leave nothing out are `always`.
@@ -107,11 +107,11 @@ fn an_explanation_names_what_matters() {
         .collect();
     for expected in [
         "Program: as user 2001 and group 2001, in no other group",
-        "Files: may change /data/probe (its data and working directory)",
+        "Files: may write to /data/probe (its data and working directory)",
         "Network: may use TCP and UDP over IPv4 and IPv6",
-        "Rights: no capabilities: nothing of root's powers",
-        "Limits: no limit of memory",
-        "System calls: a call that nothing below allows is not executed, and ends the process (SIGSYS)",
+        "Rights: no capabilities",
+        "Limits: no memory limit",
+        "System calls: a call that nothing below allows is not executed, and kills the process (SIGSYS)",
         "Denied:   io_uring_setup: fails with ENOSYS, in every mode, unrecorded",
     ] {
         assert!(text.contains(expected), "{expected}\n{text}");
@@ -137,19 +137,24 @@ fn check(from: &str, to: &str, gained: &[&str], lost: &[&str]) {
 
 #[test]
 fn differences_are_of_meaning() {
-    check("2001", "2002", &["is user 2002", "is in group 2002"], &["is user 2001", "is in group 2001"]);
+    check(
+        "2001",
+        "2002",
+        &["runs as user 2002", "is in group 2002"],
+        &["runs as user 2001", "is in group 2001"],
+    );
     check("2001", "2001, gid = 42", &["is in group 42"], &["is in group 2001"]);
     check("/opt/probe", "/bin/sh", &["runs /bin/sh"], &["runs /opt/probe"]);
     check("\"base\", \"network\"", "\"network\", \"base\"", &[], &[]);
     check("\"network\"]", "\"network\", \"fsync\"]", &["fsync fdatasync msync sync_file_range"], &[]);
-    check("enforce", "audit", &["a call outside the rules: ends the process -> runs and is recorded"], &[]);
+    check("enforce", "audit", &["a call outside the rules: kills the process -> runs and is recorded"], &[]);
     check(
         "mode = \"enforce\"",
         "mode = \"enforce\"\ndefault_action = \"errno\"",
-        &["a call outside the rules: ends the process -> fails with EPERM"],
+        &["a call outside the rules: kills the process -> fails with EPERM"],
         &[],
     );
-    check("/data/probe", "/data/probe/sub", &[], &["may change /data/probe"]);
+    check("/data/probe", "/data/probe/sub", &[], &["may write to /data/probe"]);
     check("[\"/data/probe\"]", "[\"/data/probe\"]\nreadable = [\"/etc/x\"]", &["may read /etc/x"], &[]);
     check(
         "[\"/data/probe\"]",
@@ -162,13 +167,13 @@ fn differences_are_of_meaning() {
     check(
         "[seccomp]",
         "[namespaces]\nipc = false\n[seccomp]",
-        &["shares System V IPC with the rest of the machine"],
+        &["shares the IPC namespace of the machine"],
         &[],
     );
     check(
         "[seccomp]",
         "[firewall]\npublic_tcp = [80]\n[seccomp]",
-        &["is open to everybody at TCP port 80"],
+        &["accepts public connections on TCP port 80"],
         &[],
     );
     check(
@@ -177,12 +182,7 @@ fn differences_are_of_meaning() {
         &[],
         &["may listen on TCP ports other than [80]"],
     );
-    check(
-        "[seccomp]",
-        "[landlock]\nmode = \"off\"\n[seccomp]",
-        &["Landlock: as far as the kernel has it -> off"],
-        &[],
-    );
+    check("[seccomp]", "[landlock]\nmode = \"off\"\n[seccomp]", &["Landlock: best effort -> off"], &[]);
     check(
         "[seccomp]",
         "[capabilities]\nambient = [\"CAP_NET_ADMIN\"]\n[seccomp]",

@@ -93,7 +93,7 @@ sets = ["base", "files", "network"]
 # not taken over: ExecStartPre=-/usr/bin/keeper check
 # not taken over: ExecStartPre=/bin/mkdir -p /run/keeper
 # not taken over: TasksMax=10%
-# not taken over: AmbientCapabilities=CAP_SYS_ADMIN (`CAP_SYS_ADMIN` is never given: it amounts to root)
+# not taken over: AmbientCapabilities=CAP_SYS_ADMIN (`CAP_SYS_ADMIN` is never given: it is equivalent to root)
 # not taken over: EnvironmentFile=-/etc/default/keeper
 # not taken over: ProtectSystem=strict
 "#;
