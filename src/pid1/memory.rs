@@ -25,7 +25,7 @@ pub fn keep_little() -> Vec<String> {
         // SAFETY: takes two integers, touches nothing but the allocator's own settings, and locks them.
         unsafe { libc::mallopt(*parameter, *value) != 1 }
     });
-    refused.map(|(name, ..)| format!("the allocator does not take {name}")).collect()
+    refused.map(|(name, ..)| format!("cannot set the allocator option {name}")).collect()
 }
 
 #[cfg(test)]

@@ -74,12 +74,12 @@ impl LaunchThread {
         service: &str,
         step: Option<usize>,
     ) -> Result<Option<(Box<dyn Child>, Arc<Output>)>, String> {
-        let (reader, writer) = pipe_pair().map_err(|error| format!("making the log pipe: {error}"))?;
-        let stderr = writer.try_clone().map_err(|error| format!("making the log pipe: {error}"))?;
+        let (reader, writer) = pipe_pair().map_err(|error| format!("cannot create the log pipe: {error}"))?;
+        let stderr = writer.try_clone().map_err(|error| format!("cannot create the log pipe: {error}"))?;
         let (answer, answered) = oneshot::channel();
         let order = Order { service: service.to_owned(), step, stdout: writer, stderr, answer };
         self.orders.try_send(order).map_err(|_| "the launch thread is not accepting requests".to_owned())?;
-        let child = answered.await.map_err(|_| "the launch thread is gone".to_owned())?;
+        let child = answered.await.map_err(|_| "the launch thread has exited".to_owned())?;
         let Some(child) = child.map_err(|failure| failure.to_string())? else { return Ok(None) };
         let output = Arc::new(Output::default());
         actix_rt::spawn(pump(reader, self.logs.clone(), service.to_owned(), Arc::clone(&output)));

@@ -37,7 +37,7 @@ pub enum QuotaError {
         source: io::Error,
     },
     #[error(
-        "filesystem.disk_bytes cannot be enforced: {device} keeps no quotas; it was made by an older image"
+        "filesystem.disk_bytes cannot be enforced: {device} has no quota support; an older image formatted it"
     )]
     NoQuotas { device: PathBuf },
     #[error("cannot limit the disk space of uid {uid} on {device}")]

@@ -46,12 +46,12 @@ impl SandboxLauncher {
     }
 
     fn ready(&self, service: &str) -> Result<(&Policy, Ready), LaunchFailure> {
-        let policy = self.policies.get(service).ok_or_else(|| LaunchFailure("it has no policy".into()))?;
+        let policy = self.policies.get(service).ok_or_else(|| LaunchFailure("it has no profile".into()))?;
         if !policy.filesystem.writable.is_empty() && !self.facts.node().volume_ready {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
         let mut variables =
-            self.facts.variables().ok_or_else(|| LaunchFailure("the node has no name yet".into()))?;
+            self.facts.variables().ok_or_else(|| LaunchFailure("the node is not enrolled yet".into()))?;
         let seat = Seat::of(service, &self.volume_root);
         if !policy.cluster.join.is_empty() && !seat.has_joined() {
             let told = || seat::told(policy, &self.facts, &self.volume_root);

@@ -37,7 +37,7 @@ enum InitError {
     Mounts(#[from] mounts::MountError),
     #[error("cannot load the kernel modules")]
     Modules(#[from] modules::ModulesError),
-    #[error("do not know which root file system to trust")]
+    #[error("cannot read the root hash from the kernel command line")]
     CommandLine(#[from] cmdline::ReadCommandLineError),
     #[error("boot disk did not appear within {} s", DISK_WAIT.as_secs())]
     Disk(#[source] FindDiskError),

@@ -20,7 +20,7 @@ pub enum ModulesError {
     TooMany,
     #[error("cannot load {}", path.display())]
     Load { path: PathBuf, source: io::Error },
-    #[error("cannot close the door for further modules")]
+    #[error("cannot disable module loading")]
     Close(#[source] io::Error),
 }
 

@@ -91,7 +91,7 @@ pub enum Damage {
     UnexpectedToken { what: String },
     #[error("the header carries {what} instead of an orama-held token in slot 1")]
     NotHeld { what: String },
-    #[error("what the token says it holds is not usable")]
+    #[error("the shares stored in the token are not usable")]
     Held(#[source] HeldError),
     #[error("the token is longer than {limit} bytes")]
     TokenTooLong { limit: usize },
@@ -138,7 +138,7 @@ pub enum ProbeError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
-    #[error("cannot tell what is on {device}")]
+    #[error("cannot probe {device}")]
     Probe {
         device: String,
         #[source]
@@ -152,7 +152,7 @@ pub enum FormatError {
     InUse { device: String, mapper: String },
     #[error("cannot give the data partition the rest of the disk")]
     Grow(#[source] GrowError),
-    #[error("cannot make a UUID for {device}")]
+    #[error("cannot generate a UUID for {device}")]
     Random {
         device: String,
         #[source]
@@ -191,7 +191,7 @@ pub enum OpenError {
         #[source]
         source: std::io::Error,
     },
-    #[error("cannot make the lock directory {path}")]
+    #[error("cannot create the lock directory {path}")]
     LockDirectory {
         path: String,
         #[source]
@@ -262,7 +262,7 @@ pub enum CloseError {
 pub enum WriteStateError {
     #[error("cannot encrypt the early state")]
     Random(#[source] RandomError),
-    #[error("the early state is not fit to be written")]
+    #[error("cannot write an invalid early state")]
     State(#[source] EarlyStateError),
     #[error("the record is for volume {state}, {device} is volume {header}")]
     OtherVolume { device: String, state: String, header: String },
