@@ -143,13 +143,13 @@ pub enum PeersProblem {
         "revision {revision} is more than a day ahead of this node's clock: later lists would be rejected; check the hardware clock"
     )]
     Future { revision: u64 },
-    #[error("the owner of this node's cluster did not sign that this machine is gone")]
+    #[error("the dismissal is not signed by the owner of this node's cluster")]
     NotDismissed,
     #[error(transparent)]
     List(ListProblem),
-    #[error("the list of peers was not recorded")]
+    #[error("cannot record the peer list")]
     Record(#[source] RecordProblem),
-    #[error("the list of peers is recorded, but WireGuard does not take it: {0}; send it again")]
+    #[error("cannot apply the recorded peer list to WireGuard: {0}; send it again")]
     WireGuard(String),
 }
 
@@ -252,10 +252,7 @@ impl CustodyActor {
                 Ok((Err(error), ..)) => error.to_string(),
                 Err(error) => describe(&error),
             };
-            tracing::error!(
-                "cannot read the header's record: {problem}; next try in {} s",
-                READ_AGAIN.as_secs()
-            );
+            tracing::error!("cannot read the early state: {problem}; next try in {} s", READ_AGAIN.as_secs());
             context.run_later(READ_AGAIN, |actor, context| actor.await_volume(true, context));
         }));
     }

@@ -232,7 +232,9 @@ impl EnrollActor {
         let code = match made {
             Ok(code) => code,
             Err(error) => {
-                self.links.facts.raise_alarm(&format!("no random numbers for a registration code: {error}"));
+                self.links
+                    .facts
+                    .raise_alarm(&format!("cannot get random bytes for a registration code: {error}"));
                 return;
             }
         };
@@ -375,7 +377,10 @@ impl EnrollActor {
     /// Judges a configuration; a good one is kept for the gateway's word.
     fn consider(&mut self, config: NodeConfig, recovery: Option<&RecoveryRequest>) -> Result<(), String> {
         if self.owner_named && config.admission.is_none() {
-            return Err("the gateway that the owner named brings no word of his for this node".into());
+            return Err(
+                "the gateway that the owner introduced sent no admission signed by the owner for this node"
+                    .into(),
+            );
         }
         let port = self.settings.wireguard_port;
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
@@ -409,7 +414,7 @@ impl EnrollActor {
     fn say(&mut self, message: NodeMessage) {
         let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message).is_err());
         if full {
-            tracing::warn!("cannot send to the gateway: it does not read");
+            tracing::warn!("cannot send to the gateway: its connection is stalled");
             self.outgoing = None;
         }
     }

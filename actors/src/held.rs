@@ -23,8 +23,8 @@ use crate::wg::WgActor;
 mod requests;
 
 /// Why nothing can be changed before the volume is open.
-const LOCKED: &str = "the volume of this node is not open yet: its guardian gives the shares that it has, and takes and \
-                      deletes none; try again when the node is running";
+const LOCKED: &str = "the volume of this node is not open yet, so its guardian is read-only; \
+                      try again when the node is running";
 /// Pause before what failed when the volume was opened is tried again.
 const AGAIN: Duration = Duration::from_secs(5);
 
@@ -81,13 +81,13 @@ enum HeldProblem {
     Locked,
     #[error(transparent)]
     Hold(HoldError),
-    #[error("cannot read what the header holds")]
+    #[error("cannot read the shares stored in the header")]
     Read(#[source] ProbeError),
     #[error(transparent)]
     Edited(MacMismatch),
     #[error("cannot write the header")]
     Write(#[source] Arc<WriteStateError>),
-    #[error("the header's record")]
+    #[error("cannot update the early state")]
     Record(#[source] RecordProblem),
     #[error("cannot read the agent's files in the volume")]
     Files(#[source] VaultError),
@@ -128,7 +128,7 @@ impl HeldShares {
                 if !self.is_open() {
                     break;
                 }
-                tracing::error!("cannot read what this node keeps for others: {}", describe(&error));
+                tracing::error!("cannot read the shares stored for other nodes: {}", describe(&error));
                 tokio::time::sleep(AGAIN).await;
             }
             self.publish();

@@ -97,9 +97,9 @@ pub enum MountProblem {
     #[error(transparent)]
     Edited(MacMismatch),
     /// Something else than this node wrote it.
-    #[error("what the header holds for others")]
+    #[error("cannot verify the shares stored in the header")]
     HeldEdited(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("cannot read what the header holds for others")]
+    #[error("cannot read the shares stored in the header")]
     Held(#[source] ProbeError),
     #[error("a blocking volume call panicked")]
     Panicked,

@@ -73,7 +73,7 @@ pub enum WgError {
         #[source]
         source: MeshFailure,
     },
-    #[error("cannot call silent peers elsewhere")]
+    #[error("cannot try other endpoints of unreachable peers")]
     Redirect(#[source] MeshFailure),
     #[error("cannot read {INTERFACE}")]
     Read(#[source] MeshFailure),

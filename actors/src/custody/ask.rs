@@ -45,7 +45,7 @@ impl Asker {
                 return key.inspect_err(|error| tracing::error!("cannot combine the shares: {error}")).ok();
             }
         }
-        tracing::warn!("cannot gather the volume key for a new split: {}", collector.describe());
+        tracing::warn!("cannot reconstruct the volume key for a reshare: {}", collector.describe());
         None
     }
 

@@ -61,7 +61,9 @@ pub async fn ask(registry: Registry, every: Duration) {
         };
         match met {
             Ok(Ok(())) => {}
-            Ok(Err(problem)) => tracing::debug!("{} names others: {}", asked.node_id, describe(&problem)),
+            Ok(Err(problem)) => {
+                tracing::debug!("cannot use the member list of {}: {}", asked.node_id, describe(&problem))
+            }
             Err(why) => tracing::debug!("cannot query a peer for new members: {why}"),
         }
     }

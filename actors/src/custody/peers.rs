@@ -22,9 +22,9 @@ const KEEPALIVE_SECONDS: u16 = 25;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ListProblem {
-    #[error("with this list the node would have {0} peers, at most {PEERS_MAX} are taken")]
+    #[error("with this list the node would have {0} peers, but at most {PEERS_MAX} are allowed")]
     TooMany(usize),
-    #[error("gone[{index}] `{text}` is not a node id, or one too many")]
+    #[error("gone[{index}] `{text}` is not a node id, or exceeds the limit")]
     Gone { index: usize, text: String },
     #[error("peers[{index}].{field} `{text}` is not {expected}")]
     Field { index: usize, field: &'static str, text: String, expected: &'static str },
@@ -34,9 +34,9 @@ pub enum ListProblem {
     OwnSelf { index: usize },
     #[error("peers[{index}]: {text} is named twice")]
     Duplicate { index: usize, text: String },
-    #[error("it names {0} dismissals, at most {PEERS_MAX} are taken")]
+    #[error("it names {0} dismissals, but at most {PEERS_MAX} are allowed")]
     Dismissals(usize),
-    #[error("this node's own record: {0}")]
+    #[error("cannot read this node's early state: {0}")]
     Own(String),
 }
 

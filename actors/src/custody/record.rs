@@ -30,7 +30,7 @@ const REVISION_AHEAD_MAX: u64 = 24 * 3600;
 pub enum RecordProblem {
     #[error("cannot read the header")]
     Probe(#[source] ProbeError),
-    #[error("the header carries no record of enrollment")]
+    #[error("the header has no enrollment record")]
     NotEnrolled,
     #[error("cannot read the agent's files in the volume")]
     Files(#[source] VaultError),
@@ -303,11 +303,11 @@ impl Record {
         match test.await {
             Ok((key, Ok(()))) => Some(key),
             Ok((_, Err(error @ OpenError::WrongKey { .. }))) => {
-                tracing::error!("the gathered key is not the volume's: {error}");
+                tracing::error!("the reconstructed key does not open the volume: {error}");
                 None
             }
             Ok((_, Err(error))) => {
-                tracing::error!("cannot test the gathered key: {}", describe(&error));
+                tracing::error!("cannot test the reconstructed key: {}", describe(&error));
                 None
             }
             Err(_) => None,

@@ -23,7 +23,7 @@ pub enum WitnessProblem {
     NotOpen,
     #[error("a hash or the challenge is malformed, or there are too many hashes")]
     Malformed,
-    #[error("cannot keep the head of the audit log")]
+    #[error("cannot store the head of the audit log")]
     Keep(#[from] io::Error),
 }
 

@@ -92,7 +92,7 @@ impl EnrollActor {
             // Its secret half is dropped here: the key only has to be one that nobody saw before.
             match SecretKey::generate() {
                 Ok(key) => self.one_time_key = Some(key.public_key().into()),
-                Err(error) => tracing::error!("no one-time key: {error}"),
+                Err(error) => tracing::error!("cannot generate a one-time key: {error}"),
             }
         }
         let one_time_key = self.one_time_key.as_ref().map(OneTimeKey::to_string)?;

@@ -61,7 +61,7 @@ pub enum GenesisProblem {
     Hash,
     #[error("configuration has {0} bytes, at most {GENESIS_CONFIGURATION_LIMIT_BYTES} are allowed")]
     Length(usize),
-    #[error("configuration: not the JSON that it should be (line {line}, column {column})")]
+    #[error("configuration: invalid JSON (line {line}, column {column})")]
     Json { line: usize, column: usize },
     #[error("configuration: {field} `{text}`: {why}")]
     Field { field: &'static str, text: String, why: String },

@@ -168,7 +168,8 @@ async fn owners_request<'a, T: DeserializeOwned>(
         return Err(not_allowed("POST"));
     }
     let bytes = read_body(body, GENESIS_BODY_LIMIT_BYTES).await?;
-    let wrong = |problem| error(StatusCode::BAD_REQUEST, &format!("the body is no request: {problem}"));
+    let wrong =
+        |problem| error(StatusCode::BAD_REQUEST, &format!("the body is not a valid request: {problem}"));
     Ok((enroll, serde_json::from_slice(&bytes).map_err(wrong)?))
 }
 
@@ -187,11 +188,11 @@ fn no_owner() -> HttpResponse {
 async fn read_body(body: web::Payload, limit: usize) -> Result<web::Bytes, HttpResponse> {
     match tokio::time::timeout(BODY_TIMEOUT, body.to_bytes_limited(limit)).await {
         Ok(Ok(Ok(bytes))) => Ok(bytes),
-        Ok(Ok(Err(_))) => Err(error(StatusCode::BAD_REQUEST, "the body broke off")),
+        Ok(Ok(Err(_))) => Err(error(StatusCode::BAD_REQUEST, "the body ended early")),
         Ok(Err(_)) => {
             Err(error(StatusCode::PAYLOAD_TOO_LARGE, &format!("the body has more than {limit} bytes")))
         }
-        Err(_) => Err(error(StatusCode::REQUEST_TIMEOUT, "the body took too long")),
+        Err(_) => Err(error(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")),
     }
 }
 

@@ -113,7 +113,7 @@ impl EnrollActor {
             let mut facts = links.facts.watch();
             let over = facts.wait_for(|node| node.phase != boot::Phase::Provisioning);
             if tokio::time::timeout(PREDECESSOR_PATIENCE, over).await.is_err() {
-                let why = "its actor was lost".to_owned();
+                let why = "its actor stopped".to_owned();
                 let _ = links.boot.ask(BootEvent(boot::Event::ProvisioningFailed { why })).await;
             }
         };

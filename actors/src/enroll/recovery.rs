@@ -165,9 +165,7 @@ impl Answerer {
         match tokio::time::timeout(KEPT_LIMIT, self.kept).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(lost()),
-            Err(_) => {
-                Err(format!("the gateway does not say that it has it within {} s", KEPT_LIMIT.as_secs()))
-            }
+            Err(_) => Err(format!("the gateway did not acknowledge it within {} s", KEPT_LIMIT.as_secs())),
         }
     }
 }

@@ -65,7 +65,7 @@ pub async fn converse(
                 match frame {
                     _ if budget == 0 => return "the gateway sent too many messages".into(),
                     None => return "the gateway closed the connection".into(),
-                    Some(Err(error)) => return format!("the socket broke: {}", describe(&error)),
+                    Some(Err(error)) => return format!("the connection failed: {}", describe(&error)),
                     Some(Ok(Frame::Text(text))) => match parse(&text) {
                         Ok(message) => {
                             heard(Heard::Message(Box::new(message)));
@@ -77,7 +77,7 @@ pub async fn converse(
                     Some(Ok(Frame::Pong(_))) => continue,
                     Some(Ok(Frame::Close(reason))) => return closed(reason),
                     Some(Ok(Frame::Binary(_) | Frame::Continuation(_))) => {
-                        return "the gateway sent a frame that is not a whole text".into();
+                        return "the gateway sent a frame that is not a complete text message".into();
                     }
                 }
             }
@@ -93,15 +93,15 @@ pub async fn converse(
             },
             _ = ping.tick() => {
                 if last_heard.elapsed() > SILENCE_LIMIT {
-                    return "the gateway fell silent".into();
+                    return "the gateway timed out".into();
                 }
                 Message::Ping(Default::default())
             }
         };
         match tokio::time::timeout(SEND_LIMIT, socket.send(answer)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return format!("the socket broke: {}", describe(&error)),
-            Err(_) => return "the gateway does not read".into(),
+            Ok(Err(error)) => return format!("the connection failed: {}", describe(&error)),
+            Err(_) => return "the connection to the gateway is stalled".into(),
         }
     }
 }

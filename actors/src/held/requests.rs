@@ -25,7 +25,7 @@ impl HeldShares {
         let response = match serde_json::from_slice::<StoreRequest>(&line) {
             Ok(request) => self.answer(request).await,
             Err(error) => {
-                let error = format!("not a request of a guardian, at column {}", error.column());
+                let error = format!("invalid guardian request at column {}", error.column());
                 StoreResponse::Error { error }
             }
         };
@@ -135,7 +135,7 @@ impl HeldShares {
 
     async fn endpoint(&self, wg_ip: Ipv4Addr) -> StoreResponse {
         let Ok(Ok(status)) = self.0.links.wg.ask(GetWireguard).await else {
-            return StoreResponse::Error { error: "WireGuard does not say who its peers are".into() };
+            return StoreResponse::Error { error: "cannot list the WireGuard peers".into() };
         };
         let address = format!("{wg_ip}/32");
         let peer = status.peers.into_iter().find(|peer| peer.allowed_ips.contains(&address));
@@ -164,7 +164,7 @@ fn refused(problem: HeldProblem) -> StoreResponse {
         | HeldProblem::Files(_)
         | HeldProblem::Panicked
         | HeldProblem::NotWritten => {
-            tracing::error!("cannot read what this node keeps for others: {}", describe(&problem));
+            tracing::error!("cannot read the shares stored for other nodes: {}", describe(&problem));
             StoreResponse::Error { error: why }
         }
     }

@@ -231,6 +231,6 @@ fn unsent(error: &SendRequestError) -> Failure {
 fn unread(error: &PayloadError, limit: usize) -> Failure {
     match error {
         PayloadError::Overflow => Failure::Malformed(format!("its answer has more than {limit} bytes")),
-        other => Failure::Malformed(format!("its answer broke off: {other}")),
+        other => Failure::Malformed(format!("its answer ended early: {other}")),
     }
 }

@@ -23,7 +23,7 @@ pub enum ChallengeError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooSoon {
-    #[error("a key is being tried already")]
+    #[error("another key is being tested")]
     Busy,
     #[error("a key was tried less than {} s ago", TRY_EVERY.as_secs())]
     Pause,

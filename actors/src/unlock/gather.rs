@@ -141,7 +141,7 @@ impl Gathering {
             }
             Err(OpenProblem::Open(error @ OpenError::WrongKey { .. })) => {
                 self.alarm(&format!(
-                    "{} good shares make a key that is not the volume's: {error}",
+                    "{} valid shares reconstruct a key that does not open the volume: {error}",
                     collector.good()
                 ));
                 Event::WrongKey { jitter }

@@ -86,7 +86,7 @@ pub enum OwnerRejection {
     Open(String),
     #[error("cannot make a challenge: {0}")]
     Random(getrandom::Error),
-    #[error("the record in the header has a node id that no statement can name")]
+    #[error("the early state has an invalid node id")]
     NodeId,
 }
 
@@ -106,7 +106,7 @@ impl UnlockActor {
             None => OwnerRejection::NoOwner.to_string(),
         };
         if self.links.boot.tell(BootEvent(Event::WaitingForOwner { why })).is_err() {
-            tracing::warn!("cannot tell the boot actor that the node waits for its owner");
+            tracing::warn!("cannot notify the boot actor that the node waits for its owner");
         }
         self.owner = Some(owner_wait);
         let waiting = async move {
@@ -254,7 +254,7 @@ impl Handler<OwnerUnlock> for UnlockActor {
                     // A client that is gone hears it from the status.
                     let _ = answer.send(actor.tried(result));
                 }));
-                let lost = || Err(OwnerRejection::Open("its actor was lost".into()));
+                let lost = || Err(OwnerRejection::Open("its actor stopped".into()));
                 Box::pin(async move { result.await.unwrap_or_else(|_| lost()) }.into_actor(self))
             }
         }

@@ -71,25 +71,25 @@ pub enum Keeper {
 pub enum ProvisionError {
     #[error("{0} guardians")]
     Guardians(usize, #[source] ThresholdError),
-    #[error("cannot make the volume key")]
+    #[error("cannot generate the volume key")]
     Key(#[source] KeyError),
-    #[error("cannot close what an earlier attempt left")]
+    #[error("cannot close the volume of an earlier attempt")]
     Leftover(#[source] CloseError),
     #[error("cannot format the volume")]
     Format(#[source] FormatError),
     #[error("cannot open the new volume")]
     Open(#[source] OpenError),
-    #[error("cannot make the filesystem")]
+    #[error("cannot create the file system")]
     Filesystem(#[source] FilesystemError),
     #[error("cannot mount the new volume")]
     Mount(#[source] MountError),
-    #[error("cannot make the key of the header's record")]
+    #[error("cannot generate the MAC key of the early state")]
     MacKey(#[source] RandomError),
     #[error("cannot write the agent's files into the volume")]
     Files(#[source] VaultError),
     #[error("cannot split the volume key")]
     Split(#[source] SplitError),
-    #[error("cannot pack share {x}")]
+    #[error("cannot encode share {x}")]
     Envelope {
         x: u8,
         #[source]
@@ -103,15 +103,15 @@ pub enum ProvisionError {
     ReadBack(String),
     #[error("cannot combine the stored shares")]
     Combine(#[source] CombineError),
-    #[error("the stored shares make another key")]
+    #[error("the stored shares reconstruct a different key")]
     OtherKey,
     #[error("cannot seal the volume key to the owner's wallet")]
     Seal(#[source] SealError),
     #[error("cannot give the operator the recovery key: {0}")]
     Recovery(String),
-    #[error("the record of enrollment")]
+    #[error("cannot encode the early state")]
     Record(#[source] EarlyStateError),
-    #[error("cannot write the record of enrollment into the header")]
+    #[error("cannot write the early state to the header")]
     Commit(#[source] WriteStateError),
     #[error("a blocking volume call panicked")]
     Panicked,
@@ -344,7 +344,7 @@ fn commit(volume: &dyn DataVolume, state: &EarlyState, mac_key: &MacKey) -> Resu
             if found.volume_uuid == state.volume_uuid && sealed.verify(mac_key).is_ok() =>
         {
             tracing::warn!(
-                "the record is in the header although writing it failed: {}",
+                "the early state is in the header although the write failed: {}",
                 crate::describe(&error)
             );
             Ok(())

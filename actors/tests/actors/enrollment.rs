@@ -132,7 +132,7 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
     let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
-    assert!(reason.contains("brings no word of his"), "{reason}");
+    assert!(reason.contains("no admission signed by the owner"), "{reason}");
 }
 
 #[actix::test]

@@ -315,7 +315,10 @@ async fn what_was_edited_outside_is_an_alarm_and_nothing_runs() {
         let node = power_on_with(Arc::new(volume), options);
         node.wait_for(Phase::Degraded, SOON).await;
         let alarms = node.status().await.alarms;
-        assert!(alarms.iter().any(|alarm| alarm.contains("what the header holds for others")), "{alarms:?}");
+        assert!(
+            alarms.iter().any(|alarm| alarm.contains("cannot verify the shares stored in the header")),
+            "{alarms:?}"
+        );
         assert!(!node.registry.facts.node().volume_ready);
     }
 }

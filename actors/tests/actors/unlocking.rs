@@ -108,7 +108,7 @@ async fn two_shares_only_wait_by_name_and_the_third_unlocks() {
     let reason = node.wait_for_reason("2 of 3 shares", SOON).await;
     assert!(
         reason.starts_with(
-            "2 of 3 shares: node-127.0.0.11 refused: revoked; node-127.0.0.12 gave a share of generation 2; \
+            "2 of 3 shares: node-127.0.0.11 refused: revoked; node-127.0.0.12 sent a share of generation 2; \
              node-127.0.0.13 unreachable"
         ),
         "{reason}"
@@ -278,7 +278,7 @@ async fn a_key_that_the_header_does_not_take_is_reported_and_tried_again() {
     let node = boot(base.path(), &guardians);
     node.wait_for_reason("does not open the volume", SOON).await;
     let status = node.status().await;
-    assert!(status.alarms.iter().any(|alarm| alarm.contains("not the volume's")), "{:?}", status.alarms);
+    assert!(status.alarms.iter().any(|alarm| alarm.contains("not open the volume")), "{:?}", status.alarms);
     header["key_sha256"] = right;
     std::fs::write(&path, serde_json::to_vec(&header).unwrap()).unwrap();
     node.wait_for(Phase::Running, SOON).await;
@@ -317,8 +317,8 @@ async fn guardians_that_hold_down_are_named_and_asked_again_when_that_ends() {
     guardians.pass(16 * 60);
     let start = Instant::now();
     let node = boot(base.path(), &guardians);
-    let reason = node.wait_for_reason("holds its share down until", SOON).await;
-    assert!(reason.contains("0 of 3 shares: node-127.0.0.11 holds its share down until 2"), "{reason}");
+    let reason = node.wait_for_reason("withholds its share until", SOON).await;
+    assert!(reason.contains("0 of 3 shares: node-127.0.0.11 withholds its share until 2"), "{reason}");
     assert!(reason.contains("its owner was absent without having announced a reboot"), "{reason}");
     let unlock = node.status().await.unlock.unwrap();
     assert!(unlock.guardians.iter().all(|guardian| guardian.answer == "held-down"), "{unlock:?}");

@@ -14,7 +14,7 @@ const CONFIG: Configuration<LittleEndian, Varint, Limit<LIMIT_BYTES>> =
 /// Why bytes are not one encoded value.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("{0} bytes are more than the 65536 that are read at all")]
+    #[error("{0} bytes exceed the limit of 65536")]
     TooLong(usize),
     #[error("the bytes do not follow the layout")]
     Layout(#[source] bincode::error::DecodeError),

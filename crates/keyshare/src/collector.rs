@@ -42,10 +42,10 @@ impl fmt::Display for Failure {
         match self {
             Failure::NoShare => f.write_str("has no share"),
             Failure::Refused(text) => write!(f, "refused: {}", printable(text)),
-            Failure::HeldDown { text, .. } => write!(f, "holds its share down until {}", printable(text)),
+            Failure::HeldDown { text, .. } => write!(f, "withholds its share until {}", printable(text)),
             Failure::Unreachable(text) => write!(f, "unreachable: {}", printable(text)),
             Failure::TimedOut => f.write_str("timed out"),
-            Failure::Malformed(text) => write!(f, "gave a malformed answer: {}", printable(text)),
+            Failure::Malformed(text) => write!(f, "sent a malformed answer: {}", printable(text)),
         }
     }
 }
@@ -106,15 +106,15 @@ impl fmt::Display for Verdict {
             Verdict::Asked => f.write_str("has not answered yet"),
             Verdict::Good => f.write_str("gave its share"),
             Verdict::Failed(failure) => failure.fmt(f),
-            Verdict::WrongGeneration { found } => write!(f, "gave a share of generation {found}"),
-            Verdict::WrongDigest => f.write_str("gave a share that is not the one it was given"),
+            Verdict::WrongGeneration { found } => write!(f, "sent a share of generation {found}"),
+            Verdict::WrongDigest => f.write_str("sent a share that does not match its digest"),
         }
     }
 }
 
 /// An answer for a holder that the share set does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("holder {index} is none of the {n} holders")]
+#[error("holder {index} is not one of the {n} holders")]
 pub struct NoSuchHolder {
     pub index: usize,
     pub n: u8,

@@ -33,15 +33,15 @@ pub enum EnvelopeError {
     Decode(#[from] codec::DecodeError),
     #[error("the share envelope is not in its shortest form")]
     NotCanonical,
-    #[error("the share envelope names a node id that is none")]
+    #[error("the share envelope has an invalid node id")]
     NodeId,
     #[error("generation 0 does not exist")]
     Generation,
-    #[error("the share envelope's threshold is nonsense")]
+    #[error("the share envelope's threshold is invalid")]
     Threshold(#[source] ThresholdError),
     #[error("point {x} is not one of 1 to {n}")]
     Point { x: u8, n: u8 },
-    #[error("the share cannot be taken out of its envelope")]
+    #[error("cannot unseal the share")]
     Open(#[from] OpenError),
 }
 
@@ -63,7 +63,7 @@ pub enum EncodeEnvelopeError {
     Encode(#[source] bincode::error::EncodeError),
     #[error("the seal is of another volume than the share")]
     OtherVolume,
-    #[error("the kernel gave no random bytes for the share's seal")]
+    #[error("cannot get random bytes for the share's seal")]
     Random(#[source] getrandom::Error),
 }
 

@@ -67,11 +67,11 @@ pub struct Holder {
 pub enum ShareSetError {
     #[error("generation 0 does not exist")]
     Generation,
-    #[error("the share set's threshold is nonsense")]
+    #[error("the share set's threshold is invalid")]
     Threshold(#[from] ThresholdError),
     #[error("the share set names {found} holders, its threshold says {n}")]
     Count { found: usize, n: u8 },
-    #[error("holder {index} has a node id that is none")]
+    #[error("holder {index} has an invalid node id")]
     NodeId { index: usize },
     #[error("holder {index} has point {x}, not one of 1 to {n}")]
     Point { index: usize, x: u8, n: u8 },

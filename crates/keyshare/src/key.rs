@@ -11,9 +11,9 @@ pub const KEY_BYTES: usize = SECRET_BYTES;
 /// Why there is no key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    #[error("the volume key has no safe place in memory")]
+    #[error("cannot allocate locked memory for the volume key")]
     Page(#[from] PageError),
-    #[error("the kernel gave no random bytes for the volume key")]
+    #[error("cannot get random bytes for the volume key")]
     Random(#[source] getrandom::Error),
     #[error("a volume key has 32 bytes, not {0}")]
     Length(usize),

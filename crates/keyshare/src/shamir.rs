@@ -13,7 +13,7 @@ use crate::weighted::WeightedSum;
 /// Why a key was not split.
 #[derive(Debug, thiserror::Error)]
 pub enum SplitError {
-    #[error("the kernel gave no random bytes for the shares")]
+    #[error("cannot get random bytes for the shares")]
     Random(#[source] getrandom::Error),
 }
 
@@ -21,7 +21,7 @@ pub enum SplitError {
 /// as far as shares alone can tell: the LUKS header has the last word.
 #[derive(Debug, thiserror::Error)]
 pub enum CombineError {
-    #[error("{needed} is no threshold: at least 3 shares are always needed")]
+    #[error("{needed} is not a valid threshold: at least 3 shares are always needed")]
     Threshold { needed: u8 },
     #[error("{found} shares are not enough, {needed} are needed")]
     TooFew { found: usize, needed: u8 },
@@ -29,7 +29,7 @@ pub enum CombineError {
     SamePoint { x: u8 },
     #[error("the share at point {x} does not belong to the others")]
     Inconsistent { x: u8 },
-    #[error("the volume key has no safe place in memory")]
+    #[error("cannot allocate locked memory for the volume key")]
     Key(#[source] KeyError),
 }
 

@@ -12,7 +12,9 @@ pub enum ThresholdError {
     TooFew(usize),
     #[error("{0} guardians are too many: a volume key is split over at most 255")]
     TooMany(usize),
-    #[error("{k} of {n} shares is no threshold: at least 3, at most {n}, and one to spare from 4 on")]
+    #[error(
+        "{k} of {n} shares is not a valid threshold: at least 3, at most {n}, and one to spare from 4 on"
+    )]
     Nonsense { k: u8, n: u8 },
 }
 

@@ -228,7 +228,7 @@ impl DataVolume for DirectoryVolume {
             (Some(Ok(header)), _) => header,
         };
         let Some(token) = token else {
-            return Ok(Probe::Unfinished { why: "the header carries no record of enrollment".to_owned() });
+            return Ok(Probe::Unfinished { why: "the header has no enrollment record".to_owned() });
         };
         let (state, sealed) = SealedRecord::from_token_json(&token).map_err(damaged)?;
         if parse_uuid(&header.uuid) != Some(state.volume_uuid) {

@@ -113,7 +113,7 @@ impl PrivateKeyText {
 pub enum EarlyStateError {
     #[error("early state is longer than {PAYLOAD_LIMIT_BYTES} bytes")]
     TooLong,
-    #[error("early state is not the JSON object it should be")]
+    #[error("early state is not the expected JSON object")]
     Syntax(#[source] serde_json::Error),
     #[error("early state has version {found}; this agent reads versions 1 and {STATE_VERSION}")]
     Version { found: u64 },
@@ -139,13 +139,13 @@ pub enum EarlyStateError {
     ListenPort,
     #[error("wireguard.peers[{index}].node_id is not 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     PeerNodeId { index: usize },
-    #[error("wireguard.peers[{index}] has no node_id and is said to be a guardian or to leave")]
+    #[error("wireguard.peers[{index}] has no node_id but is marked as a guardian or as leaving")]
     PeerRole { index: usize },
     #[error("sealed_key is not printable ASCII")]
     SealedKeyText,
-    #[error("sealed_key is there although guardians keep the key")]
+    #[error("sealed_key is present although guardians keep the key")]
     SealedKeyLeft,
-    #[error("sealed_key is missing although nobody else keeps the key")]
+    #[error("sealed_key is missing although no guardians keep the key")]
     SealedKeyMissing,
 }
 

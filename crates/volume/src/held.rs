@@ -72,7 +72,7 @@ pub enum HoldError {
 pub enum HeldError {
     #[error("the record of held shares is longer than {HELD_LIMIT_BYTES} bytes")]
     TooLong,
-    #[error("it is no record of held shares")]
+    #[error("it is not a record of held shares")]
     Magic,
     #[error("the record of held shares has version {0}; this agent reads version {HELD_VERSION}")]
     Version(u8),

@@ -128,7 +128,7 @@ impl LuksVolume {
         let metadata: Metadata = serde_json::from_slice(&dump.stdout)
             .map_err(|source| self.damaged(Damage::TokenSyntax(source)))?;
         if metadata.tokens.is_empty() {
-            return Ok(Probe::Unfinished { why: "the header carries no record of enrollment".to_owned() });
+            return Ok(Probe::Unfinished { why: "the header has no enrollment record".to_owned() });
         }
         let slots: Vec<&str> = metadata.tokens.keys().map(String::as_str).collect();
         let what = format!("tokens in slots {} (exporting slot 0: {export_said})", slots.join(", "));
@@ -182,16 +182,16 @@ impl DataVolume for LuksVolume {
         let file = File::open(&self.device).map_err(read)?;
         let unharmed = header::tokens_of_unharmed(&file).map_err(read)?;
         if unharmed.is_none() && header::restore_magic(&self.device).map_err(read)? {
-            tracing::warn!(%device, "the header's magic number was erased, as wipefs does: it is back");
+            tracing::warn!(%device, "the header's magic number was erased, as wipefs does, and has been restored");
         }
         match header::find(&file).map_err(read)? {
             None if header::has_token(&file).map_err(read)? => {
-                let why = "it was overwritten in part, and a record of enrollment is left in it".to_owned();
+                let why = "it was overwritten in part, and still contains an enrollment record".to_owned();
                 return Err(self.damaged(Damage::Header { why }));
             }
             None => return Ok(Probe::Blank),
             Some(found) if found.version != 2 => {
-                let why = format!("LUKS version {}, which this agent does not make", found.version);
+                let why = format!("LUKS version {}, which this agent does not create", found.version);
                 return Err(self.damaged(Damage::Header { why }));
             }
             Some(_) => {}

@@ -35,7 +35,7 @@ pub enum RunError {
     TimedOut { program: String, seconds: u64 },
     #[error("{program} printed more than {limit} bytes")]
     OutputTooLong { program: String, limit: usize },
-    #[error("{program} was ended by signal {signal}: {stderr}")]
+    #[error("{program} was killed by signal {signal}: {stderr}")]
     Signalled { program: String, signal: i32, stderr: String },
     #[error("{program} failed with code {code}: {stderr}")]
     Failed { program: String, code: i32, stderr: String },

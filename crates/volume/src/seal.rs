@@ -302,9 +302,9 @@ mod tests {
         check(&STANDARD.encode([0x77; 32]), "dGVzdA==", "private_key");
         check(&STANDARD.encode([1; 32]), "dGVzdA==", "peers[0].public_key");
         check("\"generation\":1", "\"generation\":0", "generation 0");
-        check("\"k\":3", "\"k\":2", "threshold is nonsense");
+        check("\"k\":3", "\"k\":2", "threshold is invalid");
         check("\"begun\":1", "\"begun\":0", "generation 1 is kept");
-        check("\"sealed_key\":null", "\"sealed_key\":\"ab\"", "sealed_key is there although");
+        check("\"sealed_key\":null", "\"sealed_key\":\"ab\"", "sealed_key is present although");
         check(",\"sealed_key\":null", "", "missing field `sealed_key`");
         check("\"node-10.0.0.1\"", "\"node 1\"", "peers[0].node_id");
         check("\"node-10.0.0.1\"", "null", "peers[0] has no node_id");

@@ -28,7 +28,7 @@ const MAX_CLUSTER_SECRET_BYTES: usize = 4096;
 
 #[derive(Debug, thiserror::Error)]
 pub enum VaultError {
-    #[error("cannot make the directory {path}")]
+    #[error("cannot create the directory {path}")]
     Directory {
         path: String,
         #[source]

@@ -34,7 +34,7 @@ fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
     scenario.machine.wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
     scenario.wait_healthy(&enrolled.node_id).or_fail();
     let console = scenario.machine.console().lines_from(from).or_fail();
-    assert!(!console.iter().any(|line| line.contains("holds its share down")), "{console:?}");
+    assert!(!console.iter().any(|line| line.contains("withholds its share")), "{console:?}");
 
     scenario.machine.power_cut().or_fail();
     stay_away(&mut scenario);
@@ -78,12 +78,12 @@ fn stay_away(scenario: &mut Scenario) {
 }
 
 fn held_and_told(scenario: &mut Scenario, enrolled: &Enrolled) {
-    scenario.machine.wait_for("holds its share down until", PROVISION_LIMIT).or_fail();
+    scenario.machine.wait_for("withholds its share until", PROVISION_LIMIT).or_fail();
     let told = (0..30).find_map(|_| {
         std::thread::sleep(Duration::from_secs(1));
         scenario.operator.report().or_fail().alarms.into_iter().next()
     });
     let alarm = told.expect("the gateway raises an alarm");
     assert_eq!((alarm.node_id.as_str(), alarm.kind.as_str()), (enrolled.node_id.as_str(), "held"));
-    assert!(alarm.text.contains("was this you? yes: orama node approve"), "{}", alarm.text);
+    assert!(alarm.text.contains("orama node approve"), "{}", alarm.text);
 }

@@ -32,9 +32,9 @@ impl From<&Holder> for Guardian {
 pub enum CustodyError {
     #[error("generation {current} is kept, but only {begun} were ever begun")]
     Begun { current: u64, begun: u64 },
-    #[error("{0} guardians with old shares are more than there can be")]
+    #[error("{0} guardians with old shares exceed the limit")]
     TooManyStale(usize),
-    #[error("guardian {0} with old shares has a node id that is none")]
+    #[error("guardian {0} with old shares has an invalid node id")]
     NodeId(usize),
     #[error("the split is of generation {found}, begun was {begun}")]
     NotBegun { found: u64, begun: u64 },

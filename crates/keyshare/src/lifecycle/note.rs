@@ -64,9 +64,7 @@ impl fmt::Display for Note {
                     "cannot reshare the volume key: {why}; the previous shares still work, next try in {seconds} s"
                 )
             }
-            Note::NoRecord => {
-                f.write_str("the volume's header can neither be written nor read; it is tried again")
-            }
+            Note::NoRecord => f.write_str("cannot read or write the LUKS2 header; retrying"),
             Note::LeftBehind { guardian } => {
                 write!(
                     f,
@@ -84,18 +82,18 @@ impl fmt::Display for Note {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::NoKey => f.write_str("too few guardians gave their present shares back"),
+            Failure::NoKey => f.write_str("too few guardians returned their current shares"),
             Failure::Record => f.write_str("the header was not written"),
-            Failure::Deal => f.write_str("the shares could not be made"),
+            Failure::Deal => f.write_str("cannot split the key"),
             Failure::Guardians(guardians) => {
                 let names: Vec<_> = guardians.iter().take(NAMED_MAX).map(|g| g.node_id.as_str()).collect();
-                write!(f, "{} did not keep the share", names.join(", "))?;
+                write!(f, "{} did not store the share", names.join(", "))?;
                 match guardians.len().saturating_sub(NAMED_MAX) {
                     0 => Ok(()),
                     more => write!(f, ", nor did {more} more"),
                 }
             }
-            Failure::OtherKey => f.write_str("the shares that were read back make another key"),
+            Failure::OtherKey => f.write_str("the shares that were read back reconstruct a different key"),
             Failure::MembersChanged => f.write_str("a guardian left meanwhile"),
         }
     }

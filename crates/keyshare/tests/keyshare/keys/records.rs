@@ -40,7 +40,7 @@ fn json_that_cannot_be_right_is_refused() {
     refuse(|v| v["holders"][1]["x"] = json!(6), "point 6");
     refuse(|v| v["holders"][1]["x"] = json!(1), "holder 1 repeats");
     refuse(|v| v["holders"][2]["node_id"] = json!("node-10.0.0.11"), "holder 2 repeats");
-    refuse(|v| v["holders"][2]["node_id"] = json!("a\nb"), "holder 2 has a node id");
+    refuse(|v| v["holders"][2]["node_id"] = json!("a\nb"), "holder 2 has an invalid node id");
     refuse(|v| v["holders"][3]["wg_ip"] = json!("10.0.0.11"), "holder 3 repeats");
     refuse(|v| v["holders"][3]["wg_ip"] = json!("localhost"), "invalid IPv4");
     refuse(|v| v["holders"][4]["digest"] = json!("00"), "64 lowercase hex");
