@@ -96,21 +96,17 @@ impl NodeFile {
 
     /// Writes a recovery file. It never overwrites: an existing file may be the only key of another node.
     pub fn write_to(&self, path: &Path) -> Result<(), Failure> {
-        Self::refuse_unwritable(path)?;
         let text = self.to_text(path)?;
-        // Not `create`: it needs hard links, which a FAT-formatted USB stick lacks.
-        orama_files::replace(path, text.as_bytes(), 0o600)
-            .map_err(|error| failed(path, "cannot write", &error))
+        orama_files::create(path, text.as_bytes(), 0o600).map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => taken(path),
+            _ => failed(path, "cannot write", &error),
+        })
     }
 
     /// Checks before an enrollment that [`NodeFile::write_to`] will work after it.
     pub fn refuse_unwritable(path: &Path) -> Result<(), Failure> {
         if path.symlink_metadata().is_ok() {
-            let what = format!(
-                "cannot write {}: it already exists, and may be the key of another node",
-                path.display()
-            );
-            return Err(Failure::new(Exit::Usage, what).next("choose another file name"));
+            return Err(taken(path));
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         tempfile::NamedTempFile::new_in(folder)
@@ -255,6 +251,12 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Failure> {
         .map_err(|error| failed(path, "cannot write", &error))
 }
 
+fn taken(path: &Path) -> Failure {
+    let what =
+        format!("cannot write {}: it already exists, and may be the key of another node", path.display());
+    Failure::new(Exit::Usage, what).next("choose another file name")
+}
+
 fn failed(path: &Path, doing: &str, error: &io::Error) -> Failure {
     Failure::new(Exit::Usage, format!("{doing} {}: {error}", path.display()))
 }
@@ -327,6 +329,22 @@ mod tests {
         assert!(NodeFile::refuse_unwritable(&folder.path().join("nowhere/file")).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "a draft was left behind");
         assert!(read_path(&folder.path().join("other")).is_err());
+    }
+
+    #[test]
+    fn of_concurrent_writers_of_a_recovery_file_exactly_one_succeeds() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, start) = (&folder.path().join("kept.toml"), &std::sync::Barrier::new(8));
+        let written: Vec<PublicKey> = std::thread::scope(|scope| {
+            let write = move || {
+                let file = file();
+                start.wait();
+                file.write_to(path).ok().map(|()| file.wireguard_public_key)
+            };
+            let writers: Vec<_> = (0..8).map(|_| scope.spawn(write)).collect();
+            writers.into_iter().filter_map(|writer| writer.join().unwrap()).collect()
+        });
+        assert_eq!(written, [read_path(path).unwrap().wireguard_public_key]);
     }
 
     fn fixture(name: &str) -> String {
