@@ -58,13 +58,13 @@ enum ClockError {
     Kissed,
     #[error("the time servers disagree")]
     Disagreement,
-    #[error("one time server alone wants to move it by {0:+.0} s")]
+    #[error("only one time server reports an offset of {0:+.0} s")]
     Alone(f64),
-    #[error("the time servers say a time before this image was made")]
+    #[error("the time servers report a time before this image was built")]
     BeforeFloor,
     #[error("{0:.0} s away from the time servers, closing in by 43 s a day")]
     Far(f64),
-    #[error("the kernel refuses to change it")]
+    #[error("cannot set the kernel's clock")]
     Kernel(#[from] nix::Error),
 }
 

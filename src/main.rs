@@ -62,7 +62,7 @@ fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failu
 
     let end = actix_rt::System::new().block_on(wiring::run(config, image, disk, Arc::clone(screen)))?;
     screen.terminal.finish();
-    Err(format!("the kernel refuses to end the machine: {}", pid1::power::end(end)).into())
+    Err(format!("cannot reboot or power off: {}", pid1::power::end(end)).into())
 }
 
 /// What the console says is kept for whoever asks after a boot that failed, and so is why the kernel panicked before.

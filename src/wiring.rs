@@ -125,7 +125,7 @@ pub async fn run_on(
     actors.boot(screen.log.clone());
 
     let end = ended.wait_for(Option::is_some).await?;
-    end.ok_or_else(|| "the end of the machine was not decided".into())
+    end.ok_or_else(|| "cannot shut down: no reboot or power-off was requested".into())
 }
 
 /// Keeps the operating system new, and tells the others what this node has of it.

@@ -42,7 +42,7 @@ impl AgentSocket {
         let failed = |action| move |source| SocketProblem { action, path: path.to_owned(), source };
         if let Some(folder) = path.parent() {
             let make = std::fs::DirBuilder::new().recursive(true).mode(0o755).create(folder);
-            make.map_err(failed("make the folder of"))?;
+            make.map_err(failed("create the directory of"))?;
         }
         match std::fs::symlink_metadata(path) {
             Ok(found) if found.file_type().is_socket() => {
@@ -81,11 +81,11 @@ impl AgentSocket {
             match stream.peer_cred() {
                 Ok(caller) if caller.uid() == self.uid => {}
                 Ok(caller) => {
-                    tracing::warn!(uid = caller.uid(), "refused at a socket that is another user's");
+                    tracing::warn!(uid = caller.uid(), "refused a connection to another user's socket");
                     continue;
                 }
                 Err(error) => {
-                    tracing::warn!("cannot tell who connected to a socket: {error}");
+                    tracing::warn!("cannot read the peer credentials of a socket: {error}");
                     continue;
                 }
             }

@@ -44,7 +44,7 @@ impl Platform for Hardware {
         actix_rt::spawn(async {
             let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
                 Ok(watchdog) => watchdog,
-                Err(error) => return tracing::warn!("no watchdog guards this node: {error}"),
+                Err(error) => return tracing::warn!("cannot arm the watchdog: {error}"),
             };
             loop {
                 if let Err(error) = watchdog.feed() {

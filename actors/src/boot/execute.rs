@@ -85,7 +85,7 @@ impl BootActor {
         let up = async move {
             if tokio::time::timeout(NETWORK_LIMIT, facts.wait_for(|node| node.network_up)).await.is_err() {
                 tracing::warn!(
-                    "no network after {} s; WireGuard comes up all the same",
+                    "no network after {} s; starting WireGuard anyway",
                     NETWORK_LIMIT.as_secs()
                 );
             }
