@@ -126,13 +126,13 @@ pub struct TailLog {
 pub enum OrderError {
     #[error("there is no service {0} on this node")]
     Unknown(String),
-    #[error("service {name} stays down, its policy was refused: {reason}")]
+    #[error("service {name} cannot start: its profile is invalid: {reason}")]
     Refused { name: String, reason: String },
     #[error("service {name} cannot run while the node is {phase}: {reason}")]
     NotNow { name: String, phase: &'static str, reason: String },
     #[error("service {name} cannot be reloaded: {why}")]
     NotReloaded { name: String, why: service::CannotReload },
-    #[error("the actor of service {0} does not answer")]
+    #[error("cannot reach the supervisor of service {0}: it is restarting; try again")]
     Unavailable(String),
 }
 
@@ -140,7 +140,7 @@ pub enum OrderError {
 pub enum TailError {
     #[error("there is no service {0} on this node")]
     Unknown(String),
-    #[error("the logs are on the data volume, which is not open")]
+    #[error("cannot read the log: the data volume is locked")]
     Locked,
     #[error("cannot read the log of {name}")]
     Read {
@@ -240,9 +240,7 @@ impl ServicesActor {
     fn start_early(&self) {
         let Some(link) = self.links.get(EARLY_SERVICE) else { return };
         if link.tell(service::Start).is_err() {
-            tracing::warn!(
-                "{EARLY_SERVICE} is not started before the volume is open: its actor does not answer"
-            );
+            tracing::warn!("cannot start {EARLY_SERVICE} before the unlock: its supervisor is restarting");
         }
     }
 
@@ -311,7 +309,7 @@ impl Handler<StartAll> for ServicesActor {
     fn handle(&mut self, _: StartAll, context: &mut Self::Context) {
         let node = self.to.facts.node();
         if !node.volume_ready {
-            tracing::error!("services are not started: the volume is not ready");
+            tracing::error!("cannot start services: the volume is not ready");
             return;
         }
         if self.links.contains_key(EARLY_SERVICE) {

@@ -16,7 +16,7 @@ pub enum Target {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
-    #[error("{0} does not answer in time")]
+    #[error("{0} timed out")]
     TimedOut(String),
     #[error("cannot connect to {0}: {1}")]
     Connect(String, String),

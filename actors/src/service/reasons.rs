@@ -58,7 +58,7 @@ pub fn ending(ending: &Ending<'_>) -> String {
         Exit::Code(0) => {
             if let Some(left @ 1..) = after.pids {
                 text = format!(
-                    "ended and left {left} processes behind, which were killed: a service stays in the foreground"
+                    "ended and left {left} processes behind, which were killed: a service must not daemonize"
                 );
             }
         }
@@ -110,7 +110,7 @@ impl std::fmt::Display for Wall {
                 write!(f, "its disk space is used up: limit {} (filesystem.disk_bytes)", mebibytes(*limit))
             }
             Self::Memory { kills } => write!(f, "{kills} of its processes were killed, out of memory"),
-            Self::Mute => f.write_str("it has closed its output: nothing more comes to its log"),
+            Self::Mute => f.write_str("it has closed its output: nothing more is logged"),
             Self::Kernel(lacks) => {
                 write!(f, "less confined than its profile says: this kernel lacks {lacks}")
             }
@@ -193,7 +193,7 @@ mod tests {
         check(Exit::Signal(31), calm, None, "", foreign);
         let said = "exit code 1: worker died; one of its processes was killed for calling ptrace(), refused by x.toml:1";
         check(Exit::Code(1), calm, child, "worker died", said);
-        let said = "ended and left 2 processes behind, which were killed: a service stays in the foreground";
+        let said = "ended and left 2 processes behind, which were killed: a service must not daemonize";
         check(Exit::Code(0), left, None, "", said);
     }
 
@@ -209,7 +209,7 @@ mod tests {
             [
                 "at its limit of 16 processes (cgroup.pids): 4 attempts to make more failed",
                 "its disk space is used up: limit 8 MiB (filesystem.disk_bytes)",
-                "it has closed its output: nothing more comes to its log",
+                "it has closed its output: nothing more is logged",
             ]
         );
         assert!(Wall::Pids { limit: None, refused: 1 }.is_like(&Wall::Pids { limit: None, refused: 2 }));

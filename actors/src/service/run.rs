@@ -55,7 +55,7 @@ pub(super) async fn wait_for_exit(child: &dyn Child) -> Exit {
     let descriptor = match child.pidfd().as_fd().try_clone_to_owned().and_then(AsyncFd::new) {
         Ok(descriptor) => descriptor,
         Err(error) => {
-            tracing::error!(pid = child.pid(), "cannot watch the process, asking in turns: {error}");
+            tracing::error!(pid = child.pid(), "cannot watch the process, polling instead: {error}");
             return poll_for_exit(child).await;
         }
     };

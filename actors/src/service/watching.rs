@@ -40,7 +40,7 @@ impl ServiceActor {
         match Ear::new(socket, self.plan.uid) {
             Ok(ear) => self.hear(ear, context),
             Err(error) => {
-                tracing::error!(service = %self.plan.name, "cannot listen to the service: {error}");
+                tracing::error!(service = %self.plan.name, "cannot read the notify socket: {error}");
             }
         }
     }
@@ -74,7 +74,7 @@ impl ServiceActor {
                     Err(error) => {
                         failures += 1;
                         if failures >= liveness.failures {
-                            return format!("not alive, {failures} probes failed, last: {error}");
+                            return format!("liveness probe failed {failures} times, last: {error}");
                         }
                     }
                 }
