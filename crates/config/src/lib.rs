@@ -1,11 +1,14 @@
 //! `/etc/orama/agent.toml`, part of the verified image: where the gateway is and what is pinned, how the node
 //! gets its address, which ports it uses. Owns parsing and bounds, for the agent and for who builds images; secrets and
-//! identity are never here.
+//! identity are never here. What the owner decides later is in [`settings`] and [`statement`].
 
 #![forbid(unsafe_code)]
 
 pub mod logs;
 pub mod network;
+pub mod root;
+pub mod settings;
+pub mod statement;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -88,6 +91,9 @@ impl Default for Time {
 pub struct Update {
     /// A release directory on any web server. Without it the node asks only its peers.
     pub url: Option<String>,
+    /// Release channel; the node installs only releases built for it. Default: "stable".
+    #[serde(default = "channel")]
+    pub channel: String,
     /// Addresses of the wallets that sign releases. Default: the owner.
     #[serde(default)]
     pub signers: Vec<Address>,
@@ -108,6 +114,7 @@ impl Default for Update {
     fn default() -> Self {
         Self {
             url: None,
+            channel: channel(),
             signers: vec![],
             threshold: one(),
             minimum_age_hours: 0,
@@ -121,6 +128,10 @@ impl Update {
     pub fn trial(&self) -> Duration {
         Duration::from_secs(60 * u64::from(self.trial_minutes))
     }
+}
+
+fn channel() -> String {
+    orama_release::DEFAULT_CHANNEL.into()
 }
 
 fn one() -> u8 {
@@ -230,6 +241,12 @@ pub enum ConfigError {
     Pin { path: PathBuf },
     #[error("{path}: update.url `{url}` must begin with https:// or http://")]
     UpdateUrl { path: PathBuf, url: String },
+    #[error("{path}: invalid update.channel")]
+    Channel {
+        path: PathBuf,
+        #[source]
+        source: orama_release::ManifestError,
+    },
     #[error("{path}: update.threshold is {threshold}, and {signers} wallets sign releases")]
     Threshold { path: PathBuf, threshold: u8, signers: usize },
     #[error(
@@ -259,7 +276,8 @@ pub fn load(path: &Path) -> Result<Config, ConfigError> {
     parse(path, &orama_files::read_text(path, SIZE_LIMIT_BYTES).map_err(read_error)?)
 }
 
-fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
+/// Checks the text of such a file; errors name `path`.
+pub fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
     let config: Config =
         toml::from_str(text).map_err(|source| ConfigError::Parse { path: path.into(), source })?;
     match &config.gateway {
@@ -277,6 +295,8 @@ fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
     {
         return Err(ConfigError::UpdateUrl { path: path.into(), url: url.clone() });
     }
+    orama_release::check_channel(&config.update.channel)
+        .map_err(|source| ConfigError::Channel { path: path.into(), source })?;
     let signers = config.trust().map_or(1, |trust| trust.signers.len());
     if !(1..=signers).contains(&usize::from(config.update.threshold)) {
         let threshold = config.update.threshold;
@@ -328,6 +348,7 @@ mod tests {
         let updated = |rest: &str| format!("{pinned}[update]\nsigners = [\"{wallet}\"]\n{rest}");
         check(&updated("url = \"http://releases.example.com\"\n"), Ok(()));
         check(&updated("url = \"releases.example.com\"\n"), Err("must begin with https:// or http://"));
+        check(&updated("channel = \"two words\"\n"), Err("invalid update.channel"));
         check(&updated("threshold = 0\n"), Err("update.threshold is 0, and 1 wallets"));
         check(&updated("threshold = 2\n"), Err("update.threshold is 2, and 1 wallets"));
     }

@@ -4,11 +4,13 @@
 #![forbid(unsafe_code)]
 
 pub mod agent;
+pub mod alarms;
 pub mod audit;
 pub mod backup;
 pub mod cluster;
 pub mod diagnosis;
 pub mod enroll;
+pub mod finalize;
 pub mod fleet;
 pub mod gateway;
 pub mod genesis;
@@ -20,6 +22,8 @@ pub mod peers;
 pub mod recovery;
 mod redacted;
 pub mod refusals;
+pub mod replicas;
+pub mod statement;
 pub mod states;
 pub mod troubles;
 pub mod update;

@@ -13,6 +13,7 @@ mod hex;
 pub mod keystore;
 mod public_key;
 mod sealed_key;
+pub mod sealing;
 mod secret_key;
 mod sign_in;
 mod signature;

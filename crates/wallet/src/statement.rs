@@ -280,6 +280,8 @@ pub enum Deed<'a> {
     PowerOff,
     /// This release, even if there is a newer one, or it failed here before.
     Install(&'a str),
+    /// Accept changes, and give out the cluster secret, through the tunnel of a node file.
+    Manage,
 }
 
 impl Order<'_> {
@@ -300,6 +302,9 @@ impl fmt::Display for Deed<'_> {
         match self {
             Self::PowerOff => f.write_str("power off"),
             Self::Install(version) => write!(f, "install {version}"),
+            Self::Manage => f.write_str(
+                "accept changes from, and give the cluster secret to, the holder of its node file",
+            ),
         }
     }
 }

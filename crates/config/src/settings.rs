@@ -1,0 +1,197 @@
+//! The cluster's settings: the file that the owner applies with `orama config apply`, stored outside the root slots.
+//! Layers, lowest first: the image's `agent.toml`, what a node kept from its first image, the cluster's tables, and
+//! `[node."ID"]`. This is the one parser for the CLI, the gateway and the agent; `document` handles secrets and diffs.
+
+pub mod backup;
+mod document;
+pub mod quotas;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+pub use document::{Change, Document, HIDDEN, SettingsError};
+use orama_protocol::window::Window;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+
+use crate::network::{Mode, UplinkConfig};
+
+const URL_LIMIT_BYTES: usize = 512;
+/// IFNAMSIZ without the terminating zero.
+const INTERFACE_LIMIT_BYTES: usize = 15;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    /// Where and when the cluster backs itself up. Default: no scheduled backups.
+    pub backup: Option<backup::Backup>,
+    pub quotas: quotas::Quotas,
+    pub update: Update,
+    pub finalize: Finalize,
+    /// Overrides, by node id.
+    #[serde(deserialize_with = "nodes")]
+    pub node: BTreeMap<String, NodeSettings>,
+}
+
+/// A key that is absent leaves the value of the layer below.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Update {
+    /// A release directory on any web server, or `""` to ask only peers.
+    #[serde(deserialize_with = "url")]
+    pub url: Option<String>,
+    /// When a node may reboot for an update, in UTC, or `""` for always.
+    #[serde(deserialize_with = "window")]
+    pub window: Option<String>,
+    /// The node installs only releases built for this channel.
+    #[serde(deserialize_with = "channel")]
+    pub channel: Option<String>,
+    /// How old a release must be before it is installed automatically.
+    pub minimum_age_hours: Option<u16>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Finalize {
+    /// Finalize a release when its soak period ends. Default: true.
+    pub automatic: bool,
+    /// How long every node must have run a release. Default: 168, one week.
+    pub soak_hours: u16,
+}
+
+impl Default for Finalize {
+    fn default() -> Self {
+        Self { automatic: true, soak_hours: 7 * 24 }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NodeSettings {
+    pub update: Update,
+    /// As `[network]` in `agent.toml`. The node tries it at its next boot.
+    #[serde(deserialize_with = "network")]
+    pub network: Option<UplinkConfig>,
+}
+
+impl Settings {
+    pub fn parse(text: &str) -> Result<Self, SettingsError> {
+        Document::parse(text, &Document::default())?.strict()
+    }
+
+    /// Resolves `update` for one node, over the values that it kept.
+    pub fn for_node(mut self, node_id: &str, kept: Update) -> Self {
+        self.node.retain(|id, _| id == node_id);
+        let own = self.node.get(node_id).map(|node| node.update.clone()).unwrap_or_default();
+        self.update = own.over(self.update).over(kept);
+        self
+    }
+}
+
+/// Each reader takes the value that applies if no layer sets one.
+impl Update {
+    pub fn url(&self, default: Option<String>) -> Option<String> {
+        self.url.clone().or(default).filter(|url| !url.is_empty())
+    }
+
+    pub fn window(&self, default: Option<Window>) -> Option<Window> {
+        self.window.as_ref().map_or(default, |text| text.parse().ok())
+    }
+
+    pub fn channel(&self, default: &str) -> String {
+        self.channel.as_deref().unwrap_or(default).to_owned()
+    }
+
+    pub fn minimum_age(&self, default: Duration) -> Duration {
+        self.minimum_age_hours.map_or(default, |hours| Duration::from_secs(3600 * u64::from(hours)))
+    }
+
+    fn over(self, lower: Self) -> Self {
+        Self {
+            url: self.url.or(lower.url),
+            window: self.window.or(lower.window),
+            channel: self.channel.or(lower.channel),
+            minimum_age_hours: self.minimum_age_hours.or(lower.minimum_age_hours),
+        }
+    }
+}
+
+fn checked<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    input: D,
+    check: impl FnOnce(&T) -> Result<(), String>,
+) -> Result<T, D::Error> {
+    let value = T::deserialize(input)?;
+    check(&value).map_err(D::Error::custom)?;
+    Ok(value)
+}
+
+fn url<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    let check = |url: &String| {
+        let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
+        let host = rest.and_then(|rest| rest.split('/').next()).unwrap_or_default();
+        let plain = url.len() <= URL_LIMIT_BYTES && url.bytes().all(|byte| byte.is_ascii_graphic());
+        if host.contains('@') {
+            Err("the update URL takes no password: releases are not secret".into())
+        } else if url.is_empty() || (plain && !host.is_empty() && !url.contains(['?', '#'])) {
+            Ok(())
+        } else {
+            Err(format!("expected http(s)://HOST/PATH in at most {URL_LIMIT_BYTES} characters, or \"\""))
+        }
+    };
+    checked(input, check).map(Some)
+}
+
+fn window<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    let check = |text: &String| if text.is_empty() { Ok(()) } else { text.parse::<Window>().map(drop) };
+    checked(input, check).map(Some)
+}
+
+fn channel<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    checked(input, |name: &String| orama_release::check_channel(name).map_err(|error| error.to_string()))
+        .map(Some)
+}
+
+fn network<'de, D: Deserializer<'de>>(input: D) -> Result<Option<UplinkConfig>, D::Error> {
+    let check = |network: &UplinkConfig| {
+        let is_name = |name: &String| {
+            (1..=INTERFACE_LIMIT_BYTES).contains(&name.len())
+                && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/')
+        };
+        if !network.interface.as_ref().is_none_or(is_name) {
+            return Err("`interface` is not the name of a network interface".into());
+        }
+        let Mode::Static(fixed) = &network.mode else { return Ok(()) };
+        let unusable = |address: &Ipv4Addr| {
+            address.is_unspecified()
+                || address.is_loopback()
+                || address.is_multicast()
+                || address.is_broadcast()
+        };
+        let mut addresses = [fixed.address.addr()].into_iter().chain(fixed.gateway).chain(fixed.dns.clone());
+        addresses.find(unusable).map_or(Ok(()), |address| Err(format!("{address} is not a host's address")))
+    };
+    checked(input, check).map(Some)
+}
+
+fn nodes<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, NodeSettings>, D::Error> {
+    checked(input, |nodes: &BTreeMap<String, NodeSettings>| {
+        let mut addresses = BTreeMap::new();
+        for (id, node) in nodes {
+            if id.strip_prefix("node-").is_none_or(|address| address.parse::<Ipv4Addr>().is_err()) {
+                return Err(format!("{id:?} is not a node id; write [node.\"node-10.0.0.2\".update]"));
+            }
+            let Some(UplinkConfig { mode: Mode::Static(fixed), .. }) = &node.network else { continue };
+            // Private addresses repeat from one site to the next.
+            let address = fixed.address.addr();
+            if let Some(other) = addresses.insert(address, id).filter(|_| !address.is_private()) {
+                return Err(format!("{other} and {id} both have the address {address}"));
+            }
+        }
+        Ok(())
+    })
+}
+
+#[cfg(test)]
+#[path = "settings/settings_tests.rs"]
+mod tests;

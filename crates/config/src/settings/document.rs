@@ -1,0 +1,207 @@
+//! The settings as text, split into what everyone may read and the secrets. The signed text, diffs, errors and
+//! `orama config get` have [`HIDDEN`] in place of each secret; applying that word again keeps the stored value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use orama_protocol::statement::{Body, OwnerStatement};
+use orama_protocol::{Redacted, hex};
+use serde::{Deserialize, Serialize};
+use toml::{Table, Value};
+
+use super::{Settings, backup};
+use crate::statement::{self, Authority, BodyError};
+
+pub const HIDDEN: &str = "<secret>";
+/// Tables and their keys that hold secrets.
+const SECRETS: [(&str, &[&str]); 1] = [("backup", backup::SECRETS)];
+/// Stored with the secrets, so that their public hash confirms no guess.
+const SALT: &str = "salt";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Document {
+    public: Table,
+    /// By `table.key`.
+    #[serde(skip)]
+    secrets: BTreeMap<String, Redacted>,
+}
+
+impl Body for Document {
+    const KIND: &'static str = "settings";
+}
+
+/// None quotes a line of the file, which may hold a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    #[error("line {line}: {problem}")]
+    Syntax { line: usize, problem: String },
+    #[error("{0}")]
+    Invalid(String),
+    #[error("{0} must be a string in quotes")]
+    SecretType(String),
+    #[error("{0} is \"{HIDDEN}\", but no earlier value is stored")]
+    NoSecret(String),
+}
+
+/// One key that differs. The values are TOML.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Change {
+    pub key: String,
+    pub from: Option<String>,
+    pub to: Option<String>,
+}
+
+impl Document {
+    /// Reads and validates an operator's file. `current` supplies the secrets that it leaves hidden.
+    pub fn parse(text: &str, current: &Self) -> Result<Self, SettingsError> {
+        let mut public: Table = text.parse().map_err(|error: toml::de::Error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = 1 + before.filter(|byte| *byte == b'\n').count();
+            SettingsError::Syntax { line, problem: error.message().into() }
+        })?;
+        let mut secrets = BTreeMap::new();
+        for (table, key) in secret_keys() {
+            // serde would take a struct from an array, where the secrets are not hidden.
+            if public.get(table).is_some_and(|value| !value.is_table()) {
+                return Err(SettingsError::Invalid(format!("`{table}` must be one table: write [{table}]")));
+            }
+            let Some(value) = public.get_mut(table).and_then(|table| table.get_mut(key)) else { continue };
+            let path = format!("{table}.{key}");
+            let secret = match std::mem::replace(value, HIDDEN.into()) {
+                Value::String(text) if text == HIDDEN => current.secrets.get(&path).cloned(),
+                Value::String(text) => Some(Redacted::new(text)),
+                _ => return Err(SettingsError::SecretType(path)),
+            };
+            secrets.insert(path.clone(), secret.ok_or(SettingsError::NoSecret(path))?);
+        }
+        let document = Self { public, secrets };
+        document.strict()?;
+        Ok(document)
+    }
+
+    /// With the secrets, if the statement has them.
+    pub fn of(statement: &OwnerStatement) -> Result<Self, BodyError> {
+        let mut document: Self = statement::body(statement)?;
+        if let Some(secret) = &statement.secret {
+            let unreadable = |_| BodyError::Read { kind: Self::KIND, problem: "malformed secrets".into() };
+            document.secrets = toml::from_str(secret.expose()).map_err(unreadable)?;
+            document.secrets.remove(SALT);
+        }
+        Ok(document)
+    }
+
+    /// An unsigned statement. `salt` must be random.
+    pub fn draft(&self, cluster: &str, sequence: u64, salt: &[u8; 32]) -> Result<OwnerStatement, BodyError> {
+        let mut statement = statement::draft(cluster, sequence, self)?;
+        if !self.secrets.is_empty() {
+            let mut secrets = self.secrets.clone();
+            secrets.insert(SALT.into(), Redacted::new(hex(salt)));
+            statement.attach(Redacted::new(toml::to_string(&secrets).map_err(BodyError::Write)?));
+            Authority::Gateway.verify(&statement).map_err(BodyError::Form)?;
+        }
+        Ok(statement)
+    }
+
+    /// Refuses anything that this release does not know.
+    pub fn strict(&self) -> Result<Settings, SettingsError> {
+        self.filled().try_into().map_err(|error| SettingsError::Invalid(one_line(&error)))
+    }
+
+    /// For stored settings, which a newer release may have written: skips unknown keys and invalid tables, and names them.
+    pub fn lenient(&self) -> (Settings, Vec<String>) {
+        let (mut usable, mut problems) = (Table::new(), Vec::new());
+        for section in self.filled() {
+            let name = section.0.clone();
+            let mut section = Table::from_iter([section]);
+            while let Err(error) = section.clone().try_into::<Settings>() {
+                let unknown = error.message().strip_prefix("unknown field `");
+                match unknown.and_then(|rest| rest.split('`').next()) {
+                    Some(key) if remove_key(&mut section, key) => {
+                        problems.push(format!("ignoring `{key}` in [{name}]: this release does not know it"));
+                    }
+                    Some(_) | None => {
+                        problems.push(format!("ignoring [{name}]: {}", one_line(&error)));
+                        section.clear();
+                    }
+                }
+            }
+            usable.extend(section);
+        }
+        (usable.try_into().unwrap_or_default(), problems)
+    }
+
+    /// What applying `new` would change.
+    pub fn changes(&self, new: &Self) -> Vec<Change> {
+        let (before, after) = (flatten("", &self.public), flatten("", &new.public));
+        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        let change = |key: &String| {
+            let (from, to) = (before.get(key).cloned(), after.get(key).cloned());
+            let [old, now] = [self, new].map(|document| document.secrets.get(key).map(Redacted::expose));
+            (from != to || old != now).then(|| Change { key: key.clone(), from, to })
+        };
+        keys.into_iter().filter_map(change).collect()
+    }
+
+    fn filled(&self) -> Table {
+        let mut filled = self.public.clone();
+        for (path, secret) in &self.secrets {
+            let Some((table, key)) = path.split_once('.') else { continue };
+            if let Some(value) = filled.get_mut(table).and_then(|table| table.get_mut(key)) {
+                *value = secret.expose().into();
+            }
+        }
+        filled
+    }
+}
+
+/// TOML that can be applied again.
+impl fmt::Display for Document {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.public.fmt(f)
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        match (&self.from, &self.to) {
+            (Some(from), Some(to)) if from == to => write!(f, "~ {key}: a new secret"),
+            (Some(from), Some(to)) => write!(f, "~ {key} = {to} (was {from})"),
+            (None, Some(to)) => write!(f, "+ {key} = {to}"),
+            (Some(from), None) => write!(f, "- {key} = {from}"),
+            (None, None) => write!(f, "- {key}"),
+        }
+    }
+}
+
+fn secret_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
+    SECRETS.into_iter().flat_map(|(table, keys)| keys.iter().map(move |key| (table, *key)))
+}
+
+fn one_line(error: &toml::de::Error) -> String {
+    error.to_string().trim().replace('\n', " ")
+}
+
+/// At any depth. False if there is no such key.
+fn remove_key(table: &mut Table, key: &str) -> bool {
+    let mut removed = table.remove(key).is_some();
+    for inner in table.iter_mut().filter_map(|(_, value)| value.as_table_mut()) {
+        removed |= remove_key(inner, key);
+    }
+    removed
+}
+
+/// Values by dotted key. An empty table counts as a value: `[node."ID".network]` alone means DHCP.
+fn flatten(prefix: &str, table: &Table) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    for (key, value) in table {
+        let bare = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+        let path = if bare { format!("{prefix}{key}") } else { format!("{prefix}{key:?}") };
+        match value.as_table().filter(|inner| !inner.is_empty()) {
+            Some(inner) => values.extend(flatten(&format!("{path}."), inner)),
+            None => drop(values.insert(path, value.to_string())),
+        }
+    }
+    values
+}

@@ -1,0 +1,243 @@
+//! Writes and verifies the owner's statements: who may sign, and which statement replaces which.
+//! Pure: the agent and the gateway store what this accepts, and the CLI signs what it drafts.
+
+use std::collections::BTreeMap;
+
+use orama_protocol::statement::{
+    Body, KINDS_MAX, OwnerStatement, SECRET_LIMIT_BYTES, STATEMENT_BODY_LIMIT_BYTES,
+};
+use orama_wallet::{Address, Signature};
+
+/// Most signatures in a statement: each costs its reader a key recovery.
+const SIGNATURES_MAX: usize = 16;
+/// Highest sequence number that is believed without a signature. A false claim can skip numbers, but not use them up.
+pub const UNSIGNED_SEQUENCE_MAX: u64 = u32::MAX as u64;
+
+/// Whose decision counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Authority {
+    /// `threshold` of the wallets must sign. A node of an external gateway has no `cluster` until its first statement.
+    Owner { wallets: Vec<Address>, threshold: usize, cluster: Option<String> },
+    /// The image names no owner, so whoever has the agent token decides: the external gateway.
+    Gateway,
+    /// The cluster has an owner, but the wallet is not known. Nothing is accepted.
+    Nobody,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("it is malformed: {0}")]
+    Malformed(&'static str),
+    #[error("it is for cluster {found}, and this is {expected}")]
+    OtherCluster { found: String, expected: String },
+    #[error("the owner of this cluster is not known here")]
+    NoOwner,
+    #[error("it has {found} of the {needed} signatures of the owner that it needs")]
+    TooFewSignatures { found: usize, needed: usize },
+    #[error("a signature is not the owner's, or is for another text")]
+    ForeignSignature,
+    #[error("wallet {0} signed it twice")]
+    SignedTwice(Address),
+    #[error("its secret is missing, or is not the one that was signed")]
+    Secret,
+    #[error("its sequence number {found} is below {held}, which was accepted before")]
+    Replay { found: u64, held: u64 },
+    #[error("a different statement with sequence number {0} was accepted before")]
+    Fork(u64),
+    #[error("{KINDS_MAX} other kinds of statement are stored already")]
+    TooManyKinds,
+}
+
+impl Refusal {
+    /// The HTTP status that the agent and the gateway answer with.
+    pub fn status(&self) -> u16 {
+        match self {
+            Self::Malformed(_) | Self::Secret | Self::TooManyKinds => 400,
+            Self::Replay { .. } | Self::Fork(_) => 409,
+            Self::OtherCluster { .. }
+            | Self::NoOwner
+            | Self::TooFewSignatures { .. }
+            | Self::ForeignSignature
+            | Self::SignedTwice(_) => 403,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Taken {
+    New,
+    /// The same statement again, as when an answer was lost. Nothing is to be done.
+    Known,
+}
+
+impl Authority {
+    /// One wallet owns this cluster.
+    pub fn owner(wallet: Address, cluster: &str) -> Self {
+        Self::of_node(Some(wallet), Some(cluster))
+    }
+
+    /// From the wallet that a node's image names and the cluster id in its header.
+    pub fn of_node(wallet: Option<Address>, cluster: Option<&str>) -> Self {
+        match (wallet, cluster) {
+            (Some(wallet), _) => {
+                Self::Owner { wallets: vec![wallet], threshold: 1, cluster: cluster.map(str::to_owned) }
+            }
+            (None, Some(_)) => Self::Nobody,
+            (None, None) => Self::Gateway,
+        }
+    }
+
+    /// The wallet to ask for a signature.
+    pub fn wallet(&self) -> Option<Address> {
+        match self {
+            Self::Owner { wallets, .. } => wallets.first().copied(),
+            Self::Gateway | Self::Nobody => None,
+        }
+    }
+
+    pub fn cluster(&self) -> Option<&str> {
+        match self {
+            Self::Owner { cluster, .. } => cluster.as_deref(),
+            Self::Gateway | Self::Nobody => None,
+        }
+    }
+
+    /// Checks form, cluster and signatures. It cannot tell a replay: [`Authority::admit`] does.
+    pub fn verify(&self, statement: &OwnerStatement) -> Result<(), Refusal> {
+        check_form(statement)?;
+        check_cluster(statement, self.cluster())?;
+        let (wallets, needed) = match self {
+            Self::Owner { wallets, threshold, .. } => (wallets, (*threshold).max(1)),
+            Self::Gateway => return Ok(()),
+            Self::Nobody => return Err(Refusal::NoOwner),
+        };
+        let (text, mut signers) = (statement.text(), Vec::new());
+        for signature in &statement.signatures {
+            let key = signature.parse::<Signature>().ok().and_then(|signature| signature.recover(&text).ok());
+            let signer = key.map(|key| key.address()).filter(|signer| wallets.contains(signer));
+            let signer = signer.ok_or(Refusal::ForeignSignature)?;
+            if signers.contains(&signer) {
+                return Err(Refusal::SignedTwice(signer));
+            }
+            signers.push(signer);
+        }
+        if signers.len() < needed {
+            return Err(Refusal::TooFewSignatures { found: signers.len(), needed });
+        }
+        Ok(())
+    }
+
+    /// Whether the statement may replace the one of its kind in `held`.
+    pub fn admit(
+        &self,
+        held: &BTreeMap<String, OwnerStatement>,
+        statement: &OwnerStatement,
+    ) -> Result<Taken, Refusal> {
+        self.verify(statement)?;
+        let pinned = held.values().next().map(|first| first.cluster.as_str());
+        check_cluster(statement, self.cluster().or(pinned))?;
+        if statement.secret_sha256.is_some() && statement.secret.is_none() {
+            return Err(Refusal::Secret);
+        }
+        let found = statement.sequence;
+        match held.get(&statement.kind) {
+            None if held.len() >= KINDS_MAX => Err(Refusal::TooManyKinds),
+            // Accepted before the node joined a cluster with an owner.
+            Some(before) if before.cluster != statement.cluster => Ok(Taken::New),
+            Some(before) if found < before.sequence => Err(Refusal::Replay { found, held: before.sequence }),
+            Some(before) if found == before.sequence && before.text() == statement.text() => Ok(Taken::Known),
+            Some(before) if found == before.sequence => Err(Refusal::Fork(found)),
+            Some(_) | None => Ok(Taken::New),
+        }
+    }
+
+    /// The number for a new statement, given the earlier ones of its kind and the numbers that nodes claim to have.
+    pub fn next_sequence<'a>(
+        &self,
+        earlier: impl IntoIterator<Item = &'a OwnerStatement>,
+        claimed: impl IntoIterator<Item = u64>,
+    ) -> u64 {
+        let plausible = |sequence: &u64| *sequence <= UNSIGNED_SEQUENCE_MAX;
+        let earlier = earlier.into_iter().filter(|one| plausible(&one.sequence) || self.verify(one).is_ok());
+        let highest = earlier.map(|one| one.sequence).chain(claimed.into_iter().filter(plausible)).max();
+        highest.unwrap_or(0).saturating_add(1)
+    }
+}
+
+fn check_cluster(statement: &OwnerStatement, expected: Option<&str>) -> Result<(), Refusal> {
+    match expected {
+        Some(expected) if expected != statement.cluster => {
+            Err(Refusal::OtherCluster { found: statement.cluster.clone(), expected: expected.into() })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// No field can imitate another line of the text, and a wallet can show every character.
+fn check_form(statement: &OwnerStatement) -> Result<(), Refusal> {
+    let word = |text: &str, longest: usize, allowed: fn(u8) -> bool| {
+        (1..=longest).contains(&text.len()) && text.bytes().all(allowed)
+    };
+    let is_hash = |hash: &String| hash.len() == 64 && hash.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let shown = |c: char| c.is_ascii_graphic() || c.is_alphanumeric() || matches!(c, ' ' | '\n');
+    let secret_bytes = statement.secret.as_ref().map_or(0, |secret| secret.expose().len());
+    let checks = [
+        (word(&statement.cluster, 64, |byte| byte.is_ascii_graphic()), "the cluster id is not one word"),
+        (
+            word(&statement.kind, 32, |byte| byte.is_ascii_lowercase() || byte == b'-'),
+            "the kind is not 1 to 32 characters of a-z and -",
+        ),
+        ((1..=i64::MAX as u64).contains(&statement.sequence), "the sequence number is out of range"),
+        (statement.body.len() <= STATEMENT_BODY_LIMIT_BYTES, "the body is over 32 KiB"),
+        (statement.body.chars().all(shown), "the body has a character that a wallet may not show"),
+        (statement.signatures.len() <= SIGNATURES_MAX, "it has more than 16 signatures"),
+        (statement.secret_sha256.as_ref().is_none_or(is_hash), "the secret's hash is not 64 hex digits"),
+        (secret_bytes <= SECRET_LIMIT_BYTES, "the secrets are over 4 KiB"),
+    ];
+    if let Some((_, problem)) = checks.into_iter().find(|(passed, _)| !passed) {
+        return Err(Refusal::Malformed(problem));
+    }
+    if statement.secret_matches() { Ok(()) } else { Err(Refusal::Secret) }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    #[error("cannot write the statement")]
+    Write(#[source] toml::ser::Error),
+    #[error("cannot write the statement")]
+    Form(#[source] Refusal),
+    #[error("cannot read the statement: it is of kind {found}, not {expected}")]
+    Kind { found: String, expected: &'static str },
+    #[error("cannot read the {kind} statement: {problem}")]
+    Read { kind: &'static str, problem: String },
+}
+
+/// An unsigned statement.
+pub fn draft<B: Body>(cluster: &str, sequence: u64, body: &B) -> Result<OwnerStatement, BodyError> {
+    let body = toml::to_string(body).map_err(BodyError::Write)?;
+    let statement = OwnerStatement {
+        cluster: cluster.into(),
+        kind: B::KIND.into(),
+        sequence,
+        // Some wallets trim what they are asked to sign.
+        body: if body.trim().is_empty() { "# empty".into() } else { body.trim().into() },
+        signatures: Vec::new(),
+        secret_sha256: None,
+        secret: None,
+    };
+    check_form(&statement).map_err(BodyError::Form)?;
+    Ok(statement)
+}
+
+/// What the statement says. This does not verify it.
+pub fn body<B: Body>(statement: &OwnerStatement) -> Result<B, BodyError> {
+    if statement.kind != B::KIND {
+        return Err(BodyError::Kind { found: statement.kind.clone(), expected: B::KIND });
+    }
+    toml::from_str(&statement.body)
+        .map_err(|error| BodyError::Read { kind: B::KIND, problem: error.message().into() })
+}
+
+#[cfg(test)]
+#[path = "statement_tests.rs"]
+mod tests;

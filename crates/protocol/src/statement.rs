@@ -1,0 +1,181 @@
+//! The owner's signed statement: a decision of one kind, numbered, for one cluster. Owns its wire form and the text that
+//! a wallet shows; `orama_config::statement` writes and verifies it. Each kind defines its own [`Body`].
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::finalize::{Finalization, NodeRelease};
+use crate::{Redacted, hex};
+
+/// `POST` takes an [`OwnerStatement`] and returns its [`Delivery`].
+pub const STATEMENT_PATH: &str = "/v1/cluster/statement";
+/// `GET` returns [`ClusterStatements`] without secrets.
+pub const STATEMENTS_PATH: &str = "/v1/cluster/statements";
+/// `POST` returns [`ClusterStatements`] with secrets.
+pub const STATEMENT_SECRETS_PATH: &str = "/v1/cluster/statements/secrets";
+/// `POST` takes an [`OwnerStatement`].
+pub const AGENT_STATEMENT_PATH: &str = "/v1/agent/statement";
+/// `GET` returns [`NodeStatements`]; with `?full=true` it includes the statements.
+pub const AGENT_STATEMENTS_PATH: &str = "/v1/agent/statements";
+
+/// Longest body, bytes: settings with a static address for each of 250 nodes.
+pub const STATEMENT_BODY_LIMIT_BYTES: usize = 32 * 1024;
+/// Longest secret, bytes.
+pub const SECRET_LIMIT_BYTES: usize = 4096;
+/// Longest statement as JSON, bytes: escaping doubles a body at most.
+pub const STATEMENT_LIMIT_BYTES: usize = 96 * 1024;
+/// Most kinds that a node or gateway stores, known to it or not.
+pub const KINDS_MAX: usize = 32;
+
+/// What a statement of one kind says. It is written as TOML, so it must be a struct or a map.
+pub trait Body: Serialize + DeserializeOwned {
+    /// 1 to 32 characters of `a-z` and `-`.
+    const KIND: &'static str;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OwnerStatement {
+    /// The WireGuard key of the genesis node; with an external gateway, the id that the gateway reports.
+    pub cluster: String,
+    pub kind: String,
+    /// From 1. Replaces the statement of the same kind with a lower number.
+    pub sequence: u64,
+    /// TOML.
+    pub body: String,
+    /// personal_sign of the text, in hex, by different wallets. Empty where the images name no owner.
+    #[serde(default)]
+    pub signatures: Vec<String>,
+    /// SHA-256 of `secret`, which the text binds without showing it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_sha256: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<Redacted>,
+}
+
+impl OwnerStatement {
+    /// What a wallet shows and signs.
+    pub fn text(&self) -> String {
+        let Self { cluster, kind, sequence, body, .. } = self;
+        let secret = self.secret_sha256.as_ref().map(|hash| format!("secret sha256 {hash}\n"));
+        let secret = secret.unwrap_or_default();
+        format!("OramaOS statement 1\ncluster {cluster}\nkind {kind}\nsequence {sequence}\n{secret}\n{body}")
+    }
+
+    /// SHA-256 of the text: two statements are the same if this is, whoever signed them.
+    pub fn sha256(&self) -> String {
+        hex(&Sha256::digest(self.text()))
+    }
+
+    /// Before signing. The secret must contain a random salt, because its hash is public.
+    pub fn attach(&mut self, secret: Redacted) {
+        self.secret_sha256 = Some(hex(&Sha256::digest(secret.expose())));
+        self.secret = Some(secret);
+    }
+
+    /// True without a secret, too: the signatures can be verified without it.
+    pub fn secret_matches(&self) -> bool {
+        let hash = |secret: &Redacted| hex(&Sha256::digest(secret.expose()));
+        self.secret.as_ref().is_none_or(|secret| self.secret_sha256 == Some(hash(secret)))
+    }
+}
+
+/// Which statement of a kind a node has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StatementHead {
+    pub sequence: u64,
+    pub sha256: String,
+    /// The node has carried it out. Only kinds that ask for one action set this.
+    #[serde(default)]
+    pub done: bool,
+}
+
+/// What an unlocked node has accepted, and the result.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NodeStatements {
+    /// Absent until the node knows it.
+    pub cluster: Option<String>,
+    /// The wallet that must sign; absent if the image names none.
+    pub owner: Option<String>,
+    /// By kind.
+    pub held: BTreeMap<String, StatementHead>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub statements: Vec<OwnerStatement>,
+    pub settings: SettingsInUse,
+    pub release: Option<NodeRelease>,
+}
+
+/// The values that differ from node to node, with all layers applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SettingsInUse {
+    /// `dhcp`, or the static address.
+    pub network: String,
+    /// What the next boot tries instead.
+    pub next_network: Option<String>,
+    pub update_url: Option<String>,
+    pub update_window: Option<String>,
+    pub update_channel: String,
+    /// Settings that this node cannot use.
+    pub problems: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterStatements {
+    /// What a new statement must name.
+    pub cluster: String,
+    /// The wallet that must sign; absent if the nodes trust the gateway.
+    pub owner: Option<String>,
+    /// The latest of each kind.
+    pub statements: Vec<OwnerStatement>,
+    /// The nodes that answered, by id.
+    pub nodes: BTreeMap<String, NodeStatements>,
+    /// Why each of the others did not.
+    pub silent: BTreeMap<String, String>,
+    pub finalization: Option<Finalization>,
+}
+
+impl ClusterStatements {
+    pub fn latest(&self, kind: &str) -> Option<&OwnerStatement> {
+        self.statements.iter().find(|statement| statement.kind == kind)
+    }
+
+    /// Which nodes have this statement.
+    pub fn delivery(&self, statement: &OwnerStatement) -> Delivery {
+        let (sequence, sha256) = (statement.sequence, statement.sha256());
+        let missing = |problem: String| Receipt { has: false, done: false, problem: Some(problem) };
+        let receipt = |node: &NodeStatements| match node.held.get(&statement.kind) {
+            Some(head) if head.sha256 == sha256 => Receipt { has: true, done: head.done, problem: None },
+            Some(head) if head.sequence >= sequence => {
+                missing(format!("has a different statement, with sequence {}", head.sequence))
+            }
+            Some(_) | None => missing("has not received it yet".into()),
+        };
+        let answered = self.nodes.iter().map(|(id, node)| (id.clone(), receipt(node)));
+        let silent = self.silent.iter().map(|(id, why)| (id.clone(), missing(why.clone())));
+        Delivery { kind: statement.kind.clone(), sequence, nodes: answered.chain(silent).collect() }
+    }
+}
+
+/// The gateway has stored the statement, and keeps sending it to the nodes that lack it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Delivery {
+    pub kind: String,
+    pub sequence: u64,
+    /// By node id.
+    pub nodes: BTreeMap<String, Receipt>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Receipt {
+    /// The node has stored it.
+    pub has: bool,
+    /// The node has carried it out.
+    pub done: bool,
+    /// Why the node does not have it.
+    pub problem: Option<String>,
+}
