@@ -8,8 +8,11 @@ mod diagnosis;
 mod genesis;
 mod logs;
 mod metrics;
+mod operator;
 mod peers;
 mod refusals;
+mod replicas;
+mod statements;
 mod status;
 mod update;
 
@@ -33,10 +36,14 @@ use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::agent::{LOG_SERVICES, NEEDS_OWNER};
 use orama_protocol::audit::WITNESS_PATH;
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
+use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::DISMISSAL_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
+use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
+use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
+use orama_protocol::update::AGENT_ROLLBACK_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
 use orama_wallet::Address;
 use orama_wallet::statement::{Deed, Order};
@@ -144,6 +151,14 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource("/v1/agent/health", Method::GET, status::health))
         .service(resource("/v1/agent/command", Method::POST, command::command))
         .service(resource("/v1/agent/update", Method::POST, update::update))
+        .service(resource(AGENT_ROLLBACK_PATH, Method::POST, update::rollback))
+        .service(
+            resource(AGENT_STATEMENT_PATH, Method::POST, statements::accept).app_data(statements::body()),
+        )
+        .service(resource(AGENT_STATEMENTS_PATH, Method::GET, statements::list))
+        .service(resource(AGENT_FINALIZE_PATH, Method::POST, statements::finalize))
+        .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
+        .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(peers::body()))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))
@@ -200,6 +215,9 @@ async fn check_token(
     };
     match gate.admit(request.request()) {
         Ok(scope) => {
+            if let Some(refusal) = operator::refusal(request.request()) {
+                return Ok(request.into_response(refusal));
+            }
             if let (Some(connections), Some(peer)) =
                 (request.app_data::<web::Data<Connections>>(), request.request().peer_addr())
             {

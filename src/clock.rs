@@ -99,7 +99,9 @@ impl Clock {
                 false => self.correct(offsets),
             };
             if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING) {
-                facts.raise_alarm("the clock is far from the time servers'; a reboot sets it");
+                facts.set_alarm("clock", "the clock is far from the time servers'; a reboot sets it");
+            } else if matches!(corrected, Ok(_) | Err(ClockError::Far(_))) {
+                facts.clear_alarm("clock");
             }
             let is_right = corrected.is_ok();
             let line = corrected

@@ -13,7 +13,9 @@ use orama_actors::health::REPORT_URL;
 use orama_actors::ports::{Console, Launcher, Mesh, Slots};
 use orama_actors::registry::Registry;
 use orama_config::Config;
+use orama_config::network::UplinkConfig;
 use orama_policy::Policy;
+use orama_slots::disk::BootDisk;
 use orama_uplink::UplinkStatus;
 use orama_volume::DataVolume;
 use tokio::sync::watch;
@@ -35,6 +37,10 @@ pub trait Platform {
     /// Starts what the machine needs while the actors work, such as feeding a watchdog.
     fn attend(&self, registry: &Registry);
     fn system(&self) -> Result<System, Failure>;
+    /// Where settings are kept that are needed before unlock. Without a disk, `agent.toml` has the last word on them.
+    fn boot_disk(&self) -> Option<&BootDisk> {
+        None
+    }
     /// Brings the network up, and calls [`Facts::set_network_up`] when WireGuard may start.
     fn network(
         &self,
@@ -122,8 +128,8 @@ impl Settings {
 }
 
 /// Starts the uplink and narrates it. Nobody waits for it: an enrolled node reads its header meanwhile.
-pub fn bring_up_uplink(config: &Config, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
-    let (task, status) = orama_uplink::bring_up(config.network.clone(), PathBuf::from(RUN).join(RESOLV_CONF));
+pub fn bring_up_uplink(network: UplinkConfig, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
+    let (task, status) = orama_uplink::bring_up(network, PathBuf::from(RUN).join(RESOLV_CONF));
     actix_rt::spawn(task);
     let (mut told, console) = (status.clone(), Arc::clone(console));
     actix_rt::spawn(async move {

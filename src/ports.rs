@@ -1,13 +1,14 @@
 //! The real world behind the actors' ports: terminals, the kernel's WireGuard, the end of the machine.
 //! Each is an adapter of a few lines; what they adapt lives in `crates/` and in the `pid1` module.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use orama_actors::describe;
 use orama_actors::ports::{Console, Mesh, MeshFailure, Power};
 use orama_actors::wg::INTERFACE;
 use orama_mesh::{Backend, Interface, InterfaceStatus, PeerConfig, PublicKey, WgConfig};
+use orama_protocol::peers::Reach;
 use tokio::sync::watch;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
@@ -113,6 +114,10 @@ impl Mesh for Wireguard {
         let up = up.map_err(|error| MeshFailure(describe(&error)))?;
         *interface = Some(up);
         Ok(())
+    }
+
+    fn restrict(&self, peers: &[(Ipv4Addr, Reach)]) -> Result<(), MeshFailure> {
+        self.firewall.restrict(peers).map_err(|error| MeshFailure(describe(&error)))
     }
 
     fn set_peer(&self, peer: &PeerConfig) -> Result<(), MeshFailure> {

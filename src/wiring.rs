@@ -3,20 +3,26 @@
 
 mod actors;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::{EnrollMode, EnrollSettings};
+use orama_actors::facts::Facts;
 use orama_actors::health::HealthActor;
-use orama_actors::ports::Console;
+use orama_actors::ports::{Console, Slots};
 use orama_actors::registry::Registry;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
+use orama_actors::statements;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
+use orama_config::network::Mode;
+use orama_config::statement::Authority;
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
+use orama_wallet::Address;
 use tokio::sync::watch;
 
 pub use self::actors::Actors;
@@ -26,6 +32,7 @@ use crate::image::Image;
 use crate::pid1::power::End;
 use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
 use crate::ports::{PowerSwitch, Screen};
+use crate::settings::Keeper;
 use crate::timings::Timings;
 use crate::{names, roster, shipping, trial};
 
@@ -50,16 +57,19 @@ pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Scree
 /// One boot of a node.
 pub async fn run_on(
     platform: &dyn Platform,
-    settings: Settings,
+    mut settings: Settings,
     screen: Arc<Screen>,
 ) -> Result<End, Failure> {
     let (started, registry) = (Instant::now(), Registry::default());
-    let (config, facts, timings) = (&settings.config, &registry.facts, platform.timings());
+    let (facts, timings) = (&registry.facts, platform.timings());
     let (end, mut ended) = watch::channel(None);
     let console: Arc<dyn Console> = screen.clone();
     platform.attend(&registry);
 
     let system = platform.system()?;
+    let running = (system.image.slot, system.root_hash.as_str());
+    let keeper = Keeper::boot(platform.boot_disk(), running, &mut settings.config, facts, &*console);
+    let config = &settings.config;
     let (policies, roster) = roster::load(&settings.policies, facts)?;
     let network = platform.network(config, &policies, facts, &console)?;
     let volume = platform.volume(config)?;
@@ -73,6 +83,7 @@ pub async fn run_on(
         power: Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) }),
         run: settings.run.clone(),
     };
+    follow_decisions(&actors, owner, &system, keeper, timings);
     let logs = actors.logs();
     if let Some(config) = config.logs.clone() {
         shipping::start(config, &logs, screen.log.clone(), facts.clone());
@@ -128,6 +139,38 @@ pub async fn run_on(
     end.ok_or_else(|| "cannot shut down: no reboot or power-off was requested".into())
 }
 
+/// What the owner decides after enrollment: statements, settings, and when a release is final.
+fn follow_decisions(
+    actors: &Actors,
+    owner: Option<Address>,
+    system: &System,
+    keeper: Keeper,
+    timings: Timings,
+) {
+    let (registry, volume_root) = (&actors.registry, actors.volume.root());
+    let (facts, record) = (&registry.facts, actors.record.clone());
+    facts.statements().attach_with(volume_root, move || {
+        let record = record.clone();
+        async move {
+            let door = record.door().await.map_err(|error| orama_actors::describe(&error))?;
+            Ok(door.map_or_else(|| Authority::of_node(owner, None), |door| door.authority().clone()))
+        }
+    });
+    actix_rt::spawn(statements::ask_peers(
+        facts.statements().clone(),
+        member_addresses(facts),
+        timings.member_check,
+    ));
+    keeper.start(registry, volume_root);
+    registry.finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), volume_root);
+    actix_rt::spawn(registry.finalizer.clone().soak(facts.clone()));
+}
+
+fn member_addresses(facts: &Facts) -> impl Fn() -> Vec<Ipv4Addr> + use<> {
+    let facts = facts.clone();
+    move || facts.node().members.iter().filter(|member| member.is_node).map(|member| member.wg_ip).collect()
+}
+
 /// Keeps the operating system new, and tells the others what this node has of it.
 fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timings) {
     let (registry, volume_root) = (&actors.registry, actors.volume.root());
@@ -140,29 +183,38 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
         root_hash: system.root_hash,
         boot_id: system.boot_id,
         volume_root: volume_root.into(),
-        slots: system.slots,
+        slots: Arc::clone(&system.slots),
         check_every: CHECK_EVERY,
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });
+    let (flavour, channel) = (crate::image::flavour(), config.update.channel.clone());
     actors.start("update", &registry.update, move |it| {
         UpdateActor::new(it.registry, Arc::clone(&settings), it.console)
             .first_check_after(timings.first_update_check)
+            .of_flavour(flavour.clone())
+            .on_channel(channel.clone())
     });
-    actix_rt::spawn(serve_releases(registry.clone(), volume_root.into()));
+    actix_rt::spawn(serve_releases(registry.clone(), volume_root.into(), system.slots));
     actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
     if let Some(esp) = system.esp {
-        actix_rt::spawn(trial::await_good(registry.clone(), esp, config.update.trial(), timings.trial_check));
+        let (limit, is_static) = (config.update.trial(), matches!(config.network.mode, Mode::Static(_)));
+        actix_rt::spawn(trial::await_good_with(registry.clone(), esp, limit, timings.trial_check, is_static));
     }
 }
 
 /// While the volume is open, as the pieces are in there.
-async fn serve_releases(registry: Registry, volume_root: PathBuf) {
+async fn serve_releases(registry: Registry, volume_root: PathBuf, slots: Arc<dyn Slots>) {
     let mut facts = registry.facts.watch();
     loop {
         let open = facts.wait_for(|facts| facts.identity.is_some() && facts.volume_ready).await;
         let Some(identity) = open.ok().and_then(|facts| facts.identity.clone()) else { return };
-        match orama_actors::update::serve(&volume_root, identity.wg_ip) {
+        match orama_actors::update::serve_node(
+            &volume_root,
+            identity.wg_ip,
+            registry.facts.clone(),
+            Arc::clone(&slots),
+        ) {
             Ok(server) => {
                 let handle = server.handle();
                 actix_rt::spawn(server);

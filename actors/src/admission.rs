@@ -1,6 +1,7 @@
 //! Whom a node takes as a peer, and whom it lets go, where the owner's wallet says so for each node of the cluster: no gateway, and nobody
 //! who took one over, lets a machine in or has one erased.
 
+use orama_config::statement::Authority;
 use orama_mesh::{PeerConfig, PublicKey};
 use orama_protocol::node_id;
 use orama_protocol::peers::PEERS_MAX;
@@ -10,7 +11,7 @@ use orama_wallet::statement::{Admission, Dismissal, WireguardKey};
 
 /// Of one cluster. An image without an owner admits nobody.
 pub struct Door {
-    word: Option<(Address, WireguardKey)>,
+    authority: Authority,
     /// Never let in again.
     dismissed: Vec<Dismissed>,
 }
@@ -24,7 +25,11 @@ pub trait DoorSource {
 impl Door {
     /// `cluster` is the WireGuard key of its first node.
     pub fn new(owner: Option<Address>, cluster: &str, dismissed: Vec<Dismissed>) -> Self {
-        Self { word: owner.zip(cluster.parse().ok()), dismissed }
+        Self { authority: Authority::of_node(owner, Some(cluster)), dismissed }
+    }
+
+    pub fn authority(&self) -> &Authority {
+        &self.authority
     }
 
     /// For good. The oldest are forgotten when they are too many for the record of enrollment.
@@ -67,7 +72,7 @@ impl Door {
 
     /// What is said of it, and by whom.
     fn machine(&self, node_id: &str, key: PublicKey) -> Option<(Admission, Address)> {
-        let (owner, cluster) = self.word?;
+        let (owner, cluster) = (self.authority.wallet()?, self.authority.cluster()?.parse().ok()?);
         let wireguard = WireguardKey::from_bytes(*key.as_bytes());
         Some((Admission { node: node_id.parse().ok()?, wireguard, cluster }, owner))
     }

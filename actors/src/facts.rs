@@ -1,12 +1,14 @@
 //! What is known about the node outside of any actor, so that an actor which is made anew after a panic starts
 //! from what is true: phase, identity, API token, alarms, running children. Every value has one writer, named at
-//! its setter. Holds no secret but the digest of the API token.
+//! its setter. Holds no secret but the digest of the API token and those in the settings.
+
+mod alarms;
+mod decided;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use orama_policy::Variables;
 use orama_protocol::agent::{HeldStatus, ServiceStatus, UnlockStatus};
@@ -30,7 +32,10 @@ struct Inner {
     unlock: Mutex<Option<UnlockStatus>>,
     custody: Mutex<Option<CustodyFact>>,
     held: Mutex<Option<HeldStatus>>,
-    enrolled_now: AtomicBool,
+    enrolled_at: OnceLock<Instant>,
+    operators: Mutex<Vec<Ipv4Addr>>,
+    alarms: Mutex<alarms::Standing>,
+    decided: decided::Decided,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
@@ -125,7 +130,10 @@ impl Default for Facts {
             unlock: Mutex::default(),
             custody: Mutex::default(),
             held: Mutex::default(),
-            enrolled_now: AtomicBool::new(false),
+            enrolled_at: OnceLock::new(),
+            operators: Mutex::default(),
+            alarms: Mutex::default(),
+            decided: decided::Decided::default(),
             services: Mutex::default(),
             runs: Mutex::default(),
             refusals: RefusalBook::default(),
@@ -203,19 +211,8 @@ impl Facts {
 
     /// Written by the unlock actor: when the mounted volume was checked, and when it is closed.
     pub fn set_volume_ready(&self, ready: bool) {
+        self.follow_volume(ready);
         self.0.node.send_modify(|node| node.volume_ready = ready);
-    }
-
-    /// Anybody may raise an alarm (the agent does, for refused policies); one that stands is not repeated.
-    pub fn raise_alarm(&self, text: &str) {
-        self.0.node.send_if_modified(|node| {
-            let fresh = node.alarms.len() < ALARMS_MAX && !node.alarms.iter().any(|alarm| alarm == text);
-            if fresh {
-                tracing::error!("alarm: {text}");
-                node.alarms.push(text.to_owned());
-            }
-            fresh
-        });
     }
 
     /// How the gathering of key shares goes or went.
@@ -253,12 +250,26 @@ impl Facts {
 
     /// Whether the volume was made since this agent started.
     pub(crate) fn enrolled_now(&self) -> bool {
-        self.0.enrolled_now.load(Ordering::Relaxed)
+        self.0.enrolled_at.get().is_some()
+    }
+
+    /// Whether the node was enrolled in this boot, and at most this long ago.
+    pub fn enrolled_within(&self, limit: Duration) -> bool {
+        self.0.enrolled_at.get().is_some_and(|at| at.elapsed() <= limit)
     }
 
     /// Written by the unlock actor, once.
-    pub(crate) fn set_enrolled_now(&self) {
-        self.0.enrolled_now.store(true, Ordering::Relaxed);
+    pub fn set_enrolled_now(&self) {
+        self.0.enrolled_at.get_or_init(Instant::now);
+    }
+
+    /// Mesh addresses of the peers that node and recovery files connect as. Written by the unlock actor.
+    pub fn set_operators(&self, addresses: Vec<Ipv4Addr>) {
+        *lock(&self.0.operators) = addresses;
+    }
+
+    pub fn is_operator(&self, address: Ipv4Addr) -> bool {
+        lock(&self.0.operators).contains(&address)
     }
 
     /// Every service with its state, refused ones included.
@@ -275,7 +286,16 @@ impl Facts {
 
     /// Written by each service's actor, and by the services actor for refused ones.
     pub(crate) fn set_service(&self, name: &str, status: ServiceStatus) {
-        lock(&self.0.services).insert(name.to_owned(), status);
+        let mut services = lock(&self.0.services);
+        let voters = services.remove(name).map(|before| before.voters).unwrap_or_default();
+        services.insert(name.to_owned(), ServiceStatus { voters, ..status });
+    }
+
+    /// Written by whoever follows the service's Raft group.
+    pub fn set_voters(&self, name: &str, voters: Vec<String>) {
+        if let Some(status) = lock(&self.0.services).get_mut(name) {
+            status.voters = voters;
+        }
     }
 
     /// What services were refused. Written by the sandbox's watcher.

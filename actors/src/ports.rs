@@ -1,10 +1,11 @@
 //! What the actors need from the world, as traits: console, power, WireGuard, processes. The agent gives the real
 //! ones, tests give their own. Owns no implementation; the data volume's port is `orama_volume::DataVolume`.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
+use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
 
@@ -30,6 +31,10 @@ pub trait Mesh: Send + Sync {
     /// Calls a peer elsewhere, if it is there and silent; true when it was done.
     fn redirect(&self, key: &PublicKey, endpoint: SocketAddr) -> Result<bool, MeshFailure>;
     fn read(&self) -> Result<InterfaceStatus, MeshFailure>;
+    /// Replaces the limits on what single peers may reach. A mesh without a packet filter has none.
+    fn restrict(&self, _peers: &[(Ipv4Addr, Reach)]) -> Result<(), MeshFailure> {
+        Ok(())
+    }
 }
 
 /// What the WireGuard backend said, for a person.
@@ -51,6 +56,9 @@ pub trait Launcher: Send + Sync {
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Option<Box<dyn Child>>, LaunchFailure>;
+
+    /// Applies changed settings to what runs, and checks the volume. Called every few seconds on the launch thread.
+    fn tend(&self) {}
 }
 
 /// Why a service was not started, for a person.
@@ -140,6 +148,30 @@ pub trait Slots: Send + Sync {
     fn running(&self) -> Result<Box<dyn ReadAt>, SlotFailure>;
     /// Takes away every boot entry that leads to the standby slot, and opens it for writing this release.
     fn standby(&self, manifest: &Manifest) -> Result<Box<dyn StandbySlot>, SlotFailure>;
+    /// Whether an older release has a boot entry.
+    fn can_roll_back(&self) -> Result<bool, SlotFailure> {
+        Ok(false)
+    }
+    /// Removes the boot entries of older releases. Fails during a trial, and while a rollback is pending.
+    fn disarm_older(&self) -> Result<(), SlotFailure> {
+        Ok(())
+    }
+    /// Verifies every block of the release that a rollback would boot, and returns its version.
+    fn rollback_target(&self) -> Result<String, SlotFailure> {
+        Err(SlotFailure("this node has no second slot".into()))
+    }
+    /// Makes that release the one that boots next.
+    fn roll_back(&self) -> Result<(), SlotFailure> {
+        Err(SlotFailure("this node has no second slot".into()))
+    }
+    /// The content of this release as one stream, if either slot holds it.
+    fn content(&self, _manifest: &Manifest) -> Option<Box<dyn ReadAt>> {
+        None
+    }
+    /// Whether this boot found a corrupt block in the running slot.
+    fn is_damaged(&self) -> bool {
+        false
+    }
 }
 
 /// The standby slot while a release is written to it, as one stream.

@@ -5,6 +5,7 @@ use crate::boot::BootActor;
 use crate::custody::{self, CustodyActor};
 use crate::enroll::{self, EnrollActor};
 use crate::facts::Facts;
+use crate::finalize::Finalizer;
 use crate::health::HealthActor;
 use crate::services::{self, ServicesActor};
 use crate::supervise::{Link, RestartBook};
@@ -23,6 +24,7 @@ pub struct Registry {
     pub services: Link<ServicesActor>,
     pub update: Link<UpdateActor>,
     pub health: Link<HealthActor>,
+    pub finalizer: Finalizer,
     pub facts: Facts,
     pub restarts: RestartBook,
 }

@@ -18,7 +18,10 @@ const TOKEN: &str = "0123456789abcdef";
 /// One character more than a service name may have.
 const NAME_OVER: usize = 65;
 
-const ROUTES: [(&str, &str); 15] = [
+const ROUTES: [(&str, &str); 18] = [
+    ("POST", AGENT_STATEMENT_PATH),
+    ("GET", AGENT_STATEMENTS_PATH),
+    ("POST", AGENT_FINALIZE_PATH),
     ("GET", AGENT_SEARCH_PATH),
     ("GET", AGENT_DIAGNOSIS_PATH),
     ("POST", WITNESS_PATH),
@@ -36,7 +39,7 @@ const ROUTES: [(&str, &str); 15] = [
     ("GET", "/v1/agent/recovery-key"),
 ];
 
-fn node() -> Node {
+pub(super) fn node() -> Node {
     let (registry, log, common) = Default::default();
     Node {
         registry,

@@ -61,8 +61,9 @@ pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
             |name| Subject(name, "").skipped("a development node uses the host's network and clock");
         return ["dns", "clock", "update-server", "handshake", "mtu"].map(skipped).into();
     }
-    let (resolvers, names) = (resolvers(sources), names(sources));
-    let url = sources.update_url.as_deref();
+    let url = node.registry.facts.settings().update.url(sources.update_url.clone());
+    let url = url.as_deref();
+    let (resolvers, names) = (resolvers(sources), names(sources, url));
     let (dns, server, peers) = tokio::join!(dns(&resolvers, &names), update_server(url), peers(node));
     let clock = match sources.visibility {
         Visibility::Machine => clock(&node.clock.borrow()),
@@ -80,8 +81,8 @@ fn resolvers(sources: &Sources) -> Vec<SocketAddr> {
 }
 
 /// The names that the agent itself depends on.
-fn names(sources: &Sources) -> Vec<String> {
-    let url = sources.update_url.as_ref().and_then(|url| url.parse::<awc::http::Uri>().ok());
+fn names(sources: &Sources, update_url: Option<&str>) -> Vec<String> {
+    let url = update_url.and_then(|url| url.parse::<awc::http::Uri>().ok());
     let hosts =
         url.iter().filter_map(|url| url.host()).chain(sources.time_servers.iter().map(String::as_str));
     let is_name = |host: &&str| host.parse::<Ipv4Addr>().is_err() && !host.starts_with('[');
@@ -89,8 +90,7 @@ fn names(sources: &Sources) -> Vec<String> {
 }
 
 async fn dns(resolvers: &[SocketAddr], names: &[String]) -> Vec<Check> {
-    const CONFIGURE: &str =
-        "set working resolvers in the DHCP server, or in `dns` of [network.mode.static] in agent.toml";
+    const CONFIGURE: &str = "set working resolvers in the DHCP server, or in `dns` of the node's static network with `orama config apply`";
     if names.is_empty() {
         return vec![Subject("dns", "").skipped("agent.toml names no server by host name")];
     }
@@ -150,7 +150,7 @@ async fn update_server(url: Option<&str>) -> Check {
         Ok(None) => subject.is(
             Warning,
             "reachable, but has no release",
-            "publish a release there, or make [update] url in agent.toml the folder that contains v1/latest",
+            "publish a release there, or set [update] url with `orama config apply` to the folder that contains v1/latest",
         ),
         Err(why) => subject.is(
             Failed,

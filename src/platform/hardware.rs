@@ -76,6 +76,10 @@ impl Platform for Hardware {
         })
     }
 
+    fn boot_disk(&self) -> Option<&BootDisk> {
+        Some(&self.disk)
+    }
+
     /// The packet filter before any interface, and the clock before WireGuard.
     fn network(
         &self,
@@ -87,7 +91,7 @@ impl Platform for Hardware {
         let firewall = Firewall::raise(policies)?;
         actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
-        let uplink = bring_up_uplink(config, console);
+        let uplink = bring_up_uplink(config.network.clone(), console);
         let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
         let keeper = Clock {
             servers: config.time.servers.clone(),

@@ -13,7 +13,7 @@ use orama_actors::registry::Registry;
 use orama_actors::service::departures::{self, CommonServices};
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::service::log::Logs;
-use orama_actors::services::{RestartService, Roster, ServicesActor, supervise_services};
+use orama_actors::services::{RestartServiceBecause, Roster, ServicesActor, supervise_services};
 use orama_actors::socket::AgentSocket;
 use orama_actors::supervise::{GaveUp, INTENSITY, Link, supervise};
 use orama_actors::unlock::{UnlockActor, UnlockSettings};
@@ -90,11 +90,13 @@ impl Actors {
         let registry = &self.registry;
         let services = registry.services.clone();
         let restart = async move |name: &str| {
-            if let Ok(Err(error)) = services.ask(RestartService { name: name.to_owned() }).await {
+            let (name, why) = (name.to_owned(), "its Raft membership changed".into());
+            if let Ok(Err(error)) = services.ask(RestartServiceBecause { name, why }).await {
                 tracing::error!("{error}");
             }
         };
-        let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into());
+        let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into())
+            .with_custody(registry.custody.clone());
         actix_rt::spawn(departures::follow(common.clone(), Some(timings.quorum_wait), restart));
         let launch = LaunchThread::start_with(launcher, logs)?;
         registry.facts.refusals().open(policies, launch.logs().clone());

@@ -1,5 +1,6 @@
 //! The actors together as a node, without root: a directory volume and real guardians on loopback addresses.
 
+mod addresses;
 mod custody;
 mod enrollment;
 mod held;
@@ -7,6 +8,7 @@ mod leaving;
 mod newcomers;
 mod owner_opens;
 mod recovery_key;
+mod removed;
 mod sealed_push;
 mod supervision;
 mod support;

@@ -25,6 +25,7 @@ use orama_agent::slots::DiskSlots;
 use orama_agent::timings::Timings;
 use orama_agent::wiring::{RUN, VOLUME_ROOT};
 use orama_config::Config;
+use orama_config::network::UplinkConfig;
 use orama_dev::node;
 use orama_mesh::Backend;
 use orama_policy::Policy;
@@ -77,9 +78,7 @@ fn device(index: usize) -> PathBuf {
 }
 
 fn settings() -> Result<Settings, Failure> {
-    let mut settings = Settings::of_image(orama_config::load(Path::new(orama_config::PATH))?);
-    // A virtual card is the uplink only by name.
-    settings.config.network.interface = Some(CARD.into());
+    let settings = Settings::of_image(orama_config::load(Path::new(orama_config::PATH))?);
     let policies = Path::new(RUN).join("policies");
     copy_without_limits(&settings.policies, &policies)?;
     Ok(Settings { policies, ..settings })
@@ -106,7 +105,7 @@ fn without_limits(profile: &str) -> String {
         if line.starts_with('[') {
             in_cgroup = line.starts_with("[cgroup]");
         }
-        if in_cgroup || line.starts_with("disk_bytes") { "\n".to_owned() } else { format!("{line}\n") }
+        if in_cgroup || line.starts_with("disk_") { "\n".to_owned() } else { format!("{line}\n") }
     });
     kept.collect()
 }
@@ -127,6 +126,10 @@ impl Platform for Processes {
         })
     }
 
+    fn boot_disk(&self) -> Option<&BootDisk> {
+        Some(&self.disk)
+    }
+
     fn network(
         &self,
         config: &Config,
@@ -136,7 +139,9 @@ impl Platform for Processes {
     ) -> Result<Network, Failure> {
         let firewall = Firewall::raise(policies)?;
         actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
-        let uplink = bring_up_uplink(config, console);
+        // A virtual card is the uplink only by name.
+        let network = UplinkConfig { interface: Some(CARD.into()), ..config.network.clone() };
+        let uplink = bring_up_uplink(network, console);
         let (mut leased, facts) = (uplink.clone(), facts.clone());
         actix_rt::spawn(async move {
             if leased.wait_for(|status| status.lease().is_some()).await.is_ok() {
@@ -178,6 +183,7 @@ mod tests {
         let mut expected = parse(text);
         assert_ne!(expected.cgroup, CgroupLimits::default());
         (expected.cgroup, expected.filesystem.disk_bytes) = (CgroupLimits::default(), None);
+        expected.scaling = orama_policy::Scaling::default();
         assert_eq!(parse(&without_limits(text)), expected);
     }
 }

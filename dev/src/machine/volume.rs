@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use nix::mount::{MsFlags, mount, umount};
+use nix::mount::umount;
 use orama_keyshare::VolumeKey;
 use orama_volume::{
     CloseError, DataVolume, EarlyState, FilesystemError, FormatError, Held, LeaveError, LuksVolume, MacKey,
@@ -60,9 +60,11 @@ impl DataVolume for PlainVolume {
         if self.is_mounted().map_err(MountError::MountTable)? {
             return Ok(());
         }
-        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOATIME;
-        mount(Some(&self.device), self.root(), Some("ext4"), flags, Some("errors=remount-ro"))
-            .map_err(|errno| MountError::Mount { device, root, source: errno.into() })
+        orama_volume::mount_checked(&self.device, self.root(), "").map_err(|source| MountError::Mount {
+            device,
+            root,
+            source,
+        })
     }
 
     fn unmount_and_close(&self) -> Result<(), CloseError> {

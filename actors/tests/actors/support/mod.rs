@@ -25,6 +25,7 @@ use orama_actors::supervise::{INTENSITY, supervise};
 use orama_actors::unlock::{OwnerRejection, UnlockActor, UnlockSettings};
 use orama_actors::wg::WgActor;
 use orama_mesh::{InterfaceStatus, PeerConfig, PeerStatus, PublicKey, WgConfig};
+use orama_protocol::peers::Reach;
 use orama_volume::{DataVolume, DirectoryVolume};
 
 /// Remembers lines, and breaks once when a line begins with a given text: that panics the actor that prints it.
@@ -72,7 +73,7 @@ impl Power for Switch {
 /// An interface that is up as soon as it is asked: loopback reaches every guardian already.
 /// Every peer has just made a handshake.
 #[derive(Default)]
-pub struct Loopback(pub Mutex<Option<InterfaceStatus>>);
+pub struct Loopback(pub Mutex<Option<InterfaceStatus>>, pub Mutex<Vec<(Ipv4Addr, Reach)>>);
 
 impl Loopback {
     pub fn peers(&self) -> Option<usize> {
@@ -98,6 +99,11 @@ fn heard(peer: &PeerConfig) -> PeerStatus {
 }
 
 impl Mesh for Loopback {
+    fn restrict(&self, peers: &[(Ipv4Addr, Reach)]) -> Result<(), MeshFailure> {
+        *self.1.lock().unwrap() = peers.to_vec();
+        Ok(())
+    }
+
     fn up(&self, config: &WgConfig) -> Result<(), MeshFailure> {
         let key = config.private_key.as_ref().expect("a private key");
         *self.0.lock().unwrap() = Some(InterfaceStatus {

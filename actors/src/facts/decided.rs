@@ -1,0 +1,80 @@
+//! What the owner has decided, as facts: statements, settings, and whether the release is final.
+//! All of it is loaded from the volume before `volume_ready` turns true, so no service starts with stale settings.
+
+use std::sync::{Arc, Mutex};
+
+use orama_config::settings::Settings;
+use orama_protocol::statement::SettingsInUse;
+use tokio::sync::watch;
+
+use super::Facts;
+use crate::statements::Statements;
+use crate::supervise::lock;
+
+type Loader = Box<dyn Fn(&Facts) + Send>;
+
+#[derive(Default)]
+pub(super) struct Decided {
+    statements: Statements,
+    settings: watch::Sender<Arc<Settings>>,
+    in_use: Mutex<SettingsInUse>,
+    finalized: watch::Sender<bool>,
+    loaders: Mutex<Vec<Loader>>,
+}
+
+impl Facts {
+    pub fn statements(&self) -> &Statements {
+        &self.0.decided.statements
+    }
+
+    /// With all layers resolved for this node.
+    pub fn settings(&self) -> Arc<Settings> {
+        Arc::clone(&self.0.decided.settings.borrow())
+    }
+
+    pub fn watch_settings(&self) -> watch::Receiver<Arc<Settings>> {
+        self.0.decided.settings.subscribe()
+    }
+
+    /// Written by the agent's `settings` module.
+    pub fn set_settings(&self, settings: Settings) {
+        self.0.decided.settings.send_replace(Arc::new(settings));
+    }
+
+    pub fn settings_in_use(&self) -> SettingsInUse {
+        lock(&self.0.decided.in_use).clone()
+    }
+
+    /// Written by the agent's `settings` module.
+    pub fn set_settings_in_use(&self, in_use: SettingsInUse) {
+        *lock(&self.0.decided.in_use) = in_use;
+    }
+
+    /// Whether the running release is final: no node can roll back, so irreversible migrations may run.
+    pub fn finalized(&self) -> bool {
+        *self.0.decided.finalized.borrow()
+    }
+
+    pub fn watch_finalized(&self) -> watch::Receiver<bool> {
+        self.0.decided.finalized.subscribe()
+    }
+
+    /// Written by the finalizer.
+    pub fn set_finalized(&self, finalized: bool) {
+        self.0.decided.finalized.send_if_modified(|known| std::mem::replace(known, finalized) != finalized);
+    }
+
+    /// Runs `load` whenever the volume becomes ready, after the statements are read and before anyone is notified.
+    /// It runs on the actors' thread, so it may read a few small files and no more.
+    pub fn on_volume_ready(&self, load: impl Fn(&Self) + Send + 'static) {
+        lock(&self.0.decided.loaders).push(Box::new(load));
+    }
+
+    pub(super) fn follow_volume(&self, ready: bool) {
+        if !ready {
+            return self.statements().close();
+        }
+        self.statements().load();
+        lock(&self.0.decided.loaders).iter().for_each(|load| load(self));
+    }
+}

@@ -1,0 +1,194 @@
+//! A node's part in finalizing its release. It counts the soak period in its own uptime, which no clock step shortens,
+//! and obeys the gateway's two commands only when that has ended or the owner has signed. Whether *every* node runs
+//! the release is the gateway's to know.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use orama_protocol::finalize::{Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
+use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
+use serde::{Deserialize, Serialize};
+
+use crate::describe;
+use crate::facts::Facts;
+use crate::ports::{SlotFailure, Slots};
+use crate::supervise::lock;
+
+const FILE: &str = "finalize.json";
+const FILE_LIMIT_BYTES: usize = 4096;
+/// How often the soak time is stored: a reboot loses at most this much of it.
+const COUNT_EVERY: Duration = Duration::from_secs(600);
+
+#[derive(Debug, thiserror::Error)]
+pub enum FinalizeError {
+    #[error("cannot finalize: the volume is not open; unlock the node first")]
+    Locked,
+    #[error("cannot finalize release {asked}: this node runs {running}")]
+    OtherRelease { asked: String, running: String },
+    #[error(
+        "cannot finalize the release: it is on trial or soaking; the owner can run `orama release finalize`"
+    )]
+    NotDue,
+    #[error("cannot finalize the release: an older one still has a boot entry")]
+    Armed,
+    #[error("cannot read or remove the boot entries of older releases")]
+    Slots(#[from] SlotFailure),
+    #[error("cannot record that the release is final")]
+    Store(#[from] VaultError),
+}
+
+impl FinalizeError {
+    /// For an HTTP response.
+    pub fn status(&self) -> u16 {
+        match self {
+            Self::Locked => 503,
+            Self::OtherRelease { .. } | Self::NotDue | Self::Armed => 409,
+            Self::Slots(_) | Self::Store(_) => 500,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Progress {
+    /// The release that the next two members are about.
+    version: String,
+    /// The node was enrolled with it, so no older release has seen its data.
+    is_first: bool,
+    soaked_seconds: u64,
+    /// The latest release that was finalized here.
+    finalized: Option<String>,
+}
+
+/// A handle. Every call blocks.
+#[derive(Clone, Default)]
+pub struct Finalizer(Arc<OnceLock<Node>>);
+
+struct Node {
+    version: String,
+    slots: Arc<dyn Slots>,
+    file: PathBuf,
+    /// `None` until the volume is open.
+    progress: Mutex<Option<Progress>>,
+}
+
+impl Finalizer {
+    /// Once, before the volume is ready.
+    pub fn attach(&self, facts: &Facts, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
+        let file = volume_root.join(AGENT_DIRECTORY).join(FILE);
+        self.0.get_or_init(|| Node { version: version.into(), slots, file, progress: Mutex::default() });
+        let this = self.clone();
+        facts.on_volume_ready(move |facts| this.0.get().into_iter().for_each(|node| node.load(facts)));
+    }
+
+    /// Counts the soak time until the release is final.
+    pub async fn soak(self, facts: Facts) {
+        if facts.watch().wait_for(|node| node.volume_ready).await.is_err() {
+            return;
+        }
+        while !facts.finalized() {
+            let (this, since) = (self.clone(), Instant::now());
+            tokio::time::sleep(COUNT_EVERY).await;
+            let counted = tokio::task::spawn_blocking(move || this.count(since.elapsed())).await;
+            if let Ok(Err(error)) = counted {
+                tracing::warn!("cannot record the soak time: {}", describe(&error));
+            }
+        }
+    }
+
+    fn count(&self, elapsed: Duration) -> Result<(), VaultError> {
+        let Some(node) = self.0.get().filter(|node| !node.slots.on_trial()) else { return Ok(()) };
+        let mut progress = lock(&node.progress);
+        let Some(progress) = progress.as_mut() else { return Ok(()) };
+        progress.soaked_seconds += elapsed.as_secs();
+        node.store(progress)
+    }
+
+    /// `healthy` is left for the caller.
+    pub fn release(&self, facts: &Facts) -> Result<NodeRelease, FinalizeError> {
+        let node = self.0.get().ok_or(FinalizeError::Locked)?;
+        let progress = lock(&node.progress).clone().ok_or(FinalizeError::Locked)?;
+        let (version, finalized) = (node.version.clone(), facts.finalized());
+        if finalized {
+            return Ok(NodeRelease { version, finalized, ..NodeRelease::default() });
+        }
+        let asked = facts.statements().latest::<Finalize>().is_some_and(|it| it.body.release == version);
+        let rules = facts.settings().finalize;
+        let left = (3600 * u64::from(rules.soak_hours)).saturating_sub(progress.soaked_seconds);
+        Ok(NodeRelease {
+            version,
+            finalized,
+            on_trial: !progress.is_first && node.slots.on_trial(),
+            can_roll_back: node.slots.can_roll_back()?,
+            needs_no_soak: asked || progress.is_first,
+            soak_left_seconds: rules.automatic.then_some(left),
+            healthy: false,
+        })
+    }
+
+    /// Repeating a command is harmless.
+    pub fn obey(&self, facts: &Facts, command: &FinalizeCommand) -> Result<(), FinalizeError> {
+        let (release, node) = (self.release(facts)?, self.0.get().ok_or(FinalizeError::Locked)?);
+        if command.version != release.version {
+            return Err(FinalizeError::OtherRelease {
+                asked: command.version.clone(),
+                running: release.version,
+            });
+        }
+        match command.step {
+            _ if !release.is_due() => Err(FinalizeError::NotDue),
+            FinalizeStep::Disarm if release.can_roll_back => Ok(node.slots.disarm_older()?),
+            FinalizeStep::Disarm => Ok(()),
+            FinalizeStep::Commit if release.can_roll_back => Err(FinalizeError::Armed),
+            FinalizeStep::Commit if release.finalized => Ok(()),
+            FinalizeStep::Commit => {
+                let mut progress = lock(&node.progress);
+                let progress = progress.as_mut().ok_or(FinalizeError::Locked)?;
+                let next = Progress { finalized: Some(release.version), ..progress.clone() };
+                node.store(&next)?;
+                *progress = next;
+                facts.set_finalized(true);
+                tracing::info!("release {} is finalized", node.version);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Node {
+    /// A damaged file starts the soak period again, which is the safe side.
+    fn load(&self, facts: &Facts) {
+        let stored: Option<Progress> = self.file.exists().then(|| {
+            let bytes = read_bounded(&self.file, FILE_LIMIT_BYTES).ok();
+            bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+        });
+        let version = self.version.clone();
+        let progress = match stored.clone() {
+            Some(stored) if stored.version == version => stored,
+            Some(stored) => Progress { version, finalized: stored.finalized, ..Progress::default() },
+            // Releases that wrote no such file leave their boot entry behind.
+            None => {
+                let is_alone = self.slots.can_roll_back() == Ok(false);
+                let begins = facts.node().identity.is_some_and(|identity| identity.first == Some(true));
+                let finalized = (is_alone && begins).then(|| version.clone());
+                Progress { version, is_first: is_alone || facts.enrolled_now(), soaked_seconds: 0, finalized }
+            }
+        };
+        if stored.as_ref() != Some(&progress)
+            && let Err(error) = self.store(&progress)
+        {
+            tracing::warn!("cannot record the start of the soak period: {}", describe(&error));
+        }
+        facts.set_finalized(progress.finalized.as_ref() == Some(&self.version));
+        *lock(&self.progress) = Some(progress);
+    }
+
+    fn store(&self, progress: &Progress) -> Result<(), VaultError> {
+        write_atomically(&self.file, &serde_json::to_vec(progress).expect("plain data is JSON"), 0o600)
+    }
+}
+
+#[cfg(test)]
+#[path = "finalize_tests.rs"]
+mod tests;

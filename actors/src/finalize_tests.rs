@@ -1,0 +1,142 @@
+//! Boots of one node, on a directory for its volume and two flags for its boot entries.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use orama_config::settings::Settings;
+use orama_config::statement::{Authority, draft};
+use orama_protocol::update::FailedBoot;
+use orama_release::{Manifest, ReadAt};
+
+use super::*;
+use crate::facts::Identity;
+use crate::ports::StandbySlot;
+
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+#[derive(Default)]
+struct Entries {
+    older: AtomicBool,
+    on_trial: AtomicBool,
+}
+
+impl Slots for Entries {
+    fn slot_bytes(&self) -> u64 {
+        0
+    }
+
+    fn on_trial(&self) -> bool {
+        self.on_trial.load(Relaxed)
+    }
+
+    fn standby_boots(&self) -> Vec<FailedBoot> {
+        vec![]
+    }
+
+    fn running(&self) -> Result<Box<dyn ReadAt>, SlotFailure> {
+        Err(SlotFailure("no content".into()))
+    }
+
+    fn standby(&self, _: &Manifest) -> Result<Box<dyn StandbySlot>, SlotFailure> {
+        Err(SlotFailure("no content".into()))
+    }
+
+    fn can_roll_back(&self) -> Result<bool, SlotFailure> {
+        Ok(self.older.load(Relaxed))
+    }
+
+    fn disarm_older(&self) -> Result<(), SlotFailure> {
+        self.older.store(false, Relaxed);
+        Ok(())
+    }
+}
+
+struct Machine(tempfile::TempDir, Arc<Entries>);
+
+struct Boot(Finalizer, Facts);
+
+impl Machine {
+    fn new(has_older: bool) -> Self {
+        let volume = tempfile::tempdir().unwrap();
+        std::fs::create_dir(volume.path().join(AGENT_DIRECTORY)).unwrap();
+        Self(volume, Arc::new(Entries { older: has_older.into(), ..Entries::default() }))
+    }
+
+    fn boot(&self, version: &str, first: bool) -> Boot {
+        let (finalizer, facts) = (Finalizer::default(), Facts::default());
+        facts.set_identity(Identity { node_id: "n".into(), wg_ip: [10, 0, 0, 2].into(), first: Some(first) });
+        facts.statements().attach(self.0.path(), Authority::Gateway);
+        finalizer.attach(&facts, version, self.1.clone(), self.0.path());
+        facts.set_volume_ready(true);
+        Boot(finalizer, facts)
+    }
+}
+
+impl Boot {
+    fn obey(&self, version: &str, step: FinalizeStep) -> Result<(), FinalizeError> {
+        self.0.obey(&self.1, &FinalizeCommand { version: version.into(), step })
+    }
+
+    fn is_due(&self) -> bool {
+        self.0.release(&self.1).unwrap().is_due()
+    }
+}
+
+#[test]
+fn a_new_cluster_starts_finalized_and_an_updated_one_does_not() {
+    let genesis = Machine::new(false);
+    assert!(genesis.boot("1", true).1.finalized());
+    genesis.1.older.store(true, Relaxed);
+    assert!(!genesis.boot("2", true).is_due());
+    assert!(genesis.boot("1", true).1.finalized(), "after a rollback");
+
+    let joiner = Machine::new(false).boot("1", false);
+    assert!(!joiner.1.finalized() && joiner.is_due(), "the gateway knows whether its cluster is finalized");
+
+    let from_older_agent = Machine::new(true);
+    assert!(!from_older_agent.boot("2", true).is_due());
+    // A download empties the standby slot.
+    from_older_agent.1.older.store(false, Relaxed);
+    assert!(!from_older_agent.boot("2", true).is_due());
+}
+
+#[test]
+fn the_gateway_cannot_shorten_the_soak_period_or_skip_the_disarming() {
+    let machine = Machine::new(true);
+    machine.1.on_trial.store(true, Relaxed);
+    let boot = machine.boot("2", false);
+    boot.0.count(WEEK).unwrap();
+    machine.1.on_trial.store(false, Relaxed);
+    boot.0.count(WEEK / 2).unwrap();
+    assert!(matches!(boot.obey("2", FinalizeStep::Disarm), Err(FinalizeError::NotDue)));
+
+    let boot = machine.boot("2", false);
+    boot.0.count(WEEK / 2).unwrap();
+    boot.1.set_settings(Settings::parse("[finalize]\nautomatic = false").unwrap());
+    assert!(!boot.is_due());
+    boot.1.set_settings(Settings::default());
+    assert!(matches!(boot.obey("3", FinalizeStep::Disarm), Err(FinalizeError::OtherRelease { .. })));
+    assert!(matches!(boot.obey("2", FinalizeStep::Commit), Err(FinalizeError::Armed)));
+    boot.obey("2", FinalizeStep::Disarm).unwrap();
+    assert!(!machine.1.older.load(Relaxed) && !boot.1.finalized());
+
+    let in_the_way = machine.0.path().join("agent/.finalize.json.new");
+    std::fs::create_dir(&in_the_way).unwrap();
+    assert!(matches!(boot.obey("2", FinalizeStep::Commit), Err(FinalizeError::Store(_))));
+    assert!(!boot.1.finalized(), "no migration starts on what a power cut would undo");
+    std::fs::remove_dir(in_the_way).unwrap();
+    boot.obey("2", FinalizeStep::Commit).unwrap();
+    assert!(boot.1.finalized() && machine.boot("2", false).1.finalized());
+}
+
+#[tokio::test]
+async fn the_owner_ends_the_soak_period_of_one_release_but_not_its_trial() {
+    let machine = Machine::new(true);
+    let boot = machine.boot("2", false);
+    for (sequence, release, due) in [(1, "1", false), (2, "2", true)] {
+        let statement = draft("id", sequence, &Finalize { release: release.into() }).unwrap();
+        boot.1.statements().accept(statement).await.unwrap();
+        assert_eq!(boot.is_due(), due);
+    }
+    machine.1.on_trial.store(true, Relaxed);
+    assert!(!boot.is_due());
+}

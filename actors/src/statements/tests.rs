@@ -1,0 +1,124 @@
+//! Statements on a directory that stands in for the volume; loading them again is a reboot.
+
+use std::fs;
+
+use orama_protocol::Redacted;
+use orama_protocol::finalize::Finalize;
+use orama_volume::vault::Vault;
+use orama_wallet::SecretKey;
+
+use super::*;
+
+const CLUSTER: &str = "genesis-key";
+
+fn owner() -> SecretKey {
+    SecretKey::from_bytes(&[1; 32]).unwrap()
+}
+
+fn signed(cluster: &str, sequence: u64, release: &str, secret: Option<&str>) -> OwnerStatement {
+    let mut statement = statement::draft(cluster, sequence, &Finalize { release: release.into() }).unwrap();
+    if let Some(secret) = secret {
+        statement.attach(Redacted::new(secret.into()));
+    }
+    statement.signatures.push(owner().sign(&statement.text()).to_string());
+    statement
+}
+
+fn boot_as(volume: &Path, authority: Authority) -> Statements {
+    let statements = Statements::default();
+    statements.attach(volume, authority);
+    statements.load();
+    statements
+}
+
+fn boot(volume: &Path) -> Statements {
+    boot_as(volume, Authority::owner(owner().public_key().address(), CLUSTER))
+}
+
+fn volume(cluster_secret: &str) -> tempfile::TempDir {
+    let volume = tempfile::tempdir().unwrap();
+    Vault::at(volume.path()).create().unwrap();
+    Vault::at(volume.path()).write_cluster_secret(cluster_secret).unwrap();
+    volume
+}
+
+fn held(statements: &Statements) -> Option<(u64, bool)> {
+    statements.latest::<Finalize>().map(|accepted| (accepted.sequence, accepted.done))
+}
+
+#[tokio::test]
+async fn a_replay_and_a_fork_are_refused_after_a_reboot_and_nothing_is_done_twice() {
+    let volume = volume("secret");
+    let node = boot(volume.path());
+    assert_eq!(node.accept(signed(CLUSTER, 2, "1.0", None)).await.unwrap(), Taken::New);
+    assert_eq!(node.next::<Finalize>().await.body.release, "1.0");
+    node.mark_done::<Finalize>(2).await.unwrap();
+
+    let node = boot(volume.path());
+    for (statement, status) in [
+        (signed(CLUSTER, 1, "0.9", None), 409),
+        (signed(CLUSTER, 2, "1.1", None), 409),
+        (signed("another", 3, "1.1", None), 403),
+    ] {
+        assert_eq!(node.accept(statement).await.unwrap_err().status(), status);
+    }
+    assert_eq!(node.accept(signed(CLUSTER, 2, "1.0", None)).await.unwrap(), Taken::Known);
+    assert!(node.next::<Finalize>().now_or_never().is_none());
+
+    node.accept(signed(CLUSTER, 3, "1.1", None)).await.unwrap();
+    node.mark_done::<Finalize>(2).await.unwrap();
+    assert_eq!(held(&boot(volume.path())), Some((3, false)));
+    node.close();
+    assert_eq!(node.accept(signed(CLUSTER, 4, "1.2", None)).await.unwrap_err().status(), 503);
+}
+
+#[tokio::test]
+async fn of_two_statements_with_one_number_exactly_one_is_taken() {
+    let volume = volume("secret");
+    let node = boot(volume.path());
+    let both = ["1.0", "1.1"].map(|release| node.accept(signed(CLUSTER, 1, release, None)));
+    let results = futures_util::future::join_all(both).await;
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
+    assert_eq!(boot(volume.path()).latest::<Finalize>(), node.latest());
+}
+
+#[tokio::test]
+async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
+    let volume = volume("secret");
+    let (node, directory) = (boot(volume.path()), volume.path().join("agent/statements"));
+    node.accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
+    fs::create_dir(directory.join(".finalize.json.new")).unwrap();
+    assert_eq!(node.accept(signed(CLUSTER, 2, "1.1", None)).await.unwrap_err().status(), 500);
+    assert_eq!((held(&node), held(&boot(volume.path()))), (Some((1, false)), Some((1, false))));
+
+    fs::remove_dir(directory.join(".finalize.json.new")).unwrap();
+    fs::write(directory.join("finalize.json"), "{\"statem").unwrap();
+    let node = boot(volume.path());
+    node.accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
+    assert_eq!(held(&node), Some((1, true)));
+    node.accept(signed(CLUSTER, 2, "1.1", None)).await.unwrap();
+    assert_eq!(held(&node), Some((2, false)));
+}
+
+#[tokio::test]
+async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_cluster() {
+    let (first, second, stranger) = (volume("secret"), volume("secret"), volume("other"));
+    boot(first.path()).accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
+    let answer = for_peers(first.path()).unwrap();
+    assert!(!String::from_utf8_lossy(&answer).contains("hunter2"));
+
+    let wallet = Some(owner().public_key().address());
+    for node in [
+        boot(stranger.path()),
+        boot_as(second.path(), Authority::Gateway),
+        boot_as(second.path(), Authority::of_node(wallet, None)),
+    ] {
+        node.accept_from_peer(&answer).await;
+        assert_eq!(held(&node), None);
+    }
+    let node = boot(second.path());
+    node.accept_from_peer(String::from_utf8_lossy(&answer).replace("1.0", "6.6").as_bytes()).await;
+    assert_eq!(held(&node), None);
+    node.accept_from_peer(&answer).await;
+    assert_eq!(node.statement(Finalize::KIND).unwrap().secret.unwrap().expose(), "hunter2");
+}

@@ -1,0 +1,94 @@
+//! `POST /v1/agent/statement`: one of the owner's statements. `GET /v1/agent/statements`: what this node has accepted.
+//! `POST /v1/agent/finalize`: a step of finalizing the release.
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use orama_actors::boot::GetStatus;
+use orama_actors::describe;
+use orama_actors::statements::Taken;
+use orama_protocol::agent::CommandResponse;
+use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
+use orama_protocol::statement::{OwnerStatement, STATEMENT_LIMIT_BYTES};
+use serde::Deserialize;
+
+use super::auth::Gate;
+use super::{Node, bad_json, refuse};
+
+/// How a statement's body is read.
+pub fn body() -> web::JsonConfig {
+    let config = web::JsonConfig::default().limit(STATEMENT_LIMIT_BYTES);
+    config.content_type_required(false).error_handler(bad_json)
+}
+
+pub async fn accept(
+    request: HttpRequest,
+    gate: web::Data<Gate>,
+    node: web::Data<Node>,
+    statement: web::Json<OwnerStatement>,
+) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    match node.registry.facts.statements().accept(statement.into_inner()).await {
+        Ok(Taken::New) => done("accepted"),
+        Ok(Taken::Known) => done("known"),
+        Err(error) => {
+            tracing::warn!("{}", describe(&error));
+            refuse(error.status(), describe(&error))
+        }
+    }
+}
+
+#[derive(Deserialize)]
+pub struct ListQuery {
+    #[serde(default)]
+    full: bool,
+}
+
+pub async fn list(
+    request: HttpRequest,
+    gate: web::Data<Gate>,
+    node: web::Data<Node>,
+    query: web::Query<ListQuery>,
+) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    let (facts, finalizer) = (node.registry.facts.clone(), node.registry.finalizer.clone());
+    let mut report = match facts.statements().report(query.full).await {
+        Ok(report) => report,
+        Err(error) => return refuse(error.status(), describe(&error)),
+    };
+    // A node file is kept outside the cluster, and may be stolen without the wallet.
+    if super::operator::is_from_file(&request, &node) {
+        report.statements.iter_mut().for_each(|statement| statement.secret = None);
+    }
+    report.settings = facts.settings_in_use();
+    let healthy = node.registry.boot.ask(GetStatus).await.is_ok_and(|status| status.healthy);
+    match web::block(move || finalizer.release(&facts)).await {
+        Ok(Ok(release)) => report.release = Some(NodeRelease { healthy, ..release }),
+        Ok(Err(error)) => tracing::debug!("{}", describe(&error)),
+        Err(_) => {}
+    }
+    HttpResponse::Ok().json(report)
+}
+
+pub async fn finalize(
+    request: HttpRequest,
+    gate: web::Data<Gate>,
+    node: web::Data<Node>,
+    command: web::Json<FinalizeCommand>,
+) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    let (facts, finalizer) = (node.registry.facts.clone(), node.registry.finalizer.clone());
+    match web::block(move || finalizer.obey(&facts, &command)).await {
+        Ok(Ok(())) => done("done"),
+        Ok(Err(error)) => refuse(error.status(), describe(&error)),
+        Err(_) => refuse(500, "cannot finalize the release: a blocking call panicked; see the agent's log"),
+    }
+}
+
+fn done(status: &str) -> HttpResponse {
+    HttpResponse::Ok().json(CommandResponse { status: status.into() })
+}
