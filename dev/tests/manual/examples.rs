@@ -11,6 +11,7 @@ fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(&path, text)?;
     match file {
         "agent.toml" => drop(orama_config::load(&path)?),
+        "settings.toml" => drop(orama_config::settings::Settings::parse(text)?),
         "gateway.toml" => drop(orama_gateway::Config::load(&path)?),
         "guardian.toml" => {
             let file = vault_guardian::FileConfig::parse(text)?;
@@ -31,5 +32,5 @@ fn every_configuration_example_is_accepted() {
             kinds.insert(file.to_owned());
         }
     }
-    assert_eq!(Vec::from_iter(kinds), ["agent.toml", "gateway.toml", "guardian.toml"]);
+    assert_eq!(Vec::from_iter(kinds), ["agent.toml", "gateway.toml", "guardian.toml", "settings.toml"]);
 }

@@ -1,0 +1,180 @@
+//! Numbers, signs and sends the owner's statements, through a gateway or straight to nodes.
+//! The body always comes from the operator's command; gateway and nodes supply only the cluster id and the sequence.
+
+use orama_config::statement::{Authority, BodyError, draft};
+use orama_protocol::statement::{
+    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body, ClusterStatements, Delivery, NodeStatements,
+    OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
+};
+use orama_wallet::Address;
+
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway};
+use crate::node::agent::{NodeAgent, failure};
+use crate::output::Output;
+use crate::text;
+use crate::wallet::{Wallet, WalletArgs};
+
+/// The latest statements without their secrets, and which nodes have them.
+pub fn state(gateway: &Gateway) -> Result<ClusterStatements, Failure> {
+    read_state(gateway.get(STATEMENTS_PATH))
+}
+
+/// Needs the role `own`.
+pub fn state_with_secrets(gateway: &Gateway) -> Result<ClusterStatements, Failure> {
+    read_state(gateway.post(STATEMENT_SECRETS_PATH, &serde_json::json!({})))
+}
+
+fn read_state(answer: Result<Vec<u8>, CallError>) -> Result<ClusterStatements, Failure> {
+    const DOING: &str = "cannot read the owner's statements";
+    answer.and_then(|body| gateway::decode(STATEMENTS_PATH, &body)).map_err(|error| match error {
+        CallError::Status { status: 404 | 405, .. } => {
+            error.with_next(DOING, Exit::Failed, "update the gateway: this version has none")
+        }
+        error => error.into_failure(DOING),
+    })
+}
+
+/// The number of the next statement of this kind, and the wallet that must sign it.
+pub fn position(state: &ClusterStatements, kind: &str) -> Result<(u64, Option<Address>), Failure> {
+    let owner = owner(state.owner.as_deref())?;
+    let claimed = state.nodes.values().filter_map(|node| Some(node.held.get(kind)?.sequence));
+    let authority = Authority::of_node(owner, owner.and(Some(state.cluster.as_str())));
+    Ok((authority.next_sequence(state.latest(kind), claimed), owner))
+}
+
+/// An unsigned statement, and the wallet that must sign it.
+pub fn next<B: Body>(gateway: &Gateway, body: &B) -> Result<(OwnerStatement, Option<Address>), Failure> {
+    let state = state(gateway)?;
+    let (sequence, owner) = position(&state, B::KIND)?;
+    Ok((draft(&state.cluster, sequence, body).map_err(unwritable)?, owner))
+}
+
+/// The wallet is opened only if the cluster has an owner.
+pub fn sign<B: Body>(
+    gateway: &Gateway,
+    body: &B,
+    wallet: &WalletArgs,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    let (statement, owner) = next(gateway, body)?;
+    sign_draft(statement, owner, wallet, output)
+}
+
+pub fn sign_draft(
+    statement: OwnerStatement,
+    owner: Option<Address>,
+    wallet: &WalletArgs,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    match owner {
+        Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, output),
+        None => Ok(statement),
+    }
+}
+
+pub fn submit<B: Body>(
+    gateway: &Gateway,
+    body: &B,
+    wallet: &WalletArgs,
+    output: &Output,
+) -> Result<Delivery, Failure> {
+    send(gateway, &sign(gateway, body, wallet, output)?)
+}
+
+pub fn send(gateway: &Gateway, statement: &OwnerStatement) -> Result<Delivery, Failure> {
+    let doing = format!("cannot submit the {} statement", statement.kind);
+    let answer =
+        gateway.post(STATEMENT_PATH, statement).and_then(|body| gateway::decode(STATEMENT_PATH, &body));
+    answer.map_err(|error| match error {
+        CallError::Status { status: 409, .. } => {
+            error.with_next(&doing, Exit::Failed, "another operator was quicker; run the command again")
+        }
+        CallError::Status { status: 400, .. } => {
+            error.with_next(&doing, Exit::Failed, "check that the cluster's release is as new as this CLI")
+        }
+        error => error.into_failure(&doing),
+    })
+}
+
+/// Without a gateway. The statement is numbered above every one that these nodes have.
+pub fn sign_for<B: Body>(
+    agents: &[&NodeAgent],
+    body: &B,
+    wallet: &Wallet,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
+    let report = |agent: &&NodeAgent| {
+        let answer = agent.get(&path).and_then(|body| gateway::decode(&path, &body));
+        answer.map_err(|error| failure(error, "cannot read a node's statements"))
+    };
+    let reports: Vec<NodeStatements> = agents.iter().map(report).collect::<Result<_, _>>()?;
+    let mut clusters = reports.iter().filter_map(|report| report.cluster.as_deref());
+    // A node that has no id takes the one of its first statement.
+    let cluster = clusters.next().map_or_else(new_cluster_id, |id| Ok(id.to_owned()))?;
+    if clusters.any(|other| other != cluster) {
+        return Err(Failure::new(Exit::Usage, "cannot sign: these nodes belong to different clusters")
+            .next("give the node files of one cluster"));
+    }
+    let Some(owner) = owner(reports.iter().find_map(|report| report.owner.as_deref()))? else {
+        return Err(Failure::new(Exit::Usage, "cannot sign: the images of these nodes name no owner")
+            .next("send the command through their gateway"));
+    };
+    let earlier = reports.iter().flat_map(|report| &report.statements).filter(|held| held.kind == B::KIND);
+    let sequence = Authority::owner(owner, &cluster).next_sequence(earlier, []);
+    sign_as(wallet, &owner, &cluster, sequence, body, output)
+}
+
+pub fn sign_as<B: Body>(
+    wallet: &Wallet,
+    owner: &Address,
+    cluster: &str,
+    sequence: u64,
+    body: &B,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    signed(draft(cluster, sequence, body).map_err(unwritable)?, wallet, owner, output)
+}
+
+pub fn deliver(agent: &NodeAgent, statement: &OwnerStatement) -> Result<(), CallError> {
+    agent.post(AGENT_STATEMENT_PATH, statement).map(drop)
+}
+
+pub fn unwritable(error: BodyError) -> Failure {
+    Failure::because(Exit::Usage, &error)
+}
+
+pub fn random<const N: usize>() -> Result<[u8; N], Failure> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::new(Exit::Failed, format!("cannot get random bytes: {error}")))?;
+    Ok(bytes)
+}
+
+fn new_cluster_id() -> Result<String, Failure> {
+    Ok(orama_protocol::hex(&random::<8>()?))
+}
+
+fn signed(
+    mut statement: OwnerStatement,
+    wallet: &Wallet,
+    owner: &Address,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    let OwnerStatement { kind, sequence, cluster, .. } = &statement;
+    output.progress(&format!("signing {kind} statement {sequence} for the cluster with id {cluster}"));
+    let signature = wallet.sign_as(owner, &statement.text())?;
+    statement.signatures.push(signature.to_string());
+    Ok(statement)
+}
+
+fn owner(reported: Option<&str>) -> Result<Option<Address>, Failure> {
+    let parse = |address: &str| {
+        address.parse().map_err(|_| {
+            let address = text::printable(address, 64);
+            Failure::new(Exit::Failed, format!("cannot sign: the owner {address} is not a wallet address"))
+        })
+    };
+    reported.map(parse).transpose()
+}

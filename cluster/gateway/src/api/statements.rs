@@ -1,0 +1,50 @@
+//! The owner's statements: submitting one, and which nodes have which. Only the role `own` gets their secrets.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpResponse, web};
+use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
+
+use super::{ApiError, request};
+use crate::clients::agents::Agents;
+use crate::controllers::statements::{Statements, SubmitError};
+
+pub async fn submit(
+    _: request::NoQuery,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let statement = request::json(&request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?)?;
+    Ok(HttpResponse::Ok().json(statements.submit(&agents, statement).await?))
+}
+
+pub async fn list(
+    _: request::NoQuery,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+) -> Result<HttpResponse, ApiError> {
+    let mut state = statements.state(&agents).await?;
+    state.statements.iter_mut().for_each(|statement| statement.secret = None);
+    Ok(HttpResponse::Ok().json(state))
+}
+
+pub async fn list_with_secrets(
+    _: request::NoQuery,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let _: serde_json::Map<String, serde_json::Value> = request::json(&request::body(payload).await?)?;
+    Ok(HttpResponse::Ok().json(statements.state(&agents).await?))
+}
+
+impl From<SubmitError> for ApiError {
+    fn from(error: SubmitError) -> Self {
+        let status = match &error {
+            SubmitError::Refused(refusal) => StatusCode::from_u16(refusal.status()).ok(),
+            SubmitError::Settings(_) => None,
+            SubmitError::Store(error) => return Self::of_store(error),
+        };
+        Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), error.to_string())
+    }
+}

@@ -1,0 +1,280 @@
+//! Stores the owner's statements and brings every node up to date with them, also one that was off or joins later.
+//! It also learns those that the nodes got while no gateway ran. Nodes verify for themselves; verifying here keeps the
+//! registry from recording what they would refuse.
+
+mod finalize;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use futures_util::future::join_all;
+use orama_config::settings::Document;
+use orama_config::statement::{Authority, Refusal, Taken};
+use orama_protocol::ErrorBody;
+use orama_protocol::statement::{
+    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, Delivery, NodeStatements,
+    OwnerStatement, Receipt,
+};
+use orama_wallet::{Address, PublicKey};
+use serde::Serialize;
+use tokio::sync::Notify;
+
+use crate::authority::Authority as Admitter;
+use crate::clients::agents::{Agents, Ask};
+use crate::clients::sql::SqlError;
+use crate::config::ControlPlane;
+use crate::registry::{Blocking as _, Node, Registry, Role};
+
+/// Between two rounds: a node that comes back has its settings within this time.
+const AGAIN: Duration = Duration::from_secs(15);
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Of what an agent says in a refusal.
+const REASON_CHARS: usize = 300;
+
+#[derive(Debug, thiserror::Error)]
+pub enum SubmitError {
+    #[error("cannot accept the statement: {0}")]
+    Refused(#[from] Refusal),
+    #[error("cannot accept the settings: {0}")]
+    Settings(String),
+    #[error(transparent)]
+    Store(#[from] SqlError),
+}
+
+pub struct Statements {
+    registry: Arc<Registry>,
+    control_plane: ControlPlane,
+    configured_owner: Option<PublicKey>,
+    /// From the last survey that any node answered.
+    reported: Mutex<Option<Reported>>,
+    /// Held from the check of a sequence number to its write.
+    writing: Mutex<()>,
+    submitted: Notify,
+}
+
+/// What most nodes say. An external gateway has no other way to know whether their images name an owner.
+#[derive(Clone, Default)]
+struct Reported {
+    owner: Option<Address>,
+    cluster: Option<String>,
+}
+
+/// The verified statements, and by what they were verified.
+struct Ledger {
+    authority: Authority,
+    cluster: String,
+    held: BTreeMap<String, OwnerStatement>,
+}
+
+impl Statements {
+    pub fn new(registry: Arc<Registry>, control_plane: ControlPlane, owner: Option<PublicKey>) -> Self {
+        Self {
+            registry,
+            control_plane,
+            configured_owner: owner,
+            reported: Mutex::default(),
+            writing: Mutex::default(),
+            submitted: Notify::new(),
+        }
+    }
+
+    /// Whose signature a statement needs. Blocks.
+    pub fn authority(&self) -> Result<Authority, SqlError> {
+        Ok(match self.registry.authority(self.control_plane)? {
+            Admitter::Owner { cluster, wallet } => Authority::of_node(wallet, Some(&cluster)),
+            Admitter::Unadopted => Authority::Nobody,
+            Admitter::Gateway => match self.reported() {
+                Some(reported) => Authority::of_node(reported.owner, None),
+                None => Authority::of_node(self.registry.owner(None)?.map(|key| key.address()), None),
+            },
+        })
+    }
+
+    /// Verifies and stores the statement, and sends it to every node that answers.
+    pub async fn submit(
+        self: &Arc<Self>,
+        agents: &Agents,
+        statement: OwnerStatement,
+    ) -> Result<Delivery, SubmitError> {
+        let (nodes, mut state) = self.survey(agents).await?;
+        let offered = statement.clone();
+        self.blocking(move |this| this.store_statement(&offered, check_body)).await?;
+        let mut delivery = state.delivery(&statement);
+        state.statements = vec![statement];
+        for (node_id, problem) in push(agents, &nodes, &state).await {
+            delivery.nodes.insert(node_id, Receipt { has: problem.is_none(), done: false, problem });
+        }
+        self.submitted.notify_one();
+        Ok(delivery)
+    }
+
+    /// With secrets.
+    pub async fn state(self: &Arc<Self>, agents: &Agents) -> Result<ClusterStatements, SqlError> {
+        Ok(self.survey(agents).await?.1)
+    }
+
+    pub async fn run(self: Arc<Self>, agents: Agents) {
+        let mut logged = BTreeMap::new();
+        loop {
+            if let Ok((nodes, state)) = self.survey(&agents).await {
+                for (node_id, problem) in push(&agents, &nodes, &state).await {
+                    if logged.insert(node_id.clone(), problem.clone()).as_ref() != Some(&problem)
+                        && let Some(problem) = problem
+                    {
+                        tracing::warn!("cannot send a statement to {node_id}: {problem}");
+                    }
+                }
+                if let Err(error) = finalize::advance(&self.registry, &agents, &nodes, state).await {
+                    tracing::warn!("cannot record whether the release is final: {error}");
+                }
+            }
+            let _ = tokio::time::timeout(AGAIN, self.submitted.notified()).await;
+        }
+    }
+
+    /// Asks every node what it has, and fetches what is newer than the registry's.
+    async fn survey(self: &Arc<Self>, agents: &Agents) -> Result<(Vec<Node>, ClusterStatements), SqlError> {
+        let mut nodes = self.registry.store(Registry::nodes).await?;
+        nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        let answers = join_all(nodes.iter().map(|node| report(agents, node, AGENT_STATEMENTS_PATH))).await;
+        let (mut answered, mut silent) = (BTreeMap::new(), BTreeMap::new());
+        for (node, answer) in nodes.iter().zip(answers) {
+            match answer {
+                Ok(report) => drop(answered.insert(node.node_id.clone(), report)),
+                Err(why) => drop(silent.insert(node.node_id.clone(), why)),
+            }
+        }
+        if !answered.is_empty() {
+            let owner = most_common(answered.values().map(|node| node.owner.clone())).flatten();
+            let cluster = most_common(answered.values().filter_map(|node| node.cluster.clone()));
+            let reported = Reported { owner: owner.and_then(|owner| owner.parse().ok()), cluster };
+            *self.reported.lock().unwrap_or_else(PoisonError::into_inner) = Some(reported);
+        }
+        let mut ledger = self.store(Self::ledger).await?;
+        for node in &nodes {
+            let Some(theirs) = answered.get(&node.node_id) else { continue };
+            let own = |kind: &String| ledger.held.get(kind).map_or(0, |held| held.sequence);
+            let is_ahead = theirs.held.iter().any(|(kind, head)| head.sequence > own(kind));
+            if is_ahead && ledger.authority.wallet().is_some() {
+                let full = report(agents, node, &format!("{AGENT_STATEMENTS_PATH}?full=true")).await;
+                let offered = full.map(|full| full.statements).unwrap_or_default();
+                ledger = self.store(move |this| this.learn(&offered)).await?;
+            }
+        }
+        answered.values_mut().for_each(|node| node.statements.clear());
+        let state = ClusterStatements {
+            cluster: ledger.cluster,
+            owner: ledger.authority.wallet().map(|wallet| wallet.to_string()),
+            statements: ledger.held.into_values().collect(),
+            nodes: answered,
+            silent,
+            finalization: self.registry.store(Registry::finalization).await?,
+        };
+        Ok((nodes, state))
+    }
+
+    fn reported(&self) -> Option<Reported> {
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn ledger(&self) -> Result<Ledger, SqlError> {
+        let (authority, mut held) = (self.authority()?, self.registry.statements()?);
+        held.retain(|_, statement| authority.verify(statement).is_ok());
+        let known = authority.cluster().map(str::to_owned).or_else(|| self.reported()?.cluster);
+        let cluster = match known.or_else(|| held.values().next().map(|first| first.cluster.clone())) {
+            Some(cluster) => cluster,
+            None => self.registry.cluster()?.id,
+        };
+        held.retain(|_, statement| statement.cluster == cluster);
+        Ok(Ledger { authority, cluster, held })
+    }
+
+    /// A node's word counts only with the signature of a wallet that the gateway knows from elsewhere than the nodes.
+    fn learn(&self, offered: &[OwnerStatement]) -> Result<Ledger, SqlError> {
+        let known = self.registry.owner(self.configured_owner)?.map(|key| key.address());
+        if known.is_some() && known == self.authority()?.wallet() {
+            for statement in offered.iter().take(orama_protocol::statement::KINDS_MAX) {
+                if let Err(SubmitError::Store(error)) = self.store_statement(statement, |_| Ok(())) {
+                    return Err(error);
+                }
+            }
+        }
+        self.ledger()
+    }
+
+    fn store_statement(
+        &self,
+        statement: &OwnerStatement,
+        check: fn(&OwnerStatement) -> Result<(), SubmitError>,
+    ) -> Result<(), SubmitError> {
+        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let Ledger { authority, cluster, held } = self.ledger()?;
+        let taken = authority.admit(&held, statement)?;
+        if statement.cluster != cluster {
+            return Err(Refusal::OtherCluster { found: statement.cluster.clone(), expected: cluster }.into());
+        }
+        if taken == Taken::New {
+            check(statement)?;
+            self.registry.put_statement(statement)?;
+        }
+        Ok(())
+    }
+}
+
+/// A newer CLI may know settings that this release would ignore.
+fn check_body(statement: &OwnerStatement) -> Result<(), SubmitError> {
+    if statement.kind != Document::KIND {
+        return Ok(());
+    }
+    let document = Document::of(statement).map_err(|error| SubmitError::Settings(error.to_string()))?;
+    document.strict().map(drop).map_err(|error| SubmitError::Settings(error.to_string()))
+}
+
+/// Sends each node that answered what it lacks. Returns those nodes, each with its last refusal.
+async fn push(agents: &Agents, nodes: &[Node], state: &ClusterStatements) -> Vec<(String, Option<String>)> {
+    let send = async |node: &Node| {
+        let theirs = &state.nodes.get(&node.node_id)?.held;
+        let mut outcome = None;
+        for statement in &state.statements {
+            if theirs.get(&statement.kind).is_none_or(|head| head.sha256 != statement.sha256()) {
+                let problem = post(agents, node, AGENT_STATEMENT_PATH, statement).await.err();
+                outcome = Some(problem.or(outcome.flatten()));
+            }
+        }
+        Some((node.node_id.clone(), outcome?))
+    };
+    join_all(nodes.iter().map(send)).await.into_iter().flatten().collect()
+}
+
+async fn report(agents: &Agents, node: &Node, path: &str) -> Result<NodeStatements, String> {
+    let body = call(agents, node, Ask::Get(path)).await?;
+    serde_json::from_slice(&body).map_err(|_| "its answer is not understood".into())
+}
+
+async fn post(agents: &Agents, node: &Node, path: &str, body: &impl Serialize) -> Result<(), String> {
+    let body = serde_json::to_vec(body).expect("wire types are JSON");
+    call(agents, node, Ask::Post(path, body.into())).await.map(drop)
+}
+
+/// The error is a short reason for an operator.
+async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<actix_web::web::Bytes, String> {
+    let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| "unreachable")?;
+    match reply.status {
+        StatusCode::OK => Ok(reply.body),
+        StatusCode::NOT_FOUND => Err("its release is too old for this; update it".into()),
+        StatusCode::SERVICE_UNAVAILABLE => Err("locked or starting".into()),
+        status => Err(match serde_json::from_slice::<ErrorBody>(&reply.body) {
+            Ok(body) => body.error.chars().take(REASON_CHARS).collect(),
+            Err(_) => format!("answered {status}"),
+        }),
+    }
+}
+
+/// Of equally common ones the greatest, so an owner wins against none.
+fn most_common<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut counts = BTreeMap::<T, usize>::new();
+    values.for_each(|value| *counts.entry(value).or_default() += 1);
+    counts.into_iter().max_by_key(|(_, count)| *count).map(|(value, _)| value)
+}
