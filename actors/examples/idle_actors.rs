@@ -87,6 +87,7 @@ impl Launcher for Pipes {
 
 fn plan(name: String) -> Arc<ServicePlan> {
     Arc::new(ServicePlan {
+        backup: None,
         joins: false,
         name,
         after: Vec::new(),
