@@ -1,10 +1,14 @@
 //! A service of several nodes is one: the real programs with the arguments, environment and files that their profiles give them, each
 //! node an address of loopback. Sandboxes, and nodes that are machines, are tested elsewhere.
 
+#[path = "host_one_service/agent.rs"]
+mod agent;
 #[path = "host_one_service/cluster.rs"]
 mod cluster;
 #[path = "host_one_service/disk.rs"]
 mod disk;
+#[path = "host_one_service/filesystem.rs"]
+mod filesystem;
 #[path = "host_one_service/full_disk.rs"]
 mod full_disk;
 #[path = "host_one_service/idle.rs"]
@@ -15,11 +19,21 @@ mod ipfs;
 mod links;
 #[path = "host_one_service/olric.rs"]
 mod olric;
+#[path = "host_one_service/overload.rs"]
+mod overload;
 #[path = "host_one_service/power_cut.rs"]
 mod power_cut;
 #[path = "../../services/program.rs"]
 mod program;
+#[path = "host_one_service/recovery.rs"]
+mod recovery;
+#[path = "host_one_service/replicas.rs"]
+mod replicas;
 #[path = "host_one_service/rqlite.rs"]
 mod rqlite;
 #[path = "host_one_service/sql.rs"]
 mod sql;
+#[path = "host_one_service/staged_load.rs"]
+mod staged_load;
+#[path = "host_one_service/write_rate.rs"]
+mod write_rate;

@@ -1,21 +1,27 @@
-//! Takes nodes that left the cluster out of services that have data in common with them: there they would count as down for ever.
-//! Every node tells its own services, and whoever is first wins. When so many have left that the rest cannot agree on it, the
-//! service begins anew with those that stay.
+//! Keeps the membership of replicated services in step with the cluster: removes nodes that have left, which would count as down
+//! permanently, and promotes replicas to voters. Every node does so for its own services, and the first one wins. Its loop also
+//! drives `replicas`, which recovers a group that has lost quorum; a service that does not support that gets a peers file.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::{join_all, select};
 use orama_policy::{Common, Membership, Policy, RaftPeers, Variables};
 use orama_protocol::node_id;
-use orama_protocol::peers::VOTERS;
+use orama_protocol::peers::{LEAVE_SERVICES_LIMIT, VOTERS};
+use orama_protocol::replicas::Survey;
 use orama_volume::vault::Vault;
 use serde_json::{Value, json};
 
+use super::replicas::{self, Decisions, EVENT_ALARM, LOOK_EVERY, LOOK_EVERY_LEADERLESS, OwnReplica, Peers};
 use super::seat::Seat;
+use crate::custody::CustodyActor;
 use crate::facts::{Departure, Facts, Member, NodeFacts};
+use crate::supervise::Link;
 
 /// Between two attempts: a service may have nobody who decides for a while.
 const AGAIN: Duration = Duration::from_secs(15);
@@ -26,8 +32,8 @@ pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
 /// Largest answer, bytes; each of 250 nodes takes some 200.
 const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
 
-/// How long a node that leaves waits for that. Two that are left agree only as long as both are there.
-const OWN_LIMIT: Duration = Duration::from_secs(10);
+/// Where it is certain that quorum cannot return, a recovery waits only this part of that limit.
+const PROVEN_SHARE: u32 = 5;
 
 /// With whom a service counts, by node id.
 pub(super) type Counted = BTreeMap<String, Ipv4Addr>;
@@ -38,6 +44,7 @@ pub struct CommonServices {
     facts: Facts,
     policies: Vec<Arc<Policy>>,
     volume_root: PathBuf,
+    custody: Option<Link<CustodyActor>>,
 }
 
 /// How it goes with one service.
@@ -50,12 +57,54 @@ struct Service {
     seat: Seat,
     /// This node is taking a place among those that decide.
     rises: bool,
+    /// When its members are next looked at; none: they are settled.
+    due: Option<Instant>,
 }
 
 impl CommonServices {
     pub fn new(facts: Facts, policies: &[Arc<Policy>], volume_root: PathBuf) -> Self {
         let has_members = |policy: &&Arc<Policy>| policy.cluster.membership.is_some();
-        Self { facts, policies: policies.iter().filter(has_members).cloned().collect(), volume_root }
+        Self {
+            facts,
+            policies: policies.iter().filter(has_members).cloned().collect(),
+            volume_root,
+            custody: None,
+        }
+    }
+
+    /// So that a recovery also removes the lost nodes from the mesh.
+    pub fn with_custody(self, custody: Link<CustodyActor>) -> Self {
+        Self { custody: Some(custody), ..self }
+    }
+
+    fn raft_groups(&self) -> Vec<Peers> {
+        self.policies.iter().filter_map(|policy| Peers::new(policy, &self.facts, &self.volume_root)).collect()
+    }
+
+    /// Asks every replica of every Raft service.
+    pub async fn survey(&self) -> Survey {
+        let polls = join_all(self.raft_groups().iter().map(Peers::all)).await;
+        let node_id = self.facts.variables().map(|variables| variables.node_id).unwrap_or_default();
+        Survey { node_id, now: replicas::now(), groups: polls.into_iter().map(|poll| poll.group).collect() }
+    }
+
+    /// Starts a comparison in every group that has a leader.
+    pub async fn compare(&self) -> Result<(), String> {
+        for (peers, group) in self.raft_groups().iter().zip(self.survey().await.groups) {
+            let Some(leader) = group.leader() else { continue };
+            let compared = peers.compare(leader, false).await;
+            compared.map_err(|why| format!("cannot compare the replicas of {}: {why}", group.service))?;
+        }
+        Ok(())
+    }
+
+    /// Why this node must not be cut off at once: a quorum that exists needs it.
+    pub async fn would_lose_quorum(&self, node_id: &str) -> Option<String> {
+        let group = self.survey().await.groups.into_iter().find(|group| group.depends_on(node_id))?;
+        Some(format!(
+            "{} has quorum, and would lose it without {node_id}, which is running; remove it without --at",
+            group.service
+        ))
     }
 
     fn services(&self) -> Vec<Service> {
@@ -65,6 +114,7 @@ impl CommonServices {
             vacant: None,
             seat: Seat::of(&policy.name, &self.volume_root),
             rises: false,
+            due: None,
         };
         self.policies.iter().map(service).collect()
     }
@@ -73,14 +123,14 @@ impl CommonServices {
     /// would be the majority of those that are left otherwise. A service that does not agree in time has lost its majority already.
     pub async fn let_go_of_this_node(&self) {
         let Some(variables) = self.facts.variables() else { return };
-        let before = self.facts.node().departed;
         let own = BTreeMap::from([(variables.node_id.clone(), Departure::Leaving)]);
         let each = self.services().into_iter().map(|mut service| {
-            let (variables, departed) = (&variables, [&before, &own]);
+            let (variables, own) = (&variables, &own);
             async move {
                 let client = client(&self.volume_root, &service.policy.name, PATIENCE);
-                for departed in departed {
-                    while let Err(why) = service.settle(&client, variables, departed, AGREE_LIMIT).await {
+                for is_own_turn in [false, true] {
+                    let departed = || if is_own_turn { own.clone() } else { self.facts.node().departed };
+                    while let Err(why) = service.settle(&client, variables, &departed(), None).await {
                         tracing::info!(
                             "{} still lists a departing node as a member: {why}",
                             service.policy.name
@@ -90,7 +140,7 @@ impl CommonServices {
                 }
             }
         });
-        if tokio::time::timeout(OWN_LIMIT, futures_util::future::join_all(each)).await.is_err() {
+        if tokio::time::timeout(LEAVE_SERVICES_LIMIT, join_all(each)).await.is_err() {
             tracing::warn!("this node is leaving, but a replicated service still lists it as a member");
         }
     }
@@ -100,69 +150,43 @@ impl CommonServices {
 pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, restart: impl AsyncFn(&str)) {
     let agree_limit = agree_limit.unwrap_or(AGREE_LIMIT);
     let mut services = common.services();
-    let CommonServices { facts, volume_root, .. } = common;
-    let mut node = facts.watch();
+    let CommonServices { facts, policies, volume_root, custody } = common;
+    let own = |policy| OwnReplica::new(policy, &facts, volume_root.clone(), agree_limit / PROVEN_SHARE);
+    let mut replicas: Vec<OwnReplica> = policies.iter().filter_map(own).collect();
+    let mut decisions = Decisions::new(facts.clone(), custody);
+    let (mut node, mut statements) = (facts.watch(), facts.statements().changes());
+    let mut known = None;
     while !services.is_empty() {
-        let has_others = |node: &NodeFacts| !node.members.is_empty() || !node.departed.is_empty();
-        if node.wait_for(|node| node.volume_ready && has_others(node)).await.is_err() {
+        if node.wait_for(|node| node.volume_ready && node.identity.is_some()).await.is_err() {
             return;
         }
-        let NodeFacts { members, departed, identity, .. } = node.borrow_and_update().clone();
-        let first = identity.is_some_and(|identity| identity.first == Some(true));
-        let mut settled = true;
+        decisions.carry_out(&mut replicas, &restart).await;
+        for replica in &mut replicas {
+            replica.tend(&restart).await;
+        }
+        let now = node.borrow_and_update().clone();
+        let membership = Some((now.members.clone(), now.departed.clone(), now.identity.clone()));
+        let is_new = std::mem::replace(&mut known, membership) != known;
         for service in &mut services {
-            let Some(variables) = facts.variables() else { continue };
-            let client = client(&volume_root, &service.policy.name, PATIENCE);
-            let outcome = match departed.is_empty() {
-                true => Ok(Outcome::Settled),
-                false => service.settle(&client, &variables, &departed, agree_limit).await,
-            };
-            let outcome = match outcome {
-                Ok(Outcome::Settled) => {
-                    let stay = members
-                        .iter()
-                        .filter(|other| other.is_node && !departed.contains_key(&other.node_id));
-                    service.decide(&client, &variables, (stay, first), agree_limit).await
-                }
-                other => other,
-            };
-            match outcome {
-                Ok(Outcome::Settled) => {}
-                Ok(Outcome::Later) => settled = false,
-                Ok(Outcome::Begins) => {
-                    let name = &service.policy.name;
-                    tracing::info!("bootstrapping {name} on this node: no other node has its data");
-                    restart(name).await;
-                    settled = false;
-                }
-                Ok(Outcome::Decides) => {
-                    let name = &service.policy.name;
-                    tracing::info!("promoting {name} from replica to voter");
-                    restart(name).await;
-                    settled = false;
-                }
-                Ok(Outcome::BeginsAnew(stay)) => {
-                    let name = &service.policy.name;
-                    facts.raise_alarm(&format!(
-                        "{name} lost quorum and was recovered with {stay}: its last writes may be missing"
-                    ));
-                    restart(name).await;
-                    settled = false;
-                }
-                Err(why) => {
-                    tracing::info!("cannot update the members of {}: {why}", service.policy.name);
-                    settled = false;
-                }
+            let mut replica = replicas.iter_mut().find(|replica| replica.name() == service.policy.name);
+            if replica.as_mut().is_some_and(|replica| replica.take_changed()) || is_new {
+                service.due = Some(Instant::now());
             }
+            let is_alone = now.members.is_empty() && now.departed.is_empty();
+            let is_due = service.due.is_some_and(|due| due <= Instant::now());
+            if is_alone || !is_due || replica.as_ref().is_some_and(|replica| replica.is_rebuilding()) {
+                continue;
+            }
+            let peers_file = replica.is_some_and(|replica| replica.needs_peers_file());
+            let client = client(&volume_root, &service.policy.name, PATIENCE);
+            let outcome = service.update(&client, &facts, agree_limit, peers_file).await;
+            let is_settled = service.conclude(outcome, &facts, &restart).await;
+            service.due = (!is_settled).then(|| Instant::now() + AGAIN);
         }
-        let changed = node.changed();
-        let ended = match settled {
-            true => changed.await.is_err(),
-            false => tokio::time::timeout(AGAIN, changed).await.is_ok_and(|changed| changed.is_err()),
-        };
-        if ended {
-            return;
-        }
+        let hurries = replicas.iter().any(|replica| replica.is_leaderless() || replica.is_rebuilding());
+        let pause = if hurries { LOOK_EVERY_LEADERLESS } else { LOOK_EVERY };
+        let (node, statements) = (pin!(node.changed()), pin!(statements.changed()));
+        let _ = tokio::time::timeout(pause, select(node, statements)).await;
     }
 }
 
@@ -180,27 +204,89 @@ enum Outcome {
 }
 
 impl Service {
+    async fn update(
+        &mut self,
+        client: &awc::Client,
+        facts: &Facts,
+        agree_limit: Duration,
+        peers_file: bool,
+    ) -> Result<Outcome, String> {
+        let Some(variables) = facts.variables() else { return Ok(Outcome::Later) };
+        let NodeFacts { members, departed, identity, .. } = facts.node();
+        if !departed.is_empty() {
+            match self.settle(client, &variables, &departed, peers_file.then_some(agree_limit)).await? {
+                Outcome::Settled => {}
+                other => return Ok(other),
+            }
+        }
+        let first = identity.is_some_and(|identity| identity.first == Some(true));
+        let stay = members.iter().filter(|other| other.is_node && !departed.contains_key(&other.node_id));
+        self.decide(client, &variables, (stay, first), agree_limit).await
+    }
+
+    /// Restarts the service if the outcome needs that, and says whether its members are settled.
+    async fn conclude(
+        &self,
+        outcome: Result<Outcome, String>,
+        facts: &Facts,
+        restart: &impl AsyncFn(&str),
+    ) -> bool {
+        let name = &self.policy.name;
+        match outcome {
+            Ok(Outcome::Settled) => return true,
+            Ok(Outcome::Later) => return false,
+            Err(why) => {
+                tracing::info!("cannot update the members of {name}: {why}");
+                return false;
+            }
+            Ok(Outcome::Begins) => {
+                tracing::info!("bootstrapping {name} on this node: no other node has its data")
+            }
+            Ok(Outcome::Decides) => tracing::info!("promoting {name} from replica to voter"),
+            Ok(Outcome::BeginsAnew(stay)) => {
+                let text = format!(
+                    "{name} lost quorum and was recovered with {stay}: its last writes may be missing"
+                );
+                facts.set_alarm_for(&format!("recovered-{name}"), &text, EVENT_ALARM);
+            }
+        }
+        restart(name).await;
+        false
+    }
+
+    /// `peers_file_after`: how long the removal may fail before the service is recovered with a peers file; none: never.
     async fn settle(
         &mut self,
         client: &awc::Client,
         variables: &Variables,
         departed: &BTreeMap<String, Departure>,
-        agree_limit: Duration,
+        peers_file_after: Option<Duration>,
     ) -> Result<Outcome, String> {
         let Some(Membership { members, voters, remove, raft }) = &self.policy.cluster.membership else {
             return Ok(Outcome::Settled);
         };
         let counted = nodes(client, &self.policy.expand(members, variables)).await?;
-        let left: Vec<&String> = counted.keys().filter(|node_id| departed.contains_key(*node_id)).collect();
+        let mut left: Vec<&String> =
+            counted.keys().filter(|node_id| departed.contains_key(*node_id)).collect();
         if left.len() == counted.len() {
             return Ok(Outcome::Settled);
         }
         let remove = self.policy.expand(remove, variables);
+        if let Some(raft) = raft.as_ref().filter(|_| left.len() > 1) {
+            // Dead nodes first: removing them may need the votes of the others.
+            let alive =
+                left.iter().map(|node_id| replicas::accepts(counted.get(*node_id).copied(), raft.port));
+            let alive: BTreeMap<&String, bool> = left.iter().copied().zip(join_all(alive).await).collect();
+            left.sort_by_key(|node_id| (alive[node_id], departed[*node_id] == Departure::Leaving));
+        }
         let mut problem = None;
         for node_id in &left {
             match take_out(client, &remove, node_id).await {
                 Ok(()) => tracing::info!("removed {node_id} from the members of {}", self.policy.name),
-                Err(why) => problem = Some(why),
+                Err(why) => {
+                    problem = Some(why);
+                    break;
+                }
             }
         }
         let Some(problem) = problem else {
@@ -210,13 +296,17 @@ impl Service {
         let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
         // Who is only on its way out still has a voice.
         let gone = |node_id: &String| departed.get(node_id) == Some(&Departure::Gone);
-        let Some(raft) = raft.as_ref().filter(|_| stuck > agree_limit && counted.keys().any(gone)) else {
+        let Some(raft) = raft.as_ref().filter(|_| peers_file_after.is_some_and(|limit| stuck > limit)) else {
             return Err(problem);
         };
         let decided = match voters {
             Some(url) => nodes(client, &self.policy.expand(url, variables)).await?,
             None => counted.clone(),
         };
+        // Otherwise quorum returns, without loss, with the voters that are only down.
+        if decided.keys().filter(|node_id| !gone(node_id)).count() > decided.len() / 2 {
+            return Err(problem);
+        }
         let stay: Counted = counted.into_iter().filter(|(node_id, _)| !gone(node_id)).collect();
         self.write_peers(raft, variables, &stay, &decided)?;
         self.stuck = None;
@@ -247,7 +337,7 @@ impl Service {
             };
             // It was to join data that began nowhere: the node with which it should have begun came to its end before.
             let asked = others.map(is_theirs).collect::<Vec<_>>();
-            if !first || futures_util::future::join_all(asked).await.contains(&true) {
+            if !first || join_all(asked).await.contains(&true) {
                 return Ok(Outcome::Later);
             }
             self.seat.begin().map_err(|error| crate::describe(&error))?;
@@ -328,7 +418,8 @@ pub(super) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, St
         return Err(format!("{url} answered {}", answer.status()));
     }
     let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| format!("{url}: {error}"))?;
-    let json = serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
+    let json =
+        serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
     let mut counted = Counted::new();
     note_nodes(&json, &mut counted);
     Ok(counted)
@@ -353,7 +444,7 @@ fn note_nodes(json: &Value, counted: &mut Counted) {
     }
 }
 
-async fn take_out(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
+pub(super) async fn take_out(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
     match client.delete(url).send_json(&json!({ "id": node_id })).await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) => Err(format!("{url} answered {} for {node_id}", answer.status())),

@@ -100,14 +100,22 @@ impl Seat {
 
     /// From its next start on it joins again, and decides. Who is a replica still is asked again when it is ready.
     pub fn join_as_voter(&self) -> Result<(), VaultError> {
+        self.join_as(JoinAs::Voter)
+    }
+
+    /// From its next start on it joins again.
+    pub fn join_as(&self, part: JoinAs) -> Result<(), VaultError> {
+        // First, so that a power cut never leaves it without a mark.
+        let mark = if part == JoinAs::Replica { AS_REPLICA } else { AS_VOTER };
+        write_atomically(&self.joining, mark, 0o600)?;
         match std::fs::remove_file(&self.joined) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(VaultError::Write { path: self.joined.display().to_string(), source: error });
             }
             _ => {}
         }
-        // Last, because it also brings the folder to the disk.
-        write_atomically(&self.joining, AS_VOTER, 0o600)
+        // Again, because it also syncs the folder.
+        write_atomically(&self.joining, mark, 0o600)
     }
 }
 

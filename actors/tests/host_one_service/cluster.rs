@@ -13,6 +13,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use orama_actors::service::replicas::Record;
 use orama_policy::{Common, JoinAs, OtherNode, Policy, Sets, Variables};
 use orama_volume::vault::{AGENT_DIRECTORY, Vault};
 
@@ -63,6 +64,10 @@ impl Cluster {
         }
     }
 
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
     pub fn process(&self, node: u8) -> u32 {
         self.running.borrow()[&node].id()
     }
@@ -109,7 +114,9 @@ impl Cluster {
         let others =
             self.members.borrow().iter().filter(|other| **other != node).copied().collect::<Vec<_>>();
         let other = |node: u8| OtherNode { node_id: self.id(node), wg_ip: self.ip(node).into() };
-        let common = Common::new(SECRET, others.into_iter().map(other).collect());
+        let replica = Record::load(self.service, &self.volume(node)).unwrap();
+        replica.hand_over(&policy, &variables.node_id).unwrap();
+        let common = replica.certify(Common::new(SECRET, others.into_iter().map(other).collect()));
         let command = |arguments: Vec<String>| {
             let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
             let mut command = match &self.links {

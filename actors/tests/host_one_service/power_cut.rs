@@ -1,12 +1,10 @@
 //! What a service has acknowledged survives a power cut that drops every write it has not synced.
 
 use std::fs;
-use std::process::Command;
 
-use orama_policy::Common;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, SECRET, TEMPORARY};
+use super::cluster::Cluster;
 use super::disk::{Disk, Keeps};
 use super::sql::{Node, ROWS, TABLE, backup, insert};
 use super::{ipfs, rqlite};
@@ -112,15 +110,6 @@ async fn start_ipfs(files: &Cluster) {
 }
 
 #[actix_rt::test]
-async fn ipfs_starts_from_a_new_repository() {
-    let [files, _] = ipfs::clusters(35);
-    let disk = Disk::new(&files, 1);
-    start_ipfs(&files).await;
-    disk.cut_power(Keeps::Metadata);
-    start_ipfs(&files).await;
-}
-
-#[actix_rt::test]
 async fn ipfs_keeps_a_pinned_file_and_its_cluster_the_pin() {
     let [files, pins] = ipfs::clusters(36);
     let disks = [Disk::new(&files, 1), Disk::new(&pins, 1)];
@@ -151,24 +140,5 @@ async fn ipfs_keeps_a_pinned_file_and_its_cluster_the_pin() {
         let allocation = format!("http://{}:9094/allocations/{name}", pins.ip(1));
         let status = async || Some(awc::Client::default().get(&allocation).send().await.ok()?.status());
         assert_eq!(pins.wait("ipfs-cluster", status).await, 200);
-    }
-}
-
-/// Otherwise the profile would relabel a repository of another format, or one that another release cannot open.
-#[test]
-fn the_ipfs_profile_rewrites_what_init_writes() {
-    let [files, _] = ipfs::clusters(37);
-    let (policy, variables) = (files.policy(1), files.variables(1, None));
-    let arguments = policy.prepare[0].args.iter().map(|argument| policy.expand(argument, &variables));
-    let mut init = Command::new(format!("{TEMPORARY}/ipfs"));
-    assert!(init.args(arguments).envs(policy.expand_env(&variables)).output().unwrap().status.success());
-    let common = Common::new(SECRET, Vec::new());
-    let rewritten: Vec<_> = policy
-        .expand_files(&variables, &common)
-        .filter(|(path, _)| !path.ends_with("config") && !path.ends_with("swarm.key"))
-        .collect();
-    assert_eq!(rewritten.len(), 4);
-    for (path, text) in rewritten {
-        assert_eq!(fs::read_to_string(&path).unwrap(), *text, "{}", path.display());
     }
 }

@@ -63,7 +63,7 @@ pub async fn begin(cluster: &Cluster, nodes: u8) {
     }
 }
 
-async fn write(cluster: &Cluster, node: u8, statement: &str) {
+pub async fn write(cluster: &Cluster, node: u8, statement: &str) {
     let body = serde_json::json!([statement]);
     cluster
         .wait(statement, async || {
@@ -76,7 +76,7 @@ async fn write(cluster: &Cluster, node: u8, statement: &str) {
         .await;
 }
 
-async fn rows(cluster: &Cluster, node: u8, wanted: usize) {
+pub async fn rows(cluster: &Cluster, node: u8, wanted: usize) {
     let query = "/db/query?level=none&q=SELECT%20count(*)%20FROM%20met";
     cluster
         .wait(&format!("{wanted} rows at {node}"), async || {
@@ -336,7 +336,7 @@ async fn the_next_in_turn_begins_what_nobody_has() {
 }
 
 /// Who leads, as this node knows it.
-async fn leader(cluster: &Cluster, asked: u8) -> Option<u8> {
+pub async fn leader(cluster: &Cluster, asked: u8) -> Option<u8> {
     let nodes: serde_json::Value =
         serde_json::from_str(&get(cluster.ip(asked), "/nodes?timeout=1s").await?).ok()?;
     let leads = |id: &str| nodes[id]["leader"] == true;

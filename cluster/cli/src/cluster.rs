@@ -1,5 +1,8 @@
 //! `orama cluster`: commands about the cluster as a whole. Backup and restore are in `backup`.
 
+pub mod recover;
+mod replicas;
+
 use clap::Subcommand;
 use orama_protocol::backup::RESUME_PATH;
 use orama_protocol::cluster::{CLUSTER_NAME_PATH, CLUSTER_NAME_RULE, ClusterName, is_cluster_name};
@@ -21,6 +24,16 @@ pub enum ClusterCommand {
     Restore(RestoreArgs),
     /// Puts a restored registry in control although `orama status` reports it as out of date.
     Resume(Consent),
+    /// Continues without lost nodes when quorum cannot return; needs no gateway.
+    ///
+    /// Shows a plan and asks for confirmation. Nodes that no survivor reaches are removed permanently, unless --keep names them. Each database restarts from its most advanced survivor, so writes that only the lost nodes had are lost. Refuses while quorum exists.
+    Recover(recover::RecoverArgs),
+    /// Reconnects nodes whose public addresses have changed, also while they are locked; needs no gateway.
+    Reconnect(crate::node::reconnect::ReconnectArgs),
+    /// Compares the replicas of rqlite and the registry now; exits with 1 unless all are equal.
+    Compare(replicas::CompareArgs),
+    /// Replaces a node's damaged or diverged replica with a copy of the leader's.
+    Rebuild(replicas::RebuildArgs),
     /// Sets the cluster's name, which status, alarms and the fleet page show. Environment names do not change.
     Rename {
         /// 1 to 32 characters of A-Z a-z 0-9 . _ -
@@ -44,6 +57,10 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
             output.pass(&body, || format!("the restored registry now controls {}", gateway.cluster()));
             Ok(())
         }
+        ClusterCommand::Recover(args) => recover::run(&args, connection, output),
+        ClusterCommand::Reconnect(args) => crate::node::reconnect::run(&args, connection, output),
+        ClusterCommand::Compare(args) => replicas::compare(&args, &connection.with_key()?, output),
+        ClusterCommand::Rebuild(args) => replicas::rebuild(&args, &connection.with_key()?, output),
         ClusterCommand::Rename { name } => {
             let gateway = connection.with_key()?;
             let body = rename(&gateway, &name).map_err(|error| {

@@ -19,6 +19,7 @@ use crate::template::{Variable, Variables};
 const SECRET_LABEL: &[u8] = b"orama service secret v1 ";
 const KEY_LABEL: &[u8] = b"orama libp2p key v1 ";
 const TLS_LABEL: &[u8] = b"orama tls key v1";
+const EPOCH_LABEL: &[u8] = b"orama tls epoch v1 ";
 /// How PKCS #8 wraps an Ed25519 key.
 const ED25519_HEAD: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
@@ -41,6 +42,8 @@ pub struct OtherNode {
 pub struct Common {
     cluster_secret: Zeroizing<String>,
     others: Vec<OtherNode>,
+    /// A service, and the epoch of its certificate.
+    epoch: Option<(String, String)>,
 }
 
 /// What follows from the cluster's secret for one service.
@@ -49,7 +52,20 @@ struct Secret(Zeroizing<[u8; 32]>);
 impl Common {
     /// The others are all nodes but this one.
     pub fn new(cluster_secret: &str, others: Vec<OtherNode>) -> Self {
-        Self { cluster_secret: Zeroizing::new(cluster_secret.to_owned()), others }
+        Self { cluster_secret: Zeroizing::new(cluster_secret.to_owned()), others, epoch: None }
+    }
+
+    /// Gives this service another TLS key, so that it cannot connect to nodes in any other epoch. Its `${secret}` stays.
+    pub fn in_epoch(self, service: &str, epoch: &str) -> Self {
+        Self { epoch: Some((service.to_owned(), epoch.to_owned())), ..self }
+    }
+
+    fn tls(&self, service: &str) -> (Zeroizing<String>, String) {
+        let secret = self.of(service);
+        match self.epoch.as_ref().filter(|(own, _)| own == service) {
+            Some((_, epoch)) => Secret(derived(&*secret.0, &[EPOCH_LABEL, epoch.as_bytes()])).tls(service),
+            None => secret.tls(service),
+        }
     }
 
     fn of(&self, service: &str) -> Secret {
@@ -63,7 +79,7 @@ impl Common {
 
     /// In PEM, for clients of a service.
     pub fn tls_certificate(&self, service: &str) -> String {
-        self.of(service).tls(service).1
+        self.tls(service).1
     }
 }
 
@@ -133,8 +149,8 @@ impl Spec {
                 Variable::Secret => secret.hex().to_string().into(),
                 Variable::Libp2pKey => secret.libp2p_key(&variables.node_id).to_string().into(),
                 Variable::Libp2pId => secret.libp2p_id(&variables.node_id).into(),
-                Variable::TlsKey => secret.tls(service).0.to_string().into(),
-                Variable::TlsCertificate => secret.tls(service).1.into(),
+                Variable::TlsKey => common.tls(service).0.to_string().into(),
+                Variable::TlsCertificate => common.tls(service).1.into(),
                 _ => self.value(variable, variables),
             };
             file.text.fill(&mut text, own);
@@ -207,6 +223,18 @@ mod tests {
         assert_eq!(*secret.hex(), "0ae6846eb5601f04a9888e359221593f5276c99243f50e9768fbe03d89740c70");
         let name = secret.libp2p_id("node-10.0.0.4");
         assert_eq!(name, "16Uiu2HAmQdS8w1grJ7vQfDN9TGJgpZJRxpypN4NR9DaD1fHmufZZ");
+    }
+
+    #[test]
+    fn an_epoch_changes_the_certificate_of_its_service_and_nothing_else() {
+        let plain = || Common::new("the cluster's secret", vec![]);
+        let (first, second) = (plain().in_epoch("rqlite", "1"), plain().in_epoch("rqlite", "2"));
+        let certificate = |common: &Common| common.tls_certificate("rqlite");
+        assert_ne!(certificate(&first), certificate(&plain()));
+        assert_ne!(certificate(&first), certificate(&second));
+        assert_eq!(certificate(&first), certificate(&plain().in_epoch("rqlite", "1")));
+        assert_eq!(first.tls_certificate("gateway"), plain().tls_certificate("gateway"));
+        assert_eq!(first.secret_of("rqlite"), plain().secret_of("rqlite"));
     }
 
     #[test]

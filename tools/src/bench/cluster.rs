@@ -26,9 +26,9 @@ pub enum ClusterError {
 }
 
 /// A test that prints what it measured: words, each with its number behind it.
-struct Measurement {
-    program: &'static str,
-    test: &'static str,
+pub(super) struct Measurement {
+    pub program: &'static str,
+    pub test: &'static str,
 }
 
 const LEADERS: Measurement = Measurement {
@@ -80,7 +80,7 @@ pub fn run(workspace: &Workspace, leaders: u32) -> Result<(), ClusterError> {
 }
 
 impl Measurement {
-    fn run(&self, workspace: &Workspace, settings: &[(&str, &str)]) -> Result<Measured, ClusterError> {
+    pub fn run(&self, workspace: &Workspace, settings: &[(&str, &str)]) -> Result<Measured, ClusterError> {
         let mut command = xtask::build::cargo(workspace, "test");
         command.envs(settings.iter().copied());
         command.args(["--quiet", "--test", self.program, "--"]);
@@ -94,10 +94,10 @@ impl Measurement {
 }
 
 /// Among what the test runner says.
-struct Measured(String);
+pub(super) struct Measured(pub String);
 
 impl Measured {
-    fn number(&self, name: &'static str) -> Result<f64, ClusterError> {
+    pub fn number(&self, name: &'static str) -> Result<f64, ClusterError> {
         let mut words = self.0.split_whitespace().skip_while(|word| *word != name);
         words.nth(1).and_then(|word| word.parse().ok()).ok_or(ClusterError::Answer(name))
     }

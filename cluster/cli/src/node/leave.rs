@@ -52,6 +52,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
             );
             return Ok(());
         }
+        crate::cluster::recover::after_dismissals(&args.at, &args.wallet, output)?;
         until_led(&node_id, end, gateway, output)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));
@@ -101,7 +102,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
 
 /// Waits until a gateway accepts requests again.
 fn until_led(node_id: &str, end: Instant, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    output.progress("waiting for the gateway: recovering the registry's quorum takes a few minutes");
+    output.progress("waiting for the gateway");
     while let Err(error) = gateway.get(&format!("{PATH}?node_id={node_id}")) {
         let late = Instant::now() + PAUSE > end;
         match &error {

@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_keyshare::lifecycle::guard::Going;
 use orama_protocol::gateway::{LeaveRequest, LeaveResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{ApiError, dismissal, lookup, node, request};
 use crate::clients::agents::Agents;
+use crate::controllers::budget::{Budget, Disruption};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::leave::FinishError;
-use crate::controllers::safety::SafetyCheck;
 use crate::registry::{Leave, Node, Registry, Role};
 
 /// How long an order waits for the others to move their shares, so that a caller who knows only one answer gets
@@ -25,7 +24,7 @@ pub async fn order(
     _: request::NoQuery,
     registry: web::Data<Registry>,
     membership: web::Data<Membership>,
-    safety: web::Data<SafetyCheck>,
+    budget: web::Data<Budget>,
     agents: web::Data<Agents>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
@@ -37,12 +36,21 @@ pub async fn order(
     let begun = membership.leaving(&node).await?.is_some();
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);
-    if wait && !begun && node.role == Role::Agent {
-        safety.check(&agents, &node, Going::Away).await?;
-    }
-    dismissal::take(&membership, &node, asked.dismissal).await?;
+    let lease = match !begun && node.role == Role::Agent {
+        true => Some(budget.take(&agents, &node, Disruption::Leave, asked.force).await?),
+        false => None,
+    };
     let how = if asked.force { Leave::Forced } else { Leave::Orderly };
-    membership.begin_leave(&node, how).await?;
+    let begin = async {
+        dismissal::take(&membership, &node, asked.dismissal).await?;
+        Ok::<_, ApiError>(membership.begin_leave(&node, how).await?)
+    };
+    if let Err(error) = begin.await {
+        if let Some(lease) = lease {
+            budget.release(lease).await;
+        }
+        return Err(error);
+    }
     tracing::info!(node_id = node.node_id, ?how, wait, "node is leaving");
     if !wait {
         membership.finish_leave(&agents, &node).await.map_err(|error| match error {

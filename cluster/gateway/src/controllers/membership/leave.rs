@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use actix_web::web::Bytes;
 use orama_protocol::gateway::{LeaveProgress, LeaveWait};
-use orama_protocol::peers::CustodyStatus;
+use orama_protocol::peers::{CustodyStatus, LEAVE_LIMIT};
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::Membership;
 use super::cluster::Cluster;
 use super::seen::Seen;
+use super::visit::VISIT_LIMIT;
 use crate::clients::agents::{Agents, Ask, AskError};
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
@@ -21,8 +22,6 @@ use crate::clients::status::{self, is_moving};
 use crate::clock::{now, rfc3339};
 use crate::registry::{Blocking as _, Leave, Leaving, Node, Role};
 
-/// How long a leaving node may take to answer, which it does when its shares are deleted; it is removed in any case.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
 /// How often a node is told that cannot be reached, and the pause between.
 const TELL_TRIES: u32 = 3;
 const TELL_PAUSE: Duration = Duration::from_secs(1);
@@ -119,6 +118,17 @@ impl Membership {
         })
     }
 
+    /// The node removes those that left before it from its services first, while it still has a vote; so it must know of them.
+    /// Best effort, like the leave command.
+    async fn send_last_list(self: &Arc<Self>, agents: &Agents, node: &Node) {
+        let node_id = node.node_id.clone();
+        let Ok(list) = self.blocking(move |this| this.list_for(&node_id)).await else { return };
+        let ask = Ask::Put("/v1/agent/peers", Bytes::from(json!(list).to_string()));
+        if let Err(error) = agents.ask(node, ask, Some(VISIT_LIMIT)).await {
+            tracing::debug!(node_id = node.node_id, %error, "cannot send a leaving node its last peer list");
+        }
+    }
+
     /// Lets the node erase itself, and removes peer and row; nothing when somebody else did so already.
     pub async fn finish_leave(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<(), FinishError> {
         let _one_at_a_time = self.finishing.lock().await;
@@ -132,6 +142,7 @@ impl Membership {
         if enrolled {
             let public_key = node.public_key.clone();
             let dismissal = self.store(move |this| this.registry.dismissal(&public_key)).await?;
+            self.send_last_list(agents, node).await;
             tell(agents, node, dismissal).await;
         }
         let (node_id, public_key) = (node.node_id.clone(), node.public_key.clone());
@@ -162,7 +173,7 @@ async fn tell(agents: &Agents, node: &Node, dismissal: Option<String>) {
         let order = Bytes::from(order.to_string());
         let mut tries = 1..TELL_TRIES;
         let answer = loop {
-            match agents.ask(node, Ask::Post("/v1/agent/command", order.clone()), Some(STOP_LIMIT)).await {
+            match agents.ask_for(node, Ask::Post("/v1/agent/command", order.clone()), LEAVE_LIMIT).await {
                 // A connection that ended just then must not leave a node behind that knows nothing of it.
                 Err(AskError::Unreachable { .. }) if tries.next().is_some() => sleep(TELL_PAUSE).await,
                 answer => break answer,

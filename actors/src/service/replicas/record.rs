@@ -1,0 +1,133 @@
+//! What the volume remembers of a replica's recoveries and rebuilds, and what follows from it for each start of the service: its
+//! Raft certificate, and a directive that the service carries out once. The agent never touches the service's data.
+
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use orama_policy::{Common, Policy};
+use orama_protocol::replicas::Epoch;
+use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// In the service's data directory.
+const DIRECTIVE: &str = "replica.json";
+/// An epoch of 250 nodes takes 5 KiB.
+const LIMIT_BYTES: usize = 64 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    #[error("cannot write {}", path.display())]
+    Directive { path: PathBuf, source: io::Error },
+    #[error("the cluster was recovered without this node; enroll it again")]
+    Removed,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    #[serde(skip)]
+    service: String,
+    pub(super) epoch: Option<Epoch>,
+    /// A recovery left this node out, so whatever its service acknowledged would be lost.
+    pub(super) removed: bool,
+    /// Sequence of the statement by which the data was last replaced in this epoch.
+    pub(super) rebuilt: u64,
+    pub(super) rebuilding: Option<Rebuilding>,
+}
+
+/// The node is leaving its group, and still has its data.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Rebuilding {
+    pub sequence: u64,
+    pub trust_leader: bool,
+}
+
+fn path(service: &str, volume_root: &Path) -> PathBuf {
+    volume_root.join(AGENT_DIRECTORY).join(format!("replica-{service}.json"))
+}
+
+pub(super) fn address(node_id: &str) -> Option<Ipv4Addr> {
+    node_id.strip_prefix("node-")?.parse().ok()
+}
+
+/// The last part of [`Record::directive_id`].
+pub(super) fn rebuilt_by(directive_id: &str) -> Option<u64> {
+    directive_id.rsplit(' ').next()?.parse().ok()
+}
+
+impl Record {
+    /// The default for a service that was never recovered or rebuilt.
+    pub fn load(service: &str, volume_root: &Path) -> Result<Self, RecordError> {
+        let path = path(service, volume_root);
+        let record = match orama_volume::vault::read_bounded(&path, LIMIT_BYTES) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|_| VaultError::Content {
+                path: path.display().to_string(),
+                expected: "the record of a replica",
+            })?,
+            Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Self::default(),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self { service: service.to_owned(), ..record })
+    }
+
+    pub(super) fn entering(service: &str, epoch: Epoch, removed: bool) -> Self {
+        Self { service: service.to_owned(), epoch: Some(epoch), removed, ..Self::default() }
+    }
+
+    pub(super) fn store(&self, volume_root: &Path) -> Result<(), VaultError> {
+        write_atomically(&path(&self.service, volume_root), json!(self).to_string().as_bytes(), 0o600)
+    }
+
+    fn epoch_name(&self) -> Option<String> {
+        self.epoch.as_ref().map(|epoch| format!("{} {}", epoch.number, epoch.source))
+    }
+
+    /// `None` if there is nothing to carry out.
+    pub(super) fn directive_id(&self) -> Option<String> {
+        let epoch = self.epoch_name();
+        (epoch.is_some() || self.rebuilt > 0)
+            .then(|| format!("epoch {}, rebuild {}", epoch.as_deref().unwrap_or("0"), self.rebuilt))
+    }
+
+    /// With the certificate of its epoch.
+    pub fn certify(&self, common: Common) -> Common {
+        match self.epoch_name() {
+            Some(epoch) => common.in_epoch(&self.service, &epoch),
+            None => common,
+        }
+    }
+
+    /// Before each start, once the data directory exists. After an error the service must not start.
+    pub fn hand_over(&self, policy: &Policy, node_id: &str) -> Result<(), RecordError> {
+        if self.removed {
+            return Err(RecordError::Removed);
+        }
+        let raft = policy.cluster.membership.as_ref().and_then(|membership| membership.raft.as_ref());
+        let (Some(id), Some(raft), Some(data)) = (self.directive_id(), raft, policy.data_dir()) else {
+            return Ok(());
+        };
+        let mut directive = json!({ "id": id });
+        if let Some(epoch) = &self.epoch {
+            (directive["epoch"], directive["recovery"]) = (epoch.number.into(), json!(epoch));
+            if epoch.source == node_id && self.rebuilt == 0 {
+                directive["peers"] = peers(epoch, raft.port);
+            }
+        }
+        let path = data.join(DIRECTIVE);
+        orama_sandbox::write_private(&path, (policy.uid, policy.gid), directive.to_string().as_bytes())
+            .map_err(|source| RecordError::Directive { path, source })
+    }
+}
+
+/// In the format of HashiCorp's Raft. With all voters in it, the source acknowledges nothing until a majority has its data.
+fn peers(epoch: &Epoch, port: u16) -> Value {
+    let peer = |node_id: &String| {
+        let address = format!("{}:{port}", address(node_id)?);
+        Some(json!({ "id": node_id, "address": address, "non_voter": !epoch.voters.contains(node_id) }))
+    };
+    epoch.voters.union(&epoch.replicas).filter_map(peer).collect()
+}

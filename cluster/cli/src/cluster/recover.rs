@@ -1,0 +1,243 @@
+//! `orama cluster recover`: continues without nodes that are lost, when quorum cannot return. One survivor surveys the others, the
+//! owner signs the plan, and the agents carry it out by themselves. The last step removes the lost nodes from the registry.
+
+mod entry;
+mod plan;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use orama_protocol::gateway::{DismissalText, LeaveRequest};
+use orama_protocol::replicas::{Recovery, Replica, Survey};
+use orama_wallet::statement::Dismissal;
+use serde_json::json;
+
+use self::entry::Entry;
+use self::plan::Plan;
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway};
+use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
+use crate::{suggest, text};
+
+/// Between two looks.
+const PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub struct RecoverArgs {
+    /// Reach a survivor through this node or recovery file; repeatable. By default every file of the environment is tried.
+    #[arg(long, value_name = "FILE")]
+    at: Vec<PathBuf>,
+    /// Keep this unreachable node, by id or mesh address; it catches up when it returns. Repeatable.
+    #[arg(long, value_name = "NODE", value_parser = parse_node)]
+    keep: Vec<String>,
+    /// Remove this node although it answers, for example if its disk is broken. Repeatable.
+    #[arg(long, value_name = "NODE", value_parser = parse_node)]
+    lost: Vec<String>,
+    /// Show the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    wallet: WalletArgs,
+    /// How long to wait until the cluster has quorum and the lost nodes are removed.
+    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = text::parse_span)]
+    wait: u64,
+}
+
+/// Names are in the registry, which may be down.
+fn parse_node(text: &str) -> Result<String, String> {
+    let address = text.strip_prefix("node-").unwrap_or(text).parse();
+    address
+        .map(orama_protocol::node_id)
+        .map_err(|_| "give a node id such as node-10.0.0.4, or a mesh address".into())
+}
+
+pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let entry = Entry::find(&args.at, &args.lost, connection, output)?;
+    let survey = entry.survey()?;
+    let plan = Plan::new(&survey, &args.keep, &args.lost, entry.answering())?;
+    let end = || Instant::now() + Duration::from_secs(args.wait);
+    if let Some(refusal) = plan.refusal() {
+        let begun = entry.latest_recovery().filter(|recovery| !args.dry_run && has_begun(recovery, &survey));
+        let begun = begun.map(|mut recovery| {
+            // A node that is a member again is another machine with the same id.
+            let is_member = |node_id: &String| {
+                let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
+                replicas.any(|replica| *replica != Replica::Removed)
+            };
+            recovery.remove.retain(|node_id, _| !is_member(node_id));
+            recovery
+        });
+        let Some(recovery) = begun.filter(|recovery| is_unfinished(recovery, &survey, connection)) else {
+            return Err(refusal);
+        };
+        output.progress("continuing the recovery that has already begun");
+        return finish(&recovery, &entry, (connection, &args.wallet), end(), output);
+    }
+    if args.dry_run {
+        output.answer(&plan.to_json(), &plan.to_string());
+        return Ok(());
+    }
+    crate::output::stderr_line(&plan.to_string());
+    args.consent.ask(&plan.consequence())?;
+    let recovery = plan.statement(&entry.peer_keys()?);
+    entry.submit(&recovery, &args.wallet, output)?;
+    finish(&recovery, &entry, (connection, &args.wallet), end(), output)
+}
+
+/// For `node leave --at`: if the nodes that were dismissed have made quorum impossible, starts the recovery without the agents' own
+/// wait, and also with survivors that are off. Otherwise it does nothing.
+pub fn after_dismissals(at: &[PathBuf], wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
+    // Older agents have no survey, and recover by themselves.
+    let Some(entry) = Entry::of_files(at, &[], output)? else { return Ok(()) };
+    let Ok(survey) = entry.survey() else { return Ok(()) };
+    let Ok(plan) = Plan::without_removing(&survey) else { return Ok(()) };
+    if plan.refusal().is_some() {
+        return Ok(());
+    }
+    crate::output::stderr_line(&plan.to_string());
+    entry.submit(&plan.statement(&entry.peer_keys()?), wallet, output)
+}
+
+fn has_begun(recovery: &Recovery, survey: &Survey) -> bool {
+    survey
+        .groups
+        .iter()
+        .any(|group| group.epoch.is_some() && group.epoch.as_ref() == recovery.restart.get(&group.service))
+}
+
+fn is_unfinished(recovery: &Recovery, survey: &Survey, connection: &Connection) -> bool {
+    let lacks_leader = survey.groups.iter().any(|group| group.epoch.is_some() && group.leader().is_none());
+    lacks_leader
+        || connection.with_key().is_ok_and(|gateway| {
+            recovery.remove.iter().any(|(node_id, key)| !matches!(listed(&gateway, node_id, key), Ok(None)))
+        })
+}
+
+fn finish(
+    recovery: &Recovery,
+    entry: &Entry,
+    (connection, wallet): (&Connection, &WalletArgs),
+    end: Instant,
+    output: &Output,
+) -> Result<(), Failure> {
+    let unfinished = |what: &str| {
+        let again = suggest::command(&["cluster", "recover"]);
+        Failure::new(Exit::Unfinished, format!("the recovery has not finished: {what}"))
+            .next(format!("the nodes continue by themselves; run `{again}` again to follow it"))
+    };
+    let mut last = String::new();
+    let mut pause = |step: String| {
+        if step != last {
+            output.progress(&step);
+            last = step;
+        }
+        thread::sleep(PAUSE);
+        if Instant::now() < end { Ok(()) } else { Err(unfinished(&last)) }
+    };
+    while let Some(step) = awaited(recovery, entry)? {
+        pause(step)?;
+    }
+    let mut removal =
+        Removal { gateway: connection.with_key()?, args: wallet, wallet: None, signed: BTreeMap::new() };
+    for (node_id, key) in &recovery.remove {
+        output.progress(&format!("removing {node_id} from the registry"));
+        while let Err(error) = removal.remove(node_id, key, output)? {
+            if !error.is_transient() && !matches!(error, CallError::Status { status: 500.., .. }) {
+                let leave = suggest::command(&["node", "leave", node_id, "--force"]);
+                let doing = format!("the cluster has quorum, but cannot remove {node_id} from the registry");
+                return Err(error.into_failure(&doing).next(format!("run `{leave}`")));
+            }
+            pause("waiting for the gateway".to_owned())?;
+        }
+    }
+    let (removed, services): (Vec<_>, Vec<_>) =
+        (recovery.remove.keys().cloned().collect(), recovery.restart.keys().collect());
+    let json = json!({ "status": "recovered", "removed": removed, "services": services });
+    output.answer(&json, &format!("the cluster has quorum again, without {}", removed.join(", ")));
+    Ok(())
+}
+
+/// What the recovered groups still wait for.
+fn awaited(recovery: &Recovery, entry: &Entry) -> Result<Option<String>, Failure> {
+    let survey = match entry.survey() {
+        Ok(survey) => survey,
+        Err(failure) => return Ok(Some(failure.what().to_owned())),
+    };
+    let groups =
+        || survey.groups.iter().filter_map(|group| Some((group, recovery.restart.get(&group.service)?)));
+    if groups().all(|(group, epoch)| group.epoch_number() < epoch.number && group.leader().is_some()) {
+        return Err(Failure::new(
+            Exit::Failed,
+            "cannot recover: quorum has returned, so nothing was changed",
+        )
+        .next(format!("see `{}`", suggest::command(&["status"]))));
+    }
+    Ok(groups().find_map(|(group, epoch)| {
+        let is_synced = |node_id: &String| {
+            group.state(node_id).is_some_and(|state| state.synced && state.epoch == group.epoch_number())
+        };
+        let synced = epoch.voters.iter().filter(|node_id| is_synced(node_id)).count();
+        let step = match group.epoch_number() < epoch.number && group.leader().is_none() {
+            true => format!("waiting for the voters of {} to accept the plan", group.service),
+            false => format!("copying {} from {}", group.service, epoch.source),
+        };
+        (synced <= epoch.voters.len() / 2).then(|| text::printable(&step, 200))
+    }))
+}
+
+/// What the owner must sign to remove this machine, if anything. `None` if the registry does not list it: another machine may have
+/// its id by now.
+fn listed(gateway: &Gateway, node_id: &str, key: &str) -> Result<Option<Option<Dismissal>>, CallError> {
+    let path = format!("/v1/node/dismissal?node_id={node_id}");
+    let answer: DismissalText = match gateway.get(&path) {
+        Err(CallError::Status { status: 404, .. }) => return Ok(None),
+        answer => gateway::decode(&path, &answer?)?,
+    };
+    let Some(text) = answer.statement else { return Ok(Some(None)) };
+    let is_it = |Dismissal(machine): &Dismissal| {
+        machine.node.to_string() == node_id && machine.wireguard.to_string() == key
+    };
+    Ok(text.parse().ok().filter(is_it).map(Some))
+}
+
+struct Removal<'a> {
+    gateway: Gateway,
+    args: &'a WalletArgs,
+    wallet: Option<Wallet>,
+    /// By node id, so that a retry does not ask the wallet again.
+    signed: BTreeMap<String, String>,
+}
+
+impl Removal<'_> {
+    fn remove(
+        &mut self,
+        node_id: &str,
+        key: &str,
+        output: &Output,
+    ) -> Result<Result<(), CallError>, Failure> {
+        let dismissal = match listed(&self.gateway, node_id, key) {
+            Ok(Some(dismissal)) => dismissal,
+            other => return Ok(other.map(drop)),
+        };
+        if let Some(dismissal) = dismissal.filter(|_| !self.signed.contains_key(node_id)) {
+            let wallet = self.wallet.take().map_or_else(|| Wallet::find(self.args), Ok)?;
+            output.progress(&format!("signing the removal of {node_id} (WireGuard key {key})"));
+            self.signed.insert(node_id.to_owned(), wallet.sign(&dismissal.to_string())?.to_string());
+            self.wallet = Some(wallet);
+        }
+        let dismissal = self.signed.get(node_id).cloned();
+        let request = LeaveRequest { node_id: node_id.to_owned(), force: true, dismissal };
+        Ok(match self.gateway.post("/v1/node/leave", &request) {
+            Ok(_) | Err(CallError::Status { status: 404, .. }) => Ok(()),
+            Err(error) => Err(error),
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! The survivor through which a recovery sees the cluster: reached with its node file, or else through a gateway.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::thread;
+
+use orama_protocol::agent::Status;
+use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, Survey};
+use orama_protocol::statement::{
+    AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, NodeStatements, STATEMENTS_PATH,
+};
+use orama_protocol::states::NodePhase;
+
+use crate::cluster::replicas;
+use crate::connection::Connection;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, Gateway};
+use crate::node::agent::{NodeAgent, TunnelMode, failure};
+use crate::node::file::{self, NodeFile};
+use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
+use crate::{statement, text};
+
+pub struct Entry {
+    node_id: String,
+    way: Way,
+    /// The nodes that answered this machine.
+    answering: BTreeSet<String>,
+}
+
+enum Way {
+    /// The files of the other unlocked survivors come second.
+    Direct(NodeAgent, Vec<NodeFile>),
+    Gateway(Box<Gateway>),
+}
+
+impl Entry {
+    pub fn find(
+        at: &[PathBuf],
+        lost: &[String],
+        connection: &Connection,
+        output: &Output,
+    ) -> Result<Self, Failure> {
+        let mut paths = at.to_vec();
+        if let Ok(target) = connection.target()
+            && let Some(environment) = &target.environment
+        {
+            connection.use_wallet_of(environment);
+            if at.is_empty() {
+                paths = ["nodes", "recovery"]
+                    .iter()
+                    .flat_map(|name| file::list(&environment.folder.join(name)))
+                    .collect();
+                paths.retain(|path| {
+                    file::read_path(path).inspect_err(|why| output.warning(why.what())).is_ok()
+                });
+            }
+        }
+        if let Some(entry) = Self::of_files(&paths, lost, output)? {
+            return Ok(entry);
+        }
+        let through_gateway = || {
+            let gateway = connection.with_key()?;
+            let node_id = replicas::any_survey(&gateway, lost)?.node_id;
+            Ok(Self { node_id, way: Way::Gateway(Box::new(gateway)), answering: BTreeSet::new() })
+        };
+        through_gateway().map_err(|why: Failure| {
+            let what = format!("cannot recover: no unlocked node answers directly, and {}", why.what());
+            Failure::new(Exit::Unreachable, what).next(
+                "unlock a survivor with `orama node unlock`, and give its node or recovery file with --at",
+            )
+        })
+    }
+
+    /// `None` if no file leads to an unlocked node that is not `lost`.
+    pub fn of_files(paths: &[PathBuf], lost: &[String], output: &Output) -> Result<Option<Self>, Failure> {
+        // Two tunnels with the same key would take each other's packets.
+        let mut files = BTreeMap::new();
+        for path in paths {
+            let file = file::read_path(path)?;
+            files.insert((file.wg_ip, file.wireguard_public_key.to_string()), file);
+        }
+        if !files.is_empty() {
+            output.progress(&format!("contacting {} nodes directly", files.len()));
+        }
+        let phase = |file: &NodeFile| Some(NodeAgent::of(file, TunnelMode::Auto).ok()?.status().ok()?.phase);
+        let phases: Vec<Option<NodePhase>> = thread::scope(|scope| {
+            let asked: Vec<_> = files.values().map(|file| scope.spawn(move || phase(file))).collect();
+            asked.into_iter().map(|asked| asked.join().ok().flatten()).collect()
+        });
+        let files = files.into_values().zip(phases).filter(|(_, phase)| phase.is_some());
+        let (mut answering, mut survivors) = (BTreeSet::new(), Vec::new());
+        for (file, phase) in files {
+            answering.insert(file.node_id.clone());
+            if phase == Some(NodePhase::Running) && !lost.contains(&file.node_id) {
+                survivors.push(file);
+            }
+        }
+        if survivors.is_empty() {
+            return Ok(None);
+        }
+        let first = survivors.remove(0);
+        let way = Way::Direct(NodeAgent::of(&first, TunnelMode::Auto)?, survivors);
+        Ok(Some(Self { node_id: first.node_id, way, answering }))
+    }
+
+    pub fn answering(&self) -> &BTreeSet<String> {
+        &self.answering
+    }
+
+    pub fn survey(&self) -> Result<Survey, Failure> {
+        let agent = match &self.way {
+            Way::Direct(agent, _) => agent,
+            Way::Gateway(gateway) => return replicas::survey(gateway, &self.node_id),
+        };
+        let doing = format!("cannot ask {} for the replicas", self.node_id);
+        let survey =
+            agent.get(AGENT_REPLICAS_PATH).and_then(|body| gateway::decode(AGENT_REPLICAS_PATH, &body));
+        survey.map_err(|error| match error {
+            gateway::CallError::Status { status: 404, .. } => {
+                Failure::new(Exit::Failed, format!("{doing}: its release does not support this command"))
+                    .next(super::plan::OLDER_RELEASE)
+            }
+            error => failure(error, &doing),
+        })
+    }
+
+    /// The WireGuard keys of its peers, by node id.
+    pub fn peer_keys(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let doing = format!("cannot get the status of {}", self.node_id);
+        let status: Status = match &self.way {
+            Way::Direct(agent, _) => agent.status().map_err(|error| failure(error, &doing))?,
+            Way::Gateway(gateway) => {
+                gateway.read(&format!("/v1/node/status?node_id={}", self.node_id), &doing)?
+            }
+        };
+        let peers = status.wireguard.into_iter().flat_map(|wireguard| wireguard.peers);
+        let named = peers.filter_map(|peer| {
+            let address = peer.allowed_ips.first()?.strip_suffix("/32")?.parse().ok()?;
+            Some((orama_protocol::node_id(address), peer.public_key))
+        });
+        Ok(named.collect())
+    }
+
+    pub fn latest_recovery(&self) -> Option<Recovery> {
+        let statements = match &self.way {
+            Way::Direct(agent, _) => {
+                let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
+                gateway::decode::<NodeStatements>(&path, &agent.get(&path).ok()?).ok()?.statements
+            }
+            Way::Gateway(gateway) => {
+                gateway
+                    .read::<ClusterStatements>(STATEMENTS_PATH, "cannot read the statements")
+                    .ok()?
+                    .statements
+            }
+        };
+        orama_config::statement::body(statements.iter().find(|statement| statement.kind == Recovery::KIND)?)
+            .ok()
+    }
+
+    /// Signs it, and gives it to this node and to the new voters. It reaches the others from there.
+    pub fn submit(&self, recovery: &Recovery, wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
+        let (agent, others) = match &self.way {
+            Way::Direct(agent, others) => (agent, others),
+            Way::Gateway(gateway) => return statement::submit(gateway, recovery, wallet, output).map(drop),
+        };
+        let votes =
+            |file: &&NodeFile| recovery.restart.values().any(|epoch| epoch.voters.contains(&file.node_id));
+        let voters: Vec<NodeAgent> = others
+            .iter()
+            .filter(votes)
+            .filter_map(|file| NodeAgent::of(file, TunnelMode::Auto).ok())
+            .collect();
+        let all: Vec<&NodeAgent> = [agent].into_iter().chain(&voters).collect();
+        let signed = statement::sign_for(&all, recovery, &Wallet::find(wallet)?, output)?;
+        let doing = format!("cannot give the plan to {}", self.node_id);
+        statement::deliver(agent, &signed).map_err(|error| failure(error, &doing))?;
+        for error in voters.iter().filter_map(|voter| statement::deliver(voter, &signed).err()) {
+            let why = text::printable(&error.to_string(), 300);
+            output.warning(&format!("a survivor will get the plan from its peers: {why}"));
+        }
+        Ok(())
+    }
+}

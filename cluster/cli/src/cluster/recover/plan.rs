@@ -1,0 +1,291 @@
+//! What a recovery would do with a survey: which nodes it removes, where each service restarts, and what may be lost. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey};
+use serde_json::{Value, json};
+
+use crate::cluster::replicas::{describe, role};
+use crate::failure::{Exit, Failure};
+use crate::{suggest, text};
+
+pub const OLDER_RELEASE: &str = "remove each lost node with `orama node leave NODE --force --at FILE`";
+
+pub struct Plan<'a> {
+    /// With those that were dismissed before.
+    lost: BTreeSet<String>,
+    groups: Vec<(&'a Group, Result<Epoch, NoRecovery>)>,
+}
+
+fn listed<'a>(node_ids: impl IntoIterator<Item = &'a String>) -> String {
+    node_ids.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+fn refuse(exit: Exit, why: &str, next: impl Into<String>) -> Failure {
+    Failure::new(exit, format!("cannot recover: {}", text::printable(why, 1000))).next(next)
+}
+
+/// The nodes that are in this state in every group that lists them.
+fn all_that_are(survey: &Survey, state: &Replica) -> BTreeSet<String> {
+    let replicas = || survey.groups.iter().flat_map(|group| &group.replicas);
+    let others: BTreeSet<&String> =
+        replicas().filter(|(_, replica)| *replica != state).map(|(id, _)| id).collect();
+    replicas().map(|(node_id, _)| node_id).filter(|node_id| !others.contains(node_id)).cloned().collect()
+}
+
+impl<'a> Plan<'a> {
+    /// Unreachable nodes are lost, unless they are to be kept. `answering` are those that this machine reaches.
+    pub fn new(
+        survey: &'a Survey,
+        keep: &[String],
+        lost: &[String],
+        answering: &BTreeSet<String>,
+    ) -> Result<Self, Failure> {
+        let is_known =
+            |node_id: &String| survey.groups.iter().any(|group| group.replicas.contains_key(node_id));
+        if let Some(node_id) = keep.iter().chain(lost).find(|node_id| !is_known(node_id)) {
+            return Err(refuse(
+                Exit::NotFound,
+                &format!("{node_id} is not a node of this cluster"),
+                "check --keep and --lost",
+            ));
+        }
+        if let Some(node_id) = keep.iter().find(|node_id| lost.contains(node_id)) {
+            return Err(refuse(
+                Exit::Usage,
+                &format!("{node_id} is given with both --keep and --lost"),
+                "choose one",
+            ));
+        }
+        let mut all = all_that_are(survey, &Replica::Unreachable);
+        all.retain(|node_id| !keep.contains(node_id));
+        let cut_off =
+            all.iter().find(|node_id| answering.contains(*node_id) && !lost.contains(node_id)).cloned();
+        all.extend(lost.iter().cloned());
+        let plan = Self::without(survey, all)?;
+        if let Some(node_id) = cut_off.filter(|_| plan.refusal().is_none()) {
+            let why = format!(
+                "{node_id} answers this machine, but not {}, so the network is split",
+                survey.node_id
+            );
+            let reconnect = suggest::command(&["cluster", "reconnect"]);
+            return Err(refuse(
+                Exit::Failed,
+                &why,
+                format!("repair it or run `{reconnect}`; to give the node up, add --lost {node_id}"),
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// Only the nodes that were dismissed are lost.
+    pub fn without_removing(survey: &'a Survey) -> Result<Self, Failure> {
+        Self::without(survey, BTreeSet::new())
+    }
+
+    fn without(survey: &'a Survey, mut lost: BTreeSet<String>) -> Result<Self, Failure> {
+        lost.extend(all_that_are(survey, &Replica::Removed));
+        let groups: Vec<_> =
+            survey.groups.iter().map(|group| (group, group.recovery(&lost, survey.now))).collect();
+        let recovers = groups.iter().any(|(_, plan)| plan.is_ok());
+        for (group, plan) in &groups {
+            let needed = lost.iter().find(|node_id| group.depends_on(node_id));
+            match (plan, needed) {
+                (Err(why @ NoRecovery::Unsupported(_)), _) => {
+                    return Err(refuse(Exit::Failed, &why.to_string(), OLDER_RELEASE));
+                }
+                (Err(_), Some(node_id)) if recovers => {
+                    let why = format!("{} has quorum, and would lose it without {node_id}", group.service);
+                    return Err(refuse(Exit::Failed, &why, "leave that node out of --lost"));
+                }
+                (Ok(_) | Err(_), _) => {}
+            }
+        }
+        Ok(Self { lost, groups })
+    }
+
+    fn epochs(&self) -> impl Iterator<Item = (&Group, &Epoch)> {
+        self.groups.iter().filter_map(|(group, plan)| Some((*group, plan.as_ref().ok()?)))
+    }
+
+    /// If no service needs a recovery.
+    pub fn refusal(&self) -> Option<Failure> {
+        let reason = |(group, plan): &(&Group, Result<Epoch, NoRecovery>)| {
+            plan.as_ref().err().map(|why| format!("{}: {why}", group.service))
+        };
+        let reasons = self.groups.iter().map(reason).collect::<Option<Vec<_>>>()?;
+        let has_quorum = |(_, plan): &(_, Result<_, _>)| matches!(plan, Err(NoRecovery::HasLeader(_)));
+        let next = match self.groups.iter().all(has_quorum) {
+            true => format!(
+                "remove a dead node with `{}`",
+                suggest::command(&["node", "leave", "NODE", "--force"])
+            ),
+            false => {
+                "start or unlock the survivors and their services; name a node that cannot return with --lost"
+                    .to_owned()
+            }
+        };
+        let why = if reasons.is_empty() { "no service uses Raft".to_owned() } else { reasons.join("; ") };
+        Some(refuse(Exit::Failed, &why, next))
+    }
+
+    pub fn statement(&self, keys: &BTreeMap<String, String>) -> Recovery {
+        let with_key = |node_id: &String| (node_id.clone(), keys.get(node_id).cloned().unwrap_or_default());
+        Recovery {
+            remove: self.lost.iter().map(with_key).collect(),
+            restart: self.epochs().map(|(group, epoch)| (group.service.clone(), epoch.clone())).collect(),
+        }
+    }
+
+    pub fn consequence(&self) -> String {
+        let may_lose = self.epochs().any(|(group, _)| !group.keeps_every_write(&self.lost));
+        let loss = if may_lose { ", and the last writes may be lost" } else { "" };
+        text::printable(&format!("{} will be removed permanently{loss}", listed(&self.lost)), 5000)
+    }
+
+    fn loss(&self, group: &Group, epoch: &Epoch) -> String {
+        if group.keeps_every_write(&self.lost) {
+            return "No acknowledged write is lost.".to_owned();
+        }
+        let source = group.state(&epoch.source);
+        let index = source.map_or(0, |state| state.position.index);
+        let time =
+            source.and_then(|state| jiff::Timestamp::from_second(state.last_entry_at?.try_into().ok()?).ok());
+        let time = time.map(|time| format!(" ({time})")).unwrap_or_default();
+        let unknown: Vec<&String> =
+            epoch.replicas.iter().filter(|node_id| group.state(node_id).is_none()).collect();
+        let unknown = match unknown.is_empty() {
+            true => String::new(),
+            false => {
+                format!(" They may be on {}, which will discard them: start that first.", listed(unknown))
+            }
+        };
+        format!("MAY BE LOST: writes acknowledged after log index {index}{time}.{unknown}")
+    }
+
+    fn fate(&self, node_id: &String, replica: &Replica, epoch: &Epoch) -> &'static str {
+        match replica {
+            _ if self.lost.contains(node_id) => "removed",
+            _ if *node_id == epoch.source => "source of the data",
+            Replica::Running(_) if epoch.voters.contains(node_id) => "voter, copies the source",
+            Replica::Running(_) => "replica, copies the source",
+            Replica::Down | Replica::Unsupported | Replica::Unreachable | Replica::Removed => {
+                "catches up when it returns"
+            }
+        }
+    }
+
+    pub fn to_json(&self) -> Value {
+        let service = |(group, epoch): (&Group, &Epoch)| {
+            json!({
+                "service": group.service,
+                "source": epoch.source,
+                "voters": epoch.voters,
+                "replicas": epoch.replicas,
+                "may_lose_writes": !group.keeps_every_write(&self.lost),
+                "last_index": group.state(&epoch.source).map(|state| state.position.index),
+                "last_entry_at": group.state(&epoch.source).and_then(|state| state.last_entry_at),
+            })
+        };
+        json!({ "status": "planned", "removed": self.lost, "services": self.epochs().map(service).collect::<Vec<_>>() })
+    }
+}
+
+impl fmt::Display for Plan<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = Vec::new();
+        for (group, plan) in &self.groups {
+            let name = &group.service;
+            parts.push(match plan {
+                Err(why) => format!("{name} is left as it is: {why}."),
+                Ok(epoch) => {
+                    let row = |(node_id, replica): (&String, &Replica)| {
+                        let position = replica.state().map(|state| state.position);
+                        let position =
+                            position.map_or("-".to_owned(), |at| format!("{}/{}", at.term, at.index));
+                        let cells = [node_id, role(group, node_id), describe(replica), &position];
+                        cells
+                            .into_iter()
+                            .chain([self.fate(node_id, replica, epoch)])
+                            .map(str::to_owned)
+                            .collect()
+                    };
+                    let rows: Vec<Vec<String>> = group.replicas.iter().map(row).collect();
+                    let table = text::table(&["NODE", "ROLE", "STATE", "TERM/INDEX", "PLAN"], &rows);
+                    format!("{name} has lost quorum.\n{table}{}", self.loss(group, epoch))
+                }
+            });
+        }
+        out.write_str(text::printable_lines(&parts.join("\n\n")).trim_end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::replicas::{Position, ReplicaState};
+
+    use super::*;
+
+    fn id(last: u8) -> String {
+        format!("node-10.0.0.{last}")
+    }
+
+    /// Five voters, of which the first two run, and a sixth node that is locked.
+    fn survey() -> Survey {
+        let running = |index| {
+            let (position, voters) = (Position { epoch: 0, term: 3, index }, (1..=5).map(id).collect());
+            Replica::Running(ReplicaState {
+                position,
+                voters,
+                last_entry_at: Some(86_400),
+                ..ReplicaState::default()
+            })
+        };
+        let dead = || Replica::Unreachable;
+        let replicas =
+            (1..).map(id).zip([running(40), running(41), dead(), dead(), dead(), Replica::Down]).collect();
+        Survey {
+            node_id: id(1),
+            now: 1000,
+            groups: vec![Group { service: "rqlite".into(), epoch: None, replicas }],
+        }
+    }
+
+    fn refusal(keep: &[u8], lost: &[u8], answering: &[u8]) -> String {
+        let ids = |nodes: &[u8]| nodes.iter().copied().map(id).collect::<Vec<_>>();
+        let survey = survey();
+        let plan = Plan::new(&survey, &ids(keep), &ids(lost), &ids(answering).into_iter().collect());
+        plan.map_or_else(Some, |plan| plan.refusal())
+            .map(|failure| failure.what().to_owned())
+            .unwrap_or_default()
+    }
+
+    #[test]
+    fn the_plan_removes_the_unreachable_keeps_the_locked_and_says_what_may_be_lost() {
+        let survey = survey();
+        let plan = Plan::new(&survey, &[], &[], &BTreeSet::new()).unwrap();
+        let recovery = plan.statement(&BTreeMap::from([(id(3), "key".to_owned())]));
+        assert_eq!(
+            recovery.remove,
+            BTreeMap::from([(id(3), "key".into()), (id(4), "".into()), (id(5), "".into())])
+        );
+        assert_eq!(recovery.restart["rqlite"].key(), (1000, "node-10.0.0.2"));
+        let shown = plan.to_string();
+        assert!(
+            shown.contains("after log index 41 (1970-01-02T00:00:00Z). They may be on node-10.0.0.6"),
+            "{shown}"
+        );
+        let signed = orama_config::statement::draft("cluster", 1, &recovery).unwrap();
+        assert_eq!(orama_config::statement::body::<Recovery>(&signed).unwrap(), recovery);
+    }
+
+    #[test]
+    fn no_plan_is_made_for_a_split_network_or_a_quorum_that_can_return() {
+        assert!(refusal(&[3], &[], &[]).contains("quorum returns without loss with node-10.0.0.3"));
+        assert!(refusal(&[], &[], &[4]).contains("node-10.0.0.4 answers this machine"));
+        assert!(refusal(&[9], &[], &[]).contains("not a node of this cluster"));
+        assert!(refusal(&[3], &[3], &[]).contains("both"));
+        assert_eq!(refusal(&[], &[4], &[4]), "");
+    }
+}

@@ -1,0 +1,306 @@
+//! `orama cluster compare` and `orama cluster rebuild`: finds replicas that differ, and replaces one with a copy of the leader's.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use orama_protocol::replicas::{
+    Group, NODE_COMPARE_PATH, NODE_REPLICAS_PATH, NoRebuild, REBUILD_PATH, Rebuild, RebuildRequest, Replica,
+    Survey, Verdict,
+};
+use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement, STATEMENTS_PATH};
+use orama_protocol::states::NodeRole;
+use serde_json::json;
+
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::node::Node;
+use crate::output::Output;
+use crate::wallet::WalletArgs;
+use crate::{monitor, statement, suggest, text};
+
+/// Between two surveys.
+const PAUSE: Duration = Duration::from_secs(2);
+/// A rebuild that the node has not begun by then is dropped. It includes the time to sign.
+const BEGIN_WITHIN_SECONDS: u64 = 600;
+
+#[derive(Args)]
+pub struct CompareArgs {
+    /// How long to wait for the result; each node reads its whole database.
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
+    wait: u64,
+}
+
+#[derive(Args)]
+pub struct RebuildArgs {
+    #[command(flatten)]
+    node: Node,
+    /// The service whose replica is replaced: rqlite or registry.
+    #[arg(long, value_name = "NAME")]
+    service: String,
+    /// Copy from the leader although no majority confirms its copy, as with two nodes that differ.
+    #[arg(long)]
+    trust_leader: bool,
+    /// Exceed the disruption budget. The node still refuses to endanger quorum.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    wallet: WalletArgs,
+    /// How long to wait until the new replica has been compared with the others.
+    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = text::parse_span)]
+    wait: u64,
+}
+
+pub(super) fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure> {
+    gateway.read(
+        &format!("{NODE_REPLICAS_PATH}?node_id={node_id}"),
+        &format!("cannot ask {node_id} for the replicas"),
+    )
+}
+
+/// The survey of the first node that gives one and is not one of `except`.
+pub(super) fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey, Failure> {
+    let (_, report) = monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+    let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
+        .next(format!("see `{}`", suggest::command(&["status"])));
+    for node in report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable) {
+        match survey(gateway, &node.node_id) {
+            Ok(survey) if !except.contains(&survey.node_id) => return Ok(survey),
+            Ok(_) => {}
+            Err(other) => failure = other,
+        }
+    }
+    Err(failure)
+}
+
+pub(super) fn describe(replica: &Replica) -> &'static str {
+    match replica {
+        Replica::Running(_) => "running",
+        Replica::Down => "locked or stopped",
+        Replica::Unsupported => "older release",
+        Replica::Unreachable => "unreachable",
+        Replica::Removed => "removed",
+    }
+}
+
+/// Whether all running replicas have finished a comparison that began after `before`.
+fn is_compared(group: &Group, before: &Survey) -> bool {
+    let was = before.groups.iter().filter(|was| was.service == group.service).flat_map(Group::running);
+    let start = was.filter_map(|(_, state)| Some(state.checks.last()?.index)).max();
+    let mut latest = group.running().map(|(_, state)| state.checks.last().map(|check| check.index));
+    let first = latest.next().flatten();
+    group.leader().is_none() || first > start && latest.all(|index| index == first)
+}
+
+/// Has the replicas compared now. False if some had not finished at `end`.
+fn compared(
+    gateway: &Gateway,
+    before: &Survey,
+    end: Instant,
+    output: &Output,
+) -> Result<(Survey, bool), Failure> {
+    output.progress("comparing the replicas");
+    let node_id = &before.node_id;
+    let started = gateway.post(&format!("{NODE_COMPARE_PATH}?node_id={node_id}"), &json!({}));
+    started.map_err(|error| error.into_failure("cannot compare the replicas"))?;
+    loop {
+        thread::sleep(PAUSE);
+        let now = survey(gateway, node_id)?;
+        let is_complete = now.groups.iter().all(|group| is_compared(group, before));
+        if is_complete || Instant::now() >= end {
+            return Ok((now, is_complete));
+        }
+    }
+}
+
+pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let end = Instant::now() + Duration::from_secs(args.wait);
+    let (survey, is_complete) = compared(gateway, &any_survey(gateway, &[])?, end, output)?;
+    let (mut rows, mut objects, mut worst) = (Vec::new(), Vec::new(), None);
+    for group in &survey.groups {
+        for (node_id, replica) in group.replicas.iter().filter(|(_, replica)| **replica != Replica::Removed) {
+            let verdict = group.leader().and_then(|_| group.verdict(node_id));
+            let result = match &verdict {
+                Some(Verdict::Good) => "equal",
+                Some(Verdict::Damaged(_)) => "damaged",
+                Some(Verdict::Diverged) => "diverged",
+                Some(Verdict::Disputed) => "disputed",
+                None if replica.state().is_some() => "not compared",
+                None => describe(replica),
+            };
+            let is_bad = matches!(verdict, Some(Verdict::Damaged(_) | Verdict::Diverged));
+            if verdict != Some(Verdict::Good) {
+                // A bad leader is rebuilt first, as the others are copied from it.
+                let rank = (is_bad, group.leader() == Some(node_id));
+                worst = worst.max(Some((rank, node_id, &group.service, result)));
+            }
+            let check = replica.state().and_then(|state| state.checks.last());
+            let (index, digest) =
+                (check.map(|check| check.index), check.and_then(|check| check.digest.as_ref()));
+            let role = role(group, node_id);
+            let cells = [&group.service, node_id, role, &index.map_or("-".into(), |index| index.to_string())];
+            let cells = cells.into_iter().chain([digest.map_or("-", String::as_str), result]);
+            rows.push(cells.map(|cell| text::printable(cell, 64)).collect());
+            objects.push(json!({
+                "service": group.service, "node_id": node_id, "role": role, "index": index, "digest": digest, "result": result,
+            }));
+        }
+    }
+    let table = text::table(&["SERVICE", "NODE", "ROLE", "INDEX", "DIGEST", "RESULT"], &rows);
+    output.answer(&json!({ "replicas": objects }), table.trim_end());
+    let Some(((is_bad, _), node_id, service, result)) = worst else { return Ok(()) };
+    let what = text::printable(&format!("the replica of {service} on {node_id} is {result}"), 200);
+    Err(match (is_bad, is_complete) {
+        (true, _) => Failure::new(Exit::Failed, what).next(format!(
+            "run `{}`",
+            suggest::command(&["cluster", "rebuild", node_id, "--service", service])
+        )),
+        (false, true) => Failure::new(Exit::Failed, what).next("see docs/operate/replicas.md"),
+        (false, false) => Failure::new(Exit::Unfinished, what).next("try again with a longer --wait"),
+    })
+}
+
+pub(super) fn role(group: &Group, node_id: &String) -> &'static str {
+    match (group.leader() == Some(node_id), group.voters().contains(node_id)) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "replica",
+    }
+}
+
+fn group_of<'a>(survey: &'a Survey, service: &str) -> Result<&'a Group, Failure> {
+    survey.groups.iter().find(|group| group.service == service).ok_or_else(|| {
+        let names: Vec<&str> = survey.groups.iter().map(|group| group.service.as_str()).collect();
+        Failure::new(
+            Exit::NotFound,
+            format!("cannot rebuild {}: it is not a Raft service", text::printable(service, 64)),
+        )
+        .next(format!("choose one of: {}", text::printable(&names.join(", "), 200)))
+    })
+}
+
+pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let end = Instant::now() + Duration::from_secs(args.wait);
+    let service = &args.service;
+    let path = format!("{NODE_REPLICAS_PATH}?{}", args.node.query());
+    let before: Survey = gateway.read(&path, &format!("cannot ask {} for the replicas", args.node))?;
+    group_of(&before, service)?;
+    // An old result says nothing about the copy that is about to be used.
+    let (now, _) = compared(gateway, &before, end, output)?;
+    let node_id = now.node_id.clone();
+    let doing = format!("cannot rebuild {service} on {node_id}");
+    group_of(&now, service)?
+        .may_rebuild(&node_id, args.trust_leader)
+        .map_err(|why| refusal(&doing, &why, service))?;
+    args.consent
+        .ask(&format!("the data of {service} on {node_id} will be replaced with a copy of the leader's"))?;
+
+    let body = Rebuild {
+        node: node_id.clone(),
+        service: service.clone(),
+        trust_leader: args.trust_leader,
+        begin_before: survey(gateway, &node_id)?.now + BEGIN_WITHIN_SECONDS,
+    };
+    let request = RebuildRequest {
+        statement: statement::sign(gateway, &body, &args.wallet, output)?,
+        force: args.force,
+    };
+    gateway.post(REBUILD_PATH, &request).map_err(|error| match error.is_over_budget() {
+        true => error.into_failure(&doing).next("wait until the other nodes are healthy, or add --force"),
+        false => error.into_failure(&doing),
+    })?;
+    let mut last = "";
+    while Instant::now() < end {
+        thread::sleep(PAUSE);
+        let step = match progress(gateway, &request.statement, &body, &now) {
+            Progress::Rebuilt => {
+                let json = json!({ "status": "rebuilt", "node_id": node_id, "service": service });
+                output.answer(
+                    &json,
+                    &format!("{service} on {node_id} is rebuilt and equals the other replicas"),
+                );
+                return Ok(());
+            }
+            Progress::Failed(why) => {
+                let status = suggest::command(&["node", "status", &node_id]);
+                return Err(
+                    Failure::new(Exit::Failed, format!("{doing}: {why}")).next(format!("see `{status}`"))
+                );
+            }
+            Progress::At(step) => step,
+        };
+        if std::mem::replace(&mut last, step) != step {
+            output.progress(step);
+        }
+    }
+    let compare = suggest::command(&["cluster", "compare"]);
+    Err(Failure::new(
+        Exit::Unfinished,
+        format!("{service} on {node_id} was not rebuilt after {}", text::span(args.wait)),
+    )
+    .next(format!("the node continues by itself; check with `{compare}`")))
+}
+
+fn refusal(doing: &str, why: &NoRebuild, service: &str) -> Failure {
+    let next = match why {
+        NoRebuild::NoLeader => "see docs/runbooks/quorum-lost.md".to_owned(),
+        NoRebuild::OnlyVoter | NoRebuild::OnlyGoodCopy => {
+            "if the data is bad, restore it from a backup".to_owned()
+        }
+        NoRebuild::Quorum(_) => "bring those nodes back, or remove them".to_owned(),
+        NoRebuild::NotCompared => "try again when the other nodes are healthy".to_owned(),
+        NoRebuild::BadLeader(leader) => {
+            format!("first run `{}`", suggest::command(&["cluster", "rebuild", leader, "--service", service]))
+        }
+        NoRebuild::Disputed(_) => {
+            "query each node with level=none to see which is right, and add --trust-leader".to_owned()
+        }
+    };
+    Failure::new(Exit::Failed, format!("{doing}: {}", text::printable(&why.to_string(), 500))).next(next)
+}
+
+enum Progress {
+    At(&'static str),
+    Rebuilt,
+    Failed(&'static str),
+}
+
+fn progress(gateway: &Gateway, statement: &OwnerStatement, body: &Rebuild, before: &Survey) -> Progress {
+    // A gateway on that node loses its registry for a moment.
+    let waiting = Progress::At("waiting for the gateway");
+    let Ok(held) = gateway.read::<ClusterStatements>(STATEMENTS_PATH, "cannot follow the rebuild") else {
+        return waiting;
+    };
+    if held.latest(Rebuild::KIND).is_some_and(|latest| latest.sequence > statement.sequence) {
+        return Progress::Failed("another rebuild has been requested since");
+    }
+    if !held.delivery(statement).nodes.get(&body.node).is_some_and(|receipt| receipt.done) {
+        return Progress::At("the node is leaving its Raft group");
+    }
+    let Ok(now) = survey(gateway, &body.node) else { return waiting };
+    let (Ok(group), Ok(before)) = (group_of(&now, &body.service), group_of(before, &body.service)) else {
+        return waiting;
+    };
+    let Some(state) = group.state(&body.node) else { return Progress::At("the service is starting") };
+    if state.rebuilt != statement.sequence {
+        let is_same_process = before
+            .state(&body.node)
+            .and_then(|was| was.checks.last())
+            .is_some_and(|was| state.checks.iter().any(|check| check.index == was.index));
+        return match is_same_process && state.leader.is_some() {
+            true => Progress::Failed("the node refused, and its alarm says why"),
+            false => Progress::At("the service is restarting"),
+        };
+    }
+    match group.verdict(&body.node) {
+        _ if !state.synced => Progress::At("copying the leader's data"),
+        Some(Verdict::Good) => Progress::Rebuilt,
+        Some(Verdict::Disputed | Verdict::Diverged | Verdict::Damaged(_)) => {
+            Progress::Failed("its new copy differs from the others too")
+        }
+        None => Progress::At("comparing the new copy"),
+    }
+}

@@ -1,0 +1,116 @@
+//! Whether a group has lost quorum permanently, and which epoch continues it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::{Epoch, Group, Replica, Verdict, is_majority, listed};
+use crate::peers::VOTERS;
+
+/// Why a group is not recovered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoRecovery {
+    HasLeader(String),
+    /// The voters that are not lost are a majority; these are not running.
+    CanReturn(BTreeSet<String>),
+    /// No survivor that answers has data.
+    NoCopy,
+    /// This survivor could not follow.
+    Unsupported(String),
+}
+
+impl fmt::Display for NoRecovery {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HasLeader(leader) => write!(out, "it has quorum, and {leader} is its leader"),
+            Self::CanReturn(waiting) if waiting.is_empty() => {
+                write!(out, "a majority of its voters is running and can elect a leader")
+            }
+            Self::CanReturn(waiting) => write!(out, "quorum returns without loss with {}", listed(waiting)),
+            Self::NoCopy => write!(out, "no running survivor has its data"),
+            Self::Unsupported(node_id) => write!(out, "the release of {node_id} does not support it"),
+        }
+    }
+}
+
+impl Group {
+    fn is_lost(&self, node_id: &String, lost: &BTreeSet<String>) -> bool {
+        lost.contains(node_id) || self.replicas.get(node_id) == Some(&Replica::Removed)
+    }
+
+    /// `Ok` if no leader can ever be elected without the `lost` nodes and those that were removed.
+    pub fn quorum_is_lost(&self, lost: &BTreeSet<String>) -> Result<(), NoRecovery> {
+        if let Some(leader) = self.leader() {
+            return Err(NoRecovery::HasLeader(leader.clone()));
+        }
+        // Until one of them has the source's data, the other survivors of a recovery cannot elect anybody.
+        let has_data = self.current().any(|(_, state)| !state.voters.is_empty());
+        if !has_data && self.epoch.as_ref().is_some_and(|epoch| self.is_lost(&epoch.source, lost)) {
+            return Ok(());
+        }
+        let voters = self.voters();
+        if voters.is_empty() {
+            return Err(NoRecovery::NoCopy);
+        }
+        let (running, stopped): (BTreeSet<_>, BTreeSet<_>) =
+            voters.iter().cloned().partition(|node_id| self.state(node_id).is_some());
+        if has_data && is_majority(running.len(), voters.len()) {
+            return Err(NoRecovery::CanReturn(BTreeSet::new()));
+        }
+        let is_kept = |node_id: &&String| !self.is_lost(node_id, lost);
+        if is_majority(voters.iter().filter(is_kept).count(), voters.len()) {
+            return Err(NoRecovery::CanReturn(stopped.iter().filter(is_kept).cloned().collect()));
+        }
+        Ok(())
+    }
+
+    /// The epoch that continues from the most advanced survivor. Its number is at least `number`. Only running survivors vote,
+    /// so it needs none of the others.
+    pub fn recovery(&self, lost: &BTreeSet<String>, number: u64) -> Result<Epoch, NoRecovery> {
+        self.quorum_is_lost(lost)?;
+        let survivors = || self.replicas.iter().filter(|(node_id, _)| !self.is_lost(node_id, lost));
+        if let Some((node_id, _)) = survivors().find(|(_, replica)| **replica == Replica::Unsupported) {
+            return Err(NoRecovery::Unsupported(node_id.clone()));
+        }
+        let before = self.voters();
+        let mut running: Vec<_> =
+            survivors().filter_map(|(node_id, replica)| Some((node_id, replica.state()?.position))).collect();
+        let is_bad = |node_id| matches!(self.verdict(node_id), Some(Verdict::Damaged(_) | Verdict::Diverged));
+        running.sort_by_cached_key(|&(node_id, position)| {
+            (Reverse(position), is_bad(node_id.as_str()), !before.contains(node_id))
+        });
+        let first = running.first().filter(|(_, position)| position.index > 0);
+        let source = first.ok_or(NoRecovery::NoCopy)?.0;
+        running.sort_by_key(|(node_id, _)| (*node_id != source, !before.contains(*node_id), *node_id));
+        let voters: BTreeSet<String> =
+            running.iter().take(VOTERS).map(|(node_id, _)| (*node_id).clone()).collect();
+        let others = survivors().map(|(node_id, _)| node_id).filter(|node_id| !voters.contains(*node_id));
+        Ok(Epoch {
+            number: number.max(self.epoch_number().saturating_add(1)),
+            source: source.clone(),
+            replicas: others.cloned().collect(),
+            voters,
+        })
+    }
+
+    /// Whether the running survivors are certain to have every acknowledged write: each majority of the voters has one of them.
+    pub fn keeps_every_write(&self, lost: &BTreeSet<String>) -> bool {
+        let voters = self.voters();
+        let has_log = |node_id: &&String| {
+            let is_member = self.state(node_id).is_some_and(|state| state.voters == voters);
+            is_member && !self.is_lost(node_id, lost)
+        };
+        !voters.is_empty() && !is_majority(voters.len() - voters.iter().filter(has_log).count(), voters.len())
+    }
+
+    /// Whether the group has a quorum that would end if this node were cut off.
+    pub fn depends_on(&self, node_id: &str) -> bool {
+        let voters = self.voters();
+        let may_vote = |other: &&String| {
+            matches!(self.replicas.get(*other), Some(Replica::Running(_) | Replica::Unsupported))
+        };
+        let able: Vec<&String> = voters.iter().filter(may_vote).collect();
+        let others = able.iter().filter(|other| **other != node_id).count();
+        is_majority(able.len(), voters.len()) && !is_majority(others, voters.len())
+    }
+}
