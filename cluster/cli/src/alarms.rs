@@ -1,6 +1,8 @@
 //! `orama alarms`: manages the webhooks and mail addresses that receive alarms.
 
-use std::path::PathBuf;
+mod heartbeat;
+
+use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
 use orama_protocol::Redacted;
@@ -34,6 +36,9 @@ pub enum AlarmsCommand {
     },
     /// Acknowledges the current alarms, which stops their hourly repeats. New alarms are still sent.
     Ack,
+    /// Manages the heartbeat for an external dead man's switch, which alerts when the cluster cannot.
+    #[command(subcommand)]
+    Heartbeat(heartbeat::HeartbeatCommand),
     /// Lists the alarm targets.
     List,
     /// Sends a test alarm to every target and shows the results.
@@ -74,10 +79,7 @@ impl From<Form> for AlarmForm {
 pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     match command {
         AlarmsCommand::Add { name, url_file, form } => {
-            let url = read_secret_or_stdin(&url_file, URL_LIMIT_BYTES).map_err(|error| {
-                Failure::new(Exit::Usage, format!("cannot read {}: {error}", url_file.display()))
-            })?;
-            let url = Redacted::new(url.trim().to_owned());
+            let url = read_url(&url_file)?;
             let failed =
                 |error: CallError| error.into_failure(&format!("cannot add the alarm target {name}"));
             let target = NewTarget { name: name.clone(), form: form.into(), url };
@@ -96,6 +98,7 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
                 on_this_cluster("alarms acknowledged; `orama status` shows them until they are resolved")
             });
         }
+        AlarmsCommand::Heartbeat(command) => heartbeat::run(command, gateway, output)?,
         AlarmsCommand::List => {
             let failed = |error: CallError| error.into_failure("cannot list the alarm targets");
             let body = gateway.get(ALARM_TARGETS_PATH).map_err(failed)?;
@@ -136,6 +139,12 @@ pub fn run(command: AlarmsCommand, gateway: &Gateway, output: &Output) -> Result
         }
     }
     Ok(())
+}
+
+fn read_url(file: &Path) -> Result<Redacted, Failure> {
+    let url = read_secret_or_stdin(file, URL_LIMIT_BYTES)
+        .map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display())))?;
+    Ok(Redacted::new(url.trim().to_owned()))
 }
 
 fn render(list: &TargetList) -> String {

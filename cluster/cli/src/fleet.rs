@@ -20,10 +20,25 @@ pub fn alarms(report: &FleetReport) -> impl Iterator<Item = String> {
     report.alarms.iter().map(|alarm| format!("ALARM: {}", on_this_cluster(&printable(&alarm.text, 1000))))
 }
 
+/// The alarms of agents and of the gateway, one line each. [`needs`] has them too.
+pub fn named_alarms(report: &FleetReport) -> impl Iterator<Item = String> {
+    let mut named = troubles::of(report);
+    named.retain(|(kind, _)| kind.is_named());
+    troubles::needs_in(report, &named)
+        .into_iter()
+        .map(|need| format!("ALARM: {}", on_this_cluster(&printable(&need.what, 1000))))
+}
+
+/// Whether the running release is final, as one line; nothing from older gateways.
+pub fn finalization(report: &FleetReport) -> String {
+    let line = |state: String| format!("{}\n", on_this_cluster(&printable(&state, 300)));
+    report.finalization.as_ref().map(ToString::to_string).map(line).unwrap_or_default()
+}
+
 /// What needs an operator, most urgent first.
 pub fn needs(report: &FleetReport) -> Vec<Need> {
     let shown = |need: &Need| Need {
-        what: printable(&need.what, 1000),
+        what: on_this_cluster(&printable(&need.what, 1000)),
         next: on_this_cluster(&printable(&need.next, 300)),
     };
     troubles::needs_in(report, &troubles::of(report)).iter().map(shown).collect()

@@ -57,13 +57,23 @@ fn render(report: &FleetReport, cluster: &str) -> String {
         let head = ["KEY OF", "HELD BY", "GENERATION", "THRESHOLD", "REACHABLE", "STATE", "WARNINGS"];
         format!("\n{}", table(&head, &keys))
     };
-    let alarms: String = fleet::alarms(report).map(|alarm| alarm + "\n").collect();
-    let behind = match words::behind(report) {
+    let alarms: String =
+        fleet::alarms(report).chain(fleet::named_alarms(report)).map(|alarm| alarm + "\n").collect();
+    let reasons = report.nodes.iter().flat_map(|node| {
+        node.service_reasons.iter().map(|(service, why)| {
+            vec![printable(&node.node_id, 64), printable(service, 32), printable(why, 300)]
+        })
+    });
+    let reasons = match reasons.collect::<Vec<_>>() {
+        rows if rows.is_empty() => String::new(),
+        rows => format!("\n{}", table(&["NODE", "UNHEALTHY SERVICE", "REASON"], &rows)),
+    };
+    let behind = match words::behind(report) + &fleet::finalization(report) {
         behind if behind.is_empty() => behind,
         behind => format!("\n{behind}"),
     };
     format!(
-        "{alarms}{}{keys}{behind}\n{healthy} of {nodes} nodes healthy at {} in {cluster}",
+        "{alarms}{}{reasons}{keys}{behind}\n{healthy} of {nodes} nodes healthy at {} in {cluster}",
         table(
             &["NODE", "WG IP", "PUBLIC IP", "REACHABLE", "PHASE", "VERSION", "SERVICES", "UP", "DETAIL"],
             &rows

@@ -9,7 +9,7 @@ use orama_protocol::fleet::COLUMNS;
 use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use crate::failure::Failure;
-use crate::fleet::{alarms, may_fail, needs, nodes, title, verdict};
+use crate::fleet::{alarms, finalization, may_fail, needs, nodes, title, verdict};
 use crate::gateway::Gateway;
 use crate::monitor;
 use crate::node::update::words;
@@ -52,7 +52,7 @@ fn text(report: &FleetReport, gateway: &Gateway) -> String {
     if !rows.is_empty() {
         text += &format!("\n{}", table(&COLUMNS, &rows));
     }
-    text + &words::behind(report)
+    text + &words::behind(report) + &finalization(report)
 }
 
 fn row(node: &NodeReport) -> [String; 6] {

@@ -1,5 +1,6 @@
 //! Summarizes a fleet report for the CLI and the fleet page: which nodes are healthy, and how many more may fail.
 
+use crate::alarms::one_line;
 use crate::gateway::{CustodyReport, FleetReport, NodeReport};
 use crate::peers::VOTERS;
 use crate::states::{Keeper, NodePhase, NodeRole};
@@ -27,7 +28,8 @@ pub fn verdict(report: &FleetReport) -> String {
         1 => "any one may fail".into(),
         more => format!("any {more} may fail"),
     };
-    format!("{well} of {all} nodes healthy, {may_fail}")
+    let degraded = report.degraded.as_ref().map(|why| format!("DEGRADED: {}; ", one_line(why)));
+    format!("{}{well} of {all} nodes healthy, {may_fail}", degraded.unwrap_or_default())
 }
 
 /// How many more nodes, whichever they are, can fail without losing quorum or any node's key.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::alarms::one_line;
 use crate::gateway::{Alarm, CustodyReport, FleetReport, Need, NodeReport};
 use crate::states::{AlarmKind, Keeper, NodePhase, NodeRole};
 
@@ -19,7 +20,11 @@ pub enum Kind {
     Restored,
     /// Too few of its guardians are reachable.
     Locked,
+    /// An alarm that the gateway raised; the subject is its name.
+    ClusterAlarm,
     Unwell,
+    /// An alarm that an agent raised; the subject is the node id and the alarm's name.
+    NodeAlarm,
     /// If one more guardian fails, it cannot unlock.
     Scarce,
     RolledBack,
@@ -29,12 +34,14 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Key,
         Self::UpdateStopped,
         Self::Restored,
         Self::Locked,
+        Self::ClusterAlarm,
         Self::Unwell,
+        Self::NodeAlarm,
         Self::Scarce,
         Self::RolledBack,
         Self::Disk,
@@ -46,13 +53,20 @@ impl Kind {
         matches!(self, Self::Key | Self::UpdateStopped)
     }
 
+    /// Whether it is a [`crate::alarms::NamedAlarm`], which has a text of its own and is notified without delay.
+    pub const fn is_named(self) -> bool {
+        matches!(self, Self::ClusterAlarm | Self::NodeAlarm)
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
             Self::UpdateStopped => "update-stopped",
             Self::Restored => "restored",
             Self::Locked => "locked",
+            Self::ClusterAlarm => "cluster-alarm",
             Self::Unwell => "unwell",
+            Self::NodeAlarm => "node-alarm",
             Self::Scarce => "scarce",
             Self::RolledBack => "rolled-back",
             Self::Disk => "disk",
@@ -86,6 +100,8 @@ impl Kind {
             Self::Unwell => {
                 (format!("{of} {is} not healthy"), "`orama node status --node-id ID` shows the reason")
             }
+            Self::ClusterAlarm => (of, "`orama status` shows this alarm until its cause is gone"),
+            Self::NodeAlarm => (of, "`orama node status --node-id ID` shows the node's alarms"),
             Self::RolledBack => (
                 format!("{of} rolled back from the newest release"),
                 "`orama node update ID` shows the cause; retry with --to, or stop the release with --stop",
@@ -109,8 +125,8 @@ impl Kind {
     }
 }
 
-/// The subject of a key alarm has details after the node id.
-fn node_of(subject: &str) -> &str {
+/// The node id with which a subject begins.
+pub fn node_of(subject: &str) -> &str {
     subject.split(' ').next().unwrap_or(subject)
 }
 
@@ -122,7 +138,12 @@ pub fn of_alarm(alarm: &Alarm) -> (Kind, String) {
         AlarmKind::UpdateStopped => (Kind::UpdateStopped, alarm.node_id.clone()),
         // An old alarm about a node must not hide a new one.
         kind => {
-            let from = alarm.address.as_ref().unwrap_or(&alarm.wg_ip);
+            // Guardians may know a node by different addresses, and the alarm shows any one of them.
+            let from = match &alarm.address {
+                Some(_) if alarm.address == alarm.usual_address => "its usual address",
+                Some(address) => address,
+                None => &alarm.wg_ip,
+            };
             (Kind::Key, format!("{} ({kind}, from {from})", alarm.node_id))
         }
     }
@@ -155,34 +176,52 @@ pub fn of(report: &FleetReport) -> Troubles {
         .chain(full)
         .chain(name)
         .map(|(kind, node_id)| (kind, node_id.clone()));
-    report.alarms.iter().map(of_alarm).chain(others).collect()
+    let of_cluster = report.cluster_alarms.iter().map(|alarm| (Kind::ClusterAlarm, alarm.name.clone()));
+    let of_nodes = report.nodes.iter().flat_map(|node| {
+        node.alarms.iter().map(move |alarm| (Kind::NodeAlarm, format!("{} {}", node.node_id, alarm.name)))
+    });
+    report.alarms.iter().map(of_alarm).chain(of_cluster).chain(of_nodes).chain(others).collect()
 }
 
 /// From a release that others still get: one that is stopped has an alarm of its own, or was given up by an operator.
 fn fell_back(report: &FleetReport, node: &NodeReport) -> bool {
     let Some(update) = &node.os_update else { return false };
-    let Some(failed) = update.rolled_back.as_ref().map(|back| &back.release) else { return false };
+    let Some(failed) =
+        update.rolled_back.as_ref().filter(|back| !back.is_by_owner()).map(|back| &back.release)
+    else {
+        return false;
+    };
     let mut known = report.rollout.iter().flat_map(|rollout| &rollout.releases);
     update.newest.as_ref() == Some(failed)
         && node.version != failed.version
         && !known.any(|release| release.sha256 == failed.sha256 && release.stopped.is_some())
 }
 
-/// One entry per kind, most urgent first.
+/// One entry per kind and per named alarm, most urgent first.
 pub fn needs(troubles: &Troubles) -> Vec<Need> {
     summarize(troubles, |_, subject| subject.to_owned())
 }
 
-/// Like [`needs`], with the nodes' names and unhealthy services from `report`.
+/// Like [`needs`], with the nodes' names, unhealthy services and the alarms' texts from `report`.
 pub fn needs_in(report: &FleetReport, troubles: &Troubles) -> Vec<Need> {
     summarize(troubles, |kind, subject| {
+        if kind == Kind::ClusterAlarm {
+            let alarm = report.cluster_alarms.iter().find(|alarm| alarm.name == subject);
+            return alarm.map_or_else(|| format!("alarm {subject}"), |alarm| one_line(&alarm.text));
+        }
         let id = node_of(subject);
         let Some(node) = report.nodes.iter().find(|node| node.node_id == id) else { return subject.into() };
+        if kind == Kind::NodeAlarm {
+            return node_alarm(node, subject[id.len()..].trim_start());
+        }
         let cause = match &node.unhealthy_services[..] {
             _ if kind != Kind::Unwell => None,
             _ if !node.reachable => Some("unreachable".into()),
             [] => None,
-            [service] => Some(format!("service {service}")),
+            [service] => Some(match node.service_reasons.get(service) {
+                Some(reason) => format!("service {service}: {reason}"),
+                None => format!("service {service}"),
+            }),
             services => Some(format!("services {}", services.join(", "))),
         };
         // The node chose these names: a backtick would make its text look like a suggested command.
@@ -195,12 +234,24 @@ pub fn needs_in(report: &FleetReport, troubles: &Troubles) -> Vec<Need> {
     })
 }
 
+/// An alarm that is resolved has only its name left.
+fn node_alarm(node: &NodeReport, name: &str) -> String {
+    let called = node.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    let text = match node.alarms.iter().find(|alarm| alarm.name == name) {
+        Some(alarm) => one_line(&alarm.text).replace('`', "'"),
+        None => format!("alarm {name}"),
+    };
+    format!("{}{called}: {text}", node.node_id)
+}
+
 fn summarize(troubles: &Troubles, describe: impl Fn(Kind, &str) -> String) -> Vec<Need> {
     let need = |kind: Kind| {
         let subjects: Vec<_> = troubles.iter().filter(|(of, _)| *of == kind).map(|(_, it)| &**it).collect();
-        (!subjects.is_empty()).then(|| kind.need(&subjects, |subject| describe(kind, subject)))
+        let together = if kind.is_named() { 1 } else { usize::MAX };
+        let each = subjects.chunks(together).map(|some| kind.need(some, |subject| describe(kind, subject)));
+        each.collect::<Vec<_>>()
     };
-    Kind::ALL.into_iter().filter_map(need).collect()
+    Kind::ALL.into_iter().flat_map(need).collect()
 }
 
 #[cfg(test)]
@@ -238,6 +289,28 @@ mod tests {
             "node-10.0.0.2 (berlin: services rqlite, ?x??), node-10.0.0.3 (unreachable) are not healthy"
         );
         assert!(next.starts_with("`orama node status --node-id node-10.0.0.2`"), "{next}");
+    }
+
+    #[test]
+    fn each_named_alarm_is_a_problem_with_its_own_text() {
+        let mut full = node(2, true, 5);
+        full["alarms"] =
+            json!([{ "name": "clock", "text": "off" }, { "name": "quota", "text": "run `x`\n" }]);
+        let backup = json!([{ "name": "backup", "text": "the backup is overdue" }]);
+        let report = json!({ "at": "", "nodes": [full], "cluster_alarms": backup });
+        let mut report: FleetReport = serde_json::from_value(report).unwrap();
+        let before = of(&report);
+        let said = |report: &FleetReport| -> Vec<_> {
+            needs_in(report, &before).into_iter().map(|need| need.what).collect()
+        };
+        assert_eq!(said(&report), ["the backup is overdue", "node-10.0.0.2: off", "node-10.0.0.2: run 'x' "]);
+        report.nodes[0].alarms[0].text = "further off".into();
+        assert_eq!(of(&report), before, "another text is not another problem");
+        (report.nodes[0].alarms, report.cluster_alarms) = (vec![], vec![]);
+        assert_eq!(
+            said(&report),
+            ["alarm backup", "node-10.0.0.2: alarm clock", "node-10.0.0.2: alarm quota"]
+        );
     }
 
     #[test]

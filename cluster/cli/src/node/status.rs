@@ -1,6 +1,8 @@
 //! Renders an agent's status as text. All of it comes from a node, so control characters are removed first.
 
-use orama_protocol::agent::{FirewallRule, ServiceStatus, Status, UnlockStatus, WireguardStatus};
+use orama_protocol::agent::{
+    FirewallRule, LastRestart, ServiceStatus, Status, UnlockStatus, WireguardStatus,
+};
 
 use super::update::words;
 use crate::output::on_this_cluster;
@@ -125,6 +127,12 @@ fn render_services(shown: &mut String, status: &Status) {
         &["SERVICE", "STATE", "HEALTHY", "PID", "RESTARTS", "UP", "SECCOMP", "REFUSED", "REASON"],
         &rows,
     ));
+    for (name, service) in &status.services {
+        if let Some(LastRestart { cause, at, .. }) = &service.last_restart {
+            let (name, at, cause) = (printable(name, 32), printable(at, 32), printable(cause, WORDS));
+            shown.push_str(&format!("{name} was last restarted at {at}: {cause}\n"));
+        }
+    }
 }
 
 fn service_row(name: &str, service: &ServiceStatus) -> Vec<String> {
@@ -223,6 +231,7 @@ mod tests {
             custody: None,
             held: None,
             alarms: vec!["early state was edited".into()],
+            named_alarms: vec![],
             services: [(
                 "rqlite".to_owned(),
                 ServiceStatus {
@@ -235,6 +244,13 @@ mod tests {
                     seccomp: "audit".into(),
                     refusals: 4,
                     message: "soon".into(),
+                    last_restart: Some(LastRestart {
+                        cause: "exit code 1".into(),
+                        requested: false,
+                        at: "12:00".into(),
+                    }),
+                    voters: vec![],
+                    backup: None,
                 },
             )]
             .into(),
@@ -266,6 +282,7 @@ ALARM    early state was edited
 
 SERVICE  STATE    HEALTHY  PID  RESTARTS  UP  SECCOMP  REFUSED  REASON
 rqlite   waiting  NO       -    0         -   audit    4        volume is closed; message: soon
+rqlite was last restarted at 12:00: exit code 1
 "
         );
     }

@@ -78,7 +78,7 @@ pub async fn acknowledge(
     Ok(HttpResponse::Ok().json(serde_json::json!({ "status": "acknowledged" })))
 }
 
-fn host(form: AlarmForm, url: &str) -> Result<String, String> {
+pub(super) fn host(form: AlarmForm, url: &str) -> Result<String, String> {
     if url.len() > URL_LIMIT_CHARS {
         return Err(format!("url has more than {URL_LIMIT_CHARS} characters"));
     }

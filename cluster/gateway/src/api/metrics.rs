@@ -51,7 +51,41 @@ fn render(report: &FleetReport) -> String {
     let there = troubles::of(report);
     let counts =
         Kind::ALL.map(|kind| (kind.name(), there.iter().filter(|(of, _)| *of == kind).count() as f64));
-    of_nodes.concat() + &family("troubles", "Problems that need an operator.", "kind", counts)
+    let unhealthy =
+        nodes().flat_map(|node| node.unhealthy_services.iter().map(|name| (&*node.node_id, &**name)));
+    let of_cluster = report.cluster_alarms.iter().map(|alarm| ("", &*alarm.name));
+    let alarms = nodes().flat_map(|node| node.alarms.iter().map(|alarm| (&*node.node_id, &*alarm.name)));
+    let degraded = u8::from(report.degraded.is_some());
+    [
+        of_nodes.concat(),
+        family("troubles", "Problems that need an operator.", "kind", counts),
+        present("service_unhealthy", "1 for each service that does not serve.", "service", unhealthy),
+        present("alarm", "1 for each alarm of a node or of the cluster.", "name", alarms.chain(of_cluster)),
+        head("degraded", "1 while this gateway cannot reach a leader."),
+        format!("orama_fleet_degraded {degraded}\n"),
+    ]
+    .concat()
+}
+
+fn head(name: &str, help: &str) -> String {
+    format!("# HELP orama_fleet_{name} {help}\n# TYPE orama_fleet_{name} gauge\n")
+}
+
+fn label_value(text: &str) -> String {
+    text.replace(['\\', '"', '\n'], "_")
+}
+
+/// A sample of 1 for each pair of node and label.
+fn present<'a>(
+    name: &str,
+    help: &str,
+    label: &str,
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> String {
+    pairs.fold(head(name, help), |text, (node, of)| {
+        let (node, of) = (label_value(node), label_value(of));
+        text + &format!("orama_fleet_{name}{{node=\"{node}\",{label}=\"{of}\"}} 1\n")
+    })
 }
 
 fn family<'a>(
@@ -60,9 +94,8 @@ fn family<'a>(
     label: &str,
     samples: impl IntoIterator<Item = (&'a str, f64)>,
 ) -> String {
-    let head = format!("# HELP orama_fleet_{name} {help}\n# TYPE orama_fleet_{name} gauge\n");
-    samples.into_iter().fold(head, |text, (of, value)| {
-        let of = of.replace(['\\', '"', '\n'], "_");
+    samples.into_iter().fold(head(name, help), |text, (of, value)| {
+        let of = label_value(of);
         text + &format!("orama_fleet_{name}{{{label}=\"{of}\"}} {value}\n")
     })
 }

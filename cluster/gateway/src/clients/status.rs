@@ -1,10 +1,12 @@
 //! Reads a node's status, or probes a host's guardian. A node may be compromised, so what it reports is validated and bounded.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use orama_protocol::GUARDIAN_PORT;
 use orama_protocol::agent::Status;
+use orama_protocol::alarms::NamedAlarm;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateStatus};
@@ -18,6 +20,9 @@ use crate::node::Node;
 const GUARDIAN_SERVICE: &str = "vault-guardian";
 /// Longest `state` and `why` of a custody that is passed on, characters.
 const WORDS: usize = 300;
+
+/// Most alarms and services of a node that are passed on; an agent keeps no more alarms.
+const ITEMS: usize = 64;
 
 /// Longest version of a release, characters.
 const VERSION: usize = 32;
@@ -46,6 +51,27 @@ pub fn own_guardian(status: &Status) -> Option<bool> {
     status.services.get(GUARDIAN_SERVICE).map(|service| service.healthy)
 }
 
+/// The node's alarms, each name once. Older agents have only texts.
+pub fn alarms(status: &Status) -> Vec<NamedAlarm> {
+    let mut alarms: Vec<_> = match &status.named_alarms[..] {
+        [] => status.alarms.iter().take(ITEMS).map(|text| NamedAlarm::unnamed(text)).collect(),
+        named => named.iter().take(ITEMS).map(|alarm| NamedAlarm::new(&alarm.name, &alarm.text)).collect(),
+    };
+    alarms.sort_by(|left, right| left.name.cmp(&right.name));
+    alarms.dedup_by(|left, right| left.name == right.name);
+    alarms
+}
+
+/// Why each unhealthy service does not serve, where the node says so.
+pub fn service_reasons(status: &Status) -> BTreeMap<String, String> {
+    let unhealthy =
+        status.services.iter().filter(|(_, service)| !service.healthy && !service.reason.is_empty());
+    let mut reasons: BTreeMap<_, _> =
+        unhealthy.take(ITEMS).map(|(name, service)| (name.clone(), service.reason.clone())).collect();
+    reasons.values_mut().for_each(|reason| tame(reason, WORDS));
+    reasons
+}
+
 /// The node has left enrollment behind: its volume is committed before any other of these phases.
 pub fn is_past_enrollment(status: &Status) -> bool {
     !matches!(status.phase, NodePhase::Starting | NodePhase::Enrolling | NodePhase::Provisioning)
@@ -67,6 +93,9 @@ fn shorten(update: &mut UpdateStatus) {
     update.why.iter_mut().chain(&mut update.window).for_each(|text| tame(text, WORDS));
     update.target.iter_mut().chain(&mut update.newest).for_each(release);
     update.progress.iter_mut().for_each(|progress| progress.sources.clear());
+    update.server.iter_mut().flat_map(|server| &mut server.error).for_each(|error| tame(error, WORDS));
+    update.unhealthy_before.truncate(ITEMS);
+    update.unhealthy_before.iter_mut().for_each(|name| tame(name, VERSION));
     if let Some(rolled_back) = &mut update.rolled_back {
         release(&mut rolled_back.release);
         rolled_back.boots.truncate(BOOTS);

@@ -25,10 +25,20 @@ pub async fn post(
     url: orama_protocol::Redacted,
     notification: Notification,
 ) -> Result<(), String> {
-    internet::call(move || deliver(form, url.expose(), notification)).await.map_err(|error| match error {
+    internet::call(move || deliver(form, url.expose(), notification)).await.map_err(without_url)
+}
+
+/// Posts a heartbeat with one line of plain text. No error contains the URL.
+pub async fn ping(url: orama_protocol::Redacted, text: String) -> Result<(), String> {
+    let post = move || accepted(&internet::client(RootCerts::WebPki).post(url.expose()).send(text)?);
+    internet::call(post).await.map_err(without_url)
+}
+
+fn without_url(error: ureq::Error) -> String {
+    match error {
         ureq::Error::BadUri(_) => "the address is malformed".to_owned(),
         error => error.to_string(),
-    })
+    }
 }
 
 fn deliver(
@@ -49,6 +59,10 @@ fn deliver(
             post.header("Title", title).header("Priority", priority).send(fit_ntfy(text))?
         }
     };
+    accepted(&answer)
+}
+
+fn accepted(answer: &ureq::http::Response<ureq::Body>) -> Result<(), ureq::Error> {
     if answer.status().is_success() { Ok(()) } else { Err(ureq::Error::StatusCode(answer.status().as_u16())) }
 }
 

@@ -237,7 +237,11 @@ impl Alarms {
             })
         };
         let asked: Vec<_> = known.guardians().into_iter().filter(|(node, _)| holding(node)).collect();
-        let decision = HoldDecision { owner, decision: "approve".into(), address };
+        let decision = |guardian: &Node| HoldDecision {
+            owner: owner.clone(),
+            decision: "approve".into(),
+            address: board::address_at(&lists, &guardian.node_id, &owner, address.as_deref()),
+        };
         let answers = decide(&guardians, &decision, asked).await;
         self.recheck.notify_one();
         Ok(answers)
@@ -249,7 +253,8 @@ impl Alarms {
         owner: &str,
         asked: Vec<(Node, Redacted)>,
     ) -> Result<Vec<GuardianAnswer>, SqlError> {
-        let decision = HoldDecision { owner: owner.to_owned(), decision: "revoke".into(), address: None };
+        let decision =
+            |_: &Node| HoldDecision { owner: owner.to_owned(), decision: "revoke".into(), address: None };
         let answers = decide(guardians, &decision, asked).await;
         let done = answers.iter().filter(|answer| answer.done).map(|answer| answer.node_id.clone());
         let (owner, done): (String, Vec<String>) = (owner.to_owned(), done.collect());
@@ -273,11 +278,12 @@ pub enum DecisionError {
 
 async fn decide(
     guardians: &Guardians,
-    decision: &HoldDecision,
+    decision_for: &impl Fn(&Node) -> HoldDecision,
     asked: Vec<(Node, Redacted)>,
 ) -> Vec<GuardianAnswer> {
     let asked = asked.into_iter().map(|(node, token)| async move {
-        let (done, answer) = match guardians.decide(&node, &token, decision).await {
+        let decision = decision_for(&node);
+        let (done, answer) = match guardians.decide(&node, &token, &decision).await {
             Ok(decided) if decided.durable => (true, decided.status),
             Ok(decided) => {
                 (decision.decision == "approve", format!("{}, not on its disk yet", decided.status))

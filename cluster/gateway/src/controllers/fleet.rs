@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use orama_protocol::agent::HealthReport;
 use orama_protocol::cluster::ClusterInfo;
+use orama_protocol::finalize::Finalization;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{NodePhase, NodeRole};
@@ -19,7 +20,9 @@ use super::Wake;
 use super::alarms::Alarms;
 use super::certificates::Identity;
 use super::last_seen::LastSeen;
+use super::named_alarms::NamedAlarms;
 use super::rollout::Rollouts;
+use super::standby::Standby;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::clients::status::{self, is_past_enrollment};
@@ -42,6 +45,9 @@ pub struct Fleet {
     identity: Option<Arc<Identity>>,
     membership_changed: Wake,
     health: HealthReports,
+    named_alarms: Arc<NamedAlarms>,
+    /// Set on a degraded gateway, whose registry is this standby's copy.
+    standby: Option<Arc<Standby>>,
 }
 
 impl Fleet {
@@ -61,7 +67,20 @@ impl Fleet {
             identity,
             membership_changed,
             health: HealthReports::default(),
+            named_alarms: Arc::default(),
+            standby: None,
         }
+    }
+
+    /// Reports the alarms that other controllers raise there.
+    #[must_use]
+    pub fn with_alarms(self, named_alarms: Arc<NamedAlarms>) -> Self {
+        Self { named_alarms, ..self }
+    }
+
+    #[must_use]
+    pub fn with_standby(self, standby: Option<Arc<Standby>>) -> Self {
+        Self { standby, ..self }
     }
 
     /// Keeps a report of the local agent. False if too many nodes report here.
@@ -84,7 +103,7 @@ impl Fleet {
     }
 
     pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
-        let Read { nodes, failures, leaving, last, labels, names, restored, cluster, seen } =
+        let Read { nodes, failures, leaving, last, labels, names, restored, cluster, seen, finalization } =
             self.store(Read::all).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
@@ -149,15 +168,22 @@ impl Fleet {
         let rollout = self.rollouts.is_enabled().then(|| self.rollouts.report());
         let expiring_certificate =
             self.identity.as_ref().and_then(|identity| identity.certificates.expiring(now()));
-        Ok(FleetReport {
+        let mut report = FleetReport {
             at: rfc3339(now()),
             nodes: reports,
             alarms,
             rollout,
             expiring_certificate,
             restored,
+            finalization,
             cluster: Some(cluster),
-        })
+            cluster_alarms: self.named_alarms.current(),
+            degraded: None,
+        };
+        if let Some(standby) = &self.standby {
+            standby.mark(&mut report);
+        }
+        Ok(report)
     }
 
     /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
@@ -173,7 +199,10 @@ impl Fleet {
             rollout: None,
             expiring_certificate: None,
             restored: None,
+            finalization: None,
             cluster: Some(cluster),
+            cluster_alarms: self.named_alarms.current(),
+            degraded: None,
         })
     }
 
@@ -198,6 +227,8 @@ impl Fleet {
                 self.last_seen.record(&node.node_id);
                 report.reachable = true;
                 report.healthy = status.healthy;
+                report.alarms = status::alarms(&status);
+                report.service_reasons = status::service_reasons(&status);
                 report.version = status.version;
                 report.disk_percent = status.disk_percent;
                 report.os_update = status.os_update;
@@ -225,6 +256,7 @@ struct Read {
     names: BTreeMap<String, String>,
     cluster: ClusterInfo,
     seen: BTreeMap<String, i64>,
+    finalization: Option<Finalization>,
 }
 
 impl Read {
@@ -240,6 +272,7 @@ impl Read {
             labels: registry.labels()?,
             names: registry.names()?,
             restored: registry.restored()?,
+            finalization: registry.finalization()?,
         })
     }
 }

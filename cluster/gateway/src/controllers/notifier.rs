@@ -1,6 +1,8 @@
 //! Notifies the operator's alarm targets of a problem: when it appears, hourly until it is acknowledged, and when it is resolved.
 //! Only the leader sends. What was sent is in the registry, so that the next leader continues from there.
 
+mod heartbeat;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,11 +19,14 @@ use crate::clients::mail::Mail;
 use crate::clients::webhook::{self, Notification};
 use crate::clock::now;
 use crate::registry::{AlarmTarget, Blocking as _, Registry};
+use heartbeat::Heartbeat;
 
 /// Between two checks of the fleet; a guardian's alarm ends the wait early.
 const LOOK: Duration = Duration::from_secs(20);
 /// Other problems are reported once they last this long, which a reboot or an update does not.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// How long a new leader, or a node that has booted, may take to raise its alarms again.
+const SETTLING: Duration = Duration::from_secs(120);
 const AGAIN_SECONDS: i64 = 3600;
 /// Longest reason of a failure, characters.
 const WORDS: usize = 200;
@@ -30,17 +35,24 @@ pub struct Notifier {
     registry: Arc<Registry>,
     fleet: Arc<Fleet>,
     counters: Arc<Counters>,
+    /// Wakes the loop of the urgent alarms, and that of the problems that need a fleet report.
     wake: Wake,
+    wake_reports: Wake,
+    /// When this gateway took the lead.
+    began: Instant,
+    heartbeat: Heartbeat,
 }
 
 impl Notifier {
     pub fn new(registry: Arc<Registry>, fleet: Arc<Fleet>, counters: Arc<Counters>, wake: Wake) -> Self {
-        Self { registry, fleet, counters, wake }
+        let (wake_reports, heartbeat) = Default::default();
+        Self { registry, fleet, counters, wake, wake_reports, began: Instant::now(), heartbeat }
     }
 
     /// Sends pending alarms now.
     pub fn wake(&self) {
         self.wake.notify_one();
+        self.wake_reports.notify_one();
     }
 
     /// Runs as long as the gateway does, where there is a mesh.
@@ -50,28 +62,36 @@ impl Notifier {
 
     /// Without `agents`, sends the urgent alarms; with them, the problems that need a fleet report.
     async fn keep_telling(self: &Arc<Self>, agents: Option<&Agents>) {
-        let mut seen = BTreeMap::new();
+        let (mut seen, mut seen_by_heartbeat) = Default::default();
+        let wake = if agents.is_some() { &self.wake_reports } else { &self.wake };
         loop {
-            if let Err(why) = self.round(agents, &mut seen).await {
+            if let Err(why) = self.round(agents, &mut seen, &mut seen_by_heartbeat).await {
                 tracing::warn!(why, "cannot send alarms");
             }
             tokio::select! {
                 () = tokio::time::sleep(LOOK) => {}
-                () = self.wake.notified(), if agents.is_none() => {}
+                () = wake.notified() => {}
             }
         }
     }
 
-    /// Targets are independent: one that fails is retried in the next round.
     async fn round(
         self: &Arc<Self>,
         agents: Option<&Agents>,
         seen: &mut BTreeMap<String, Seen>,
+        seen_by_heartbeat: &mut Seen,
     ) -> Result<(), String> {
         let targets =
             self.store(|this| this.registry.alarm_targets()).await.map_err(|error| error.to_string())?;
         seen.retain(|name, _| targets.iter().any(|target| target.name == *name));
-        if targets.is_empty() {
+        let heartbeat = match agents {
+            Some(_) => self.store(|this| this.registry.heartbeat_url()).await.unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot read the heartbeat URL: set it again if this lasts");
+                None
+            }),
+            None => None,
+        };
+        if targets.is_empty() && heartbeat.is_none() {
             return Ok(());
         }
         let report = match agents {
@@ -79,8 +99,24 @@ impl Notifier {
             None => self.fleet.alarms_only().await,
         };
         let report = &report.map_err(|error| error.to_string())?;
-        let is_ours = |(kind, _): &(Kind, String)| kind.is_alarm() == agents.is_none();
-        let (there, mut due) = (troubles::of(report).into_iter().filter(is_ours).collect(), Vec::new());
+        let notified = self.notify(targets, report, agents.is_none(), seen).await;
+        if let Some(url) = heartbeat {
+            self.beat(url, report, seen_by_heartbeat).await;
+        }
+        notified
+    }
+
+    /// Targets are independent: one that fails is retried in the next round.
+    async fn notify(
+        self: &Arc<Self>,
+        targets: Vec<AlarmTarget>,
+        report: &FleetReport,
+        urgent: bool,
+        seen: &mut BTreeMap<String, Seen>,
+    ) -> Result<(), String> {
+        let is_ours = |(kind, _): &(Kind, String)| kind.is_alarm() == urgent;
+        let there: Troubles = troubles::of(report).into_iter().filter(is_ours).collect();
+        let (leading, mut due) = (self.began.elapsed(), Vec::new());
         for target in targets {
             let name = target.name.clone();
             let seen = seen.entry(name.clone()).or_default();
@@ -88,7 +124,7 @@ impl Notifier {
                 .store(move |this| this.registry.told_troubles(&name))
                 .await
                 .map_err(|error| error.to_string())?;
-            told.retain(|trouble, _| is_ours(trouble));
+            told.retain(|it, _| is_ours(it) && (there.contains(it) || !is_unknown(report, it, leading)));
             let (news, over) = seen.judge(&there, told, (Instant::now(), now()));
             if news.is_empty() && over.is_empty() {
                 continue;
@@ -106,6 +142,19 @@ impl Notifier {
             });
         }
         futures_util::future::join_all(due).await.into_iter().collect()
+    }
+}
+
+/// Whether a problem may be missing from the report without being resolved.
+fn is_unknown(report: &FleetReport, (kind, subject): &(Kind, String), leading: Duration) -> bool {
+    let mut of_node = report.nodes.iter().filter(|node| node.node_id == troubles::node_of(subject));
+    match kind {
+        Kind::ClusterAlarm => leading < SETTLING,
+        Kind::NodeAlarm => of_node.any(|node| {
+            !node.reachable || node.phase.is_locked() || node.uptime_seconds < Some(SETTLING.as_secs())
+        }),
+        Kind::Disk => of_node.any(|node| node.disk_percent.is_none()),
+        _ => false,
     }
 }
 
@@ -128,7 +177,8 @@ impl Seen {
         self.since.retain(|trouble, _| there.contains(trouble));
         let mut is_due = |trouble: &&(Kind, String)| {
             let since = *self.since.entry((*trouble).clone()).or_insert(instant);
-            let lasts = trouble.0.is_alarm() || instant.duration_since(since) >= PATIENCE;
+            let lasts =
+                trouble.0.is_alarm() || trouble.0.is_named() || instant.duration_since(since) >= PATIENCE;
             lasts && told.get(trouble).is_none_or(|at| seconds - at >= AGAIN_SECONDS)
         };
         let news = there.iter().filter(&mut is_due).cloned().collect();
@@ -201,6 +251,16 @@ pub async fn send(target: AlarmTarget, message: Message) -> AlarmAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_leader_does_not_report_an_alarm_as_resolved_before_it_has_looked() {
+        let report = serde_json::from_value(serde_json::json!({ "at": "", "nodes": [] })).unwrap();
+        let overdue = (Kind::ClusterAlarm, "backup".to_owned());
+        assert!(is_unknown(&report, &overdue, Duration::from_secs(40)));
+        assert!(!is_unknown(&report, &overdue, SETTLING));
+        let of_removed_node = (Kind::NodeAlarm, "node-10.0.0.2 clock".to_owned());
+        assert!(!is_unknown(&report, &of_removed_node, Duration::ZERO));
+    }
 
     #[test]
     fn a_key_is_told_at_once_a_reboot_never_and_what_lasts_each_hour() {

@@ -1,4 +1,4 @@
-//! Where alarms are told, and which of them were.
+//! Alarm targets, the heartbeat URL, and which problems each was notified of.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,8 @@ use crate::clients::sql::{SqlError, Statement};
 const TARGETS_MAX: i64 = 10;
 /// As the time at which a trouble was told: it is never due again, for older releases too.
 const ACKNOWLEDGED: i64 = 1 << 40;
+/// The row of `settings` with the heartbeat URL. As a target's name it is invalid, so `alarms_told` can have it too.
+const HEARTBEAT: &str = "heartbeat url";
 
 #[derive(Clone, Debug)]
 pub struct AlarmTarget {
@@ -56,6 +58,47 @@ impl Registry {
     /// False when there is none of this name.
     pub fn remove_alarm_target(&self, name: &str) -> Result<bool, SqlError> {
         Ok(self.execute("DELETE FROM alarm_targets WHERE name = ?", vec![name.into()])? == 1)
+    }
+
+    pub fn heartbeat_url(&self) -> Result<Option<Redacted>, SqlError> {
+        self.setting(HEARTBEAT)?.map(|stored| self.reveal("the heartbeat URL", stored)).transpose()
+    }
+
+    pub fn set_heartbeat_url(&self, url: &Redacted) -> Result<(), SqlError> {
+        self.set(HEARTBEAT, &self.conceal("the heartbeat URL", url)?)
+    }
+
+    /// False when there is none.
+    pub fn remove_heartbeat_url(&self) -> Result<bool, SqlError> {
+        self.execute("DELETE FROM alarms_told WHERE target = ?", vec![HEARTBEAT.into()])?;
+        Ok(self.execute("DELETE FROM settings WHERE name = ?", vec![HEARTBEAT.into()])? == 1)
+    }
+
+    /// The problems that were due while a heartbeat URL was set, as [`Self::told_troubles`] has them for a target.
+    pub fn heartbeat_troubles(&self) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
+        self.told_troubles(HEARTBEAT)
+    }
+
+    pub fn note_heartbeat_troubles(
+        &self,
+        news: &Troubles,
+        over: &Troubles,
+        now: i64,
+    ) -> Result<(), SqlError> {
+        self.tell_troubles(HEARTBEAT, news, over, now)
+    }
+
+    /// Those of them that no operator has acknowledged and no target has received.
+    pub fn unheard_troubles(&self) -> Result<Troubles, SqlError> {
+        let mut unheard = self.heartbeat_troubles()?;
+        unheard.retain(|_, at| *at != ACKNOWLEDGED);
+        if !unheard.is_empty() {
+            for target in self.alarm_targets()? {
+                let told = self.told_troubles(&target.name)?;
+                unheard.retain(|trouble, _| !told.contains_key(trouble));
+            }
+        }
+        Ok(unheard.into_keys().collect())
     }
 
     /// When each was told last.

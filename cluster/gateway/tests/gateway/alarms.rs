@@ -2,8 +2,11 @@
 
 use crate::harness::agent::FakeAgent;
 use crate::harness::held::{TOKEN, cluster, decisions, says, settled_cluster};
-use crate::harness::{eventually, public_key};
+use crate::harness::member::Member;
+use crate::harness::node::AGENT_TOKEN;
+use crate::harness::{Gateway, eventually, public_key};
 use orama_protocol::GUARDIAN_PORT;
+use orama_protocol::alarms::HEARTBEAT_PATH;
 use orama_protocol::gateway::Alarm;
 use orama_protocol::mesh_control::MeshPeer;
 use orama_protocol::troubles::of_alarm;
@@ -256,4 +259,94 @@ async fn no_order_is_carried_out_that_the_audit_log_did_not_take() {
     let (status, _) =
         gateway.post("/v1/node/approve", json!({ "node_id": format!("node-{}", gateway.overlay(4)) })).await;
     assert!(status == 503 && decisions(&guardians[0]).is_empty(), "{status}");
+}
+
+const TARGETS: &str = "/v1/alarms/target";
+
+/// A gateway with one healthy node, and a server that takes webhooks or heartbeats at the URL.
+async fn watched() -> (Gateway, Member, FakeAgent, String) {
+    let gateway = Gateway::start().await;
+    gateway.add_node(5, AGENT_TOKEN);
+    let agent = Member::start(gateway.overlay(5), gateway.config.agent.port).await;
+    let hook = FakeAgent::start(gateway.overlay(99), GUARDIAN_PORT).await;
+    let url = format!("http://{}:{GUARDIAN_PORT}/s3cret", gateway.overlay(99));
+    (gateway, agent, hook, url)
+}
+
+fn with_alarm(text: &str) -> serde_json::Value {
+    json!({ "uptime_seconds": 600, "alarms": [text], "named_alarms": [{ "name": "quota-ipfs", "text": text }] })
+}
+
+#[actix_web::test]
+async fn an_alarm_of_an_agent_reaches_report_and_metrics_and_is_sent_once_until_it_is_resolved() {
+    let (gateway, agent, hook, url) = watched().await;
+    let node_id = format!("node-{}", gateway.overlay(5));
+    // Adding the target again starts a round, which is under way once it has asked the node.
+    let rounds = async |count| {
+        for _ in 0..count {
+            let before = agent.statuses();
+            gateway.post(TARGETS, json!({ "name": "hook", "form": "json", "url": url })).await;
+            eventually("a round", async || (agent.statuses() > before).then_some(())).await;
+        }
+    };
+    agent.reports(json!({ "alarms": ["from an older agent"] }));
+    assert_eq!(gateway.report_of(&node_id).await.unwrap().alarms[0].text, "from an older agent");
+
+    agent.reports(with_alarm("ipfs is at 91 %"));
+    let metrics = gateway.client.get(gateway.url("/v1/fleet/metrics")).bearer_auth(&gateway.admin_key);
+    let metrics = String::from_utf8(metrics.send().await.unwrap().body().await.unwrap().into()).unwrap();
+    assert!(metrics.contains(&format!("_alarm{{node=\"{node_id}\",name=\"quota-ipfs\"}} 1\n")), "{metrics}");
+    rounds(1).await;
+    let [.., body] = eventually("the alarm", async || hook.heard().pop()).await;
+    assert!(body.contains(&format!("{node_id}: ipfs is at 91 %")), "{body}");
+
+    for neither_new_nor_resolved in [with_alarm("ipfs is at 92 %"), json!({ "uptime_seconds": 5 })] {
+        agent.reports(neither_new_nor_resolved);
+        rounds(4).await;
+        assert_eq!(hook.heard().len(), 0);
+    }
+    agent.reports(json!({ "uptime_seconds": 600 }));
+    let [.., body] = eventually("its end", async || {
+        rounds(1).await;
+        hook.heard().pop()
+    })
+    .await;
+    assert!(body.contains(&format!("resolved: {node_id}: alarm quota-ipfs")), "{body}");
+}
+
+#[actix_web::test]
+async fn the_heartbeat_stops_for_an_outage_and_for_a_problem_that_nobody_has_heard_of() {
+    let (gateway, agent, hook, url) = watched().await;
+    // Setting the URL sends a heartbeat at once.
+    let outcome = async || {
+        assert_eq!(gateway.post(HEARTBEAT_PATH, json!({ "url": url })).await.0, 200);
+        eventually("an attempt", async || {
+            let (_, status) = gateway.get(HEARTBEAT_PATH).await;
+            assert!(!status.to_string().contains("s3cret"), "{status}");
+            let problem = status["problem"].as_str().map(str::to_owned);
+            problem.or(status["last_sent"].is_string().then(|| "sent".into()))
+        })
+        .await
+    };
+    assert_eq!(gateway.post(HEARTBEAT_PATH, json!({ "url": "ftp://example.invalid/x" })).await.0, 400);
+    assert_eq!(outcome().await, "sent");
+    let [method, path, _, body] = hook.heard().remove(0);
+    assert!(method == "POST" && path == "/s3cret" && body.contains("1 of 1 nodes healthy"), "{body}");
+
+    agent.reports(json!({ "healthy": false }));
+    assert_eq!(outcome().await, "withheld: only 0 of 1 nodes are healthy");
+    agent.reports(with_alarm("ipfs is full"));
+    let problem = outcome().await;
+    assert!(problem.starts_with("withheld") && problem.ends_with("ipfs is full"), "{problem}");
+    assert_eq!(hook.heard().len(), 0);
+    gateway.post("/v1/alarms/acknowledge", json!({})).await;
+    assert_eq!(outcome().await, "sent");
+
+    hook.answers(302, "");
+    assert!(outcome().await.starts_with("not delivered"));
+    assert!(!gateway.get(orama_protocol::audit::AUDIT_PATH).await.1.to_string().contains("s3cret"));
+    for status in [200, 404] {
+        assert_eq!(gateway.post(&format!("{HEARTBEAT_PATH}/remove"), json!({})).await.0, status);
+    }
+    assert!(gateway.get(HEARTBEAT_PATH).await.1["host"].is_null());
 }

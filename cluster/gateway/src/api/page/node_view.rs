@@ -70,7 +70,14 @@ fn services(status: &Status, metrics: &Metrics) -> Markup {
             metric("memory_bytes").map(size),
             metric("cpu_seconds_total").map(span),
             metric("disk_bytes").map(|used| size(used) + &limit),
-            [&service.reason, &service.message].into_iter().find(|text| !text.is_empty()).cloned(),
+            [&service.reason, &service.message].into_iter().find(|text| !text.is_empty()).cloned().or_else(
+                || {
+                    service
+                        .last_restart
+                        .as_ref()
+                        .map(|last| format!("restarted at {}: {}", last.at, last.cause))
+                },
+            ),
         ]
     };
     html! {

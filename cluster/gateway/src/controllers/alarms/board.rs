@@ -1,7 +1,7 @@
 //! Turns guardians' reports into alarms. Pure. A guardian may lie, so its text is sanitized, and a key's
 //! owner is the one whom most guardians name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use orama_protocol::gateway::Alarm;
 use orama_protocol::guardian::{Hold, HoldList, OldHeader};
@@ -89,16 +89,53 @@ pub fn address_to_approve(
     if let Some(address) = named {
         return if is_address(&address) { Ok(Some(address)) } else { Err(OwnerProblem::Address(address)) };
     }
-    let held = lists.values().flat_map(|list| &list.holds);
-    let held = held.filter(|hold| hold.owner == owner && hold.state == HoldState::Held);
-    let asking: BTreeSet<Option<&str>> = held.map(|hold| hold.address.as_deref()).collect();
+    // Addresses that are each the usual one for its guardian are one place.
+    let mut asking: BTreeMap<Origin, Option<&str>> = BTreeMap::new();
+    for hold in lists.values().flat_map(|list| held(list, owner)) {
+        let address = hold.address.as_deref();
+        let shown = asking.entry(origin(address, hold.usual_address.as_deref())).or_insert(address);
+        if *shown == Some(hold.wg_ip.as_str()) {
+            *shown = address;
+        }
+    }
     match asking.len() {
         0 => Err(OwnerProblem::NothingHeld),
-        1 => Ok(asking.into_iter().next().flatten().map(str::to_owned)),
+        1 => Ok(asking.into_values().next().flatten().map(str::to_owned)),
         _ => {
-            let shown: Vec<&str> = asking.into_iter().map(|address| address.unwrap_or("somewhere")).collect();
+            let shown: Vec<&str> =
+                asking.into_values().map(|address| address.unwrap_or("somewhere")).collect();
             Err(OwnerProblem::WhichAddress(shown.join(" and from ")))
         }
+    }
+}
+
+/// The approved address as this guardian knows it. Only the node's usual place has other names.
+pub fn address_at(lists: &Lists, guardian: &str, owner: &str, approved: Option<&str>) -> Option<String> {
+    let usual = |list: &HoldList| {
+        let at_usual = |hold: &&Hold| hold.address.is_some() && hold.address == hold.usual_address;
+        held(list, owner).find(at_usual).and_then(|hold| hold.address.clone())
+    };
+    let is_usual = approved.is_some() && lists.values().any(|list| usual(list).as_deref() == approved);
+    lists.get(guardian).filter(|_| is_usual).and_then(usual).or(approved.map(str::to_owned))
+}
+
+fn held<'a>(list: &'a HoldList, owner: &str) -> impl Iterator<Item = &'a Hold> {
+    list.holds.iter().filter(move |hold| hold.owner == owner && hold.state == HoldState::Held)
+}
+
+/// Where a node is heard from. A guardian on a host may see another address than those on nodes do: its own side of a NAT,
+/// or just the mesh address.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    Other(Option<String>),
+    Usual,
+}
+
+fn origin(address: Option<&str>, usual: Option<&str>) -> Origin {
+    if address.is_some() && address == usual {
+        Origin::Usual
+    } else {
+        Origin::Other(address.map(str::to_owned))
     }
 }
 
@@ -109,22 +146,37 @@ pub fn key(alarm: &Alarm) -> String {
 
 pub fn alarms(lists: &Lists, nodes: &[Node]) -> Vec<Alarm> {
     let of_guardians = u32::try_from(lists.len()).unwrap_or(u32::MAX);
-    let mut found: BTreeMap<(String, String, Option<String>, bool), Alarm> = BTreeMap::new();
+    let mut found: BTreeMap<(String, String, bool, Origin), Alarm> = BTreeMap::new();
     let told = lists.values().flat_map(|list| {
         let held = list.holds.iter().filter_map(|hold| from_hold(hold, nodes, of_guardians));
         held.chain(list.old_headers.iter().map(|old| from_old_header(old, nodes, of_guardians)))
     });
     for (owner, alarm) in told {
         // An owner that asks here and is only silent there asks.
-        let same = (owner, alarm.wg_ip.clone(), alarm.address.clone(), alarm.kind == AlarmKind::OldHeader);
+        let from = origin(alarm.address.as_deref(), alarm.usual_address.as_deref());
+        let same = (owner, alarm.wg_ip.clone(), alarm.kind == AlarmKind::OldHeader, from);
         match found.entry(same) {
             std::collections::btree_map::Entry::Vacant(entry) => drop(entry.insert(alarm)),
             std::collections::btree_map::Entry::Occupied(mut entry) => merge(entry.get_mut(), alarm),
         }
     }
-    let mut alarms: Vec<Alarm> = found.into_values().collect();
-    alarms.iter_mut().for_each(|alarm| alarm.text = sentence(alarm));
-    alarms
+    // A node that is back and has asked for nothing is one event, from however many addresses it is heard.
+    let mut events: Vec<(String, Alarm, Vec<String>)> = Vec::new();
+    for ((owner, ..), alarm) in found {
+        let is_same = |(known, first, _): &&mut (String, Alarm, Vec<String>)| {
+            (known, &first.wg_ip) == (&owner, &alarm.wg_ip)
+                && first.kind == AlarmKind::Returned
+                && alarm.kind == AlarmKind::Returned
+        };
+        match events.iter_mut().find(is_same) {
+            Some((_, first, also)) => {
+                also.extend(alarm.address.clone().filter(|address| *address != alarm.wg_ip));
+                merge(first, alarm);
+            }
+            None => events.push((owner, alarm, Vec::new())),
+        }
+    }
+    events.into_iter().map(|(_, alarm, also)| Alarm { text: sentence(&alarm, &also), ..alarm }).collect()
 }
 
 fn from_hold(hold: &Hold, nodes: &[Node], of_guardians: u32) -> Option<(String, Alarm)> {
@@ -181,11 +233,17 @@ fn merge(alarm: &mut Alarm, other: Alarm) {
     }
     alarm.since = alarm.since.clone().min(other.since);
     alarm.until = alarm.until.clone().max(other.until);
-    alarm.usual_address = alarm.usual_address.take().or(other.usual_address);
-    alarm.guardians += 1;
+    // The mesh address says nothing about where the node is.
+    if alarm.address.as_ref().is_none_or(|address| *address == alarm.wg_ip) && other.address.is_some() {
+        (alarm.address, alarm.usual_address) = (other.address, other.usual_address);
+    } else {
+        alarm.usual_address = alarm.usual_address.take().or(other.usual_address);
+    }
+    alarm.guardians = (alarm.guardians + other.guardians).min(alarm.of_guardians);
 }
 
-fn sentence(alarm: &Alarm) -> String {
+/// `also`: further addresses from which the node is heard.
+fn sentence(alarm: &Alarm, also: &[String]) -> String {
     let Alarm { node_id, kind, guardians, of_guardians, .. } = alarm;
     let from = alarm.address.as_deref().unwrap_or("an unknown address");
     let usual = match &alarm.usual_address {
@@ -203,8 +261,10 @@ fn sentence(alarm: &Alarm) -> String {
         AlarmKind::Returned => {
             let seen =
                 if alarm.address == alarm.usual_address { "back after an absence," } else { "now heard" };
+            let others = also.iter().filter(|address| *address != from).take(8);
+            let also = others.fold(String::new(), |text, address| text + " and from " + address);
             format!(
-                "{node_id} is {seen} from {from}{usual}; nobody asked for its key. If it reboots before {until}, \
+                "{node_id} is {seen} from {from}{usual}{also}; nobody asked for its key. If it reboots before {until}, \
                  {at} will hold its key back until then: {answer}"
             )
         }
@@ -307,6 +367,44 @@ mod tests {
             let found = alarms(&lists(&[&[hold(address, "held", 0)]]), &[node()]);
             assert!(found[0].text.contains(expected), "{}", found[0].text);
         }
+    }
+
+    fn at_usual(address: &str, requests: u64) -> Hold {
+        Hold { usual_address: Some(address.into()), ..hold(address, "held", requests) }
+    }
+
+    #[test]
+    fn a_returning_node_is_one_alarm_whichever_address_each_guardian_knows_it_by() {
+        for requests in [0, 1] {
+            let seen =
+                ["10.0.0.4", "203.0.113.4", "192.168.1.4"].map(|address| [at_usual(address, requests)]);
+            let found = alarms(&lists(&[&seen[0], &seen[1], &seen[2]]), &[node()]);
+            let [alarm] = &found[..] else { panic!("{found:?}") };
+            assert_eq!((alarm.address.as_deref(), alarm.guardians), (Some("203.0.113.4"), 3));
+            let first = alarms(&lists(&[&seen[0]]), &[node()]);
+            let of_alarm = orama_protocol::troubles::of_alarm;
+            assert_eq!(of_alarm(&first[0]), of_alarm(alarm), "it would be notified twice");
+        }
+        let moved =
+            alarms(&lists(&[&[at_usual("192.168.1.4", 0)], &[hold("198.51.100.7", "held", 0)]]), &[node()]);
+        let [alarm] = &moved[..] else { panic!("{moved:?}") };
+        assert!(
+            alarm.text.contains("from 198.51.100.7 (usually 203.0.113.4) and from 192.168.1.4;"),
+            "{alarm:?}"
+        );
+        let stolen = lists(&[&[at_usual("203.0.113.4", 0)], &[hold("198.51.100.7", "held", 1)]]);
+        assert_eq!(alarms(&stolen, &[node()]).len(), 2, "a request from elsewhere is an alarm of its own");
+    }
+
+    #[test]
+    fn one_approval_reaches_each_guardian_with_the_address_that_it_knows() {
+        let owner = "a".repeat(64);
+        let mut lists = lists(&[&[at_usual("10.0.0.4", 1)], &[at_usual("203.0.113.4", 1)]]);
+        assert_eq!(address_to_approve(&lists, &owner, None), Ok(Some("203.0.113.4".into())));
+        assert_eq!(address_at(&lists, "g0", &owner, Some("203.0.113.4")).unwrap(), "10.0.0.4");
+        lists.get_mut("g0").unwrap().holds = vec![hold("198.51.100.7", "held", 1)];
+        assert_eq!(address_at(&lists, "g0", &owner, Some("203.0.113.4")).unwrap(), "203.0.113.4");
+        assert_eq!(address_at(&lists, "g1", &owner, Some("198.51.100.7")).unwrap(), "198.51.100.7");
     }
 
     #[test]
