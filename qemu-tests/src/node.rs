@@ -15,6 +15,7 @@ use crate::vm::public_address;
 
 /// rqlite's HTTP port.
 const RQLITE_PORT: u16 = 4001;
+const REGISTRY_PORT: u16 = 4011;
 /// The node computes slowly under emulation, but answers.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -64,11 +65,25 @@ pub struct Database {
     network: Arc<Namespace>,
     /// The header's value.
     pub authorization: String,
+    port: u16,
 }
 
 impl Database {
     pub fn new(network: Arc<Namespace>, password: &str) -> Self {
-        Self { network, authorization: format!("Basic {}", STANDARD.encode(format!("client:{password}"))) }
+        Self::at(network, RQLITE_PORT, "client", password)
+    }
+
+    /// A client of the registry, as the gateways are.
+    pub fn registry(network: Arc<Namespace>, password: &str) -> Self {
+        Self::at(network, REGISTRY_PORT, "gateway", password)
+    }
+
+    fn at(network: Arc<Namespace>, port: u16, user: &str, password: &str) -> Self {
+        Self {
+            network,
+            authorization: format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))),
+            port,
+        }
     }
 
     pub fn execute(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
@@ -91,13 +106,13 @@ impl Database {
 
     pub fn get(&self, address: Ipv4Addr, path: &str) -> Result<Answer, HttpError> {
         let request = Request { headers: &[("Authorization", &self.authorization)], ..Request::get(path) };
-        send(&self.network, SocketAddr::from((address, RQLITE_PORT)), &request, PATIENCE)
+        send(&self.network, SocketAddr::from((address, self.port)), &request, PATIENCE)
     }
 
     fn post(&self, address: Ipv4Addr, path: &str, statement: &str) -> Result<Answer, HttpError> {
         let body = serde_json::json!([statement]).to_string();
         let headers = [("Content-Type", "application/json"), ("Authorization", &self.authorization)];
         let request = Request { method: "POST", path, headers: &headers, body: body.as_bytes() };
-        send(&self.network, SocketAddr::from((address, RQLITE_PORT)), &request, PATIENCE)
+        send(&self.network, SocketAddr::from((address, self.port)), &request, PATIENCE)
     }
 }

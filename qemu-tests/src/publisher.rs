@@ -71,11 +71,15 @@ impl Publisher {
     pub fn publish(&self, image: Image) -> Result<(), PublishError> {
         let from = self.artifacts.release_source(image)?;
         let releases = self.folder.join("releases");
+        // These are meant to reach a node and fail there.
+        let unchecked = matches!(image, Image::Broken | Image::BadPolicy).then_some("--skip-checks");
         // Quick rather than small.
         let build = ["release", "build", "--level", "1", "--from"];
-        self.run(Command::new(&self.program).args(build).arg(from).arg("--to").arg(&releases))?;
+        self.run(
+            Command::new(&self.program).args(build).arg(from).arg("--to").arg(&releases).args(unchecked),
+        )?;
         let mut sign = Command::new(&self.program);
-        sign.args(["release", "sign"]).arg(&releases);
+        sign.args(["release", "sign"]).arg(&releases).args(unchecked);
         sign.arg("--keystore").arg(self.folder.join("release-keystore"));
         sign.arg("--password-file").arg(self.folder.join("release-password"));
         self.run(&mut sign)

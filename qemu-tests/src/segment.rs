@@ -81,7 +81,7 @@ impl Segment {
     }
 }
 
-pub(crate) fn port(index: u8) -> Port {
+pub fn port(index: u8) -> Port {
     let [a, b, c, first] = FIRST;
     let last = first + index;
     Port {

@@ -85,6 +85,11 @@ impl Inside {
         self.0.join(VOLUME).join("logs")
     }
 
+    /// A service's data folder while the volume is open.
+    pub fn data(&self, service: &str) -> PathBuf {
+        self.0.join(VOLUME).join("data").join(service)
+    }
+
     fn ballast(&self) -> PathBuf {
         self.0.join(VOLUME).join(BALLAST)
     }

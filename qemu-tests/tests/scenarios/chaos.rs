@@ -6,7 +6,9 @@ mod checks;
 mod clients;
 mod cluster;
 mod faults;
+mod health;
 mod schedule;
+mod tally;
 
 use std::time::{Duration, Instant};
 
@@ -41,13 +43,18 @@ impl Cluster {
     fn endure(&mut self, seed: u64, rounds: impl Iterator<Item = Round>) {
         for (number, round) in (1..).zip(rounds) {
             self.note(format!("seed {seed}, round {number}: {round:?}"));
+            self.tally.count(seed, &round);
             self.write_to_registry();
+            let must_not_restart = round.spares_processes().then(|| self.restarts.clone());
             match round {
                 Round::Faults { faults, seconds } => self.suffer(&faults, Duration::from_secs(seconds)),
                 Round::Replace { node, dead } => self.replace(node, dead),
                 Round::Update => self.update(),
             }
             self.check();
+            if let Some(before) = must_not_restart {
+                assert_eq!(self.restarts, before, "a slow or isolated node restarted a service");
+            }
         }
     }
 }

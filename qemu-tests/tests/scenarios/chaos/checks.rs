@@ -1,17 +1,12 @@
-//! What must hold after faults have healed, and how reported health compares with what clients see while they last.
+//! What must hold after faults have healed.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use orama_protocol::gateway::{CustodyReport, KeyList};
+use orama_protocol::gateway::CustodyReport;
 use qemu_tests::outcome::OrFail;
 
 use super::cluster::{Cluster, Member};
-use super::schedule::Fault;
-
-/// Known defects of the product: counted and printed, and not yet a reason to fail.
-const FALSE_HEALTH: &str = "during a fault, a node was reported healthy while its database took no writes";
-const NO_REPORT: &str = "during a fault, a node that was up gave no report";
 
 impl Cluster {
     pub fn check(&mut self) {
@@ -41,30 +36,54 @@ impl Cluster {
         });
     }
 
-    /// A replica may lag. One that has a later write and lacks an earlier one has lost it.
+    /// Replicas may lag, so the clients pause until all copies are the same, unacknowledged rows included.
     fn no_write_is_lost(&self) {
-        let (acknowledged, now) = (self.ledger.acknowledged(), Instant::now());
-        let client = &self.members[0].client;
-        self.owned.wait("a later write", || client.served_since(now).then_some(()).ok_or("none"));
-        // Ids rise as writes are sent, so this one was sent after all of the others were acknowledged.
-        let later = *self.ledger.acknowledged().last().expect("a write");
-        for Member { id, replica, .. } in &self.members {
-            let rows = self.owned.wait(&format!("write {later} on {id}"), || {
-                replica
-                    .rows()
-                    .and_then(|rows| if rows.contains(&later) { Ok(rows) } else { Err("it lags".into()) })
-            });
-            let lost: Vec<_> = acknowledged.difference(&rows).collect();
-            let (count, of, first) = (lost.len(), acknowledged.len(), &lost[..lost.len().min(10)]);
-            assert!(lost.is_empty(), "{id} has lost {count} of {of} acknowledged writes, first {first:?}");
-        }
-        let list: KeyList = self.owned.wait("the keys", || self.owned.orama(&["operator", "key", "list"]));
-        let keys = list.keys.into_iter().map(|key| key.name).collect();
-        assert!(self.keys.is_subset(&keys), "the registry acknowledged {:?} and has {keys:?}", self.keys);
+        self.ledger.set_paused(true);
+        let acknowledged = self.ledger.acknowledged();
+        self.owned.wait("every acknowledged row, and the same rows, on every replica", || {
+            let copies =
+                self.members.iter().map(|member| member.replica.rows()).collect::<Result<Vec<_>, _>>()?;
+            for (Member { id, .. }, rows) in self.members.iter().zip(&copies) {
+                let lost: Vec<_> = acknowledged.difference(rows).collect();
+                if !lost.is_empty() {
+                    let (count, of, first) = (lost.len(), acknowledged.len(), &lost[..lost.len().min(10)]);
+                    return Err(format!("{id} lacks {count} of {of} acknowledged writes, first {first:?}"));
+                }
+            }
+            let counts: Vec<_> = copies.iter().map(BTreeSet::len).collect();
+            if all_equal(&copies) {
+                Ok(())
+            } else {
+                Err(format!("the replicas have diverged: {counts:?} rows"))
+            }
+        });
+        self.owned.wait("every acknowledged key, and the same tables, in every copy of the registry", || {
+            let dumps = self.members.iter().map(|member| member.replica.registry_dump());
+            let dumps = dumps.collect::<Result<Vec<_>, _>>()?;
+            for (Member { id, .. }, dump) in self.members.iter().zip(&dumps) {
+                let keys: Vec<_> =
+                    dump.lines().filter(|line| line.contains("INTO \"operator_keys\"")).collect();
+                let has = |key: &&String| keys.iter().any(|line| line.contains(&format!("'{key}'")));
+                if let Some(key) = self.keys.iter().find(|key| !has(key)) {
+                    return Err(format!("the registry on {id} lacks {key}"));
+                }
+                if let Some((ours, first)) = dump.lines().zip(dumps[0].lines()).find(|(a, b)| a != b) {
+                    return Err(format!("the registry on {id} has {ours:.200}, the first one {first:.200}"));
+                }
+            }
+            if all_equal(&dumps) {
+                Ok(())
+            } else {
+                Err("the copies of the registry have diverged".to_owned())
+            }
+        });
+        self.ledger.set_paused(false);
     }
 
+    /// Also notes the restarts, as it has each node's status.
     fn removed_nodes_stay_out(&mut self) {
         let ids: BTreeSet<_> = self.members.iter().map(|member| member.id.as_str()).collect();
+        self.restarts.clear();
         for Member { id, replica, .. } in &self.members {
             self.owned.wait(&format!("exactly the members in Raft at {id}"), || {
                 let nodes =
@@ -72,12 +91,18 @@ impl Cluster {
                 let found = nodes.as_object().into_iter().flatten().map(|(id, _)| id.as_str());
                 if found.collect::<BTreeSet<_>>() == ids { Ok(()) } else { Err(nodes.to_string()) }
             });
-            self.owned.wait(&format!("no removed node among the WireGuard peers of {id}"), || {
-                let status = self.owned.status(id).map_err(|error| error.to_string())?;
-                let peers = status.wireguard.ok_or("no WireGuard")?.peers;
-                let is_peer = |key: &&String| peers.iter().any(|peer| peer.public_key == **key);
-                self.removed.iter().map(|node| &node.wireguard_key).find(is_peer).cloned().map_or(Ok(()), Err)
-            });
+            let services =
+                self.owned.wait(&format!("no removed node among the WireGuard peers of {id}"), || {
+                    let status = self.owned.status(id).map_err(|error| error.to_string())?;
+                    let peers = status.wireguard.ok_or("no WireGuard")?.peers;
+                    let is_peer = |key: &&String| peers.iter().any(|peer| peer.public_key == **key);
+                    let removed = self.removed.iter().map(|node| &node.wireguard_key).find(is_peer);
+                    removed.cloned().map_or(Ok(status.services), Err)
+                });
+            for (name, service) in services {
+                let last = service.last_restart.map(|last| (service.restarts, last.cause));
+                self.restarts.extend(last.map(|last| (format!("{name} on {id}"), last)));
+            }
         }
         for node in &self.removed {
             let lines = self.owned.fleet.machine(node.machine).console().lines_from(node.position).or_fail();
@@ -87,34 +112,8 @@ impl Cluster {
             );
         }
     }
+}
 
-    /// Asks the gateway of a node that no fault touches. A node that is off must never count as healthy.
-    pub fn compare_health(&mut self, faults: &[Fault], since: Instant) {
-        let touched = |node: &usize| {
-            faults.iter().any(|fault| match fault {
-                Fault::PowerCut(nodes) | Fault::Partition(nodes) | Fault::OneWayPartition(nodes) => {
-                    nodes.contains(node)
-                }
-                Fault::FullDisk(one) | Fault::Pause(one) | Fault::Starve(one) => one == node,
-            })
-        };
-        let Some(asked) = (0..self.members.len()).find(|node| !touched(node)) else { return };
-        self.owned.lead_through([self.members[asked].machine]);
-        let report = self.owned.report();
-        self.ask_all_gateways();
-        let Ok(report) = report else {
-            *self.known_failures.entry(NO_REPORT).or_default() += 1;
-            return;
-        };
-        for Member { id, machine, client, .. } in &self.members {
-            let healthy = report.nodes.iter().any(|node| node.node_id == *id && node.healthy);
-            assert!(
-                !healthy || self.owned.fleet.machine(*machine).is_on(),
-                "{id} is off and reported healthy"
-            );
-            if healthy && !client.served_since(since) {
-                *self.known_failures.entry(FALSE_HEALTH).or_default() += 1;
-            }
-        }
-    }
+fn all_equal<T: PartialEq>(copies: &[T]) -> bool {
+    copies.windows(2).all(|pair| pair[0] == pair[1])
 }

@@ -21,10 +21,16 @@ const PACE: Duration = Duration::from_millis(150);
 #[derive(Default)]
 pub struct Ledger {
     next: AtomicU64,
+    paused: AtomicBool,
     acknowledged: Mutex<BTreeSet<u64>>,
 }
 
 impl Ledger {
+    /// Writes that are under way still arrive.
+    pub fn set_paused(&self, paused: bool) {
+        self.paused.store(paused, Ordering::Relaxed);
+    }
+
     pub fn acknowledged(&self) -> BTreeSet<u64> {
         self.acknowledged.lock().expect("no client panics").clone()
     }
@@ -51,12 +57,30 @@ impl Replica {
         if failed { Err(format!("{}: {}", answer.status, answer.text())) } else { Ok(json) }
     }
 
-    /// The rows that this copy has with the right content.
+    /// The rows of this copy; an error if one has the wrong content.
     pub fn rows(&self) -> Result<BTreeSet<u64>, String> {
-        let query = format!("SELECT group_concat(id) FROM rows WHERE body = {BODY}");
+        let query = format!("SELECT group_concat(id), min(id) FILTER (WHERE body IS NOT {BODY}) FROM rows");
         let answer = self.ask(|database, address| database.query_replica(address, &query))?;
-        let ids = answer["results"][0]["values"][0][0].as_str().unwrap_or_default();
-        Ok(ids.split(',').filter_map(|id| id.parse().ok()).collect())
+        let row = &answer["results"][0]["values"][0];
+        if !row[1].is_null() {
+            return Err(format!("row {} is damaged on {}", row[1], self.address));
+        }
+        Ok(row[0].as_str().unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect())
+    }
+
+    /// This node's copy of the registry as SQL. Its password is on the node's volume only.
+    pub fn registry_dump(&self) -> Result<String, String> {
+        let users = std::fs::read(self.inside.data("registry").join("auth.json"));
+        let users: Value =
+            serde_json::from_slice(&users.map_err(|error| error.to_string())?).unwrap_or_default();
+        let password = users[0]["password"].as_str().ok_or("the registry has no user")?;
+        let network = self.inside.network().map_err(|error| error.to_string())?;
+        let dump =
+            Database::registry(Arc::new(network), password).get(self.address, "/db/backup?fmt=sql&noleader");
+        match dump.map_err(|error| error.to_string())? {
+            dump if dump.status == 200 => Ok(dump.text()),
+            refused => Err(format!("{}: {}", refused.status, refused.text())),
+        }
     }
 
     /// The index of the Raft entry up to which its last snapshot goes; 0 without one.
@@ -79,6 +103,10 @@ impl Client {
         let (stopped, last) = (Arc::clone(&stop), Arc::clone(&served));
         let thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
+                if ledger.paused.load(Ordering::Relaxed) {
+                    std::thread::sleep(PACE);
+                    continue;
+                }
                 let (sent, id) = (Instant::now(), ledger.next.fetch_add(1, Ordering::SeqCst));
                 let insert = format!("INSERT INTO rows SELECT id, {BODY} FROM (SELECT {id} AS id)");
                 let answer = replica.ask(|database, address| database.execute_soon(address, &insert));
@@ -94,7 +122,12 @@ impl Client {
 
     /// Whether a write that was sent after this moment has been acknowledged.
     pub fn served_since(&self, moment: Instant) -> bool {
-        self.served.lock().expect("no client panics").is_some_and(|sent| sent > moment)
+        self.last_served() > Some(moment)
+    }
+
+    /// When the last acknowledged write was sent.
+    pub fn last_served(&self) -> Option<Instant> {
+        *self.served.lock().expect("no client panics")
     }
 }
 

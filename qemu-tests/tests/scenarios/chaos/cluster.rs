@@ -15,6 +15,7 @@ use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
 use super::clients::{CREATE, Client, Ledger, Replica};
+use super::tally::Tally;
 
 /// Machines beyond the members: one for the next to join, and one for a dismissed node that keeps calling.
 const SPARE: usize = 2;
@@ -43,8 +44,9 @@ pub struct Cluster {
     pub ledger: Arc<Ledger>,
     /// Names of API keys whose creation the registry acknowledged.
     pub keys: BTreeSet<String>,
-    /// What is wrong and not yet enforced, and how often it was seen.
-    pub known_failures: BTreeMap<&'static str, usize>,
+    /// Count and last cause for each service of a node that was restarted, as of the last check.
+    pub restarts: BTreeMap<String, (u32, String)>,
+    pub tally: Tally,
     history: Vec<String>,
     password: String,
     publisher: Option<Publisher>,
@@ -72,7 +74,8 @@ impl Cluster {
             unused: (nodes..nodes + SPARE).collect(),
             ledger: Arc::default(),
             keys: BTreeSet::new(),
-            known_failures: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+            tally: Tally::default(),
             history: Vec::new(),
             password: secret.expose().to_owned(),
             publisher: None,
@@ -189,14 +192,7 @@ impl Cluster {
     }
 
     pub fn summarize(&self) {
-        let rows = self.ledger.acknowledged().len();
-        self.owned.told(&format!(
-            "{} rounds, {rows} acknowledged writes, all on every replica",
-            self.history.len()
-        ));
-        for (failure, times) in &self.known_failures {
-            println!("known failure, seen {times} times: {failure}");
-        }
+        println!("{}", self.tally.line(self.ledger.acknowledged().len()));
     }
 }
 

@@ -39,8 +39,11 @@ impl Cluster {
                 }
             }
             let began = Instant::now();
-            sleep(duration);
-            self.compare_health(faults, began + duration / 2);
+            // Nothing happens in a cluster that is off.
+            if self.members.iter().any(|member| self.owned.fleet.machine(member.machine).is_on()) {
+                sleep(duration);
+            }
+            self.compare_health(faults, began);
             healed.store(true, Ordering::Relaxed);
         });
         drop_packets(self.owned.fleet.network(), &[]).or_fail();

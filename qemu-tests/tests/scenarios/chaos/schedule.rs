@@ -3,7 +3,7 @@
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Round {
-    /// They begin in this order, last so long together, and heal.
+    /// They begin in this order, last together for so long or until they are reported, and heal.
     Faults { faults: Vec<Fault>, seconds: u64 },
     /// A new node joins, and this one leaves: in order, or by the owner's dismissal while it is off.
     Replace { node: usize, dead: bool },
@@ -23,6 +23,23 @@ pub enum Fault {
     Pause(usize),
     /// It runs for a twentieth of the time.
     Starve(usize),
+}
+
+impl Round {
+    /// No process has a reason to end in it.
+    pub fn spares_processes(&self) -> bool {
+        let ends_some = |fault: &Fault| matches!(fault, Fault::PowerCut(_) | Fault::FullDisk(_));
+        matches!(self, Self::Faults { faults, .. } if !faults.iter().any(ends_some))
+    }
+}
+
+impl Fault {
+    pub fn nodes(&self) -> &[usize] {
+        match self {
+            Self::PowerCut(nodes) | Self::Partition(nodes) | Self::OneWayPartition(nodes) => nodes,
+            Self::FullDisk(node) | Self::Pause(node) | Self::Starve(node) => std::slice::from_ref(node),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,17 +62,20 @@ const LASTING: [Kind; 5] =
     [Kind::Partition, Kind::OneWayPartition, Kind::FullDisk, Kind::Pause, Kind::Starve];
 const OTHERS: [Kind; 5] = [Kind::CutOne, Kind::CutSeveral, Kind::CutAll, Kind::Leave, Kind::Dismiss];
 /// Longer than an election; the longest outlast the gateways' leader lease.
-const SECONDS: std::ops::Range<usize> = 6..20;
+const SECONDS: std::ops::Range<usize> = 4..13;
+/// A replacement takes as long as several faults, so only one deck in this many has them.
+const REPLACING_DECKS: usize = 4;
 
 pub struct Schedule {
     state: u64,
     nodes: usize,
     deck: Vec<Kind>,
+    decks: usize,
 }
 
 impl Schedule {
     pub fn new(seed: u64, nodes: usize) -> Self {
-        let mut schedule = Self { state: seed, nodes, deck: Vec::new() };
+        let mut schedule = Self { state: seed, nodes, deck: Vec::new(), decks: 1 };
         schedule.deck = schedule.shuffled([&LASTING[..], &OTHERS, &[Kind::Update]].concat());
         schedule
     }
@@ -98,7 +118,11 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         if self.deck.is_empty() {
-            self.deck = self.shuffled([LASTING, OTHERS].concat());
+            let mut deck = [LASTING, OTHERS].concat();
+            if !self.decks.is_multiple_of(REPLACING_DECKS) {
+                deck.retain(|kind| !matches!(kind, Kind::Leave | Kind::Dismiss));
+            }
+            (self.deck, self.decks) = (self.shuffled(deck), self.decks + 1);
         }
         let first = self.deck.pop()?;
         let mut free = self.shuffled((0..self.nodes).collect());

@@ -1,0 +1,40 @@
+//! What a run has survived, as one line whose numbers can be summed over many runs.
+
+use std::collections::BTreeSet;
+
+use super::schedule::{Fault, Round};
+
+#[derive(Default)]
+pub struct Tally {
+    seeds: BTreeSet<u64>,
+    rounds: usize,
+    faults: usize,
+    /// Those of the faults that cut the power, of however many nodes.
+    power_cuts: usize,
+    replacements: usize,
+    updates: usize,
+}
+
+impl Tally {
+    pub fn count(&mut self, seed: u64, round: &Round) {
+        self.seeds.insert(seed);
+        self.rounds += 1;
+        match round {
+            Round::Faults { faults, .. } => {
+                self.faults += faults.len();
+                self.power_cuts += faults.iter().filter(|fault| matches!(fault, Fault::PowerCut(_))).count();
+            }
+            Round::Replace { .. } => self.replacements += 1,
+            Round::Update => self.updates += 1,
+        }
+    }
+
+    pub fn line(&self, writes: usize) -> String {
+        let Self { seeds, rounds, faults, power_cuts, replacements, updates } = self;
+        format!(
+            "chaos passed: seeds={} rounds={rounds} faults={faults} power_cuts={power_cuts} \
+             replacements={replacements} updates={updates} writes={writes}",
+            seeds.len()
+        )
+    }
+}
