@@ -36,7 +36,9 @@ const UNSAFE_FILES: [&str; 24] = [
 ];
 
 /// Workspace crates that programs around the node may use.
-const FOR_CLUSTER: [&str; 13] = [
+const FOR_CLUSTER: [&str; 15] = [
+    "orama-backup",
+    "orama-config",
     "orama-failure",
     "orama-files",
     "orama-formats",

@@ -3,6 +3,7 @@
 //! ratios of numbers from one run mean anything. Prints the limits beside what was measured.
 
 mod actors;
+mod backup;
 mod cluster;
 mod debian;
 mod fleet;
@@ -10,6 +11,7 @@ mod samples;
 mod spawn;
 mod unlock;
 mod update;
+mod writes;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -63,6 +65,10 @@ enum What {
     },
     /// Status through the gateway, from the agent and from a bare handler; 250 nodes; an operator under load. Fails when an aim is missed.
     Fleet,
+    /// Writes per second of rqlited with our patches, against the released program. Needs root.
+    Writes(writes::Arguments),
+    /// A backup against `curl | age | rclone rcat`, and the gateway's peak memory. Fails when an aim is missed.
+    Backup(backup::Arguments),
     /// Memory of idle ServiceActors; exit code 1 when one takes more than 30 kB.
     Actors {
         /// How many.
@@ -87,6 +93,10 @@ pub enum BenchError {
     Actors(#[from] actors::ActorsError),
     #[error(transparent)]
     Cluster(#[from] cluster::ClusterError),
+    #[error(transparent)]
+    Writes(#[from] writes::WritesError),
+    #[error("an aim is missed: see above")]
+    Missed,
     #[error("an aim is missed, or the measurement failed: see above")]
     Fleet,
     #[error("cannot prepare the image")]
@@ -148,6 +158,10 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Update(arguments) => Ok(update::run(arguments)?),
         What::Cluster { leaders } => Ok(cluster::run(&Workspace::find()?, *leaders)?),
         What::Fleet => fleet::run(&Workspace::find()?),
+        What::Writes(arguments) => Ok(writes::run(&Workspace::find()?, arguments)?),
+        What::Backup(arguments) => {
+            backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)
+        }
         What::Actors { count } => Ok(actors::run(&Workspace::find()?, *count)?),
     }
 }

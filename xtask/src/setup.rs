@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: names the Debian packages that are missing and installs them. Those that would change the
 //! machine (upgrade its systemd, start a service) are unpacked into the target directory instead.
-//! Does not install Rust or Go: it says when they are missing.
+//! The tests' S3 server is not in Debian, and goes there too. Does not install Rust or Go: it says when they are missing.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -69,6 +69,7 @@ const PACKAGES: [(For, &[&str]); 4] = [
     (
         For::Test,
         &[
+            "age",              // opens our backups
             "bison",            // the kernel's Kconfig
             "flex",             // the same
             "make",             // the same, and the recipes for Buildroot
@@ -95,6 +96,9 @@ const UNPACKED: [(For, &[&str]); 3] = [
     (For::Bench, &["systemd-container", "libsystemd-shared"]),
 ];
 
+/// `rclone serve s3` is the tests' S3 server. Debian 12's rclone is too old to have it.
+const RCLONE_VERSION: &str = "1.73.3";
+
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     #[error("cannot find the workspace")]
@@ -109,6 +113,8 @@ pub enum SetupError {
     Query(#[source] std::io::Error),
     #[error("missing Debian packages: {0}")]
     Missing(String),
+    #[error("rclone {RCLONE_VERSION} is missing: run `cargo xtask setup`")]
+    NoRclone,
     #[error("cannot install packages without confirmation: run `sudo apt-get install {0}`, or use --yes")]
     Declined(String),
     #[error("cannot run {command}")]
@@ -142,9 +148,42 @@ pub fn ensure(command: For) -> Result<(), SetupError> {
 fn supply(arguments: &Arguments) -> Result<bool, SetupError> {
     toolchains(arguments.command)?;
     let folder = unpacked_folder(&Workspace::find()?);
+    Ok(supply_debian(arguments, &folder)? | supply_rclone(arguments, &folder)?)
+}
+
+/// conda-forge's build where micromamba is installed, or else compiled from its Go module, which takes minutes.
+fn supply_rclone(arguments: &Arguments, folder: &Path) -> Result<bool, SetupError> {
+    let (prefix, mark) = (folder.join("rclone"), mark(folder, &format!("rclone-{RCLONE_VERSION}")));
+    if arguments.command < For::Test || mark.exists() {
+        return Ok(false);
+    }
+    if arguments.check {
+        return Err(SetupError::NoRclone);
+    }
+    println!("set-up: installing rclone {RCLONE_VERSION} into {}", prefix.display());
+    let failed = |source| SetupError::Write { path: prefix.clone(), source };
+    if prefix.exists() {
+        fs::remove_dir_all(&prefix).map_err(failed)?;
+    }
+    let mut conda = Command::new("micromamba");
+    conda.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+    if to_the_end("micromamba create", conda.arg(&prefix).arg(format!("rclone={RCLONE_VERSION}"))).is_err() {
+        println!("set-up: micromamba is missing or has failed, so rclone is compiled");
+        let mut go = Command::new("go");
+        go.env("GOBIN", prefix.join("bin")).env("CGO_ENABLED", "0").env_remove("GOFLAGS");
+        to_the_end(
+            "go install",
+            go.args(["install", &format!("github.com/rclone/rclone@v{RCLONE_VERSION}")]),
+        )?;
+    }
+    fs::create_dir_all(mark.with_file_name("")).and_then(|()| fs::write(&mark, "")).map_err(failed)?;
+    Ok(true)
+}
+
+fn supply_debian(arguments: &Arguments, folder: &Path) -> Result<bool, SetupError> {
     let to_install = missing(arguments.command)?;
     let to_unpack: Vec<&str> =
-        of(&UNPACKED, arguments.command).filter(|package| !mark(&folder, package).exists()).collect();
+        of(&UNPACKED, arguments.command).filter(|package| !mark(folder, package).exists()).collect();
     let list = [&to_install[..], &to_unpack[..]].concat().join(" ");
     if list.is_empty() {
         return Ok(false);
@@ -166,7 +205,7 @@ fn supply(arguments: &Arguments) -> Result<bool, SetupError> {
     if !to_unpack.is_empty() {
         println!("set-up: unpacking {} into {}", to_unpack.join(" "), folder.display());
         // Downloading needs no root, but apt's lists may be absent or name versions that are gone.
-        if let Err(error) = unpack(&to_unpack, &folder) {
+        if let Err(error) = unpack(&to_unpack, folder) {
             if !to_install.is_empty() {
                 return Err(error);
             }
@@ -174,7 +213,7 @@ fn supply(arguments: &Arguments) -> Result<bool, SetupError> {
                 return Err(SetupError::Download(to_unpack.join(" ")));
             }
             apt(&["update", "--quiet"])?;
-            unpack(&to_unpack, &folder)?;
+            unpack(&to_unpack, folder)?;
         }
     }
     Ok(true)

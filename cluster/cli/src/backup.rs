@@ -1,5 +1,14 @@
 //! `orama cluster backup` and `restore`: the registry, and this cluster's node and recovery files.
+//! The submodules are `orama backup`, which covers the data of services.
 
+mod commands;
+mod create;
+mod read;
+mod restore;
+mod source;
+
+use std::fs::{DirBuilder, File, Permissions};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,13 +19,14 @@ use orama_protocol::backup::{
 use orama_wallet::archive::Files;
 use serde_json::json;
 
+pub use self::commands::{BackupCommand, run};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::node::file::{self, write_private};
 use crate::output::Output;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{SealingKey, Wallet, WalletArgs};
 use crate::{archive, audit, environment, suggest, text};
 
 /// Extensions of the certificate and the API key that genesis writes beside a node file.
@@ -47,6 +57,12 @@ pub struct RestoreArgs {
     /// Restore into a new data folder for an external gateway, instead of into a running gateway with an empty registry.
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
+    /// Replace a damaged registry although it lists nodes. The owner signs this.
+    #[arg(long, conflicts_with = "into")]
+    replace: bool,
+    /// The backup is of another cluster: add its alarm targets and stopped releases, and keep this cluster's nodes and keys.
+    #[arg(long, conflicts_with_all = ["into", "replace"])]
+    new_cluster: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -56,11 +72,13 @@ pub struct RestoreArgs {
 pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let path = archive::new_path(args.output.as_ref(), "backup")?;
     let wallet = (!args.registry_only).then(|| Wallet::find(&args.wallet)).transpose()?;
+    let key = wallet.as_ref().map(|wallet| SealingKey::prove(wallet, None, output)).transpose()?;
+    key.iter().try_for_each(|key| key.register(gateway))?;
     let answer = gateway.post(BACKUP_PATH, &BackupRequest { before_update: args.before_update });
     let answer = answer.and_then(|body| gateway::decode(BACKUP_PATH, &body));
     let Backup { at, archive: mut sealed } =
         answer.map_err(|error| error.into_failure("cannot get a backup"))?;
-    if let Some(wallet) = wallet {
+    if let Some((wallet, key)) = wallet.zip(key) {
         // Decrypting it now proves that it can be restored.
         let mut files = archive::open(&sealed, &wallet)?;
         files.retain(|name, _| [DUMP_FILE, CONFIG_FILE, CERTIFICATE_FILE, KEY_FILE].contains(&&**name));
@@ -83,7 +101,7 @@ pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<
             }
             files.insert(name, content.into());
         }
-        sealed = archive::seal(&wallet.public_key()?, &files)?;
+        sealed = archive::seal(key.recipient(), &files)?;
     }
     write_private(&path, sealed.as_bytes())?;
     let path = path.display().to_string();
@@ -133,17 +151,15 @@ fn files_of_cluster(dump: &Dump, output: &Output) -> Vec<(&'static str, PathBuf)
 }
 
 pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    if let Some(environment) =
-        connection.target().ok().and_then(|target| target.environment).filter(|_| args.into.is_none())
-    {
-        connection.use_wallet_of(&environment);
-    }
-    let mut files = archive::open(&archive::read(&args.file)?, &Wallet::find(&args.wallet)?)?;
+    let text = archive::read(&args.file)?;
+    let wallet =
+        if args.into.is_some() { Wallet::find(&args.wallet) } else { wallet(&args.wallet, connection) }?;
+    let mut files = archive::open(&text, &wallet)?;
     let dump = dump_in(&files).ok_or_else(|| {
         Failure::new(Exit::Usage, format!("cannot restore {}: it is not a backup", args.file.display()))
             .next("open a bundle with `orama unpack FILE --into DIR`")
     })?;
-    let consequence = "the gateway will not know nodes that joined after this backup, and keys withdrawn after it work again";
+    let consequence = if args.new_cluster { restore::TAKES_OVER } else { restore::REPLACES_REGISTRY };
     let said = match &args.into {
         Some(folder) => {
             args.consent.ask_locally(consequence)?;
@@ -159,7 +175,7 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
             files.insert(CONFIG_FILE.into(), config.into());
             // Files that unlock nodes do not belong on a gateway.
             files.retain(|name, _| !name.contains('/'));
-            archive::write_all(&files, &folder)?;
+            write_folder(&files, &folder)?;
             format!(
                 "bring up the mesh with the old host's WireGuard key, then: orama-gateway serve --config {}",
                 suggest::quote(&folder.join(CONFIG_FILE).display().to_string())
@@ -168,14 +184,42 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
         None => {
             let gateway = connection.with_key()?;
             args.consent.ask(consequence)?;
-            gateway
-                .post(RESTORE_PATH, &dump)
-                .map_err(|error| error.into_failure("cannot restore the registry"))?;
-            format!("the registry is restored; see `{}`", suggest::command(&["status"]))
+            let mut how = String::new();
+            if args.replace || args.new_cluster {
+                let text = files[DUMP_FILE].as_bytes();
+                how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);
+            } else {
+                let sent = gateway.post(RESTORE_PATH, &dump);
+                sent.map_err(|error| error.into_failure("cannot restore the registry"))?;
+            }
+            format!("the registry is restored{how}; see `{}`", suggest::command(&["status"]))
         }
     };
     output.answer(&json!({ "status": "restored", "next": said }), &said);
     Ok(())
+}
+
+/// The wallet of the flags, or else that of the selected environment.
+fn wallet(args: &WalletArgs, connection: &Connection) -> Result<Wallet, Failure> {
+    if let Some(environment) = connection.target().ok().and_then(|target| target.environment) {
+        connection.use_wallet_of(&environment);
+    }
+    Wallet::find(args)
+}
+
+/// The folder appears whole or not at all: with its configuration but no dump, a gateway would start an empty registry.
+fn write_folder(files: &Files, folder: &PathBuf) -> Result<(), Failure> {
+    archive::new_path(Some(folder), "")?;
+    let failed = |error| Failure::new(Exit::Failed, format!("cannot create {}: {error}", folder.display()));
+    let parent = folder.parent().unwrap_or(Path::new("/"));
+    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed)?;
+    let mut builder = tempfile::Builder::new();
+    let builder = builder.prefix(orama_files::TEMPORARY_PREFIX).permissions(Permissions::from_mode(0o700));
+    let partial = builder.tempdir_in(parent).map_err(failed)?;
+    for (name, text) in files {
+        orama_files::create(&partial.path().join(name), text.as_bytes(), 0o600).map_err(failed)?;
+    }
+    std::fs::rename(partial.path(), folder).and_then(|()| File::open(parent)?.sync_all()).map_err(failed)
 }
 
 fn dump_in(files: &Files) -> Option<Dump> {
@@ -193,4 +237,25 @@ fn moved(files: &Files, folder: &Path) -> Option<String> {
         .as_table_mut()?
         .extend([entry("certificate", CERTIFICATE_FILE), entry("key", KEY_FILE)]);
     Some(config.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_cannot_be_written_whole_is_not_created() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("gateway");
+        let file = |name: String| (name, String::from("text").into());
+        let mut files =
+            Files::from([file(CONFIG_FILE.into()), file("n".repeat(300)), file(DUMP_FILE.into())]);
+        assert!(write_folder(&files, &folder).is_err());
+        assert_eq!(std::fs::read_dir(parent.path()).unwrap().count(), 0);
+
+        files.retain(|name, _| name.len() < 300);
+        write_folder(&files, &folder).unwrap();
+        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 2);
+        assert!(write_folder(&files, &folder).is_err(), "it exists");
+    }
 }

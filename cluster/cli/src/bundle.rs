@@ -6,6 +6,7 @@ use clap::Args;
 use orama_protocol::audit::AUDIT_PATH;
 use orama_wallet::PublicKey;
 use orama_wallet::archive::Files;
+use orama_wallet::sealing::Recipient;
 
 use crate::failure::Failure;
 use crate::gateway::Gateway;
@@ -13,7 +14,7 @@ use crate::node::file::write_private;
 use crate::node::logs::Logs;
 use crate::node::several::Nodes;
 use crate::output::Output;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{SealingKey, Wallet, WalletArgs};
 use crate::{archive, suggest, text};
 
 #[derive(Args)]
@@ -32,7 +33,10 @@ pub struct BundleArgs {
 
 pub fn run(args: &BundleArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let path = archive::new_path(args.output.as_ref(), "bundle")?;
-    let to = args.to.map_or_else(|| Wallet::find(&args.wallet)?.public_key(), Ok)?;
+    let to = match args.to {
+        Some(key) => Recipient::Wallet(key),
+        None => SealingKey::prove(&Wallet::find(&args.wallet)?, None, output)?.recipient().clone(),
+    };
     let (silent, nodes): (Vec<_>, Vec<_>) =
         args.nodes.reports(gateway)?.into_iter().partition(|node| !node.reachable);
     let mut missing: Vec<String> =
@@ -70,7 +74,7 @@ pub fn run(args: &BundleArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let said = format!(
         "encrypted {} files to {}; `{}` opens them",
         files.len(),
-        to.address(),
+        to.owner(),
         suggest::local_command(&["unpack", &path, "--into", &format!("{path}.d")])
     );
     output.answer(&serde_json::json!({ "file": path, "missing": missing }), &said);

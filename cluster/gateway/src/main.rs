@@ -118,7 +118,7 @@ fn serve(file: &ConfigFile) -> Result<(), Failure> {
         .init();
     let config = Config::load(&file.config)?;
     actix_web::rt::System::new().block_on(async move {
-        // Before it serves, it may wait for its turn.
+        // Before it serves, an external gateway may wait for its registry.
         let (mut terminated, mut interrupted) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let running = tokio::select! {
@@ -126,7 +126,7 @@ fn serve(file: &ConfigFile) -> Result<(), Failure> {
             _ = terminated.recv() => return Ok(()),
             _ = interrupted.recv() => return Ok(()),
         };
-        running.wait().await;
+        running.finish().await?;
         Ok(())
     })
 }

@@ -1,4 +1,5 @@
-//! What a gateway is built from again. It leaves the gateway only sealed to the owner's wallet.
+//! Backup and restore: the registry's dump, and the API for backups that also hold the data of services.
+//! Both leave the gateway only encrypted to the owner. The stored format belongs to `orama-backup`.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +7,20 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::statement::{Body, OwnerStatement};
 
 pub const BACKUP_PATH: &str = "/v1/cluster/backup";
 pub const RESTORE_PATH: &str = "/v1/cluster/restore";
 pub const RESUME_PATH: &str = "/v1/cluster/resume";
+pub const BACKUP_STATUS_PATH: &str = "/v1/backup";
+pub const BACKUP_LIST_PATH: &str = "/v1/backup/list";
+pub const BACKUP_CREATE_PATH: &str = "/v1/backup/create";
+pub const RESTORE_BEGIN_PATH: &str = "/v1/backup/restore";
+pub const RESTORE_PART_PATH: &str = "/v1/backup/restore/part";
+pub const RESTORE_SWITCH_PATH: &str = "/v1/backup/restore/switch";
+pub const RESTORE_CANCEL_PATH: &str = "/v1/backup/restore/cancel";
+/// Name and format of the part that holds the [`Dump`].
+pub const REGISTRY_PART: &str = "registry";
 /// The file with the [`Dump`]. A gateway that finds it beside its store takes it in, and removes it.
 pub const DUMP_FILE: &str = "restore.json";
 /// Only in the backup of a gateway on a host.
@@ -47,3 +58,133 @@ pub enum Cell {
     Integer(i64),
     Text(Redacted),
 }
+
+/// The `[backup]` section of a service's profile, as its node reports it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Declared {
+    /// `rqlite`, `ipfs-cluster` or `http`.
+    pub format: String,
+    pub port: u16,
+    pub content_port: Option<u16>,
+    pub export: Option<String>,
+    pub import: Option<String>,
+}
+
+/// The owner's statement that backups are encrypted to `recipient`, and are genuine if `signer` signed them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupKey {
+    pub cluster_id: String,
+    /// `age1...`
+    pub recipient: String,
+    /// Address of the key with which the cluster's gateways sign manifests.
+    pub signer: String,
+    /// The recipient's secret key, sealed to the owner.
+    pub sealed_identity: String,
+}
+
+impl Body for BackupKey {
+    const KIND: &'static str = "backup-key";
+}
+
+/// One encrypted object of a backup. Size and hash are those of the plaintext.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Part {
+    /// `registry`, or a service.
+    pub name: String,
+    /// `registry`, or the format of the service's profile.
+    pub format: String,
+    pub bytes: u64,
+    pub sha256: String,
+}
+
+/// The owner's statement that exactly these parts may replace the cluster's data, once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    pub backup: String,
+    /// The backup is of another cluster, whose membership and credentials are not taken over.
+    pub from_other_cluster: bool,
+    /// From [`BackupStatus`]. It also names the restore in later requests.
+    pub challenge: String,
+    pub parts: Vec<Part>,
+}
+
+impl Body for Restore {
+    const KIND: &'static str = "restore";
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BackupStatus {
+    pub cluster_id: String,
+    /// Address of the key with which this cluster signs manifests.
+    pub signer: String,
+    /// The age recipient. None until `orama backup init` has run for this signer.
+    pub recipient: Option<String>,
+    /// URL of the bucket, without credentials.
+    pub target: Option<String>,
+    /// The last complete backup in the bucket.
+    pub last: Option<Summary>,
+    /// Why the last attempt failed or was incomplete.
+    pub failure: Option<String>,
+    /// Why old backups were not deleted.
+    pub not_pruned: Option<String>,
+    /// RFC 3339, UTC.
+    pub next: Option<String>,
+    /// `backup` or `restore`.
+    pub running: Option<String>,
+    /// The backup whose restore began to switch and did not finish.
+    pub interrupted_restore: Option<String>,
+    /// Valid for one restore.
+    pub challenge: String,
+    /// What a statement must name as its cluster. It is given here because a restore must not depend on the nodes' rows.
+    pub statement_cluster: String,
+    /// The wallet that must sign a restore, if any.
+    pub owner: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Summary {
+    pub id: String,
+    pub cluster_id: String,
+    pub cluster_name: String,
+    /// RFC 3339, UTC.
+    pub at: String,
+    /// Plaintext bytes by part, without the content of pins.
+    pub parts: BTreeMap<String, u64>,
+    pub pins: u64,
+    /// Pins whose content is not in the backup.
+    pub pins_without_content: u64,
+    /// What is missing; empty in a complete backup.
+    pub gaps: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BackupList {
+    /// Oldest first.
+    pub backups: Vec<Summary>,
+    /// Why a manifest is not accepted, by backup id.
+    pub rejected: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CreateRequest {
+    /// Send the backup in the response instead of to the bucket.
+    #[serde(default)]
+    pub download: bool,
+    /// Upload the content of every pin again, even if the bucket has it.
+    #[serde(default)]
+    pub full: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RestoreRequest {
+    /// Of kind `restore`.
+    pub statement: OwnerStatement,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SwitchRequest {
+    pub challenge: String,
+}
+
+/// The result of a switch: what was restored and how it was verified, by part.
+pub type Restored = BTreeMap<String, String>;

@@ -1,4 +1,6 @@
-//! Backup and restore of the registry.
+//! Backup and restore of the registry alone, and the hold after one. `jobs` adds the data of services.
+
+mod jobs;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
@@ -6,7 +8,9 @@ use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::backup::{BackupRequest, Dump};
 
+pub use self::jobs::{PartQuery, begin, cancel, create, list, stage, status, switch};
 use super::{ApiError, request};
+use crate::clients::sql::SqlError;
 use crate::controllers::backup::Backups;
 use crate::registry::{Blocking as _, Registry, RestoreError};
 
@@ -33,6 +37,9 @@ pub async fn restore(
 ) -> Result<HttpResponse, ApiError> {
     let dump: Dump = request::json(&request::body_of_at_most(BODY_LIMIT_BYTES, payload).await?)?;
     backups.blocking(move |backups| backups.restore(&dump)).await.map_err(|error| match error {
+        RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why)) => {
+            ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot restore: {why}"))
+        }
         RestoreError::Store(error) => ApiError::of_store(&error),
         RestoreError::InUse | RestoreError::Foreign => ApiError::new(StatusCode::CONFLICT, error.to_string()),
     })?;

@@ -1,5 +1,16 @@
-//! Backup and restore. A backup is always encrypted to the owner's wallet, because its contents give control of the cluster.
+//! Backup and restore. [`Backups`] handles the registry; [`BackupJobs`] adds the data of services and the schedule.
+//! A backup is always encrypted to the owner, because its contents give control of the cluster.
 
+mod export;
+mod job;
+mod jobs;
+mod pins;
+mod restore;
+mod schedule;
+mod services;
+mod target;
+
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,6 +19,7 @@ use orama_protocol::update::Release;
 use orama_wallet::archive::{self, Files};
 use zeroize::Zeroizing;
 
+pub use self::jobs::{BackupJobs, IDLE_LIMIT};
 use super::Wake;
 use super::certificates::{Identity, tls};
 use crate::clients::sql::SqlError;
@@ -50,10 +62,14 @@ impl Backups {
             .unwrap_or_default()
     }
 
+    fn dump(&self) -> Result<Dump, SqlError> {
+        self.registry.dump(self.certificate())
+    }
+
     /// None: no owner is known. Blocks.
     pub fn make(&self) -> Result<Option<Backup>, SqlError> {
-        let Some(owner) = self.registry.owner(self.config.owner)? else { return Ok(None) };
-        let dump = serde_json::to_string(&self.registry.dump(self.certificate())?).map_err(failed)?;
+        let Some(owner) = self.registry.recipient(self.config.owner)? else { return Ok(None) };
+        let dump = serde_json::to_string(&self.dump()?).map_err(failed)?;
         let mut files = Files::from([(DUMP_FILE.into(), dump.into())]);
         // A node makes these anew at each start.
         if self.config.control_plane() != ControlPlane::SelfHosted {
@@ -63,30 +79,52 @@ impl Backups {
             }
             files.insert(CONFIG_FILE.into(), self.config.text.clone().into());
         }
-        Ok(Some(Backup { at: rfc3339(now()), archive: archive::seal(&owner, &files).map_err(failed)? }))
+        Ok(Some(Backup { at: rfc3339(now()), archive: archive::seal_to(&owner, &files).map_err(failed)? }))
     }
 
     /// Once for each release, before the first node is sent into it. Blocks.
     pub fn before_update(&self, release: &Release) -> Result<(), SqlError> {
-        if self.registry.update_backup()?.is_some_and(|(of, _)| of == release.sha256) {
-            return Ok(());
-        }
-        let Some(backup) = self.make()? else { return Ok(()) };
-        let path = self.config.data_folder().join(BEFORE_UPDATE);
-        // This release may be the fix for one that damaged the registry.
-        let _none_yet = std::fs::rename(&path, path.with_extension("backup.1"));
-        data_folder::write(&path, backup.archive.as_bytes(), 0o600).map_err(failed)?;
-        self.registry.set_update_backup(&release.sha256, &backup)
+        // The registry comes first, so that a retry finds the same backup and does not rotate the files again.
+        let backup = match self.registry.update_backup()? {
+            Some((of, backup)) if of == release.sha256 => backup,
+            Some(_) | None => {
+                let Some(backup) = self.make()? else { return Ok(()) };
+                self.registry.set_update_backup(&release.sha256, &backup)?;
+                backup
+            }
+        };
+        keep(&self.config.data_folder().join(BEFORE_UPDATE), &backup.archive)
     }
 
     /// Fills an empty registry from a dump that a gateway with the same certificate made. Blocks.
     pub fn restore(&self, dump: &Dump) -> Result<(), RestoreError> {
-        if dump.certificate != self.certificate() {
-            return Err(RestoreError::Foreign);
-        }
+        self.registry.check_own(dump, &self.certificate())?;
         self.registry.restore(dump)?;
         self.membership_changed.notify_one();
         Ok(())
+    }
+
+    /// Tries [`Self::replace`] on a scratch copy. Blocks.
+    fn rehearse(&self, dump: &Dump, from_other_cluster: bool) -> Result<(), RestoreError> {
+        if !from_other_cluster {
+            self.registry.check_own(dump, &self.certificate())?;
+        }
+        Registry::rehearse(dump)
+    }
+
+    /// Restores over a registry in use, and says what it now holds. Blocks.
+    fn replace(&self, dump: &Dump, from_other_cluster: bool) -> Result<String, RestoreError> {
+        if from_other_cluster {
+            let (taken, of) = self.registry.take_over(dump)?;
+            return Ok(format!(
+                "{taken} of {of} alarm targets and the stopped releases; nodes and keys are this cluster's"
+            ));
+        }
+        self.registry.replace(dump)?;
+        self.membership_changed.notify_one();
+        // Reading them opens every sealed token.
+        let (nodes, _) = (self.registry.nodes()?, self.registry.cluster_secret()?);
+        Ok(format!("{} nodes, read back; on hold until the nodes agree with it", nodes.len()))
     }
 
     /// Ends the hold after a restore, even if the nodes know other members. Blocks.
@@ -95,6 +133,17 @@ impl Backups {
         self.membership_changed.notify_one();
         Ok(())
     }
+}
+
+/// Writes the backup, and keeps the one before it: this release may be the fix for one that damaged the registry.
+fn keep(path: &Path, archive: &str) -> Result<(), SqlError> {
+    match std::fs::read(path) {
+        Ok(stored) if stored == archive.as_bytes() => return Ok(()),
+        Ok(_) => std::fs::rename(path, path.with_extension("backup.1")).map_err(failed)?,
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(failed(error)),
+    }
+    data_folder::write(path, archive.as_bytes(), 0o600).map_err(failed)
 }
 
 /// What `orama cluster restore --into` left in the folder.
@@ -111,4 +160,42 @@ pub fn take_in(registry: &Registry, folder: &Path) -> Result<(), SqlError> {
         Err(error) => return Err(failed(error)),
     }
     std::fs::remove_file(path).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_before_an_update_keeps_the_backup_from_before_the_previous_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, owner) = (folder.path().join("gateway.db"), orama_wallet::SecretKey::generate().unwrap());
+        let config = format!(
+            "[local]\nlisten = '127.0.0.1:1'\n[store]\npath = {store:?}\n[owner]\npublic_key = '{}'\n\
+             [public]\nlisten = '127.0.0.1:1'\n",
+            owner.public_key()
+        );
+        let config = Config::parse("gateway.toml", &config).unwrap();
+        tls::load(&config).unwrap();
+        let registry = Arc::new(crate::registry::for_test(folder.path()));
+        let backups = Backups::new(registry, Arc::new(config), None, Wake::default());
+        let before = |sha256: &str| {
+            backups.before_update(&Release { version: "1".into(), sequence: 1, sha256: sha256.into() })
+        };
+        let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
+        before("bad").unwrap();
+        let undamaged = read(BEFORE_UPDATE);
+
+        let sql = |text: &str| rusqlite::Connection::open(&store).unwrap().execute_batch(text).unwrap();
+        sql("CREATE TRIGGER full BEFORE INSERT ON update_backup BEGIN SELECT RAISE(FAIL, 'disk full'); END");
+        assert!(before("fix").is_err() && before("fix").is_err());
+        sql("DROP TRIGGER full");
+        before("fix").unwrap();
+        // As after a power cut between the rename and the write.
+        std::fs::remove_file(folder.path().join(BEFORE_UPDATE)).unwrap();
+        before("fix").unwrap();
+        before("fix").unwrap();
+        assert_eq!(read("before-update.backup.1"), undamaged);
+        assert_ne!(read(BEFORE_UPDATE), undamaged);
+    }
 }

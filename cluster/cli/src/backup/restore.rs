@@ -1,0 +1,241 @@
+//! `orama backup restore`: the owner signs the hashes of the parts, this machine decrypts them and streams them to the
+//! gateway, and the gateway switches once all are staged.
+
+use std::io::{self, Read};
+
+use clap::Args;
+use orama_backup::age::Identity;
+use orama_backup::{Digest, context, pins};
+use orama_protocol::backup::{
+    BackupStatus, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH, RESTORE_PART_PATH,
+    RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
+};
+use serde_json::json;
+
+use super::commands::{follow, refused, status};
+use super::read::Meter;
+use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{CallError, Gateway};
+use crate::output::Output;
+use crate::wallet::Wallet;
+use crate::{statement, suggest, text};
+
+pub const REPLACES_REGISTRY: &str =
+    "the gateway will not know nodes that joined after this backup, and keys withdrawn after it work again";
+pub const TAKES_OVER: &str = "the alarm targets and stopped releases of the backup are added";
+const DOING: &str = "cannot restore";
+
+#[derive(Args)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    choice: ChoiceArgs,
+    /// Restore only this service, or `registry`; repeatable. A cluster's own registry is restored only if named here.
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// Which side failed while data was staged.
+enum Stop {
+    Backup(io::Error),
+    Gateway(CallError),
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Self {
+        Self::Backup(error)
+    }
+}
+
+struct Stager<'a> {
+    gateway: &'a Gateway,
+    challenge: &'a str,
+    meter: Meter<'a>,
+}
+
+impl Stager<'_> {
+    /// `query` selects the part or pin, and `what` names it in errors.
+    fn send(&mut self, what: &str, query: &str, content: impl Read) -> Result<(), Stop> {
+        let mut content = self.meter.watch(content);
+        let sent = self
+            .gateway
+            .upload(&format!("{RESTORE_PART_PATH}?challenge={}&{query}", self.challenge), &mut content);
+        content.error.map_or(sent.map_err(Stop::Gateway), |error| Err(context(what)(error).into()))
+    }
+
+    fn part(&mut self, chosen: &Chosen, identity: &Identity, part: &Part) -> Result<(), Stop> {
+        let (backup, source, query) = (&chosen.backup, &*chosen.source, format!("part={}", part.name));
+        if part.format != pins::FORMAT {
+            return self.send(
+                &part.name,
+                &query,
+                backup.open_part(source, identity, part).map_err(context(&part.name))?,
+            );
+        }
+        let list = chosen.read(identity, part)?;
+        self.send(&part.name, &query, &list[..])?;
+        backup.for_each_pin(source, identity, &list, |pin, content| {
+            let query = format!("{query}&direct={}&cid={}", pin.direct, pin.cid);
+            content
+                .map_or(Ok(()), |content| self.send(&format!("the content of {}", pin.cid), &query, content))
+        })
+    }
+}
+
+/// Signs the order, has `stage` send its parts, and switches.
+fn carry_out(
+    gateway: &Gateway,
+    wallet: &Wallet,
+    (backup, from_other_cluster, parts): (&str, bool, Vec<Part>),
+    output: &Output,
+    mut stage: impl FnMut(&mut Stager<'_>, &Part) -> Result<(), Stop>,
+) -> Result<Restored, Failure> {
+    let BackupStatus { challenge, statement_cluster, owner, .. } = status(gateway)?;
+    let order = Restore { backup: backup.into(), from_other_cluster, challenge, parts };
+    // The challenge prevents a replay, so the sequence number does not count.
+    let statement = match owner.and_then(|owner| owner.parse().ok()) {
+        Some(owner) => statement::sign_as(wallet, &owner, &statement_cluster, 1, &order, output)?,
+        None => {
+            orama_config::statement::draft(&statement_cluster, 1, &order).map_err(statement::unwritable)?
+        }
+    };
+    gateway.post(RESTORE_BEGIN_PATH, &RestoreRequest { statement }).map_err(refused(DOING))?;
+    let mut stager = Stager { gateway, challenge: &order.challenge, meter: Meter::new(output, "staged") };
+    for part in &order.parts {
+        output.progress(&format!("staging {} ({})", part.name, text::size(part.bytes)));
+        if let Err(stop) = stage(&mut stager, part) {
+            // Otherwise the gateway cancels it when it has been idle for some minutes.
+            let _best_effort = gateway.post(RESTORE_CANCEL_PATH, &json!({}));
+            let doing = format!("{DOING} {backup}, so the cluster's data is unchanged");
+            return Err(match stop {
+                Stop::Backup(error) => unreadable(&doing)(error),
+                Stop::Gateway(error) => refused(&doing)(error),
+            });
+        }
+    }
+    let request = SwitchRequest { challenge: order.challenge.clone() };
+    follow(gateway, (RESTORE_SWITCH_PATH, &request), DOING, output, |_| Ok(()))
+}
+
+/// Restores the dump of `orama cluster backup` into a registry that is in use, and says how it was verified.
+pub fn registry(
+    gateway: &Gateway,
+    wallet: &Wallet,
+    dump: &[u8],
+    from_other_cluster: bool,
+    output: &Output,
+) -> Result<String, Failure> {
+    let mut digest = Digest::new(dump);
+    io::copy(&mut digest, &mut io::sink()).map_err(unreadable(DOING))?;
+    let order = ("a registry backup", from_other_cluster, vec![digest.part(REGISTRY_PART, REGISTRY_PART)]);
+    let send = |stager: &mut Stager<'_>, _: &Part| {
+        stager.send(REGISTRY_PART, &format!("part={REGISTRY_PART}"), dump)
+    };
+    let restored = carry_out(gateway, wallet, order, output, send)?;
+    Ok(text::printable(restored.get(REGISTRY_PART).map_or("", |how| how), 500))
+}
+
+impl RestoreArgs {
+    fn parts(&self, chosen: &Chosen, from_other_cluster: bool) -> Result<Vec<Part>, Failure> {
+        let manifest = &chosen.backup.manifest;
+        let names = Vec::from_iter(manifest.parts.iter().map(|part| &*part.name));
+        if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
+            let what =
+                format!("{DOING} {}: backup {} has no such part", text::printable(unknown, 64), manifest.id);
+            return Err(Failure::new(Exit::NotFound, what).next(format!("choose from {}", names.join(", "))));
+        }
+        if self.choice.is_latest() && !manifest.gaps.is_empty() {
+            let what =
+                format!("{DOING} the latest backup, {}: it lacks {}", manifest.id, manifest.gaps.join("; "));
+            return Err(Failure::new(Exit::Failed, text::printable(&what, 1000))
+                .next("name it, or a complete one from `orama backup list`"));
+        }
+        let wanted = |part: &&Part| match self.only.is_empty() {
+            true => from_other_cluster || part.name != REGISTRY_PART,
+            false => self.only.contains(&part.name),
+        };
+        let parts = Vec::from_iter(manifest.parts.iter().filter(wanted).cloned());
+        if parts.is_empty() {
+            return Err(Failure::new(
+                Exit::Usage,
+                format!("{DOING} {}: it has only the registry", manifest.id),
+            )
+            .next("add --only registry to replace it"));
+        }
+        Ok(parts)
+    }
+}
+
+fn consequence(part: &Part, from_other_cluster: bool) -> String {
+    match (&*part.name, &*part.format) {
+        (REGISTRY_PART, _) => if from_other_cluster { TAKES_OVER } else { REPLACES_REGISTRY }.into(),
+        (name, pins::FORMAT) => format!("its pins are added to {name}"),
+        (name, _) => format!("all data in {name} is replaced permanently"),
+    }
+}
+
+/// A registry that has lost everything knows no owner to check a signature, and takes its own dump without one.
+fn fill_empty_registry(
+    gateway: &Gateway,
+    chosen: &Chosen,
+    identity: &Identity,
+    part: &Part,
+) -> Result<bool, Failure> {
+    let text = chosen.read(identity, part).map_err(unreadable(DOING))?;
+    let Ok(dump) = serde_json::from_slice::<Dump>(&text) else { return Ok(false) };
+    match gateway.post(RESTORE_PATH, &dump) {
+        Err(CallError::Status { status: 409, .. }) => Ok(false),
+        sent => sent.map(|_| true).map_err(refused(DOING)),
+    }
+}
+
+pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let gateway = connection.with_key()?;
+    let own = status(&gateway)?.cluster_id;
+    let chosen = args.choice.choose(connection, Some(&own))?;
+    let (summary, named) = (chosen.backup.summary(), args.choice.from_cluster.as_deref());
+    // Here the gateway decides whose the backup is, as a damaged registry may have lost the cluster's id.
+    let own_registry = args.only == [REGISTRY_PART] && named.is_none();
+    let from_other_cluster = summary.cluster_id != own && !own_registry;
+    let origin = text::printable(&format!("cluster {} ({})", summary.cluster_id, summary.cluster_name), 200);
+    if named.map_or(from_other_cluster, |named| !is_cluster(&summary, named)) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("{DOING} {}: it is a backup of another {origin}", summary.id),
+        )
+        .next(format!(
+            "if that is intended, add --from-cluster {}",
+            text::printable(&summary.cluster_id, 64)
+        )));
+    }
+    let parts = args.parts(&chosen, from_other_cluster)?;
+    let identity = chosen.identity()?;
+    let consequences = Vec::from_iter(parts.iter().map(|part| consequence(part, from_other_cluster)));
+    args.consent.ask(&format!("restoring {origin} as of {}: {}", summary.at, consequences.join("; ")))?;
+    summary
+        .gaps
+        .iter()
+        .for_each(|gap| output.warning(&format!("the backup lacks {}", text::printable(gap, 200))));
+
+    let restored = if own_registry && fill_empty_registry(&gateway, &chosen, &identity, &parts[0])? {
+        Restored::from([(REGISTRY_PART.into(), "on hold until the nodes agree with it".into())])
+    } else {
+        let stage = |stager: &mut Stager<'_>, part: &Part| stager.part(&chosen, &identity, part);
+        carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, parts), output, stage)?
+    };
+    let mut lines = vec![format!("restored backup {} into {}", summary.id, gateway.cluster())];
+    lines.extend(restored.iter().map(|(name, how)| text::printable(&format!("  {name}: {how}"), 500)));
+    if from_other_cluster {
+        lines.push(format!(
+            "this cluster needs a backup key of its own: `{}`",
+            suggest::command(&["backup", "init"])
+        ));
+    }
+    output
+        .answer(&json!({ "status": "restored", "backup": summary.id, "parts": restored }), &lines.join("\n"));
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! Pins and their content on one node, through the APIs of ipfs-cluster and kubo.
+
+use std::collections::BTreeMap;
+use std::io::{Error, ErrorKind, Read, Result};
+
+use orama_backup::pins::{Lines, Pin};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Body, Endpoint, LONG_PATIENCE};
+
+/// The name of a kubo pin that keeps staged content from garbage collection until the cluster pins it.
+pub const STAGED: &str = "orama-restore";
+
+pub struct Peer {
+    pub cluster: Endpoint,
+    pub kubo: Endpoint,
+}
+
+#[derive(Deserialize)]
+struct ClusterPin {
+    cid: String,
+    name: String,
+    mode: String,
+    replication_factor_min: i64,
+    replication_factor_max: i64,
+    /// Year 1 if it never expires.
+    expire_at: String,
+    metadata: Option<BTreeMap<String, String>>,
+    allocations: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct LocalPin {
+    cid: String,
+    #[serde(default)]
+    name: String,
+}
+
+fn url<K: AsRef<str>>(path: &str, query: impl IntoIterator<Item = (K, String)>) -> String {
+    format!("{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish())
+}
+
+/// CIDs go into paths, and they come from nodes and backups.
+fn cid_of(pin: &Pin) -> Result<&str> {
+    let valid =
+        (1..=4096).contains(&pin.cid.len()) && pin.cid.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    valid.then_some(&*pin.cid).ok_or_else(|| Error::new(ErrorKind::InvalidInput, "a CID is malformed"))
+}
+
+impl Peer {
+    fn rpc(&self, command: &str, pin: &Pin, options: &str) -> Result<Body> {
+        let path = format!("/api/v0/{command}?offline=true&arg={}{options}", cid_of(pin)?);
+        self.kubo.with_patience(LONG_PATIENCE).call("POST", &path)?.body()
+    }
+
+    fn rpc_text(&self, command: &str, pin: &Pin, options: &str) -> Result<String> {
+        std::io::read_to_string(self.rpc(command, pin, options)?.take(1 << 20))
+    }
+
+    /// Its id in ipfs-cluster.
+    pub fn id(&self) -> Result<String> {
+        let answer: Value = self.cluster.call("GET", "/id")?.json()?;
+        answer["id"].as_str().map(str::to_owned).ok_or_else(|| Error::other("ipfs-cluster reports no id"))
+    }
+
+    pub fn cluster_pins(&self, each: &mut dyn FnMut(Pin) -> Result<()>) -> Result<()> {
+        let mut lines = Lines::new(self.cluster.call("GET", "/allocations?filter=pin")?.body()?);
+        while let Some(pin) = lines.read::<ClusterPin>()? {
+            each(Pin {
+                cid: pin.cid,
+                direct: pin.mode == "direct",
+                name: pin.name,
+                replication_min: pin.replication_factor_min,
+                replication_max: pin.replication_factor_max,
+                expire_at: Some(pin.expire_at)
+                    .filter(|at| !at.starts_with("0001-") && !at.starts_with("1970-")),
+                metadata: pin.metadata.unwrap_or_default(),
+                object: None,
+            })?;
+        }
+        Ok(())
+    }
+
+    /// What this node's kubo has pinned, for the cluster or for a client of its own.
+    pub fn local_pins(&self, each: &mut dyn FnMut(Pin) -> Result<()>) -> Result<()> {
+        for (mode, direct) in [("recursive", false), ("direct", true)] {
+            let path = format!("/api/v0/pin/ls?stream=true&names=true&type={mode}");
+            let mut lines = Lines::new(self.kubo.call("POST", &path)?.body()?);
+            while let Some(LocalPin { cid, name }) = lines.read()? {
+                each(Pin { cid, direct, name, ..Pin::default() })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A CAR file, or the block of a direct pin. kubo checks the hash of each block of a CAR file as it sends it.
+    pub fn export(&self, pin: &Pin) -> Result<Body> {
+        let command = if pin.direct { "block/get" } else { "dag/export" };
+        self.kubo.call("POST", &format!("/api/v0/{command}?offline=true&arg={}", cid_of(pin)?))?.body()
+    }
+
+    /// The peers that should hold the pin, none meaning all. None if the cluster has no such pin.
+    pub fn allocations(&self, pin: &Pin) -> Result<Option<Vec<String>>> {
+        match self.cluster.call("GET", &format!("/allocations/{}", cid_of(pin)?))?.json::<ClusterPin>() {
+            Ok(found) => Ok(Some(found.allocations.unwrap_or_default())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn has_local_pin(&self, pin: &Pin, mode: &str) -> Result<bool> {
+        match self.rpc_text("pin/ls", pin, &format!("&type={mode}")) {
+            Err(error) if error.to_string().contains("is not pinned") => Ok(false),
+            listed => listed.map(|_| true),
+        }
+    }
+
+    /// Imports the content, pins it on this node, and reads it back.
+    pub fn stage(&self, pin: &Pin, content: &mut dyn Read) -> Result<()> {
+        let path = if pin.direct {
+            let format: Value = serde_json::from_str(&self.rpc_text("cid/format", pin, "&f=%25h+%25L")?)?;
+            let (hash, length) =
+                format["Formatted"].as_str().and_then(|it| it.split_once(' ')).unwrap_or_default();
+            url("/api/v0/block/put", [("mhtype", hash.into()), ("mhlen", length.into())])
+        } else {
+            "/api/v0/dag/import?pin-roots=false&silent=true".into()
+        };
+        let boundary = crate::token::generate().map_err(Error::other)?.expose()[..48].to_owned();
+        let head = format!(
+            "--{boundary}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"content\"\r\n\
+             Content-Type: application/octet-stream\r\n\r\n"
+        );
+        let tail = format!("\r\n--{boundary}--\r\n");
+        let (path, kind) =
+            (format!("{path}&allow-big-block=true"), format!("multipart/form-data; boundary={boundary}"));
+        self.kubo.post(&path, &kind, &mut head.as_bytes().chain(content).chain(tail.as_bytes()))?.text()?;
+
+        let (recursive, direct) = (self.has_local_pin(pin, "recursive")?, self.has_local_pin(pin, "direct")?);
+        if !(recursive || direct && pin.direct) {
+            // A pin that replaces a client's must not be removed as staged.
+            let name = if direct { "" } else { STAGED };
+            self.rpc_text("pin/add", pin, &format!("&recursive={}&name={name}", !pin.direct))?;
+        }
+        std::io::copy(&mut self.export(pin)?, &mut std::io::sink()).map(drop)
+    }
+
+    /// Pins staged content in the cluster, with the peer `holder` among its holders. An existing pin keeps its options.
+    pub fn pin(&self, pin: &Pin, holder: &str, peers: usize) -> Result<()> {
+        let path = format!("/pins/{}", cid_of(pin)?);
+        if self.allocations(pin)?.is_some() {
+            return self.cluster.call("POST", &format!("{path}/recover?local=true"))?.text().map(drop);
+        }
+        let mut options = vec![
+            ("name".to_owned(), pin.name.clone()),
+            ("mode".into(), if pin.direct { "direct" } else { "recursive" }.into()),
+            ("user-allocations".into(), holder.into()),
+            // A smaller cluster would refuse the pin.
+            ("replication-min".into(), pin.replication_min.min(peers as i64).to_string()),
+            ("replication-max".into(), pin.replication_max.to_string()),
+        ];
+        options.extend(pin.expire_at.clone().map(|at| ("expire-at".into(), at)));
+        options.extend(pin.metadata.iter().map(|(key, value)| (format!("meta-{key}"), value.clone())));
+        self.cluster.call("POST", &url(&path, options))?.text().map(drop)
+    }
+
+    /// Whether ipfs-cluster reports it as pinned here or, failing that, anywhere.
+    pub fn is_pinned(&self, pin: &Pin) -> Result<bool> {
+        for local in [true, false] {
+            let status: Value =
+                self.cluster.call("GET", &format!("/pins/{}?local={local}", cid_of(pin)?))?.json()?;
+            if status["peer_map"]
+                .as_object()
+                .into_iter()
+                .flatten()
+                .any(|(_, peer)| peer["status"] == "pinned")
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Removes a staged pin, unless the cluster has taken it over.
+    pub fn discard(&self, pin: &Pin) -> Result<()> {
+        match self.allocations(pin)? {
+            Some(_) => Ok(()),
+            None => self.rpc_text("pin/rm", pin, "").map(drop),
+        }
+    }
+}

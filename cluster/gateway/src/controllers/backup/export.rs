@@ -1,0 +1,150 @@
+//! One backup: the registry, then each service. A service that fails leaves a gap, so that the others are still saved;
+//! a sink that fails ends the backup.
+
+use std::io::{Error, Result};
+use std::time::Instant;
+
+use orama_backup::pins::Pin;
+use orama_backup::{Content, PutError, Writer};
+use orama_protocol::backup::{Dump, REGISTRY_PART, Summary};
+use zeroize::Zeroizing;
+
+use super::job::{Job, Spool};
+use super::services::{Driver, Services};
+use crate::clients::backup::ipfs::{Peer, STAGED};
+use crate::clients::backup::{LONG_PATIENCE, first_of};
+
+/// The cluster's pins are read from this many peers, as one that has just joined may not know them all.
+const PINSETS: usize = 3;
+/// A node whose connections fail this often in a row is skipped, as each may take a minute.
+const FAILURES_MAX: usize = 20;
+
+type Put = std::result::Result<(), PutError>;
+
+pub struct Export<'a> {
+    pub job: &'a Job,
+    pub writer: Writer<'a>,
+    pub services: &'a Services,
+    /// Upload content that the bucket already has.
+    pub full: bool,
+}
+
+impl Export<'_> {
+    pub fn run(mut self, dump: &Dump) -> Result<Summary> {
+        let dump = Zeroizing::new(serde_json::to_vec(dump)?);
+        let stored = self.writer.part(REGISTRY_PART, REGISTRY_PART, &dump[..]);
+        stored.map_err(|(PutError::Source(error) | PutError::Sink(error))| error)?;
+        let services = self.services;
+        if services.nodes > 0 && services.unreachable == services.nodes {
+            self.writer.gap("all services: no node is reachable".into());
+        }
+        for (name, service) in &services.by_name {
+            self.job.say(format!("backing up {name}"));
+            match self.service(name, service.format()) {
+                Ok(()) => {}
+                Err(PutError::Sink(error)) => return Err(error),
+                Err(PutError::Source(error)) => {
+                    self.job.check()?;
+                    self.report(&format!("cannot export {name}: {error}"));
+                    self.writer.gap(format!("{name}: its export failed, see the gateway's log"));
+                }
+            }
+        }
+        self.job.check()?;
+        self.writer.finish()
+    }
+
+    /// Causes may name data, so they stay out of the manifest.
+    fn report(&self, text: &str) {
+        tracing::warn!("{text}");
+        self.job.say(text.into());
+    }
+
+    fn service(&mut self, name: &str, format: &str) -> Put {
+        match self.services.driver(name, format).map_err(PutError::Source)? {
+            Driver::Rqlite(database) => {
+                let file = database.export().map_err(PutError::Source)?;
+                self.writer.part(name, format, self.job.watch(name, file))
+            }
+            Driver::Http { nodes, export, .. } => {
+                let body =
+                    first_of(&nodes, |node| node.with_patience(LONG_PATIENCE).call("GET", &export)?.body());
+                self.writer.part(name, format, self.job.watch(name, body.map_err(PutError::Source)?))
+            }
+            Driver::Ipfs(peers) => self.pins(name, &peers),
+        }
+    }
+
+    fn pins(&mut self, name: &str, peers: &[Peer]) -> Put {
+        let mut content = self.writer.begin_pins();
+        let mut list = self.gather(peers, &mut content).map_err(PutError::Source)?;
+        self.writer.claim(name, &mut content, !self.full).map_err(PutError::Sink)?;
+        // Content that every node was asked for and none has is not in the cluster either, so that is no gap.
+        let mut in_doubt = self.services.nodes > peers.len();
+        for peer in peers {
+            if content.missing() == 0 {
+                break;
+            }
+            match self.copy_from(name, peer, &mut content) {
+                Ok(()) => {}
+                Err(PutError::Source(error)) => {
+                    self.job.check().map_err(PutError::Sink)?;
+                    self.report(&format!("cannot export all pins of {}: {error}", peer.kubo.address));
+                    in_doubt = true;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if in_doubt && content.missing() > 0 {
+            self.writer.gap(format!("{name}: the content of {} pins", content.missing()));
+        }
+        self.writer.end_pins(name, content, list.pins().map_err(PutError::Source)?)
+    }
+
+    /// The cluster's pins first, as they have the options, then those that clients made on single nodes.
+    fn gather(&mut self, peers: &[Peer], content: &mut Content) -> Result<Spool> {
+        let (job, mut list, mut fatal) = (self.job, Spool::new(self.job)?, None);
+        let mut add = |pin: Pin| {
+            let added = job.check().and_then(|()| if content.add(&pin)? { list.push(&pin) } else { Ok(()) });
+            added.map_err(|error| Error::from(fatal.insert(error).kind()))
+        };
+        let (mut pinsets, mut last) = (0, Ok(()));
+        for peer in peers {
+            if pinsets < PINSETS {
+                last = peer.cluster_pins(&mut add);
+                pinsets += usize::from(last.is_ok());
+            }
+        }
+        for peer in peers {
+            if let Err(error) = peer.local_pins(&mut |pin| if pin.name == STAGED { Ok(()) } else { add(pin) })
+            {
+                self.report(&format!("cannot list the pins that only {} has: {error}", peer.kubo.address));
+            }
+        }
+        fatal.or(last.err().filter(|_| pinsets == 0)).map_or(Ok(list), Err)
+    }
+
+    /// Stores what this node has pinned and the backup lacks. Goes on after a pin that fails.
+    fn copy_from(&self, name: &str, peer: &Peer, content: &mut Content) -> Put {
+        let mut wanted = Spool::new(self.job).map_err(PutError::Source)?;
+        let listed = peer.local_pins(&mut |pin| if content.lacks(&pin) { wanted.push(&pin) } else { Ok(()) });
+        let (mut said, mut failed, mut in_a_row) = (Instant::now(), listed.err(), 0);
+        for pin in wanted.pins().map_err(PutError::Source)? {
+            let pin = self.job.check().and(pin).map_err(PutError::Source)?;
+            self.job.say_sometimes(&mut said, || format!("{name}: {} pins left", content.missing()));
+            let data = peer.export(&pin).map_err(PutError::Source);
+            match data.and_then(|data| self.writer.content(content, &pin, self.job.watch(&pin.cid, data))) {
+                Ok(()) => in_a_row = 0,
+                Err(PutError::Source(error)) => {
+                    in_a_row += usize::from(error.kind() != std::io::ErrorKind::Other);
+                    failed = Some(orama_backup::context(&pin.cid)(error));
+                }
+                Err(error) => return Err(error),
+            }
+            if in_a_row == FAILURES_MAX {
+                break;
+            }
+        }
+        failed.map_or(Ok(()), |error| Err(PutError::Source(error)))
+    }
+}

@@ -1,0 +1,373 @@
+//! Runs backups and restores, one at a time, and the loop that schedules backups, raises their alarms and cleans up
+//! after a restore that did not finish.
+
+use std::io::{Error, ErrorKind, Read, Result};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use orama_backup::context;
+use orama_backup::frames::Frame;
+use orama_backup::pins::Pin;
+use orama_protocol::backup::{BackupList, BackupStatus, CreateRequest, REGISTRY_PART, Restore};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc::Receiver;
+
+use super::Backups;
+use super::job::{Cancel, Job, on_thread};
+use super::restore::{self, Session};
+use super::schedule::{self, History};
+use super::services::Services;
+use super::target::{self, Key};
+use crate::clients::agents::Agents;
+use crate::clients::sql::SqlError;
+use crate::clock::{now, rfc3339};
+use crate::config::Config;
+use crate::controllers::named_alarms::NamedAlarms;
+use crate::registry::{Blocking as _, Registry};
+
+const ROUND_EVERY: Duration = Duration::from_secs(20);
+/// A restore whose CLI sends nothing for this long is cancelled. One read from a bucket may take five minutes.
+pub const IDLE_LIMIT: Duration = Duration::from_secs(6 * 60);
+/// For a cancelled job to notice.
+const CANCEL_LIMIT: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(50);
+const RESTORE_RECORD: &str = "restore";
+const CLEAN_UP: &str = "clean-up";
+
+/// What the next leader must know of a restore.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Unfinished {
+    /// Services may hold staged data.
+    staged: bool,
+    /// The backup whose switch began.
+    switching: Option<String>,
+}
+
+type Running = Arc<Mutex<Option<(&'static str, Cancel)>>>;
+
+/// The right to run the one job.
+struct Slot(Running, Cancel);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        *lock(&self.0) = None;
+    }
+}
+
+struct Restoring {
+    challenge: String,
+    /// Locked while a part is staged; with the time when the last one ended.
+    session: Mutex<(Session, Instant)>,
+    slot: Slot,
+}
+
+pub struct BackupJobs {
+    registry: Arc<Registry>,
+    config: Arc<Config>,
+    backups: Arc<Backups>,
+    alarms: Arc<NamedAlarms>,
+    running: Running,
+    /// Until its switch begins.
+    restoring: Mutex<Option<Arc<Restoring>>>,
+    challenge: Mutex<Option<String>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn conflict(why: impl Into<String>) -> Error {
+    Error::new(ErrorKind::ResourceBusy, why.into())
+}
+
+/// Cancels the running job when the leader's loop is dropped.
+struct Leading(Arc<BackupJobs>);
+
+impl Drop for Leading {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+impl BackupJobs {
+    pub fn new(
+        registry: Arc<Registry>,
+        config: Arc<Config>,
+        backups: Arc<Backups>,
+        alarms: Arc<NamedAlarms>,
+    ) -> Self {
+        let (running, restoring, challenge) = Default::default();
+        Self { registry, config, backups, alarms, running, restoring, challenge }
+    }
+
+    fn take_slot(&self, what: &'static str) -> Result<Slot> {
+        let mut running = lock(&self.running);
+        if let Some((other, _)) = &*running {
+            return Err(conflict(format!("a {other} is running; wait for it, or run `orama backup cancel`")));
+        }
+        let cancel = Cancel::default();
+        *running = Some((what, cancel.clone()));
+        Ok(Slot(self.running.clone(), cancel))
+    }
+
+    /// A clean-up is short, and no operator asked for it, so it is waited for.
+    async fn await_slot(&self, what: &'static str) -> Result<Slot> {
+        let began = Instant::now();
+        while matches!(*lock(&self.running), Some((CLEAN_UP, _))) && began.elapsed() < CANCEL_LIMIT {
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+        self.take_slot(what)
+    }
+
+    fn job(&self, slot: &Slot) -> (Job, Receiver<Frame>) {
+        Job::new(slot.1.clone(), self.config.data_folder())
+    }
+
+    fn stop(&self) {
+        lock(&self.running).iter().for_each(|(_, cancel)| AtomicBool::store(cancel, true, Ordering::Relaxed));
+        drop(lock(&self.restoring).take());
+    }
+
+    async fn survey(&self, agents: &Agents) -> Result<Services> {
+        Services::survey(&self.registry, agents, self.config.overlay.address).await.map_err(Error::other)
+    }
+
+    fn unfinished(&self) -> Unfinished {
+        self.registry.record(RESTORE_RECORD).ok().flatten().unwrap_or_default()
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Unfinished)) -> std::result::Result<(), SqlError> {
+        let mut unfinished = self.unfinished();
+        change(&mut unfinished);
+        self.registry.set_record(RESTORE_RECORD, &unfinished)
+    }
+
+    /// What cannot be read is left out, so that a damaged registry can still be restored. The caller fills in who signs.
+    /// Blocks.
+    pub fn status(&self) -> std::result::Result<BackupStatus, SqlError> {
+        let mut challenge = lock(&self.challenge).clone();
+        if challenge.is_none() {
+            let fresh = crate::token::generate().map_err(|error| SqlError::Failed(error.to_string()))?;
+            challenge =
+                Some(lock(&self.challenge).get_or_insert_with(|| fresh.expose()[..32].into()).clone());
+        }
+        let settings = self.registry.settings().ok().and_then(|settings| settings.backup);
+        let history = settings.as_ref().map(|settings| target::history(&self.registry, settings));
+        let due = settings
+            .as_ref()
+            .zip(history.as_ref())
+            .and_then(|(settings, history)| history.due(target::interval(settings), now()));
+        let History { last, failure, not_pruned, .. } = history.unwrap_or_default();
+        let running = lock(&self.running).as_ref().map(|(what, _)| (*what).to_owned());
+        Ok(BackupStatus {
+            cluster_id: self.registry.cluster().map(|cluster| cluster.id).unwrap_or_default(),
+            signer: target::keys(&self.registry).map(|keys| keys.signer().to_string()).unwrap_or_default(),
+            recipient: Key::read(&self.registry, &self.config).ok().map(|key| key.body.recipient),
+            target: settings.map(|settings| settings.url()),
+            last,
+            failure,
+            not_pruned,
+            next: due.map(rfc3339),
+            interrupted_restore: self
+                .unfinished()
+                .switching
+                .filter(|_| running.as_deref() != Some("restore")),
+            running,
+            challenge: challenge.unwrap_or_default(),
+            statement_cluster: String::new(),
+            owner: None,
+        })
+    }
+
+    pub async fn list(self: &Arc<Self>) -> Result<BackupList> {
+        // Any reader may ask, and each listing takes a thread and a request for every backup.
+        static LISTING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(2);
+        let place = LISTING.try_acquire().map_err(|_| conflict("other listings are running; try again"))?;
+        let this = self.clone();
+        on_thread(move || target::list(&this.registry, &this.config).inspect(|_| drop(place))).await
+    }
+
+    pub async fn create(
+        self: &Arc<Self>,
+        agents: &Agents,
+        request: CreateRequest,
+    ) -> Result<Receiver<Frame>> {
+        let slot = self.await_slot("backup").await?;
+        let (services, this, (job, frames)) = (self.survey(agents).await, self.clone(), self.job(&slot));
+        job.spawn(move |job| {
+            let _slot = slot;
+            let made = target::back_up(job, &this.registry, &this.config, &this.backups, services, request);
+            let _ = this.raise_alarms();
+            made.inspect_err(|error| tracing::warn!(%error, "cannot make a backup"))
+        })?;
+        Ok(frames)
+    }
+
+    /// The caller has verified the owner's signature over `order`.
+    pub async fn begin(self: &Arc<Self>, agents: &Agents, order: Restore) -> Result<()> {
+        let slot = self.await_slot("restore").await?;
+        if lock(&self.challenge).take_if(|challenge| *challenge == order.challenge).is_none() {
+            return Err(conflict(
+                "the statement was used before, or is for another gateway; run the command again",
+            ));
+        }
+        let staged = order.parts.iter().any(|part| part.name != REGISTRY_PART);
+        let (mut services, mut finalized) = (Services::default(), false);
+        if staged {
+            services = self.survey(agents).await?;
+            let finalization = self.registry.store(Registry::finalization).await.map_err(Error::other)?;
+            finalized = finalization.is_some_and(|release| release.finalized);
+        }
+        let challenge = order.challenge.clone();
+        let session = Mutex::new((Session::new(order, services, finalized)?, Instant::now()));
+        self.store(move |this| this.note(|unfinished| unfinished.staged |= staged))
+            .await
+            .map_err(Error::other)?;
+        *lock(&self.restoring) = Some(Arc::new(Restoring { challenge, session, slot }));
+        Ok(())
+    }
+
+    fn restoring(&self, challenge: &str) -> Result<Arc<Restoring>> {
+        let found = lock(&self.restoring).clone().filter(|restoring| restoring.challenge == challenge);
+        found
+            .ok_or_else(|| conflict("this restore was cancelled, or another gateway leads now; run it again"))
+    }
+
+    /// Starts to read `data` at once.
+    pub fn stage<R: Read + Send + 'static>(
+        &self,
+        challenge: &str,
+        (part, pin): (String, Option<Pin>),
+        data: R,
+    ) -> Result<impl Future<Output = Result<()>> + use<R>> {
+        let (restoring, backups) = (self.restoring(challenge)?, self.backups.clone());
+        let (job, _) = self.job(&restoring.slot);
+        Ok(on_thread(move || {
+            let mut session =
+                restoring.session.try_lock().map_err(|_| conflict("another part is being staged"))?;
+            let staged = session.0.stage(&job, &backups, &part, pin, data);
+            session.1 = Instant::now();
+            staged.map_err(context(format!("cannot stage {part}")))
+        }))
+    }
+
+    pub fn switch(self: &Arc<Self>, challenge: &str) -> Result<Receiver<Frame>> {
+        let (restoring, this) = (self.restoring(challenge)?, self.clone());
+        restoring.session.try_lock().map_err(|_| conflict("a part is being staged"))?.0.check_complete()?;
+        lock(&self.restoring).take();
+        let (job, frames) = self.job(&restoring.slot);
+        job.spawn(move |job| {
+            let session = &mut lock(&restoring.session).0;
+            session.check_complete()?;
+            // This write fails on a gateway that no longer leads.
+            let backup = session.backup().to_owned();
+            this.note(|unfinished| unfinished.switching = Some(backup)).map_err(Error::other)?;
+            let restored = session
+                .switch(job, &this.backups)
+                .inspect_err(|error| tracing::error!(%error, "cannot restore"))?;
+            // `staged` stays: the loop removes what earlier attempts have left.
+            this.note(|unfinished| unfinished.switching = None).map_err(Error::other)?;
+            tracing::info!(backup = session.backup(), ?restored, "restored a backup");
+            Ok(restored)
+        })?;
+        Ok(frames)
+    }
+
+    /// Ends the running job, forgets an interrupted switch, and removes staged data.
+    pub async fn cancel(self: &Arc<Self>, agents: &Agents) -> Result<()> {
+        let began = Instant::now();
+        self.stop();
+        while lock(&self.running).is_some() {
+            if began.elapsed() > CANCEL_LIMIT {
+                return Err(conflict(
+                    "the job is cancelled, but waits for a service or the bucket; check again later",
+                ));
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+        self.store(|this| this.note(|unfinished| unfinished.switching = None)).await.map_err(Error::other)?;
+        self.alarms.clear("restore-interrupted");
+        // The loop tries again.
+        let _later = tokio::time::timeout(CANCEL_LIMIT / 2, self.clean_up(agents)).await;
+        Ok(())
+    }
+
+    async fn clean_up(self: &Arc<Self>, agents: &Agents) -> Result<()> {
+        if !self.store(|this| Ok(this.unfinished().staged)).await.map_err(Error::other)? {
+            return Ok(());
+        }
+        let (services, this) = (self.survey(agents).await?, self.clone());
+        let Ok(slot) = self.await_slot(CLEAN_UP).await else { return Ok(()) };
+        on_thread(move || {
+            restore::discard(&this.job(&slot).0, &services)?;
+            this.note(|unfinished| unfinished.staged = false).map_err(Error::other)
+        })
+        .await
+    }
+
+    /// Returns whether a backup is due. Blocks.
+    fn raise_alarms(&self) -> std::result::Result<bool, SqlError> {
+        let alarm = |name, text: Option<String>| match text {
+            Some(text) => self.alarms.set(name, &text),
+            None => self.alarms.clear(name),
+        };
+        let settings = self.registry.settings()?.backup;
+        if lock(&self.running).is_none() {
+            let text = |backup| {
+                format!(
+                    "the restore of {backup} stopped during its switch; run it again, or run `orama backup cancel`"
+                )
+            };
+            alarm("restore-interrupted", self.unfinished().switching.map(text));
+        }
+        let (mut history, mut interval) = (History::default(), 0);
+        if let Some(settings) = &settings {
+            let stored = self.registry.record::<History>(schedule::RECORD).ok().flatten();
+            if !stored.is_some_and(|stored| stored.is_for(&settings.url())) {
+                self.registry.set_record(schedule::RECORD, &target::history(&self.registry, settings))?;
+            }
+            (history, interval) = (target::history(&self.registry, settings), target::interval(settings));
+        }
+        alarm("backup-overdue", history.overdue(interval, now()));
+        // Not an attempt, so that the first backup follows the key at once.
+        let no_key = if interval > 0 { Key::read(&self.registry, &self.config).err() } else { None };
+        let due = no_key.is_none() && history.due(interval, now()).is_some_and(|due| due <= now());
+        let failure = no_key.map(|error| error.to_string()).or(history.failure.filter(|_| interval > 0));
+        alarm("backup-failed", failure.map(|why| format!("cannot back up: {why}")));
+        // A registry on hold may not know the nodes.
+        Ok(due && self.registry.restored()?.is_none())
+    }
+
+    pub async fn run(self: Arc<Self>, agents: Agents) {
+        let _leading = Leading(self.clone());
+        let (mut clean_up_at, mut failures) = (Instant::now(), 0);
+        loop {
+            let is_idle = |it: &mut Arc<Restoring>| {
+                it.session.try_lock().is_ok_and(|session| session.1.elapsed() > IDLE_LIMIT)
+            };
+            if lock(&self.restoring).take_if(is_idle).is_some() {
+                tracing::warn!("cancelled a restore whose CLI stopped sending");
+            }
+            if clean_up_at <= Instant::now() {
+                match self.clean_up(&agents).await {
+                    Ok(()) => failures = 0,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot remove the staged data of a restore");
+                        clean_up_at = Instant::now()
+                            + orama_failure::pause(ROUND_EVERY, Duration::from_secs(3600), failures);
+                        failures += 1;
+                    }
+                }
+            }
+            match self.store(Self::raise_alarms).await {
+                // Refused while another job runs.
+                Ok(true) => drop(self.create(&agents, CreateRequest::default()).await),
+                Ok(false) => {}
+                Err(error) => tracing::warn!(%error, "cannot read the backup schedule"),
+            }
+            tokio::time::sleep(ROUND_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Which services declare a backup, and where they run, from the status of every node.
+
+use std::collections::BTreeMap;
+use std::io::{Error, Result};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use orama_policy::Common;
+use orama_protocol::Redacted;
+use orama_protocol::agent::Status;
+use orama_protocol::backup::{Declared, REGISTRY_PART};
+
+use crate::clients::agents::Agents;
+use crate::clients::backup::Endpoint;
+use crate::clients::backup::ipfs::Peer;
+use crate::clients::backup::rqlite::Database;
+use crate::clients::sql::SqlError;
+use crate::clients::status;
+use crate::node::Role;
+use crate::registry::{Blocking as _, Registry};
+
+const STATUS_LIMIT: Duration = Duration::from_secs(10);
+/// A node may be compromised, and each name it reports becomes an object.
+const SERVICES_MAX: usize = 64;
+
+pub enum Driver {
+    Rqlite(Database),
+    Ipfs(Vec<Peer>),
+    Http { nodes: Vec<Endpoint>, export: String, import: String },
+}
+
+pub struct Service {
+    declared: Declared,
+    /// The nodes that declare it alike, healthy ones first.
+    nodes: Vec<Ipv4Addr>,
+    /// Nodes that have the service with another declaration or none, as during an update.
+    pub differing: usize,
+    password: Redacted,
+    own: Ipv4Addr,
+}
+
+#[derive(Default)]
+pub struct Services {
+    pub by_name: BTreeMap<String, Service>,
+    pub nodes: usize,
+    pub unreachable: usize,
+    /// Each node has databases of its own, as in clusters from before replicated state.
+    pub separate: bool,
+}
+
+impl Services {
+    pub async fn survey(
+        registry: &Arc<Registry>,
+        agents: &Agents,
+        own: Ipv4Addr,
+    ) -> std::result::Result<Self, SqlError> {
+        let read = |registry: &Registry| {
+            Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?))
+        };
+        let (mut nodes, secret, common) = registry.store(read).await?;
+        nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        let answers = join_all(nodes.iter().map(|node| status::agent(agents, node, STATUS_LIMIT))).await;
+        let statuses: Vec<(Ipv4Addr, Status)> =
+            nodes.iter().zip(answers).filter_map(|(node, status)| Some((node.wg_ip, status.ok()?))).collect();
+        let secrets = Common::new(secret.expose(), Vec::new());
+
+        let mut by_name = BTreeMap::new();
+        for (name, service) in statuses.iter().flat_map(|(_, status)| &status.services) {
+            let is_new = !by_name.contains_key(name) && by_name.len() < SERVICES_MAX;
+            let usable = is_new && name != REGISTRY_PART && orama_backup::is_part_name(name);
+            let Some(declared) = service.backup.clone().filter(|_| usable) else { continue };
+            let found =
+                statuses.iter().filter_map(|(address, status)| Some((*address, status.services.get(name)?)));
+            let (mut alike, differing): (Vec<_>, Vec<_>) =
+                found.partition(|(_, other)| other.backup == service.backup);
+            alike.sort_by_key(|(address, service)| (!service.healthy, *address != own));
+            let nodes = alike.into_iter().map(|(address, _)| address).collect();
+            let password = Redacted::new(secrets.secret_of(name).to_string());
+            by_name
+                .insert(name.clone(), Service { declared, nodes, differing: differing.len(), password, own });
+        }
+        let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
+        Ok(Self { by_name, nodes, unreachable, separate: !common && nodes > 1 })
+    }
+
+    /// The driver of a service that declares this format.
+    pub fn driver(&self, name: &str, format: &str) -> Result<Driver> {
+        let service = self.by_name.get(name).filter(|service| service.format() == format);
+        let missing =
+            || Error::other(format!("no reachable node has {name} with the backup format {format}"));
+        match service.ok_or_else(missing)?.driver()? {
+            Driver::Rqlite(_) | Driver::Http { .. } if self.separate => {
+                Err(Error::other("each node of this cluster keeps data of its own, which is not supported"))
+            }
+            driver => Ok(driver),
+        }
+    }
+}
+
+impl Service {
+    pub fn format(&self) -> &str {
+        &self.declared.format
+    }
+
+    fn driver(&self) -> Result<Driver> {
+        let at = |node: &Ipv4Addr, port| Endpoint::new(self.own, SocketAddrV4::new(*node, port));
+        let Declared { format, port, content_port, export, import } = self.declared.clone();
+        let nodes =
+            self.nodes.iter().map(|node| at(node, port).with_password(self.password.expose())).collect();
+        match (&*format, content_port, export.zip(import)) {
+            ("rqlite", ..) => Ok(Driver::Rqlite(Database(nodes))),
+            (orama_backup::pins::FORMAT, Some(content_port), _) => {
+                let peer = |(cluster, node)| Peer { cluster, kubo: at(node, content_port) };
+                Ok(Driver::Ipfs(Vec::into_iter(nodes).zip(&self.nodes).map(peer).collect()))
+            }
+            ("http", _, Some((export, import))) => Ok(Driver::Http { nodes, export, import }),
+            _ => Err(Error::other("this gateway does not know its backup format; update the gateway")),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Retention: deletes one cluster's expired backups, then the content that none of its other backups needs.
+//! Only verified manifests count as backups, so a forged one cannot displace a real one.
+
+use std::collections::BTreeSet;
+use std::io::{Error, ErrorKind, Result};
+
+use orama_wallet::Address;
+
+use crate::manifest::{Backup, Catalog, read_references};
+use crate::store::{MANIFEST, Source, backup_key, content_key, content_name, content_prefix};
+use crate::writer::ID_TIME;
+use crate::{context, invalid};
+
+const DAY_SECONDS: i64 = 24 * 60 * 60;
+/// A backup without a manifest may still be running for this long.
+const UNFINISHED_SECONDS: i64 = 7 * DAY_SECONDS;
+/// Content objects that are deleted between two checks for a new backup.
+const BATCH: usize = 100;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    pub keep_last: u32,
+    pub keep_days: u32,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Pruned {
+    pub backups: Vec<String>,
+    pub content_objects: usize,
+}
+
+/// The time in the id of one of this cluster's backups.
+fn began(id: &str, cluster_id: &str) -> Option<i64> {
+    let (time, rest) = id.split_once('-')?;
+    rest.strip_prefix(&format!("{cluster_id:.8}-"))?;
+    let time = jiff::civil::DateTime::strptime(ID_TIME, time).ok()?;
+    Some(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_second())
+}
+
+/// `delete` removes one key. It fails at the first one that it cannot remove.
+pub fn prune(
+    source: &dyn Source,
+    delete: &mut dyn FnMut(&str) -> Result<()>,
+    (owner, cluster_id): (&Address, &str),
+    retention: Retention,
+    now: i64,
+) -> Result<Pruned> {
+    let catalog = Catalog::read(source)?;
+    let mut unused = BTreeSet::new();
+    source.list(&content_prefix(cluster_id), &mut |key| {
+        // Bounds the memory; the next run finds the rest.
+        unused.extend(content_name(key).filter(|_| unused.len() < crate::pins::PINS_MAX));
+        Ok(())
+    })?;
+    let mut needed = |name| _ = unused.remove(&name);
+    let (mut pruned, mut newer, mut newer_complete, mut doubt) = (Pruned::default(), 0, 0, None);
+    for (id, files) in catalog.folders.iter().rev() {
+        let Some(age) = began(id, cluster_id).map(|began| now - began) else { continue };
+        if files.contains(MANIFEST) {
+            let backup = match Backup::read(source, id, owner) {
+                Ok(backup) if backup.key.cluster_id == cluster_id => backup,
+                Ok(_) => continue,
+                Err(error) if error.kind() == ErrorKind::InvalidData => {
+                    doubt = Some(context(format!("backup {id}"))(error));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let complete = backup.manifest.gaps.is_empty();
+            let rank = if complete { newer_complete } else { newer };
+            (newer, newer_complete) = (newer + 1, newer_complete + u32::from(complete));
+            if rank < retention.keep_last || age < i64::from(retention.keep_days) * DAY_SECONDS {
+                doubt = backup.for_each_reference(source, &mut needed).err().or(doubt);
+                continue;
+            }
+            // First, so that an interruption leaves no backup with parts missing.
+            delete(&backup_key(id, MANIFEST))?;
+            pruned.backups.push(id.clone());
+        } else if age < UNFINISHED_SECONDS {
+            for file in files.iter().filter(|file| file.ends_with(".refs")) {
+                read_references(source, id, file, &mut needed)?;
+            }
+            continue;
+        }
+        files.iter().filter(|file| *file != MANIFEST).try_for_each(|file| delete(&backup_key(id, file)))?;
+    }
+    if let Some(error) = doubt {
+        return Err(invalid(format!(
+            "cannot tell which content is needed: {error}; delete that backup's folder"
+        )));
+    }
+    for (index, name) in unused.iter().enumerate() {
+        if index % BATCH == 0 && has_changed(&catalog, &Catalog::read(source)?, cluster_id) {
+            return Err(Error::other("a backup is running; try again when it has finished"));
+        }
+        delete(&content_key(cluster_id, *name))?;
+        pruned.content_objects += 1;
+    }
+    Ok(pruned)
+}
+
+/// Whether a backup of this cluster has claimed content since `before`.
+fn has_changed(before: &Catalog, now: &Catalog, cluster_id: &str) -> bool {
+    now.folders.iter().filter(|(id, _)| began(id, cluster_id).is_some()).any(|(id, files)| {
+        let known = |file| before.folders.get(id).is_some_and(|files| files.contains(file));
+        files.iter().any(|file| file.ends_with(".refs") && !known(file))
+    })
+}
+
+#[cfg(test)]
+#[path = "prune_tests.rs"]
+mod tests;

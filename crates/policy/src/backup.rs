@@ -1,0 +1,122 @@
+//! The `[backup]` section: how the gateway exports and imports a service's data. It names ports and paths only, as
+//! the gateway always connects to the node's mesh address.
+
+use std::fmt;
+use std::num::NonZeroU16;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+const PATH_LIMIT_BYTES: usize = 200;
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(try_from = "Section")]
+pub struct Backup {
+    pub format: BackupFormat,
+    pub port: u16,
+    pub content_port: Option<u16>,
+    pub export: Option<String>,
+    pub import: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum BackupFormat {
+    /// A SQLite file, through rqlite's API.
+    Rqlite,
+    /// The pins of ipfs-cluster and kubo, and one CAR file for each.
+    IpfsCluster,
+    /// Whatever `export` returns and `import` accepts.
+    Http,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Section {
+    /// How the data is exported and imported.
+    format: BackupFormat,
+    /// Port of the service's HTTP API on the mesh address. The gateway logs in as `gateway`, with ${secret}.
+    port: NonZeroU16,
+    /// For ipfs-cluster: the port of kubo's RPC API.
+    content_port: Option<NonZeroU16>,
+    /// For http: the path from which a GET returns all data.
+    export: Option<String>,
+    /// For http: the path at which a POST replaces all data, atomically and on every node.
+    import: Option<String>,
+}
+
+impl BackupFormat {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rqlite => "rqlite",
+            Self::IpfsCluster => "ipfs-cluster",
+            Self::Http => "http",
+        }
+    }
+}
+
+impl TryFrom<Section> for Backup {
+    type Error = String;
+
+    fn try_from(Section { format, port, content_port, export, import }: Section) -> Result<Self, String> {
+        for (key, given, needed) in [
+            ("content_port", content_port.is_some(), format == BackupFormat::IpfsCluster),
+            ("export", export.is_some(), format == BackupFormat::Http),
+            ("import", import.is_some(), format == BackupFormat::Http),
+        ] {
+            if given != needed {
+                let verb = if needed { "needs" } else { "takes no" };
+                return Err(format!("[backup] with format \"{}\" {verb} `{key}`", format.name()));
+            }
+        }
+        let is_path = |path: &String| {
+            path.starts_with('/')
+                && path.len() <= PATH_LIMIT_BYTES
+                && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'$')
+        };
+        if !export.iter().chain(&import).all(is_path) {
+            return Err(format!(
+                "[backup] export and import must be paths such as \"/export\", of at most {PATH_LIMIT_BYTES} \
+                 ASCII characters without spaces or variables"
+            ));
+        }
+        Ok(Self { format, port: port.get(), content_port: content_port.map(NonZeroU16::get), export, import })
+    }
+}
+
+impl fmt::Display for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "as {} on port {}", self.format.name(), self.port)?;
+        if let Some(port) = self.content_port {
+            write!(f, ", with content from port {port}")?;
+        }
+        if let (Some(export), Some(import)) = (&self.export, &self.import) {
+            write!(f, ", by GET {export} and POST {import}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_format_takes_its_own_keys() {
+        let parse = |text: &str| toml::from_str::<Backup>(&text.replace("; ", "\n"));
+        let http = parse("format = 'http'; port = 80; export = '/a?b'; import = '/c'").unwrap();
+        assert_eq!(http.to_string(), "as http on port 80, by GET /a?b and POST /c");
+        for (text, error) in [
+            ("format = 'ipfs-cluster'; port = 1", "needs `content_port`"),
+            ("format = 'rqlite'; port = 1; export = '/'", "takes no `export`"),
+            ("format = 'http'; port = 1; export = '/'", "needs `import`"),
+            ("format = 'http'; port = 1; export = 'http://${wg_ip}/'; import = '/'", "must be paths"),
+            ("format = 'http'; port = 1; export = '/a b'; import = '/'", "must be paths"),
+            ("format = 'rqlite'; port = 0", "nonzero"),
+            ("format = 'sqlite'; port = 1", "unknown variant"),
+        ] {
+            let found = parse(text).unwrap_err().to_string();
+            assert!(found.contains(error), "{text}: {found}");
+        }
+    }
+}
