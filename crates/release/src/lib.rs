@@ -12,6 +12,7 @@ pub mod make;
 mod manifest;
 mod recipe;
 pub mod stream;
+mod track;
 mod trust;
 pub mod version;
 
@@ -24,6 +25,7 @@ pub use recipe::{
     How, MakeError, PIECE_LIMIT_BYTES, Piece, RECIPE_LIMIT_BYTES, ReadAt, Recipe, RecipeError, Span, Step,
     WINDOW_LIMIT_BYTES,
 };
+pub use track::{CHANNEL_KEY, DEFAULT_CHANNEL, FLAVOUR_KEY, check_channel, os_release_value};
 pub use trust::{SIGNERS_LIMIT, Trust, TrustError, Uncounted};
 
 /// A release is made and checked in parts of this size.

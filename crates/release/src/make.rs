@@ -8,7 +8,7 @@ pub(crate) mod matching;
 mod similar;
 mod steps;
 
-pub use build::{BuildError, Plan, build, content_of};
+pub use build::{BuildError, Plan, build, content_of, renew};
 pub use check::{CheckError, PassedOver, SLOT_BYTES};
 pub use content::{Content, VerityError};
 pub use folder::{Folder, FolderError, Published};

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::recipe::{CHUNKS_LIMIT, RECIPE_LIMIT_BYTES};
 use crate::stream::Layout;
+use crate::track::{NAME_LIMIT, check_name};
 use crate::{CHUNK_BYTES, Hash, Trust, TrustError};
 
 pub const MANIFEST_LIMIT_BYTES: usize = 64 << 10;
@@ -30,6 +31,11 @@ pub struct Manifest {
     /// Rises with each release.
     pub sequence: u64,
     pub arch: String,
+    /// Older tools write neither; see [`Manifest::is_for`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flavour: Option<String>,
     /// Unix seconds, as `expires`.
     pub published: u64,
     pub expires: u64,
@@ -87,6 +93,8 @@ pub enum ManifestError {
     Sequence,
     #[error("arch {0:?} is not a short lowercase word")]
     Arch(String),
+    #[error("{what} {name:?} is not 1 to {NAME_LIMIT} lowercase letters, digits and hyphens")]
+    Name { what: &'static str, name: String },
     #[error("the release expires before it is published")]
     Times,
     #[error("minimum {minimum} is not below sequence {sequence}")]
@@ -118,6 +126,10 @@ pub enum FitError {
     Arch { release: String, here: String },
     #[error("the release needs {needed} bytes of a slot, which has {slot}")]
     Slot { needed: u64, slot: u64 },
+    #[error("the release is for channel {release}, and this node follows {here}")]
+    Channel { release: String, here: String },
+    #[error("the release has flavour {release}, and this node has {here}")]
+    Flavour { release: String, here: String },
 }
 
 /// That a version can be a part of a file's name anywhere: on the ESP, where `+` counts boots, and in a folder.
@@ -143,6 +155,10 @@ fn field<T: DeserializeOwned>(
     serde_json::from_value(value).map_err(|source| ManifestError::Field { name, source })
 }
 
+fn optional(object: &mut Map<String, Value>, name: &'static str) -> Result<Option<String>, ManifestError> {
+    if object.contains_key(name) { field(object, name) } else { Ok(None) }
+}
+
 impl Manifest {
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MANIFEST_LIMIT_BYTES {
@@ -159,6 +175,8 @@ impl Manifest {
             version: field(&mut object, "version")?,
             sequence: field(&mut object, "sequence")?,
             arch: field(&mut object, "arch")?,
+            channel: optional(&mut object, "channel")?,
+            flavour: optional(&mut object, "flavour")?,
             published: field(&mut object, "published")?,
             expires: field(&mut object, "expires")?,
             previous: field(&mut object, "previous")?,
@@ -182,6 +200,9 @@ impl Manifest {
         let word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
         if !(1..=16).contains(&self.arch.len()) || !self.arch.chars().all(word) {
             return Err(ManifestError::Arch(self.arch.chars().take(32).collect()));
+        }
+        for (what, name) in [("channel", &self.channel), ("flavour", &self.flavour)] {
+            name.as_deref().map_or(Ok(()), |name| check_name(what, name))?;
         }
         if self.expires <= self.published {
             return Err(ManifestError::Times);

@@ -30,6 +30,8 @@ pub fn manifest() -> Manifest {
         version: "1.1.0".into(),
         sequence: 2,
         arch: "amd64".into(),
+        channel: None,
+        flavour: None,
         published: 1_000,
         expires: 2_000,
         previous: Some(Hash::of(b"before")),

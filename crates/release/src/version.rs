@@ -39,7 +39,8 @@ pub fn compare(a: &str, b: &str) -> Ordering {
             let number = |text: &str, end: usize| text[..end].trim_start_matches('0').to_owned();
             let (x, y) = (number(a, in_a), number(b, in_b));
             (a, b) = (&a[in_a..], &b[in_b..]);
-            x.len().cmp(&y.len()).then(x.cmp(&y))
+            // A number, even 0, is newer than letters.
+            (in_a > 0).cmp(&(in_b > 0)).then(x.len().cmp(&y.len())).then(x.cmp(&y))
         } else {
             let (end_a, end_b) = (letters(a), letters(b));
             let (x, y) = (&a[..end_a], &b[..end_b]);
@@ -60,6 +61,9 @@ mod tests {
     #[test]
     fn versions_are_compared_as_the_boot_loader_does() {
         let rising = [
+            "1.0",
+            "1.0.a",
+            "1.0.rc1",
             "1.0.0~rc1",
             "1.0.0",
             "1.0.0-rc1",

@@ -9,7 +9,10 @@ use super::folder::{Folder, FolderError, Published, json};
 use super::steps::{self, Base, Effort};
 use crate::manifest::FORMAT;
 use crate::recipe::RECIPE_LIMIT_BYTES;
-use crate::{Hash, Latest, Manifest, ManifestError, Recipe, RecipeFile, Root, Trust, Uki, check_version};
+use crate::{
+    CHANNEL_KEY, FLAVOUR_KEY, Hash, Latest, Manifest, ManifestError, Recipe, RecipeFile, Root, Trust, Uki,
+    check_version, os_release_value,
+};
 
 /// What a publisher decides.
 #[derive(Clone, Debug)]
@@ -51,6 +54,8 @@ pub enum BuildError {
     Pieces(#[source] io::Error),
     #[error("a recipe came out at {0} bytes, which is more than nodes take")]
     Recipe(usize),
+    #[error("the directory has no release to renew")]
+    Empty,
 }
 
 /// Root and UKI as they will run: what the UKI boots is what is there. A verity tree behind the root is left out.
@@ -80,11 +85,14 @@ pub fn build(
     let before = folder.releases()?;
     let sequence = sequence(&plan, &before, &folder.unsigned()?)?;
     let (new, verity) = content_of(root, uki)?;
+    let [channel, flavour] = track_of(uki);
     let mut manifest = Manifest {
         format: FORMAT,
         version: plan.version,
         sequence,
         arch: plan.arch,
+        channel,
+        flavour,
         published: plan.published,
         expires: plan.expires,
         previous: before.first().map(|newest| newest.latest.sha256),
@@ -113,6 +121,27 @@ pub fn build(
     manifest.check()?;
     let latest = folder.announce(&manifest, &json(&manifest))?;
     Ok((latest, manifest))
+}
+
+/// Gives the newest release, signed or not, new dates; it then waits for signatures. A published one gets the next
+/// sequence number, because nodes treat two manifests with one number as a conflict. Times are Unix seconds.
+pub fn renew(folder: &Folder, published: u64, expires: u64) -> Result<(Latest, Manifest), BuildError> {
+    let signed = folder.releases()?.into_iter().next().map(|release| release.manifest);
+    let lowest = signed.as_ref().map_or(0, |manifest| manifest.sequence) + 1;
+    let unsigned = folder.unsigned()?.into_iter().next().map(|release| release.manifest);
+    let old = unsigned.or(signed).ok_or(BuildError::Empty)?;
+    let manifest = Manifest { sequence: old.sequence.max(lowest), published, expires, ..old };
+    manifest.check()?;
+    Ok((folder.announce(&manifest, &json(&manifest))?, manifest))
+}
+
+/// Channel and flavour, as the UKI's os-release names them.
+pub(super) fn track_of(uki: &[u8]) -> [Option<String>; 2] {
+    let sections = orama_formats::pe::sections(uki).unwrap_or_default();
+    let text =
+        sections.iter().find(|section| section.name == ".osrel").and_then(|section| section.content(uki));
+    let text = String::from_utf8_lossy(text.unwrap_or_default());
+    [CHANNEL_KEY, FLAVOUR_KEY].map(|key| os_release_value(&text, key).map(str::to_owned))
 }
 
 fn sequence(plan: &Plan, before: &[Published], waiting: &[Published]) -> Result<u64, BuildError> {

@@ -2,11 +2,11 @@
 
 use std::cmp::Ordering;
 
-use super::build::{BuildError, content_of};
+use super::build::{BuildError, content_of, track_of};
 use super::content::Content;
 use super::folder::{Folder, FolderError, Published};
 use crate::version::compare;
-use crate::{FitError, Hash, Manifest, Root};
+use crate::{DEFAULT_CHANNEL, FitError, Hash, Manifest, Root};
 
 /// What a node's slot has for a release, bytes: 512 MiB without the boot record, and without the gap before the UKI.
 pub const SLOT_BYTES: u64 = 510 << 20;
@@ -23,6 +23,8 @@ pub enum CheckError {
     OtherRoot(String),
     #[error("the UKI of {0} is not the one that the manifest names")]
     OtherUki(String),
+    #[error("the image of {version} is not of the channel and flavour that the manifest names")]
+    OtherTrack { version: String, source: FitError },
     #[error("the release with root hash {0}, from which a recipe begins, is not in the folder")]
     NoBase(Hash),
     #[error("the recipe from {0} leads to something else")]
@@ -40,7 +42,7 @@ pub enum PassedOver {
     SameRoot(String),
     #[error(transparent)]
     Fit(#[from] FitError),
-    #[error("it has expired")]
+    #[error("it has expired; run `orama release renew`, then sign it again")]
     Expired,
 }
 
@@ -70,15 +72,25 @@ impl Folder {
     ) -> Result<Content, CheckError> {
         let version = || manifest.version.clone();
         let releases = self.releases()?;
-        check_wanted(manifest, &releases, now)
+        // A renewed release follows itself.
+        let is_same = |other: &Manifest| {
+            (&other.version, &other.root, &other.uki) == (&manifest.version, &manifest.root, &manifest.uki)
+        };
+        let others: Vec<Published> =
+            releases.iter().filter(|other| !is_same(&other.manifest)).cloned().collect();
+        check_wanted(manifest, &others, now)
             .map_err(|source| CheckError::PassedOver { version: version(), source })?;
-        progress(&format!("making {} from nothing", manifest.version));
+        progress(&format!("checking the full download of {}", manifest.version));
         let made = self.content(manifest)?;
         let (content, root) = content_of(made.root().to_vec(), made.uki())
             .map_err(|source| CheckError::Content { version: version(), source: source.into() })?;
         if Hash::of(content.uki()) != manifest.uki.sha256 {
             return Err(CheckError::OtherUki(version()));
         }
+        let [channel, flavour] = track_of(content.uki());
+        manifest
+            .is_for(channel.as_deref().unwrap_or(DEFAULT_CHANNEL), flavour.as_deref())
+            .map_err(|source| CheckError::OtherTrack { version: version(), source })?;
         let Root { root_hash, salt, data_blocks } = &manifest.root;
         if (&root.root_hash, &root.salt, &root.data_blocks) != (root_hash, salt, data_blocks) {
             return Err(CheckError::OtherRoot(version()));
@@ -87,7 +99,7 @@ impl Folder {
             let Some(base) = recipe.base else { continue };
             let old = releases.iter().find(|release| release.manifest.root.root_hash == base);
             let old = &old.ok_or(CheckError::NoBase(base))?.manifest;
-            progress(&format!("making {} from {}", manifest.version, old.version));
+            progress(&format!("checking the delta to {} from {}", manifest.version, old.version));
             let made = self.make(manifest, recipe, self.content(old)?.stream())?;
             if made.stream() != content.stream() {
                 return Err(CheckError::Differs(old.version.clone()));
