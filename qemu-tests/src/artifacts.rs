@@ -27,6 +27,8 @@ pub enum Image {
     Shipped,
     /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
+    /// Guardian, gateway, registry, rqlite, ipfs and ipfs-cluster, without a host: everything that a backup holds.
+    Storage,
     /// Guardian, gateway, registry and names. It names an owner and no gateway: such nodes need no host.
     Cluster,
     /// What comes after that.
@@ -68,12 +70,13 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 17] = [
+    pub const ALL: [Image; 18] = [
         Image::Node,
         Image::Twins,
         Image::Small,
         Image::Shipped,
         Image::Keeper,
+        Image::Storage,
         Image::Cluster,
         Image::ClusterNext,
         Image::Database,
@@ -92,7 +95,7 @@ impl Image {
     pub fn memory_mib(self) -> u32 {
         match self {
             // Eight services: idle about 450 MiB, under load as much as their limits allow.
-            Image::Node | Image::Twins => 1536,
+            Image::Node | Image::Twins | Image::Storage => 1536,
             Image::Small
             | Image::Shipped
             | Image::Keeper
@@ -137,6 +140,7 @@ impl Artifacts {
             Image::Small => "small.img",
             Image::Shipped => "shipped.img",
             Image::Keeper => "keeper.img",
+            Image::Storage => "storage.img",
             Image::Cluster => "cluster.img",
             Image::ClusterNext => "cluster-next.img",
             Image::Database => "database.img",

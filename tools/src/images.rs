@@ -59,6 +59,8 @@ const CLUSTER: [&str; 4] = ["vault-guardian", "registry", "gateway", "coredns"];
 
 const DATABASE: [&str; 4] = ["vault-guardian", "registry", "gateway", "rqlite"];
 
+const STORAGE: [&str; 6] = ["vault-guardian", "registry", "gateway", "rqlite", "ipfs", "ipfs-cluster"];
+
 /// Where the gateway's configuration begins in its profile, and what spares a rolling update ten minutes for each wave.
 const GATEWAY_FILE: &str = "text = '''\n";
 const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
@@ -193,6 +195,7 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::Twins
         | Kind::Small
         | Kind::Keeper
+        | Kind::Storage
         | Kind::Cluster
         | Kind::ClusterNext
         | Kind::Database
@@ -217,6 +220,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let services = match kind {
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
+        Kind::Storage => Some(&STORAGE[..]),
         Kind::Metal | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
         Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
         Kind::Database | Kind::DatabaseNext => Some(&DATABASE[..]),
@@ -244,6 +248,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Small
         | Kind::Shipped
         | Kind::Keeper
+        | Kind::Storage
         | Kind::Next
         | Kind::Broken
         | Kind::LargeSectors
@@ -257,7 +262,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             &[AGENT_TOML, TEST_OWNER]
         }
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
-        Kind::Cluster | Kind::ClusterNext | Kind::Database | Kind::DatabaseNext => &[TEST_OWNER],
+        Kind::Cluster | Kind::ClusterNext | Kind::Database | Kind::DatabaseNext | Kind::Storage => {
+            &[TEST_OWNER]
+        }
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
         Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
@@ -274,7 +281,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
         secure_boot: is_metal.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
-        agent_fails: kind == Kind::Broken,
+        agent_fails: matches!(kind, Kind::Broken | Kind::BadPolicy),
         version: match kind {
             Kind::Next | Kind::ClusterNext | Kind::DatabaseNext => NEXT.into(),
             Kind::Broken => BROKEN.into(),

@@ -1,12 +1,12 @@
 //! `orama release`: publishes OramaOS releases. A release is built into a directory, signed there, and served by any web
 //! server. This file owns the subcommands; crates/release builds and verifies releases.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
-use orama_release::Trust;
 use orama_release::make::{Folder, FolderError, Published};
+use orama_release::{Latest, Trust};
 use orama_wallet::Address;
 
 use crate::failure::{Exit, Failure};
@@ -15,10 +15,13 @@ use crate::policy::operand;
 use crate::suggest;
 
 mod build;
+mod changes;
+mod contents;
 mod diff;
 mod image;
 mod inside;
 mod inspect;
+mod renew;
 mod sign;
 mod tool;
 mod uki;
@@ -30,21 +33,27 @@ pub enum ReleaseCommand {
     Build(build::BuildArgs),
     /// Signs a release; it is published once it has enough signatures.
     Sign(sign::SignArgs),
+    /// Gives the newest release a new expiry date; it must then be signed again.
+    Renew(renew::RenewArgs),
     /// Verifies a release as a node would, and that every delta reproduces it.
     Verify(verify::VerifyArgs),
     /// Lists the releases in a directory.
     Inspect(inspect::InspectArgs),
-    /// Shows the download size and the changed files between two releases.
+    /// Shows the download size and the changed settings and files between two releases.
     Diff(diff::DiffArgs),
+    /// Makes the release that the cluster runs final: no rollback, and irreversible migrations may run.
+    Finalize(crate::finalize::FinalizeArgs),
 }
 
 pub fn run(command: ReleaseCommand, output: &Output) -> Result<(), Failure> {
     match command {
         ReleaseCommand::Build(args) => build::execute(args, output),
         ReleaseCommand::Sign(args) => sign::execute(&args, output),
+        ReleaseCommand::Renew(args) => renew::execute(&args, output),
         ReleaseCommand::Verify(args) => verify::execute(&args, output),
         ReleaseCommand::Inspect(args) => inspect::execute(&args, output),
         ReleaseCommand::Diff(args) => diff::execute(&args, output),
+        ReleaseCommand::Finalize(args) => crate::finalize::run(&args, output),
     }
 }
 
@@ -99,6 +108,11 @@ fn unsigned(arg: &FolderArg, version: Option<&str>) -> Result<Published, Failure
             &version.map_or("an unsigned release".into(), |version| format!("unsigned release {version}")),
         )
     })
+}
+
+fn how_to_sign(folder: &Path, latest: &Latest) -> String {
+    let sign = suggest::local_command(&["release", "sign", &operand(folder), "--version", &latest.version]);
+    format!("manifest {}\nSign it to publish it: {sign}", latest.sha256)
 }
 
 /// Unix seconds.

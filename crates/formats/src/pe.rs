@@ -69,6 +69,31 @@ pub fn read_sections(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Res
     Ok(Some(table.chunks_exact(SECTION_BYTES).map(section).collect()))
 }
 
+/// What the headers say about the whole file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The processor, such as 0x8664 for x86-64.
+    pub machine: u16,
+    /// Whether it has an Authenticode signature. The signature is not verified.
+    pub signed: bool,
+}
+
+/// `None` if it is not a PE file, or if a section, its padding or the signature is cut off.
+pub fn summary(file: &[u8]) -> Option<Summary> {
+    /// The fifth data directory in the optional header of PE32+: offset and size.
+    const CERTIFICATES_AT: usize = 144;
+    let count = sections(file)?.len();
+    let header = file.get(number::<4>(file, 60) as usize..)?;
+    let (optional, table) = header[HEADER_BYTES..].split_at(number::<2>(header, 20) as usize);
+    let certificates = optional.get(CERTIFICATES_AT..CERTIFICATES_AT + 8);
+    let certificates = certificates.map_or((0, 0), |entry| (number::<4>(entry, 0), number::<4>(entry, 4)));
+    let entries = table.chunks_exact(SECTION_BYTES).take(count);
+    let mut parts =
+        entries.map(|entry| (number::<4>(entry, 20), number::<4>(entry, 16))).chain([certificates]);
+    let is_whole = parts.all(|(at, bytes)| at + bytes <= file.len() as u64);
+    is_whole.then(|| Summary { machine: number::<2>(header, 4) as u16, signed: certificates.1 > 0 })
+}
+
 fn slice(file: &[u8], at: u64, length: usize) -> Option<&[u8]> {
     file.get(usize::try_from(at).ok()?..)?.get(..length)
 }
@@ -106,6 +131,8 @@ mod tests {
             let cut = &file[..length];
             assert_eq!(sections(cut).and_then(|found| found[0].content(cut)), None, "{length}");
         }
+        assert_eq!(summary(&file), Some(Summary { machine: 0x8664, signed: false }));
+        assert!((0..file.len()).all(|length| summary(&file[..length]).is_none()));
         for at in [0, 63, 64, 71] {
             let mut damaged = file.clone();
             damaged[at] = 0xff;

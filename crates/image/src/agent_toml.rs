@@ -13,14 +13,15 @@ const GATEWAY_CA: &str = "/etc/orama/gateway-ca.pem";
 #[derive(Debug, thiserror::Error)]
 pub enum AgentTomlError {
     #[error("cannot use this agent configuration")]
-    Config(#[from] ConfigError),
+    Config(#[source] Box<ConfigError>),
     #[error("{}: gateway.ca {} is not in the image ({GATEWAY_CA} comes from --gateway-ca)", path.display(), ca.display())]
     NoAuthority { path: PathBuf, ca: PathBuf },
 }
 
 /// Checks the file at `path` against an image with or without a certificate of its gateway.
 pub fn check(path: &Path, has_gateway_ca: bool) -> Result<(), AgentTomlError> {
-    match orama_config::load(path)?.gateway.and_then(|gateway| gateway.ca) {
+    let config = orama_config::load(path).map_err(|error| AgentTomlError::Config(error.into()))?;
+    match config.gateway.and_then(|gateway| gateway.ca) {
         Some(ca) if !is_in_image(&ca, has_gateway_ca) => {
             Err(AgentTomlError::NoAuthority { path: path.to_owned(), ca })
         }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use orama_release::{CHANNEL_KEY, DEFAULT_CHANNEL, FLAVOUR_KEY};
 
 use super::agent_toml;
 use super::disk::{Format, Sectors};
@@ -106,7 +107,7 @@ pub struct ImageOptions {
     pub purpose: Purpose,
     /// A program that takes the place of the service's program with its name.
     pub instead: Option<PathBuf>,
-    /// For a test: the agent shall not start with its configuration.
+    /// For a test: the configuration and the profiles are broken on purpose, so they are not checked.
     pub agent_fails: bool,
 }
 
@@ -122,6 +123,8 @@ pub enum InputsError {
     NotAFile { path: PathBuf },
     #[error(transparent)]
     AgentToml(#[from] agent_toml::AgentTomlError),
+    #[error("cannot use the profiles")]
+    Profiles(#[source] Box<orama_config::root::RootError>),
     #[error("cannot use {}: it is not a folder", path.display())]
     NotAFolder { path: PathBuf },
 }
@@ -226,13 +229,24 @@ impl ImageOptions {
                 return Err(InputsError::NotAFile { path: path.clone() });
             }
         }
+        let folders = [&self.policies, system_root, boot_loader];
+        if let Some(path) = folders.into_iter().flatten().find(|path| !path.is_dir()) {
+            return Err(InputsError::NotAFolder { path: path.clone() });
+        }
         if !self.agent_fails {
             agent_toml::check(&self.agent_toml_file(), self.gateway_ca.is_some())?;
+            orama_config::root::profiles(&self.policies_folder())
+                .map_err(|error| InputsError::Profiles(error.into()))?;
         }
-        match [&self.policies, system_root, boot_loader].into_iter().flatten().find(|path| !path.is_dir()) {
-            Some(path) => Err(InputsError::NotAFolder { path: path.clone() }),
-            None => Ok(()),
-        }
+        Ok(())
+    }
+
+    /// The lines of os-release that name flavour and channel.
+    pub(super) fn track(&self) -> String {
+        let config = orama_config::load(&self.agent_toml_file());
+        let channel = config.map_or_else(|_| DEFAULT_CHANNEL.into(), |config| config.update.channel);
+        let flavour = format!("{:?}", self.flavour).to_lowercase();
+        format!("{FLAVOUR_KEY}={flavour}\n{CHANNEL_KEY}={channel}\n")
     }
 }
 
@@ -258,6 +272,27 @@ mod tests {
         for version in ["", "1.2.0-rc1", "v1.0", "1.0+3", "../x", "1 0", &"1".repeat(33)] {
             assert!(with_version(version).is_err(), "{version}");
         }
+    }
+
+    #[test]
+    fn profiles_that_a_node_would_refuse_stop_the_build() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::copy(workspace().join("policies/coredns.toml"), folder.path().join("coredns.toml")).unwrap();
+        let mut options = ImageOptions::new(&workspace(), "/t".as_ref());
+        options.policies = Some(folder.path().into());
+        let said = orama_failure::chain(&options.validate().unwrap_err());
+        assert!(said.contains("coredns.toml") && said.contains("unknown set `base`"), "{said}");
+    }
+
+    #[test]
+    fn os_release_names_flavour_and_channel() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut options = ImageOptions::new(&workspace(), "/t".as_ref());
+        assert_eq!(options.track(), "VARIANT_ID=cloud\nORAMA_CHANNEL=stable\n");
+        let plain = std::fs::read_to_string(options.agent_toml_file()).unwrap();
+        std::fs::write(file.path(), plain + "[update]\nchannel = \"devnet\"\n").unwrap();
+        (options.agent_toml, options.flavour) = (Some(file.path().into()), Flavour::Metal);
+        assert_eq!(options.track(), "VARIANT_ID=metal\nORAMA_CHANNEL=devnet\n");
     }
 
     #[test]

@@ -97,6 +97,8 @@ pub enum ImageError {
         "root file system without services has {bytes} bytes, more than {ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES}"
     )]
     RootfsTooLarge { bytes: u64 },
+    #[error("cannot use the configuration of the image")]
+    Configuration(#[source] Box<orama_config::root::RootError>),
     #[error("cannot make the initramfs")]
     Initramfs(#[from] initramfs::InitramfsError),
     #[error("cannot make the unified kernel image")]
@@ -206,6 +208,11 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     match options.purpose == Purpose::Test && wanted.contains(programs::ABUSER) {
         true => listing::check_with(&rootfs, programs::ABUSER)?,
         false => listing::check(&rootfs)?,
+    }
+    // The placeholder configuration names no real gateway; a note below says so.
+    if options.agent_toml.is_some() && !options.agent_fails {
+        orama_config::root::load(&work.join("rootfs"))
+            .map_err(|error| ImageError::Configuration(error.into()))?;
     }
     if let Some(bytes) = verified.bytes_without_services
         && bytes > ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES

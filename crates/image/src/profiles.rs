@@ -1,5 +1,5 @@
-//! Which programs and users an image needs: those that its profiles name, and no others. Looks at two fields of each file;
-//! whether a profile is good is decided by who loads it.
+//! Which programs and users an image needs: those that its profiles name, and no others. Reads two fields of each file;
+//! `orama_config::root` validates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -7,11 +7,11 @@ use clap::Args;
 use orama_release::make::{Effort, Folder, Plan, build};
 use serde_json::json;
 
-use super::{TrustArgs, failed, inside, now};
+use super::contents::{self, CheckArgs, Settings};
+use super::{TrustArgs, changes, failed, how_to_sign, inside, now};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::policy::operand;
-use crate::{suggest, text};
+use crate::text;
 
 /// Largest input that is read, in bytes. No slot is this large.
 const INPUT_LIMIT_BYTES: u64 = 2 << 30;
@@ -53,6 +53,12 @@ pub struct BuildArgs {
     /// zstd compression level, 1 to 19.
     #[arg(long, value_name = "LEVEL", default_value_t = 19, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
+    /// Accept another owner, channel or flavour than the previous release has, or the loss of its update URL, its Secure
+    /// Boot signature or a service's program.
+    #[arg(long)]
+    allow_changes: bool,
+    #[command(flatten)]
+    checks: CheckArgs,
 }
 
 pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
@@ -63,22 +69,25 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     let named = if args.trust.signers.is_empty() { None } else { Some(args.trust.trust()?) };
     let trust = inside::trust(&root, named, output)?;
     let sbom = sbom(&args.from)?;
+    let (folder, root) = (Folder::new(&args.to), read(&root)?);
+    if let Some(settings) = args.checks.check(&root, &uki, &args.arch, output)? {
+        compare(&folder, &settings, args.allow_changes, output)?;
+    }
     let published = now();
     let plan = Plan {
         version,
         sequence: args.sequence,
         arch: args.arch,
         published,
-        expires: published + args.expires_in,
+        expires: published.saturating_add(args.expires_in),
         minimum: args.minimum,
         trust,
         notes: args.notes,
         bases: args.bases,
         effort: Effort { level: args.level, ..Effort::default() },
     };
-    let folder = Folder::new(&args.to);
     let progress = |step: &str| output.progress(step);
-    let (latest, manifest) = build(&folder, read(&root)?, &uki, plan, &progress)
+    let (latest, manifest) = build(&folder, root, &uki, plan, &progress)
         .map_err(|error| Failure::because(Exit::Failed, &error))?;
     if let Some(sbom) = sbom {
         folder.add_sbom(&manifest.version, sbom.as_bytes()).map_err(|error| failed(&error))?;
@@ -91,12 +100,34 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     if sizes.len() > 1 {
         human.push_str(&format!(", {} as a delta from earlier releases", sizes[1..].join(", ")));
     }
-    human.push_str(&format!(
-        "\nmanifest {}\nSign it to publish it: {}",
-        latest.sha256,
-        suggest::local_command(&["release", "sign", &operand(&args.to), "--version", &manifest.version])
-    ));
+    human.push_str(&format!("\n{}", how_to_sign(&args.to, &latest)));
     output.answer(&json!({ "sha256": latest.sha256, "manifest": manifest }), &human);
+    Ok(())
+}
+
+/// Reports the settings that differ from the newest published release that a node could load, and refuses dangerous ones.
+fn compare(folder: &Folder, new: &Settings, allow_changes: bool, output: &Output) -> Result<(), Failure> {
+    for release in folder.releases().map_err(|error| failed(&error))? {
+        let version = &release.manifest.version;
+        let content = folder.content(&release.manifest).map_err(|error| failed(&error))?;
+        let old = match contents::of(&content) {
+            Ok(old) => old,
+            Err(why) => {
+                output.progress(&format!("warning: cannot compare with {version}: {}", why.what()));
+                continue;
+            }
+        };
+        let changes = changes::between(&old, new);
+        changes.iter().for_each(|change| output.progress(&format!("changed since {version}: {change}")));
+        let dangerous: Vec<String> =
+            changes.iter().filter(|change| change.is_dangerous()).map(ToString::to_string).collect();
+        if dangerous.is_empty() || allow_changes {
+            break;
+        }
+        let what = format!("cannot release this image after {version}: it changes {}", dangerous.join("; "));
+        return Err(Failure::new(Exit::Failed, what)
+            .next("rebuild it with the options and agent.toml of that release, or pass --allow-changes"));
+    }
     Ok(())
 }
 

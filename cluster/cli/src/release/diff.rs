@@ -1,4 +1,4 @@
-//! `orama release diff`: the download size and the changed files between two releases.
+//! `orama release diff`: the download size and the changed settings and files between two releases.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -8,8 +8,9 @@ use orama_release::How;
 use orama_release::make::{Content, Folder, Published};
 use serde_json::json;
 
+use super::changes::{self, Change};
 use super::tool::{run, temporary};
-use super::{FolderArg, failed, uki};
+use super::{FolderArg, contents, failed, uki};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -49,8 +50,12 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
         false => names.join(between),
     };
     match &differences {
-        Ok(Differences { uki, files }) => human.push_str(&format!(
-            "\nchanged UKI sections: {}\nchanged files:\n  {}",
+        Ok(Differences { uki, files, settings }) => human.push_str(&format!(
+            "\nchanged settings:\n  {}\nchanged UKI sections: {}\nchanged files:\n  {}",
+            match settings {
+                Ok(changes) => list(&changes.iter().map(ToString::to_string).collect::<Vec<_>>(), "\n  "),
+                Err(why) => format!("unknown: {}", why.what()),
+            },
             list(uki, ", "),
             list(files, "\n  ")
         )),
@@ -60,6 +65,7 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
     let json = json!({
         "bytes": bytes, "chunks": chunks, "copied": copied, "recipe": file.base.is_some(),
         "uki": known.map(|known| &known.uki), "files": known.map(|known| &known.files),
+        "settings": known.and_then(|known| known.settings.as_ref().ok()),
     });
     output.answer(&json, &human);
     Ok(())
@@ -78,6 +84,8 @@ struct Differences {
     uki: Vec<String>,
     /// Lines about files of the root.
     files: Vec<String>,
+    /// An error if a node could not load one of the two.
+    settings: Result<Vec<Change>, Failure>,
 }
 
 /// Unpacks both and compares them, with the programs that are made for it.
@@ -102,7 +110,8 @@ fn compare(folder: &Folder, old: &Published, new: &Published) -> Result<Differen
     files.extend(old_modes.difference(&new_modes).map(|line| format!("old: {line}")));
     files.extend(new_modes.difference(&old_modes).map(|line| format!("new: {line}")));
     let files = files.iter().map(|line| text::printable(line, LINE_LIMIT_CHARS)).collect();
-    Ok(Differences { uki: uki::differences(old.uki(), new.uki()), files })
+    let settings = contents::of(&old).and_then(|old| Ok(changes::between(&old, &contents::of(&new)?)));
+    Ok(Differences { uki: uki::differences(old.uki(), new.uki()), files, settings })
 }
 
 /// Mode, owner and path of each file that `unsquashfs -lln` lists, without size and time.

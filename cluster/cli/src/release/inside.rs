@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use orama_release::Trust;
+use orama_release::{Trust, os_release_value};
 use orama_wallet::Address;
 use serde::Deserialize;
 
@@ -14,7 +14,7 @@ use crate::output::Output;
 
 const FILE_LIMIT_BYTES: u64 = 1 << 20;
 
-/// The parts of agent.toml that name the release signers.
+/// The parts of agent.toml that name the release signers. Other keys are ignored, for `--skip-checks`.
 #[derive(Deserialize)]
 struct AgentToml {
     #[serde(default)]
@@ -89,7 +89,7 @@ pub fn check_version(root: &Path, uki: &[u8], version: &str) -> Result<(), Failu
     let in_uki = uki::sections(uki).into_iter().find(|(name, _)| name == ".osrel");
     let in_uki = in_uki.map(|(_, text)| String::from_utf8_lossy(text).into_owned());
     for (place, text) in [("UKI", in_uki), ("root file system", file(root, "etc/os-release").ok())] {
-        let found = text.as_deref().and_then(image_version);
+        let found = text.as_deref().and_then(|text| os_release_value(text, "IMAGE_VERSION"));
         if let Some(found) = found.filter(|found| *found != version) {
             let what = format!(
                 "cannot use the image: the release is {version}, and the {place} of its image says {found}"
@@ -98,11 +98,6 @@ pub fn check_version(root: &Path, uki: &[u8], version: &str) -> Result<(), Failu
         }
     }
     Ok(())
-}
-
-fn image_version(os_release: &str) -> Option<&str> {
-    let value = os_release.lines().find_map(|line| line.strip_prefix("IMAGE_VERSION="))?;
-    Some(value.trim_matches('"'))
 }
 
 fn file(root: &Path, name: &str) -> Result<String, Failure> {

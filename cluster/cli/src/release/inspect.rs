@@ -33,7 +33,8 @@ pub fn execute(args: &InspectArgs, output: &Output) -> Result<(), Failure> {
         let until = format_date(manifest.expires);
         let ways = ways.collect::<Vec<_>>().join(", ");
         let sbom = folder.sbom(&manifest.version).unwrap_or_default();
-        vec![manifest.version.clone(), manifest.sequence.to_string(), state.into(), trust, until, ways, sbom]
+        let (sequence, channel) = (manifest.sequence.to_string(), manifest.channel().to_owned());
+        vec![manifest.version.clone(), sequence, state.into(), channel, trust, until, ways, sbom]
     };
     let rows: Vec<Vec<String>> = unsigned
         .iter()
@@ -54,9 +55,10 @@ pub fn execute(args: &InspectArgs, output: &Output) -> Result<(), Failure> {
     };
     let human = match rows.is_empty() {
         true => "no releases".to_owned(),
-        false => {
-            text::table(&["VERSION", "SEQUENCE", "STATE", "SIGNERS", "EXPIRES", "DOWNLOAD", "SBOM"], &rows)
-        }
+        false => text::table(
+            &["VERSION", "SEQUENCE", "STATE", "CHANNEL", "SIGNERS", "EXPIRES", "DOWNLOAD", "SBOM"],
+            &rows,
+        ),
     };
     output.answer(&json!({ "releases": as_json(&signed), "unsigned": as_json(&unsigned) }), &human);
     Ok(())

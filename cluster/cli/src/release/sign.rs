@@ -2,9 +2,11 @@
 
 use clap::Args;
 use orama_release::JudgeError;
+use orama_wallet::Signature;
 use serde_json::json;
 
-use super::{FolderArg, failed, unsigned};
+use super::contents::CheckArgs;
+use super::{FolderArg, failed, unsigned, verify};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
@@ -16,20 +18,31 @@ pub struct SignArgs {
     /// Version to sign [default: the unsigned release].
     #[arg(long)]
     version: Option<String>,
+    /// A signature made elsewhere, such as on a hardware wallet: `personal_sign` of the manifest's SHA-256 as text.
+    #[arg(long, value_name = "0x…")]
+    signature: Option<Signature>,
     #[command(flatten)]
     wallet: WalletArgs,
+    #[command(flatten)]
+    checks: CheckArgs,
 }
 
 pub fn execute(args: &SignArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
     let release = unsigned(&args.folder, args.version.as_deref())?;
     let (version, sha256) = (&release.manifest.version, release.latest.sha256);
-    let wallet = Wallet::find(&args.wallet)?;
-    output.progress(&format!(
-        "signing release {version}: the wallet will show the manifest's SHA-256, {sha256}"
-    ));
-    let signature = wallet.sign(&sha256.to_string())?;
-    let missing = folder.sign(version, signature.to_string()).map_err(|error| failed(&error))?;
+    verify::contents(&folder, &release.manifest, &args.checks, output)?;
+    let signature = match &args.signature {
+        Some(signature) => signature.to_string(),
+        None => {
+            let wallet = Wallet::find(&args.wallet)?;
+            output.progress(&format!(
+                "signing release {version}: the wallet will show the manifest's SHA-256, {sha256}"
+            ));
+            wallet.sign(&sha256.to_string())?.to_string()
+        }
+    };
+    let missing = folder.sign(version, signature).map_err(|error| failed(&error))?;
     let human = match &missing {
         None => format!(
             "release {version} is signed and published: nodes see it as soon as this directory is served"

@@ -24,6 +24,13 @@ pub fn stdout_of(command: &mut Command, good: &[i32]) -> Result<Vec<u8>, Failure
     Ok(output.stdout)
 }
 
+pub fn is_installed(program: &str) -> bool {
+    !Command::new(program)
+        .arg("-version")
+        .output()
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+}
+
 /// A file with these bytes, deleted when the value is dropped.
 pub fn temporary(bytes: &[u8]) -> Result<NamedTempFile, Failure> {
     let made = NamedTempFile::new().and_then(|mut file| file.write_all(bytes).map(|()| file));

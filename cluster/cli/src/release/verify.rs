@@ -3,8 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use orama_release::Manifest;
+use orama_release::make::Folder;
 use serde_json::json;
 
+use super::contents::CheckArgs;
 use super::tool::temporary;
 use super::{FolderArg, TrustArgs, failed, image, inside, now, unsigned};
 use crate::failure::{Exit, Failure};
@@ -20,9 +23,27 @@ pub struct VerifyArgs {
     /// Verify the unsigned release: everything except the signatures.
     #[arg(long, conflicts_with_all = ["signers", "threshold"])]
     unsigned: bool,
-    /// Also verify that a slot of this disk image (raw or qcow2) holds the release.
+    /// Also verify that this disk image (raw or qcow2) holds the release's root file system and UKI.
     #[arg(long, value_name = "FILE")]
     image: Option<PathBuf>,
+    #[command(flatten)]
+    checks: CheckArgs,
+}
+
+/// Everything but the signatures: each download leads to an image that matches the manifest and would run.
+pub fn contents(
+    folder: &Folder,
+    manifest: &Manifest,
+    checks: &CheckArgs,
+    output: &Output,
+) -> Result<(), Failure> {
+    let content = folder
+        .check(manifest, now(), &|step| output.progress(step))
+        .map_err(|error| Failure::because(Exit::Failed, &error))?;
+    let root = temporary(content.root())?;
+    inside::check_version(root.path(), content.uki(), &manifest.version)?;
+    inside::trust(root.path(), Some(manifest.trust.clone()), output)?;
+    checks.check(content.root(), content.uki(), &manifest.arch, output).map(drop)
 }
 
 pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
@@ -32,14 +53,9 @@ pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
         false => folder.judge(&args.trust.trust()?).map_err(|error| failed(&error))?,
     };
     let manifest = &release.manifest;
-    let content = folder
-        .check(manifest, now(), &|step| output.progress(step))
-        .map_err(|error| Failure::because(Exit::Failed, &error))?;
-    let root = temporary(content.root())?;
-    inside::check_version(root.path(), content.uki(), &manifest.version)?;
-    inside::trust(root.path(), Some(manifest.trust.clone()), output)?;
+    contents(&folder, manifest, &args.checks, output)?;
     if let Some(path) = &args.image {
-        image::check(path, &manifest.root)?;
+        image::check(path, manifest)?;
     }
     let signed = if args.unsigned { "is unsigned" } else { "is signed" };
     let human = format!(

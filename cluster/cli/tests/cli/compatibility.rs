@@ -63,7 +63,9 @@ fn a_backup_becomes_the_folder_of_a_gateway() {
 fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
     let orama = orama("releases");
     let owner = orama_wallet::Keystore::parse(&previous::bytes("wallet.json")).unwrap().address().unwrap();
-    let verified = succeeds(&orama, &["release", "verify", "releases", "--signer", &owner.to_string()]);
+    // The tiny images of this fixture cannot boot.
+    let verify = ["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()];
+    let verified = succeeds(&orama, &verify);
     let latest: Value = serde_json::from_str(&previous::text("releases/v1/latest")).unwrap();
     assert_eq!((&verified["version"], &verified["sha256"]), (&"1.0.1".into(), &latest["sha256"]));
     let diff = succeeds(&orama, &["release", "diff", "releases", "1.0.0", "1.0.1"]);

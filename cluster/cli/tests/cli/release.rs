@@ -11,16 +11,16 @@ use orama_wallet::SecretKey;
 use crate::support::{Orama, Ran};
 
 /// The wallets of fake-rw.
-fn address(byte: u8) -> String {
+pub fn address(byte: u8) -> String {
     SecretKey::from_bytes(&[byte; 32]).unwrap().public_key().address().to_string()
 }
 
-fn owned_by(wallet: &str) -> String {
-    format!("[gateway]\nurl = \"x\"\n[owner]\nwallet = \"{wallet}\"\n")
+pub fn owned_by(wallet: &str) -> String {
+    format!("[owner]\nwallet = \"{wallet}\"\n[update]\nurl = \"https://example.com/os\"\n")
 }
 
 /// The root file system of an image: a program of 1.5 MB that differs in its middle, and what the image says of itself.
-fn tree(place: &Orama, version: &str, agent_toml: &str) -> PathBuf {
+pub fn tree(place: &Orama, version: &str, agent_toml: &str) -> PathBuf {
     let mut program: Vec<u8> =
         (0..3 << 17_u32).flat_map(|word: u32| word.wrapping_mul(word).to_le_bytes()).collect();
     program[1_200_000..][..version.len()].copy_from_slice(version.as_bytes());
@@ -28,7 +28,12 @@ fn tree(place: &Orama, version: &str, agent_toml: &str) -> PathBuf {
     place.file(&in_root("etc/orama/agent.toml"), agent_toml);
     place.file(&in_root("etc/os-release"), &format!("ID=oramaos\nIMAGE_VERSION={version}\n"));
     std::fs::write(place.file(&in_root("bin/program"), ""), program).unwrap();
-    place.folder.path().join(version).join("root")
+    for name in ["sbin/orama-agent", "usr/sbin/cryptsetup"] {
+        std::fs::set_permissions(place.file(&in_root(name), ""), PermissionsExt::from_mode(0o755)).unwrap();
+    }
+    let root = place.folder.path().join(version).join("root");
+    std::fs::create_dir_all(root.join("etc/orama/policies")).unwrap();
+    root
 }
 
 fn tool(program: &str, arguments: &[&str]) {
@@ -41,7 +46,7 @@ fn text(path: &Path) -> &str {
 }
 
 /// Packs it as images are.
-fn pack(tree: &Path) -> Vec<u8> {
+pub fn pack(tree: &Path) -> Vec<u8> {
     let to = tree.with_extension("packed");
     let stored = ["-noI", "-noD", "-noF", "-noX", "-no-fragments"];
     let same = ["-all-root", "-all-time", "0", "-mkfs-time", "0"];
@@ -50,11 +55,12 @@ fn pack(tree: &Path) -> Vec<u8> {
 }
 
 /// A PE file with these sections, as `objcopy` makes one.
-fn pe(sections: &[(&str, &str)]) -> Vec<u8> {
+pub fn pe(sections: &[(&str, &[u8])]) -> Vec<u8> {
     let mut file = vec![0; 88 + 40 * sections.len()];
     file[..2].copy_from_slice(b"MZ");
     file[60] = 64;
     file[64..68].copy_from_slice(b"PE\0\0");
+    file[68..70].copy_from_slice(&0x8664_u16.to_le_bytes());
     file[70] = sections.len() as u8;
     for (index, (name, text)) in sections.iter().enumerate() {
         let entry = 88 + 40 * index;
@@ -62,18 +68,19 @@ fn pe(sections: &[(&str, &str)]) -> Vec<u8> {
         for (field, value) in [(8, text.len()), (16, text.len()), (20, file.len())] {
             file[entry + field..][..4].copy_from_slice(&(value as u32).to_le_bytes());
         }
-        file.extend_from_slice(text.as_bytes());
+        file.extend_from_slice(text);
     }
     file
 }
 
 /// An image's folder: the root with something behind it, and a UKI that boots it.
-fn folder(place: &Orama, version: &str, root: &[u8]) -> String {
+pub fn folder(place: &Orama, version: &str, root: &[u8]) -> String {
     let hash = Content::new(root.to_vec(), b"").root_hash(&[1]);
     let uki = pe(&[
-        (".osrel", &format!("ID=oramaos\nIMAGE_VERSION={version}\n")),
-        (".cmdline", &format!("orama.verity={hash}:01:{} panic=10", root.len() / 4096)),
-        (".linux", "kernel"),
+        (".osrel", &std::fs::read(place.folder.path().join(version).join("root/etc/os-release")).unwrap()),
+        (".cmdline", format!("orama.verity={hash}:01:{} panic=10", root.len() / 4096).as_bytes()),
+        (".linux", &pe(&[(".text", b"kernel")])),
+        (".initrd", b"initramfs"),
     ]);
     let folder = place.folder.path().join(version).join("image");
     std::fs::create_dir_all(&folder).unwrap();
@@ -82,7 +89,7 @@ fn folder(place: &Orama, version: &str, root: &[u8]) -> String {
     folder.display().to_string()
 }
 
-fn image(place: &Orama, version: &str, agent_toml: &str) -> String {
+pub fn image(place: &Orama, version: &str, agent_toml: &str) -> String {
     folder(place, version, &pack(&tree(place, version, agent_toml)))
 }
 
@@ -148,7 +155,14 @@ fn a_release_is_found_in_a_disk_image() {
     assert_eq!(ran.code, 0, "{ran:?}");
     let disk = place.folder.path().join("disk.img");
     let root = std::fs::read(Path::new(&from).join("rootfs.squashfs")).unwrap();
-    std::fs::write(&disk, [vec![0; 1 << 20], root, vec![0; 1 << 20]].concat()).unwrap();
+    std::fs::write(&disk, [vec![0; 3 << 20], root, vec![0; 1 << 20]].concat()).unwrap();
+    let (esp, uki) = (format!("{}@@1M", text(&disk)), format!("{from}/oramaos-1.0.0.efi"));
+    tool("mformat", &["-i", &esp, "-T", "4096", "-h", "2", "-s", "32", "::"]);
+    tool("mmd", &["-i", &esp, "::/EFI", "::/EFI/Linux"]);
+    tool("mcopy", &["-i", &esp, text(&place.file("other.efi", "kernel")), "::/EFI/Linux/oramaos-1.0.0.efi"]);
+    let ran = place.run(&["release", "verify", "out", "--unsigned", "--image", text(&disk)], "");
+    assert!(ran.code == 1 && ran.err.contains("does not hold this release's UKI"), "{ran:?}");
+    tool("mcopy", &["-o", "-i", &esp, &uki, "::/EFI/Linux/oramaos-1.0.0.efi"]);
     let qcow = disk.with_extension("qcow2");
     tool("qemu-img", &["convert", "-O", "qcow2", text(&disk), text(&qcow)]);
     let empty = place.file("empty.img", "");
@@ -169,7 +183,7 @@ fn what_cannot_become_a_release_is_told() {
         (&["--signer", &owner, "--threshold", "2"], "threshold of 2"),
         (&["--threshold", "1"], "--signer"),
         (&["--signer", &stranger], &format!("it trusts 1 of {owner}, and the release names 1 of {stranger}")),
-        (&["--arch", "AMD"], "short lowercase word"),
+        (&["--arch", "AMD"], "its UKI is for amd64"),
         (&["--from", "/nowhere"], "cannot be used multiple times"),
     ] {
         let ran = place.run(&[&["release"], &build[..], more].concat(), "");
@@ -251,7 +265,7 @@ fn roots_that_cannot_be_unpacked_are_not_called_equal() {
         for command in
             [&["build", "--from", &from, "--to", "out", "--level", "1"][..], &["sign", "out", "--rw", rw]]
         {
-            let ran = place.run(&[&["release"], command].concat(), "");
+            let ran = place.run(&[&["release"], command, &["--skip-checks"]].concat(), "");
             assert_eq!(ran.code, 0, "{ran:?}");
         }
     }
