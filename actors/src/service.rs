@@ -10,7 +10,7 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseActFuture, SpawnHandle,
     WrapFuture,
 };
-use orama_protocol::agent::{ServiceState, ServiceStatus};
+use orama_protocol::agent::{LastRestart, ServiceState};
 use tokio::sync::oneshot;
 
 use crate::facts::Facts;
@@ -27,9 +27,12 @@ mod plan;
 pub mod probe;
 mod quota;
 pub mod reasons;
+pub mod replicas;
+mod reporting;
 mod run;
 mod sandboxed;
 pub mod seat;
+mod verdict;
 mod watching;
 
 pub use plan::{Address, LivenessPlan, ProbePlan, ReadinessPlan, ServicePlan};
@@ -41,10 +44,8 @@ use machine::{Action, Event, Phase, State};
 use reasons::Wall;
 use run::collect_leftover;
 
-/// Pause between two readiness probes: short against the second that a service takes to start.
+/// Pause between two readiness probes of a start: short against the second that a service takes to start.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// Longest single probe.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two looks at what a running service uses of its box. Limits hold without them: they are for status.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
@@ -68,8 +69,12 @@ pub struct ServiceActor {
     started: Instant,
     state: State,
     run: Option<Run>,
-    /// The probe that is under way, readiness or liveness.
-    probing: Option<SpawnHandle>,
+    /// The probes that are under way; both end with the phase.
+    readiness_probe: Option<SpawnHandle>,
+    liveness_probe: Option<SpawnHandle>,
+    last_restart: Option<LastRestart>,
+    /// When it last ended while running, since the start of this actor.
+    crashes: Vec<Duration>,
     /// Listens to what the child says of itself, when its policy has such a socket.
     hearing: Option<SpawnHandle>,
     /// The last `STATUS=` of this run.
@@ -136,7 +141,10 @@ impl ServiceActor {
             started: Instant::now(),
             state: State::default(),
             run: None,
-            probing: None,
+            readiness_probe: None,
+            liveness_probe: None,
+            last_restart: None,
+            crashes: Vec::new(),
             hearing: None,
             message: String::new(),
             walls: Vec::new(),
@@ -150,11 +158,11 @@ impl ServiceActor {
         let jitter = getrandom::u32().unwrap_or(0);
         let (state, actions) =
             machine::step(&self.plan.rules, &self.state, event, self.started.elapsed(), jitter);
-        self.state = state;
-        if let (true, Some(probe)) = (self.state.phase != before, self.probing.take()) {
-            context.cancel_future(probe);
-        }
+        let previous = std::mem::replace(&mut self.state, state);
         if self.state.phase != before {
+            for probe in [self.readiness_probe.take(), self.liveness_probe.take()].into_iter().flatten() {
+                context.cancel_future(probe);
+            }
             self.walls.clear();
         }
         // It has stopped also when it was started anew meanwhile.
@@ -167,6 +175,7 @@ impl ServiceActor {
         for action in actions {
             self.execute(action, context);
         }
+        self.report_changes(&previous);
         self.publish();
         if self.state.phase != before {
             tracing::info!(
@@ -183,11 +192,7 @@ impl ServiceActor {
             Action::Spawn => self.spawn(None, context),
             Action::AwaitReady => self.await_ready(context),
             Action::Watch => {
-                if let Some(run) = &self.run {
-                    run.ready.store(true, Ordering::Release);
-                    let child = Arc::clone(&run.child);
-                    tokio::task::spawn_blocking(move || child.became_ready());
-                }
+                self.watch_readiness(verdict::Readiness::default(), context);
                 self.watch_liveness(context);
             }
             Action::SetTimer { number, after } => {
@@ -198,10 +203,16 @@ impl ServiceActor {
                 plan.reload_signal.map_or(Ok(()), |signal| child.signal(signal))
             }),
             Action::KillAll => self.on_child("kill", |_, child| child.kill_all()),
-            Action::Announce => self.console.line(&format!("service {} running", self.plan.name)),
-            Action::Report(why) => {
-                self.links.facts.raise_alarm(&format!("service {} given up: {why}", self.plan.name));
+            Action::Announce => {
+                self.console.line(&format!("service {} running", self.plan.name));
+                self.links.facts.clear_alarm(&self.alarm("failed"));
+                if let Some(run) = &self.run {
+                    run.ready.store(true, Ordering::Release);
+                    let child = Arc::clone(&run.child);
+                    tokio::task::spawn_blocking(move || child.became_ready());
+                }
             }
+            Action::Report(why) => self.report_failure(&why),
         }
     }
 
@@ -242,35 +253,15 @@ impl ServiceActor {
             context.notify(Launched(launched));
         }));
     }
-
-    fn publish(&self) {
-        let running = self.state.phase == Phase::Running;
-        let walls: Vec<String> = self.walls.iter().map(ToString::to_string).collect();
-        // What has ended is kept for the machine's last kill, and is no process any more.
-        let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
-        let service = self.run.as_ref().filter(|run| alive && run.step.is_none());
-        self.links.facts.set_service(
-            &self.plan.name,
-            ServiceStatus {
-                state: self.state.phase.state(),
-                healthy: running,
-                pid: service.map(|run| run.child.pid()),
-                restarts: self.state.restarts,
-                uptime_seconds: None,
-                reason: if walls.is_empty() { self.state.reason.clone() } else { walls.join("; ") },
-                seccomp: self.plan.seccomp.clone(),
-                refusals: 0,
-                message: self.message.clone(),
-            },
-        );
-    }
 }
 
 impl Actor for ServiceActor {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Self::Context) {
-        if let Some(previous) = self.links.facts.services().get(&self.plan.name) {
+        let previous = self.links.facts.services().remove(&self.plan.name);
+        if let Some(previous) = &previous {
+            self.last_restart.clone_from(&previous.last_restart);
             self.state.restarts = previous.restarts;
             self.message.clone_from(&previous.message);
         }
@@ -283,6 +274,11 @@ impl Actor for ServiceActor {
                 self.watch_words(&run, context);
                 let ready = run.ready.load(Ordering::Acquire);
                 self.apply(Event::Adopted { ready, step: run.step }, context);
+                if let Some(why) =
+                    previous.as_ref().and_then(|it| it.reason.strip_prefix(reporting::NOT_READY))
+                {
+                    self.apply(Event::Unready(why.to_owned()), context);
+                }
             }
             None => self.publish(),
         }

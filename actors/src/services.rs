@@ -99,6 +99,14 @@ pub struct RestartService {
     pub name: String,
 }
 
+/// As [`RestartService`], with the cause for the console and for status.
+#[derive(Clone, Debug, Message)]
+#[rtype(result = "Result<(), OrderError>")]
+pub struct RestartServiceBecause {
+    pub name: String,
+    pub why: String,
+}
+
 /// Answered when the service has stopped.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), OrderError>")]
@@ -278,6 +286,9 @@ impl Actor for ServicesActor {
                 seccomp: String::new(),
                 refusals: 0,
                 message: String::new(),
+                last_restart: None,
+                voters: Vec::new(),
+                backup: None,
             };
             self.to.facts.set_service(&refused.name, status);
         }
@@ -372,9 +383,21 @@ impl Handler<StartService> for ServicesActor {
 impl Handler<RestartService> for ServicesActor {
     type Result = Result<(), OrderError>;
 
-    fn handle(&mut self, message: RestartService, _: &mut Self::Context) -> Self::Result {
+    fn handle(
+        &mut self,
+        RestartService { name }: RestartService,
+        context: &mut Self::Context,
+    ) -> Self::Result {
+        Handler::handle(self, RestartServiceBecause { name, why: "restart requested".into() }, context)
+    }
+}
+
+impl Handler<RestartServiceBecause> for ServicesActor {
+    type Result = Result<(), OrderError>;
+
+    fn handle(&mut self, message: RestartServiceBecause, _: &mut Self::Context) -> Self::Result {
         let link = self.startable(&message.name)?;
-        let restart = service::Restart { why: "restart requested".into() };
+        let restart = service::Restart { why: message.why };
         link.tell(restart).map_err(|_| OrderError::Unavailable(message.name))
     }
 }

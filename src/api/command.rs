@@ -32,6 +32,9 @@ pub async fn command(
     if action == Action::Status {
         return status::status(node, last).await;
     }
+    if let Some(refusal) = super::operator::refusal_of_command(&request, &node, action).await {
+        return refusal;
+    }
     // A locked node can be switched off as by its power button: the header's token is good enough for that.
     if !matches!(action, Action::Reboot | Action::Poweroff)
         && let Err(refusal) = gate.admit_change(&request)

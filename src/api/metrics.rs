@@ -11,6 +11,7 @@ use orama_actors::facts::Facts;
 use orama_actors::ports::Usage;
 use orama_actors::refusals::Counter;
 use orama_protocol::agent::{ServiceState, ServiceStatus};
+use orama_protocol::alarms::NamedAlarm;
 use orama_sandbox::CGROUP_BASE;
 
 use super::{Node, refuse};
@@ -24,7 +25,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 struct Snapshot {
     version: String,
     phase: Phase,
-    alarms: usize,
+    alarms: Vec<NamedAlarm>,
     uptime_seconds: f64,
     rss_bytes: u64,
     panics: BTreeMap<String, u32>,
@@ -49,7 +50,7 @@ fn gather(node: &Node) -> Snapshot {
     Snapshot {
         version: node.version.to_string(),
         phase: known.phase,
-        alarms: known.alarms.len(),
+        alarms: facts.alarms(),
         uptime_seconds: uptime_seconds(),
         rss_bytes: facts::rss_bytes(),
         panics: panics.collect(),
@@ -78,7 +79,11 @@ fn render(snapshot: &Snapshot) -> String {
     page.family("orama_node_uptime_seconds", "gauge", "Seconds since boot.");
     page.sample(&[], format_args!("{:.0}", snapshot.uptime_seconds));
     page.family("orama_node_alarms", "gauge", "Alarms that need an operator.");
-    page.sample(&[], snapshot.alarms);
+    page.sample(&[], snapshot.alarms.len());
+    page.family("orama_node_alarm", "gauge", "1 for each alarm that stands.");
+    for alarm in &snapshot.alarms {
+        page.sample(&[("name", &alarm.name)], 1);
+    }
     page.family("orama_agent_resident_bytes", "gauge", "Resident memory of the agent.");
     page.sample(&[], snapshot.rss_bytes);
     page.family("orama_actor_restarts_total", "counter", "Actors restarted after a panic.");
@@ -102,7 +107,7 @@ fn services(page: &mut Page, services: &BTreeMap<String, ServiceStatus>) {
             page.sample(&[("service", name), ("state", state.name())], u8::from(service.state == *state));
         }
     }
-    page.family("orama_service_healthy", "gauge", "1 when the service runs and is ready.");
+    page.family("orama_service_healthy", "gauge", "1 when the service runs and serves its clients.");
     for (name, service) in services {
         page.sample(&[("service", name)], u8::from(service.healthy));
     }

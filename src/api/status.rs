@@ -65,6 +65,7 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         Some((custody, revision)) => (Some(custody), revision),
         None => (None, 0),
     };
+    let named_alarms = node.registry.facts.alarms();
     Status {
         node_id: state.node_id,
         version: node.version.to_string(),
@@ -90,7 +91,8 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         peers_revision,
         custody,
         held: node.registry.facts.held(),
-        alarms: state.alarms,
+        alarms: named_alarms.iter().map(|alarm| alarm.text.clone()).collect(),
+        named_alarms,
         services: state.services,
         agent: AgentStatus {
             version: env!("CARGO_PKG_VERSION").into(),

@@ -10,6 +10,7 @@ use std::sync::Mutex;
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use orama_protocol::agent::ServiceStatus;
 
 use super::*;
 use crate::boot::machine::Phase as BootPhase;
@@ -158,6 +159,7 @@ fn plan(name: &str, after: &[&str]) -> ServicePlan {
         readiness: ReadinessPlan::None,
         liveness: None,
         seccomp: "audit".into(),
+        backup: None,
     }
 }
 
@@ -429,3 +431,6 @@ mod early;
 
 #[path = "box_tests.rs"]
 mod boxes;
+
+#[path = "health_tests.rs"]
+mod health;

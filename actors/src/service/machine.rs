@@ -40,6 +40,8 @@ pub struct Rules {
 ///                Failed                Stopping ──exited──► Stopped
 /// ```
 /// A service without prepare steps goes from `Waiting` and `Backoff` to `Starting` at once.
+/// A service that may take any time to become ready is `Running` once it is overdue. `Running` says nothing about
+/// serving: [`State::unready`] does, and never causes a restart.
 /// `Failed` and `Stopped` are left by an order only. A `restart` is a stop that starts again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
@@ -78,6 +80,12 @@ pub struct State {
     pub reason: String,
     /// Restarts since the agent started, for status.
     pub restarts: u32,
+    /// What caused the last of them.
+    pub restart_cause: String,
+    /// Why it runs and does not serve.
+    pub unready: Option<String>,
+    /// This run has been ready at some time.
+    was_ready: bool,
     /// The prepare step that is under way, from 0.
     step: usize,
     /// Moments of the restarts that still count.
@@ -97,6 +105,9 @@ impl Default for State {
             phase: Phase::Waiting,
             reason: "waiting to be started".into(),
             restarts: 0,
+            restart_cause: String::new(),
+            unready: None,
+            was_ready: false,
             step: 0,
             recent: Vec::new(),
             failures: 0,
@@ -123,6 +134,10 @@ pub enum Event {
     StepDone,
     SpawnFailed(String),
     Ready,
+    /// It is not ready after its start timeout, and its profile says to wait.
+    Overdue(String),
+    /// The readiness probe has been failing.
+    Unready(String),
     /// The liveness probe failed too often.
     Unresponsive(String),
     /// The main process ended.
@@ -151,9 +166,9 @@ pub enum Action {
     /// The policy's reload signal.
     Reload,
     KillAll,
-    /// Console: the service runs.
+    /// This run is ready for the first time.
     Announce,
-    /// Probe for liveness, when the policy has such a probe.
+    /// Keep probing readiness and liveness, where the policy has such probes.
     Watch,
     /// Console and alarm: given up.
     Report(String),
@@ -190,8 +205,17 @@ pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u
         },
         Event::Ready => match state.phase {
             Phase::Starting => next.ready(now),
+            Phase::Running => next.serves(),
             _ => Vec::new(),
         },
+        Event::Overdue(why) => match state.phase {
+            Phase::Starting => next.run(Some(why), now),
+            _ => Vec::new(),
+        },
+        Event::Unready(why) => {
+            next.unready = (state.phase == Phase::Running).then_some(why);
+            Vec::new()
+        }
         Event::Unresponsive(why) => match state.phase {
             Phase::Running => next.back_off(rules, why, now, jitter),
             _ => Vec::new(),
@@ -220,6 +244,9 @@ pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u
         Event::Timer(number) if number == state.timer => next.timer_due(rules, now, jitter),
         Event::Timer(_) => Vec::new(),
     };
+    if next.phase != Phase::Running {
+        (next.unready, next.was_ready) = (None, false);
+    }
     (next, actions)
 }
 

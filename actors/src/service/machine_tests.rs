@@ -232,6 +232,20 @@ fn only_what_runs_is_reloaded() {
     assert_eq!(service.state.phase, Phase::Running);
 }
 
+#[test]
+fn an_overdue_service_runs_unready_and_is_announced_when_it_first_serves() {
+    let mut service = Service::new();
+    service.on(Event::Start);
+    let (timeout, _) = Service::timer(&service.on(Event::Spawned));
+    assert_eq!(service.on(Event::Overdue("no leader".into())), [Action::Watch]);
+    assert!(service.on(Event::Timer(timeout)).is_empty());
+    assert_eq!((service.state.phase, service.state.unready.as_deref()), (Phase::Running, Some("no leader")));
+    assert_eq!(service.on(Event::Ready), [Action::Announce]);
+    assert!(service.on(Event::Unready("no leader".into())).is_empty(), "nothing is restarted");
+    assert!(service.on(Event::Ready).is_empty());
+    assert_eq!((service.state.unready, service.state.restarts), (None, 0));
+}
+
 fn any_event() -> impl Strategy<Value = Event> {
     prop_oneof![
         Just(Event::Start),
@@ -242,6 +256,8 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(Event::Reload),
         Just(Event::SpawnFailed("no".into())),
         Just(Event::Ready),
+        Just(Event::Overdue("no leader".into())),
+        Just(Event::Unready("no leader".into())),
         Just(Event::Unresponsive("mute".into())),
         Just(Event::Exited("gone".into())),
         Just(Event::Stop("order".into())),

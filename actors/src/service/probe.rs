@@ -22,26 +22,46 @@ pub enum ProbeError {
     Connect(String, String),
     #[error("{0} answered {1}")]
     Status(String, u16),
+    /// As `Status`, with the last line of the answer.
+    #[error("{0} answered {1}: {2}")]
+    Explained(String, u16, String),
 }
+
+/// Most of a failed answer that is read, and most of it that is shown.
+const BODY_LIMIT_BYTES: usize = 4096;
+const EXPLANATION_CHARS: usize = 120;
 
 /// One attempt, at most `limit` long.
 pub async fn check(target: &Target, limit: Duration) -> Result<(), ProbeError> {
-    match target {
-        Target::Tcp(address) => match tokio::time::timeout(limit, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(ProbeError::Connect(address.clone(), error.to_string())),
-            Err(_) => Err(ProbeError::TimedOut(address.clone())),
-        },
-        Target::Http(url) => {
-            let client = awc::Client::builder().timeout(limit).disable_redirects().finish();
-            match tokio::time::timeout(limit, client.get(url).insert_header(("connection", "close")).send())
-                .await
-            {
-                Ok(Ok(response)) if response.status().is_success() => Ok(()),
-                Ok(Ok(response)) => Err(ProbeError::Status(url.clone(), response.status().as_u16())),
-                Ok(Err(error)) => Err(ProbeError::Connect(url.clone(), error.to_string())),
-                Err(_) => Err(ProbeError::TimedOut(url.clone())),
-            }
+    let (Target::Tcp(name) | Target::Http(name)) = target;
+    let attempt = async {
+        match target {
+            Target::Tcp(address) => match TcpStream::connect(address).await {
+                Ok(_) => Ok(()),
+                Err(error) => Err(ProbeError::Connect(address.clone(), error.to_string())),
+            },
+            Target::Http(url) => get(url, limit).await,
         }
+    };
+    tokio::time::timeout(limit, attempt).await.unwrap_or_else(|_| Err(ProbeError::TimedOut(name.clone())))
+}
+
+async fn get(url: &str, limit: Duration) -> Result<(), ProbeError> {
+    // The caller's limit is the only one, so that every timeout is reported as one.
+    let connector = awc::Connector::new().timeout(limit.saturating_mul(2));
+    let client = awc::Client::builder().connector(connector).disable_timeout().disable_redirects().finish();
+    let response = client.get(url).insert_header(("connection", "close")).send().await;
+    let mut response = response.map_err(|error| ProbeError::Connect(url.into(), error.to_string()))?;
+    if response.status().is_success() {
+        return Ok(());
+    }
+    let status = response.status().as_u16();
+    let body = response.body().limit(BODY_LIMIT_BYTES).await.unwrap_or_default();
+    let body = String::from_utf8_lossy(&body);
+    // rqlite lists its checks as `[+]...`, and ends with the one that failed.
+    let last = body.trim().lines().next_back().unwrap_or_default().trim_start_matches("[+]");
+    match last.chars().filter(|c| !c.is_control()).take(EXPLANATION_CHARS).collect::<String>() {
+        nothing if nothing.is_empty() => Err(ProbeError::Status(url.into(), status)),
+        explanation => Err(ProbeError::Explained(url.into(), status, explanation)),
     }
 }

@@ -40,7 +40,7 @@ pub fn ending(ending: &Ending<'_>) -> String {
     if after.oom_kills > before.oom_kills && matches!(signal, Some(Signal::SIGKILL)) {
         return match limits.memory_bytes {
             Some(limit) => format!("out of memory: limit {} (cgroup.memory_bytes)", mebibytes(limit)),
-            None => "killed, because the node was out of memory; the profile sets no limit".into(),
+            None => "out of memory: at its limit or the node's; raise [quotas.SERVICE] memory".into(),
         };
     }
     let mut text = match (signal, ending.kill) {
@@ -85,11 +85,18 @@ pub enum Wall {
         kills: u64,
     },
     Mute,
+    /// A signal has stopped its main process.
+    Paused,
     /// One that is missing: what the kernel lacks.
     Kernel(String),
 }
 
 impl Wall {
+    /// Whether clients are turned away for as long as it stands.
+    pub fn stops_serving(&self) -> bool {
+        matches!(self, Self::Disk { .. } | Self::Paused)
+    }
+
     /// Whether it is the same wall, whatever was counted since.
     pub fn is_like(&self, other: &Wall) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
@@ -111,6 +118,7 @@ impl std::fmt::Display for Wall {
             }
             Self::Memory { kills } => write!(f, "{kills} of its processes were killed, out of memory"),
             Self::Mute => f.write_str("it has closed its output: nothing more is logged"),
+            Self::Paused => f.write_str("its process is paused by a signal"),
             Self::Kernel(lacks) => {
                 write!(f, "less confined than its profile says: this kernel lacks {lacks}")
             }
@@ -144,7 +152,7 @@ pub fn walls(limits: &Limits, before: &Usage, now: &Usage, output_closed: bool) 
 /// ext4's largest block with as much again for its own bookkeeping, bytes.
 const DISK_SLACK_BYTES: u64 = 8192;
 
-fn mebibytes(bytes: u64) -> String {
+pub(super) fn mebibytes(bytes: u64) -> String {
     match bytes % (1 << 20) {
         0 => format!("{} MiB", bytes >> 20),
         _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),

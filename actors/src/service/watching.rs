@@ -1,37 +1,77 @@
 //! What a service actor watches while its child lives: readiness, the service's own words, liveness, the end, the
 //! walls of its box. Each watch is a future of the actor's, so that it ends with its generation.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 
 use super::machine::{Event, Phase};
 use super::notify::{Ear, Said};
+use super::probe::{ProbeError, Target};
 use super::reasons::{self, Ending, Wall};
 use super::run::wait_for_exit;
-use super::{Happened, PROBE_EVERY, PROBE_TIMEOUT, ReadinessPlan, Run, ServiceActor, probe};
+use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
+use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
 
 impl ServiceActor {
+    fn readiness_target(&self) -> Option<Target> {
+        match &self.plan.readiness {
+            ReadinessPlan::None | ReadinessPlan::Notify => None,
+            ReadinessPlan::Probe(plan) | ReadinessPlan::Wait(plan, _) => {
+                self.links.facts.variables().map(|variables| plan.resolve(&variables))
+            }
+        }
+    }
+
     pub(super) fn await_ready(&mut self, context: &mut Context<Self>) {
-        let probe = match &self.plan.readiness {
-            ReadinessPlan::None => None,
+        let overdue = match &self.plan.readiness {
             // It says so itself: see `hear`.
             ReadinessPlan::Notify => return,
-            ReadinessPlan::Probe(plan) => self.links.facts.variables().map(|vars| plan.resolve(&vars)),
+            ReadinessPlan::Wait(_, overdue) => *overdue,
+            ReadinessPlan::None | ReadinessPlan::Probe(_) => Duration::MAX,
         };
-        let Some(probe) = probe else {
+        let Some(target) = self.readiness_target() else {
             context.notify(Happened(Event::Ready));
             return;
         };
         let waiting = async move {
-            while probe::check(&probe, PROBE_TIMEOUT).await.is_err() {
-                tokio::time::sleep(PROBE_EVERY).await;
+            let began = Instant::now();
+            loop {
+                match probe::check(&target, READY_TIMEOUT).await {
+                    Ok(()) => return Event::Ready,
+                    Err(error) if began.elapsed() >= overdue => return Event::Overdue(error.to_string()),
+                    Err(_) => tokio::time::sleep(PROBE_EVERY).await,
+                }
             }
         };
-        let handle = context.spawn(waiting.into_actor(self).map(|(), actor, context| {
-            actor.probing = None;
-            actor.apply(Event::Ready, context);
-        }));
-        self.probing = Some(handle);
+        let applied = waiting.into_actor(self).map(|event, actor, context| {
+            actor.readiness_probe = None;
+            actor.apply(event, context);
+        });
+        self.readiness_probe = Some(context.spawn(applied));
+    }
+
+    /// One probe, and then the next, for as long as the service runs.
+    pub(super) fn watch_readiness(&mut self, mut readiness: Readiness, context: &mut Context<Self>) {
+        let Some(target) = self.readiness_target() else { return };
+        let pause = readiness.pause(self.state.unready.is_some());
+        let probed = async move {
+            tokio::time::sleep(pause).await;
+            probe::check(&target, READY_TIMEOUT).await
+        };
+        let applied = probed.into_actor(self).map(move |result, actor, context| {
+            let is_lost = readiness.is_lost(result.is_ok(), actor.started.elapsed());
+            match result {
+                Ok(()) if actor.state.unready.is_some() => actor.apply(Event::Ready, context),
+                Err(error) if is_lost => actor.apply(Event::Unready(error.to_string()), context),
+                Ok(()) | Err(_) => {}
+            }
+            actor.watch_readiness(readiness, context);
+        });
+        self.readiness_probe = Some(context.spawn(applied));
     }
 
     /// Listens to the service itself; a prepare step has nothing to say.
@@ -64,27 +104,37 @@ impl ServiceActor {
     pub(super) fn watch_liveness(&mut self, context: &mut Context<Self>) {
         let variables = self.links.facts.variables();
         let Some((liveness, variables)) = self.plan.liveness.clone().zip(variables) else { return };
+        let Some(run) = &self.run else { return };
+        let (child, was_ready) = (Arc::clone(&run.child), Arc::clone(&run.ready));
         let watching = async move {
-            let probe = liveness.probe.resolve(&variables);
-            let mut failures = 0;
+            let target = liveness.probe.resolve(&variables);
+            let cpu = || child.usage().cpu_microseconds.map(Duration::from_micros);
+            let mut verdict = Liveness::new(liveness.failures, false);
             loop {
+                if !verdict.has_started() && was_ready.load(Ordering::Acquire) {
+                    verdict.passed();
+                }
+                let (began, cpu_before) = (Instant::now(), cpu());
                 tokio::time::sleep(liveness.interval).await;
-                match probe::check(&probe, liveness.timeout).await {
-                    Ok(()) => failures = 0,
-                    Err(error) => {
-                        failures += 1;
-                        if failures >= liveness.failures {
-                            return format!("liveness probe failed {failures} times, last: {error}");
-                        }
-                    }
+                let Err(error) = probe::check(&target, liveness.timeout).await else {
+                    verdict.passed();
+                    continue;
+                };
+                let failure = Failure {
+                    timed_out: matches!(error, ProbeError::TimedOut(_)),
+                    cpu: cpu().zip(cpu_before).map(|(now, before)| now.saturating_sub(before)),
+                    during: began.elapsed(),
+                };
+                if let Some(failures) = verdict.failed(failure) {
+                    return format!("liveness probe failed {failures} times, last: {error}");
                 }
             }
         };
-        let handle = context.spawn(watching.into_actor(self).map(|why, actor, context| {
-            actor.probing = None;
+        let applied = watching.into_actor(self).map(|why, actor, context| {
+            actor.liveness_probe = None;
             actor.apply(Event::Unresponsive(why), context);
-        }));
-        self.probing = Some(handle);
+        });
+        self.liveness_probe = Some(context.spawn(applied));
     }
 
     pub(super) fn watch_exit(&mut self, run: &Run, context: &mut Context<Self>) {
@@ -103,6 +153,8 @@ impl ServiceActor {
                 return;
             }
             actor.links.facts.set_run(&actor.plan.name, None);
+            // A service that exits when it cannot write is never seen running at its quota.
+            actor.report_quota(&run.child.usage());
             let event = match (run.step, exit) {
                 (Some(_), Exit::Code(0)) => Event::StepDone,
                 _ => Event::Exited(actor.ending(&run, exit, &last_words)),
@@ -128,8 +180,10 @@ impl ServiceActor {
     /// Compares what the running service uses with its limits.
     pub(super) fn look(&mut self) {
         let Some(run) = self.run.as_ref().filter(|_| self.state.phase == Phase::Running) else { return };
-        let mut walls =
-            reasons::walls(&self.plan.limits, &run.before, &run.child.usage(), run.output.is_closed());
+        let usage = run.child.usage();
+        self.report_quota(&usage);
+        let mut walls = reasons::walls(&self.plan.limits, &run.before, &usage, run.output.is_closed());
+        walls.extend(is_stopped(run.child.pid()).then_some(Wall::Paused));
         walls.extend(run.child.broken_promise().map(|lacks| Wall::Kernel(lacks.to_owned())));
         if walls == self.walls {
             return;
@@ -146,4 +200,11 @@ impl ServiceActor {
         self.walls = walls;
         self.publish();
     }
+}
+
+/// The kernel still accepts connections for a process that a signal has stopped, so a TCP probe does not notice.
+fn is_stopped(pid: u32) -> bool {
+    let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The state follows the name, which may itself contain parentheses.
+    stat.rsplit(|byte| *byte == b')').next().is_some_and(|rest| rest.starts_with(b" T"))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::alarms::NamedAlarm;
 use crate::peers::CustodyStatus;
 use crate::states::NodePhase;
 use crate::update::UpdateStatus;
@@ -96,6 +97,9 @@ pub struct Status {
     pub held: Option<HeldStatus>,
     /// Alarms that need an operator, newest last, such as a modified header or a rejected profile.
     pub alarms: Vec<String>,
+    /// The same alarms with their names. Empty on older nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub named_alarms: Vec<NamedAlarm>,
     pub services: BTreeMap<String, ServiceStatus>,
     pub agent: AgentStatus,
     /// `os_update` in one line.
@@ -226,11 +230,12 @@ impl ServiceState {
 pub struct ServiceStatus {
     #[serde(deserialize_with = "ServiceState::or_unknown")]
     pub state: ServiceState,
+    /// It runs and serves its clients: its readiness probe passes, it is not paused, and its quota has room.
     pub healthy: bool,
     pub pid: Option<u32>,
     pub restarts: u32,
     pub uptime_seconds: Option<u64>,
-    /// Why it is not running, or how it last exited.
+    /// Why it is not running or not serving, or which limits it has reached.
     pub reason: String,
     /// `audit` or `enforce`.
     pub seccomp: String,
@@ -240,6 +245,32 @@ pub struct ServiceStatus {
     /// The service's last `STATUS=` message (sd_notify). May be empty.
     #[serde(default)]
     pub message: String,
+    /// Absent if it was not restarted since the agent started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_restart: Option<LastRestart>,
+    /// Node ids of the voters of its Raft group, as this node last saw them. Empty if it has none, or they are unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub voters: Vec<String>,
+    /// The profile's `[backup]` section.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<crate::backup::Declared>,
+}
+
+impl ServiceStatus {
+    /// Its process runs but does not serve, for example for lack of quorum. A restart would not help.
+    pub fn is_unready(&self) -> bool {
+        self.state == ServiceState::Running && !self.healthy
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LastRestart {
+    pub cause: String,
+    /// An operator or the agent asked for it; it did not crash or hang.
+    #[serde(default)]
+    pub requested: bool,
+    /// RFC 3339, UTC.
+    pub at: String,
 }
 
 /// `GET /v1/agent/cluster-secret`: what the cluster's nodes have in common. The first node made it.
@@ -290,7 +321,7 @@ pub struct CommandRequest {
     pub action: Action,
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
-    /// For the gateway: reboot or power off even if that leaves a node with too few guardians.
+    /// For the gateway: override the disruption budget.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     /// For `leave`: the owner's signature, in clusters where the owner admits each node.

@@ -82,21 +82,29 @@ impl State {
                 self.await_step(rules)
             }
             None if ready => {
-                self.phase = Phase::Running;
-                self.reason.clear();
-                self.running_since = Some(now);
-                vec![Action::Watch]
+                self.was_ready = true;
+                self.run(None, now)
             }
             None => self.await_ready(rules),
         }
     }
 
     pub(super) fn ready(&mut self, now: Duration) -> Vec<Action> {
+        [self.serves(), self.run(None, now)].concat()
+    }
+
+    pub(super) fn serves(&mut self) -> Vec<Action> {
+        self.unready = None;
+        if std::mem::replace(&mut self.was_ready, true) { Vec::new() } else { vec![Action::Announce] }
+    }
+
+    pub(super) fn run(&mut self, unready: Option<String>, now: Duration) -> Vec<Action> {
         self.phase = Phase::Running;
+        self.unready = unready;
         self.reason.clear();
         self.running_since = Some(now);
         self.timer += 1;
-        vec![Action::Announce, Action::Watch]
+        vec![Action::Watch]
     }
 
     pub(super) fn back_off(&mut self, rules: &Rules, why: String, now: Duration, jitter: u32) -> Vec<Action> {
@@ -119,6 +127,7 @@ impl State {
         self.failures = self.failures.saturating_add(1);
         self.phase = Phase::Backoff;
         self.reason = format!("{why}; next start in {:.1} s", pause.as_secs_f64());
+        self.restart_cause = why;
         // What the main process left behind must not hold the ports that the next one needs.
         vec![Action::KillAll, self.set_timer(pause)]
     }
@@ -152,6 +161,7 @@ impl State {
         let mut actions = vec![Action::KillAll];
         if self.again {
             self.restarts = self.restarts.saturating_add(1);
+            self.restart_cause = self.reason.clone();
             actions.extend(self.launch(rules));
         } else {
             self.phase = Phase::Stopped;

@@ -1,0 +1,94 @@
+//! The agent's alarms. Each has a name, under which gateways notify it once; whoever raises it also clears it.
+
+use std::time::{Duration, Instant};
+
+use orama_protocol::alarms::NamedAlarm;
+
+use super::{ALARMS_MAX, Facts};
+use crate::supervise::lock;
+
+/// Oldest first, each with the time at which it clears by itself.
+pub(super) type Standing = Vec<(NamedAlarm, Option<Instant>)>;
+
+impl Facts {
+    /// Raises an alarm that stands until the next boot. The same text is not repeated.
+    pub fn raise_alarm(&self, text: &str) {
+        self.put_alarm(NamedAlarm::unnamed(text), None);
+    }
+
+    /// Raises the alarm of this name, or replaces its text.
+    pub fn set_alarm(&self, name: &str, text: &str) {
+        self.put_alarm(NamedAlarm::new(name, text), None);
+    }
+
+    /// As [`Self::set_alarm`], for an event: it clears by itself unless it is set again.
+    pub fn set_alarm_for(&self, name: &str, text: &str, lasts: Duration) {
+        self.put_alarm(NamedAlarm::new(name, text), Instant::now().checked_add(lasts));
+    }
+
+    pub fn clear_alarm(&self, name: &str) {
+        let name = NamedAlarm::new(name, "").name;
+        self.clear_alarms(|alarm, _| alarm.name == name);
+    }
+
+    /// The alarms that stand, oldest first.
+    pub fn alarms(&self) -> Vec<NamedAlarm> {
+        let now = Instant::now();
+        self.clear_alarms(|_, until| until.is_some_and(|until| until <= now));
+        lock(&self.0.alarms).iter().map(|(alarm, _)| alarm.clone()).collect()
+    }
+
+    fn put_alarm(&self, alarm: NamedAlarm, until: Option<Instant>) {
+        let mut standing = lock(&self.0.alarms);
+        match standing.iter().position(|(known, _)| known.name == alarm.name) {
+            Some(index) => standing[index] = (alarm, until),
+            None if standing.len() < ALARMS_MAX => {
+                tracing::error!("alarm: {}", alarm.text);
+                standing.push((alarm, until));
+            }
+            None => {}
+        }
+        self.publish_alarms(&standing);
+    }
+
+    fn clear_alarms(&self, is_over: impl Fn(&NamedAlarm, Option<Instant>) -> bool) {
+        let mut standing = lock(&self.0.alarms);
+        for (alarm, _) in standing.extract_if(.., |(alarm, until)| is_over(alarm, *until)) {
+            tracing::info!("resolved: {}", alarm.text);
+        }
+        self.publish_alarms(&standing);
+    }
+
+    fn publish_alarms(&self, standing: &Standing) {
+        let texts: Vec<String> = standing.iter().map(|(alarm, _)| alarm.text.clone()).collect();
+        self.0.node.send_if_modified(|node| std::mem::replace(&mut node.alarms, texts) != node.alarms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alarm_stands_once_under_its_name_until_it_is_cleared_or_expires() {
+        let facts = Facts::default();
+        facts.set_alarm("clock", "5 s off");
+        facts.raise_alarm("header modified");
+        facts.raise_alarm("header modified");
+        facts.set_alarm("clock", "9 s off");
+        facts.set_alarm_for("recovered", "recent", Duration::from_secs(3600));
+        facts.set_alarm_for("restarts", "over", Duration::ZERO);
+        assert_eq!(facts.alarms()[0], NamedAlarm::new("clock", "9 s off"));
+        assert_eq!(facts.node().alarms, ["9 s off", "header modified", "recent"]);
+        facts.clear_alarm("clock");
+        facts.clear_alarm("never raised");
+        assert_eq!(facts.node().alarms, ["header modified", "recent"]);
+    }
+
+    #[test]
+    fn the_first_alarms_are_kept() {
+        let facts = Facts::default();
+        (0..=ALARMS_MAX).for_each(|number| facts.raise_alarm(&number.to_string()));
+        assert_eq!((facts.alarms().len(), facts.alarms()[0].text.as_str()), (ALARMS_MAX, "0"));
+    }
+}

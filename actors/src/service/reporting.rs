@@ -1,0 +1,116 @@
+//! What a service actor tells operators: status, console lines, and alarms about failures, restarts and the quota.
+
+use std::time::Duration;
+
+use orama_protocol::agent::{LastRestart, ServiceStatus};
+use orama_protocol::alarms::one_line;
+
+use super::ServiceActor;
+use super::machine::{Phase, State};
+use super::reasons::{Wall, mebibytes};
+use crate::ports::Usage;
+
+/// So many crashes within the window are an alarm, although the service is healthy in between.
+const CRASHES: usize = 3;
+const CRASH_WINDOW: Duration = Duration::from_secs(30 * 60);
+/// That alarm clears after so long without another crash.
+const CRASH_ALARM_LASTS: Duration = Duration::from_secs(15 * 60);
+/// The quota alarm is raised at the first and cleared below the second, so that it does not flap.
+/// rqlite needs the rest for a snapshot.
+const QUOTA_RAISE_PERCENT: u64 = 75;
+const QUOTA_CLEAR_PERCENT: u64 = 72;
+
+impl ServiceActor {
+    pub(super) fn publish(&self) {
+        let unready = self.state.unready.iter().map(|why| format!("{NOT_READY}{why}"));
+        let problems: Vec<String> = unready.chain(self.walls.iter().map(ToString::to_string)).collect();
+        // What has ended is kept for the machine's last kill, and is no process any more.
+        let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
+        let service = self.run.as_ref().filter(|run| alive && run.step.is_none());
+        let serves = self.state.unready.is_none() && !self.walls.iter().any(Wall::stops_serving);
+        self.links.facts.set_service(
+            &self.plan.name,
+            ServiceStatus {
+                state: self.state.phase.state(),
+                healthy: self.state.phase == Phase::Running && serves,
+                pid: service.map(|run| run.child.pid()),
+                restarts: self.state.restarts,
+                uptime_seconds: None,
+                reason: if problems.is_empty() { self.state.reason.clone() } else { problems.join("; ") },
+                seccomp: self.plan.seccomp.clone(),
+                refusals: 0,
+                message: self.message.clone(),
+                last_restart: self.last_restart.clone(),
+                voters: Vec::new(),
+                backup: self.plan.backup.clone(),
+            },
+        );
+    }
+
+    /// Reports what the last event has changed.
+    pub(super) fn report_changes(&mut self, before: &State) {
+        let name = self.plan.name.clone();
+        if self.state.restarts != before.restarts {
+            let cause = one_line(&self.state.restart_cause);
+            self.console.line(&format!("service {name} restarting: {cause}"));
+            if before.phase == Phase::Running {
+                self.count_crash(&cause);
+            }
+            let at = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+            self.last_restart = Some(LastRestart { cause, requested: before.phase == Phase::Stopping, at });
+        }
+        match (&before.unready, &self.state.unready) {
+            (None, Some(why)) => tracing::warn!(service = %name, "{NOT_READY}{why}"),
+            (Some(_), None) if self.state.phase == Phase::Running => tracing::info!(service = %name, "ready"),
+            (None | Some(_), _) => {}
+        }
+        // An operator has taken over.
+        if self.state.phase != before.phase && matches!(self.state.phase, Phase::Stopping | Phase::Stopped) {
+            self.crashes.clear();
+            self.links.facts.clear_alarm(&self.alarm("restarts"));
+            self.links.facts.clear_alarm(&self.alarm("failed"));
+        }
+    }
+
+    fn count_crash(&mut self, cause: &str) {
+        let now = self.started.elapsed();
+        self.crashes.retain(|at| now.saturating_sub(*at) < CRASH_WINDOW);
+        self.crashes.push(now);
+        if self.crashes.len() >= CRASHES {
+            let (name, count, minutes) = (&self.plan.name, self.crashes.len(), CRASH_WINDOW.as_secs() / 60);
+            let text =
+                format!("service {name} was restarted {count} times within {minutes} minutes, last: {cause}");
+            self.links.facts.set_alarm_for(&self.alarm("restarts"), &text, CRASH_ALARM_LASTS);
+        }
+    }
+
+    pub(super) fn report_failure(&self, why: &str) {
+        let text = format!("service {} given up: {why}; read its log, then start it again", self.plan.name);
+        self.links.facts.clear_alarm(&self.alarm("restarts"));
+        self.links.facts.set_alarm(&self.alarm("failed"), &text);
+    }
+
+    pub(super) fn report_quota(&self, usage: &Usage) {
+        let (Some(used), Some(limit @ 1..)) = (usage.disk_bytes, usage.disk_limit_bytes) else { return };
+        // Rounded, as the kernel refuses writes a little below the limit.
+        let percent = (used.saturating_mul(100).saturating_add(limit / 2) / limit).min(100);
+        if percent >= QUOTA_RAISE_PERCENT {
+            let (name, limit) = (&self.plan.name, mebibytes(limit));
+            let text = format!(
+                "service {name} has used {percent} % of its disk quota of {limit}, and cannot write beyond it: \
+                 delete data, or raise [quotas.{name}] disk with orama config apply"
+            );
+            self.links.facts.set_alarm(&self.alarm("quota"), &text);
+        } else if percent < QUOTA_CLEAR_PERCENT {
+            self.links.facts.clear_alarm(&self.alarm("quota"));
+        }
+    }
+
+    /// The name of this service's alarm of a kind.
+    pub(super) fn alarm(&self, kind: &str) -> String {
+        format!("{kind}-{}", self.plan.name)
+    }
+}
+
+/// How the reason of a service begins whose readiness probe fails.
+pub(super) const NOT_READY: &str = "not ready: ";
