@@ -3,12 +3,14 @@
 
 mod access;
 mod adopt;
+mod alarm_heartbeat;
 mod alarm_targets;
 mod alarms;
 mod audit;
 mod backup;
 mod certificate;
 mod cluster;
+mod degraded;
 mod description;
 mod diagnosis;
 mod dismissal;
@@ -27,10 +29,13 @@ mod node;
 mod openapi;
 mod operator;
 mod page;
+mod replicas;
 mod request;
 mod routes;
+mod sealing_key;
 mod secret;
 mod sign_in;
+mod statements;
 mod update;
 
 use std::sync::LazyLock;
@@ -41,7 +46,9 @@ use actix_web::middleware::{DefaultHeaders, from_fn};
 use actix_web::{HttpResponse, ResponseError, web};
 
 pub use access::Access;
+pub(crate) use degraded::{Fallback, dispatch};
 pub use error::ApiError;
+pub(crate) use local::Local;
 pub(crate) use middleware::count;
 pub use routes::{PUBLIC_ROUTES, Route};
 
@@ -83,6 +90,7 @@ pub fn local(config: &mut web::ServiceConfig) {
     let routes = [
         ("POST", "/v1/node/health", web::post().to(local::health)),
         ("GET", "/healthz", web::get().to(local::alive)),
+        ("GET", "/readyz", web::get().to(local::ready)),
     ];
     for (method, path, handler) in routes {
         let others = web::to(move || wrong_method(method.to_owned()));

@@ -1,6 +1,7 @@
 //! Clients for everything outside this process. They bound time and size, and decide nothing.
 
 pub mod agents;
+pub mod backup;
 pub mod guardians;
 pub mod internet;
 pub mod mail;

@@ -2,8 +2,9 @@
 //! A controller calls only those below it. To wake one above it, it gets a [`Wake`].
 //!
 //! ```text
-//! notifier -> fleet -> alarms, rollout, certificates
-//! membership -> rollout -> safety, audit, backup
+//! notifier -> fleet -> alarms, rollout, standby, certificates
+//! membership -> rollout -> budget, audit, backup
+//! standby -> audit, certificates
 //! backup, operators -> certificates
 //! ```
 
@@ -11,6 +12,7 @@ pub mod admin_key;
 pub mod alarms;
 pub mod audit;
 pub mod backup;
+pub mod budget;
 pub mod certificates;
 pub mod counters;
 pub mod enrollment;
@@ -18,10 +20,12 @@ pub mod fleet;
 pub mod last_seen;
 pub mod leader;
 pub mod membership;
+pub mod named_alarms;
 pub mod notifier;
 pub mod operators;
 pub mod rollout;
-pub mod safety;
+pub mod standby;
+pub mod statements;
 
 /// Ends the pause of one background loop. A signal sent while the loop is busy ends its next pause.
 pub type Wake = std::sync::Arc<tokio::sync::Notify>;

@@ -54,6 +54,15 @@ pub fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
         .map_err(|source| FileError::Write { path: path.to_owned(), source })
 }
 
+/// Durably. A file that is not there is no error.
+pub fn remove(path: &Path) -> Result<(), FileError> {
+    let removed = match std::fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        removed => removed.and_then(|()| std::fs::File::open(path.parent().unwrap_or(path))?.sync_all()),
+    };
+    removed.map_err(|source| FileError::Write { path: path.to_owned(), source })
+}
+
 /// Reads a file that holds 64 hex digits.
 pub fn read_secret(path: &Path) -> Result<Redacted, FileError> {
     let text = orama_files::read_secret(path, SECRET_LIMIT_BYTES)

@@ -9,6 +9,8 @@ mod beginning;
 mod blocking;
 mod cluster;
 pub(crate) mod copy;
+mod excerpt;
+mod fence;
 pub mod invite;
 mod invites;
 mod labels;
@@ -18,18 +20,22 @@ pub(crate) mod migrate;
 mod nodes;
 mod operators;
 mod owner;
+mod records;
 mod revocations;
 pub(crate) mod schema;
 mod seal;
-
+mod sealing_key;
+mod statements;
 mod updates;
 
 pub use admissions::Admissions;
 pub use alarms::AlarmTarget;
 pub use backup::RestoreError;
 pub(crate) use blocking::Blocking;
+pub use excerpt::Excerpt;
+pub(crate) use fence::Fence;
 pub use labels::LabelsRefused;
-pub use leader::Turn;
+pub use leader::{LeaderLease, Turn};
 pub use membership::{Custodies, Leave, Leaving};
 pub use nodes::{Failure, NodeKey};
 pub use operators::{KeyRefused, Operator};
@@ -50,9 +56,19 @@ impl Registry {
     /// Migrates the store first.
     pub fn new(sql: Box<dyn Sql>) -> Result<Self, SqlError> {
         migrate::migrate(&*sql)?;
-        let registry = Self { sql, seal: None };
+        let registry = Self::migrated(sql);
         registry.begin_revisions(crate::clock::now())?;
         Ok(registry)
+    }
+
+    /// For a store that is, or will be, migrated through another handle.
+    pub(crate) fn migrated(sql: Box<dyn Sql>) -> Self {
+        Self { sql, seal: None }
+    }
+
+    /// Other hosts with a replica of the store, to ask when the configured one does not answer.
+    pub(crate) fn set_spare_hosts(&self, hosts: &[std::net::Ipv4Addr]) {
+        self.sql.set_spare_hosts(hosts);
     }
 
     fn execute(&self, sql: &'static str, values: Vec<Value>) -> Result<usize, SqlError> {

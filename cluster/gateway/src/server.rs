@@ -1,28 +1,35 @@
 //! Opens the registry, starts the listeners and the background loops, and stops them again.
 
+mod roles;
+mod site;
+
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use actix_web::dev::ServerHandle;
+use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
+use actix_web::rt::spawn;
 use actix_web::{App, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 
-use crate::api;
+use crate::api::{self, Local};
 use crate::clients::sql::rqlite::Rqlite;
 use crate::clients::sql::sqlite::{OpenError, Sqlite};
 use crate::clients::sql::{Sql, SqlError};
 use crate::config::{Config, ControlPlane};
 use crate::controllers::admin_key::{self, AdminKeyError};
 use crate::controllers::backup;
-use crate::controllers::certificates::acme;
-use crate::controllers::certificates::tls::{self, Tls, TlsError};
-use crate::controllers::leader::LeaderLease;
+use crate::controllers::certificates::tls::{self, TlsError};
+use crate::controllers::leader::Role;
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
 use crate::registry::{Registry, Seal};
 use crate::wiring::Wiring;
+use roles::Roles;
+use site::Site;
 
 /// Connections at once: a whole cluster that waits for enrollment, and as many others. Whoever comes then still gets in, see
 /// [`Connections`]. Together they hold less than 100 MiB, of the 256 MiB that the service has on a node.
@@ -50,6 +57,16 @@ pub enum StartError {
     Serve(#[source] std::io::Error),
 }
 
+impl StartError {
+    fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(SqlError::Unavailable { .. })
+                | Self::AdminKey(AdminKeyError::Store(SqlError::Unavailable { .. }))
+        )
+    }
+}
+
 /// A gateway that serves. Dropping it does not stop it; [`Running::stop`] does.
 pub struct Running {
     /// The public listener's address.
@@ -60,64 +77,79 @@ pub struct Running {
     pub certificate: Option<(String, PathBuf)>,
     /// Where the admin key was written, when this start made it.
     pub admin_key: Option<PathBuf>,
-    servers: Vec<(ServerHandle, tokio::task::JoinHandle<std::io::Result<()>>)>,
+    servers: Vec<(ServerHandle, JoinHandle<std::io::Result<()>>)>,
     /// What runs beside the listeners.
-    tasks: Vec<tokio::task::JoinHandle<()>>,
-    /// In a self-hosted cluster. The task ends when the lease is lost.
-    lease: Option<(LeaderLease, tokio::task::JoinHandle<()>)>,
+    tasks: Vec<JoinHandle<()>>,
+    /// Owns the public listener of a gateway that does not always lead.
+    roles: Option<JoinHandle<Result<(), StartError>>>,
+    stop_roles: Arc<Notify>,
 }
 
 impl Running {
     /// Lets running requests end, for a few seconds.
     pub async fn stop(self) {
+        self.stop_roles.notify_one();
         for (handle, _) in &self.servers {
             handle.stop(true).await;
         }
         self.wait().await;
     }
 
-    /// Until the listeners end, by a signal or a failure, or until another gateway serves: then this one begins anew.
+    /// Like [`Self::finish`], and logs its error.
     pub async fn wait(self) {
-        let ended = async {
-            for (_, task) in self.servers {
-                match task.await {
-                    Ok(Ok(())) => {}
-                    Ok(Err(error)) => tracing::error!(%error, "a listener failed"),
-                    Err(error) => tracing::error!(%error, "a listener failed"),
-                }
-            }
-        };
-        match self.lease {
-            None => ended.await,
-            Some((lease, lost)) => {
-                let gives_back = tokio::select! { () = ended => true, _ = lost => false };
-                if gives_back {
-                    lease.release().await;
-                }
+        if let Err(error) = self.finish().await {
+            tracing::error!("{}", orama_failure::chain(&error));
+        }
+    }
+
+    /// Until the listeners end, by a signal or a failure. Losing the leader lease or the registry is no failure.
+    pub async fn finish(self) -> Result<(), StartError> {
+        let mut outcome = Ok(());
+        if let Some(roles) = self.roles {
+            outcome = roles.await.unwrap_or_else(|error| Err(StartError::Serve(error.into())));
+            for (handle, _) in &self.servers {
+                handle.stop(true).await;
             }
         }
-        for task in self.tasks {
-            task.abort();
+        for (_, task) in self.servers {
+            if let Err(error) = task.await.unwrap_or_else(|error| Err(error.into())) {
+                tracing::error!(%error, "a listener failed");
+            }
         }
+        self.tasks.iter().for_each(JoinHandle::abort);
+        outcome
+    }
+
+    fn add(&mut self, server: Server) {
+        self.servers.push((server.handle(), spawn(server)));
     }
 }
 
 /// Opens the store of a configuration, for `serve` and for the commands beside it.
 pub fn open_registry(config: &Config) -> Result<Registry, StartError> {
+    migrate(config, open_store(config)?)
+}
+
+fn open_store(config: &Config) -> Result<Arc<dyn Sql>, StartError> {
     data_folder::ensure(config.data_folder())?;
-    let sql: Box<dyn Sql> = match &config.rqlite[..] {
-        [] => Box::new(Sqlite::open(&config.store)?),
-        addresses => {
-            let mut rqlite = Rqlite::new(addresses.to_vec(), config.overlay.address);
-            if let Some(file) = &config.rqlite_password {
-                rqlite = rqlite.with_password(&data_folder::read_secret(file)?);
-            }
-            Box::new(rqlite)
-        }
-    };
-    let registry = Registry::new(sql)?;
+    if config.rqlite.is_empty() {
+        return Ok(Arc::new(Sqlite::open(&config.store)?));
+    }
+    let mut rqlite = Rqlite::new(config.rqlite.clone(), config.overlay.address);
+    if let Some(file) = &config.rqlite_password {
+        rqlite = rqlite.with_password(&data_folder::read_secret(file)?);
+    }
+    Ok(Arc::new(rqlite))
+}
+
+fn migrate(config: &Config, sql: Arc<dyn Sql>) -> Result<Registry, StartError> {
+    let registry = Registry::new(Box::new(sql))?;
     backup::take_in(&registry, config.data_folder())?;
-    // All gateways of nodes have the same certificate, and all nodes the database.
+    seal(config, registry)
+}
+
+/// All gateways of nodes have the same certificate, and all nodes the database.
+fn seal(config: &Config, registry: Registry) -> Result<Registry, StartError> {
     let key = config.public.as_ref().and_then(|public| public.identity.as_ref()).map(|(_, key)| key);
     match key.filter(|_| config.control_plane() == ControlPlane::SelfHosted) {
         Some(key) => Ok(registry.sealed(Seal::of(&tls::private_key(key)?))),
@@ -125,17 +157,11 @@ pub fn open_registry(config: &Config) -> Result<Registry, StartError> {
     }
 }
 
-/// Starts everything inside the current actix system. `inherited` is the public listening socket of socket
-/// activation, see [`listener::activated`].
-pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Running, StartError> {
-    if inherited.is_some() && config.public.is_none() {
-        return Err(StartError::NoPublic);
-    }
-    let registry = open_registry(&config)?;
-    let admin_key = {
-        let first = config.public.as_ref().and_then(|public| public.first_key.as_deref());
-        admin_key::ensure(&registry, config.data_folder(), first)?
-    };
+/// The writes of every start. Returns where the admin key was written, if one was made. Blocks.
+fn prepare(config: &Config, sql: Arc<dyn Sql>) -> Result<Option<PathBuf>, StartError> {
+    let registry = migrate(config, sql)?;
+    let first = config.public.as_ref().and_then(|public| public.first_key.as_deref());
+    let admin_key = admin_key::ensure(&registry, config.data_folder(), first)?;
     if let Some(path) = &admin_key {
         tracing::info!(path = %path.display(), "admin API key made");
     }
@@ -143,99 +169,102 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     let secret = data_folder::cluster_secret(config.data_folder())?;
     registry.offer_cluster_secret(&secret)?;
     registry.identify_cluster(&secret, config.name.as_deref())?;
-    let tls = config
-        .public
-        .as_ref()
-        .map(|public| tls::load(&config).map(|tls| (public.listen, tls)))
-        .transpose()?;
-    let identity = tls.as_ref().map(|(_, tls)| Arc::clone(&tls.identity));
-    let control_plane = config.control_plane();
-    let wiring = Arc::new(Wiring::new(config, registry, Connections::new(CONNECTIONS), identity));
+    if let ControlPlane::External { endpoint } = config.control_plane() {
+        registry.set_own_endpoint(&endpoint.to_string())?;
+    }
+    Ok(admin_key)
+}
 
+/// Starts everything inside the current actix system. `inherited` is the public listening socket of socket
+/// activation, see [`listener::activated`]. A self-hosted gateway does not wait for the registry or the leader lease.
+pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Running, StartError> {
+    if inherited.is_some() && config.public.is_none() {
+        return Err(StartError::NoPublic);
+    }
+    let (sql, config) = (open_store(&config)?, Arc::new(config));
+    let is_elected = config.control_plane() == ControlPlane::SelfHosted && config.public.is_some();
+    // A node's registry may be without quorum for any time, and the gateway is needed most then.
+    let prepared = (!is_elected || config.rqlite.is_empty()).then(|| prepare(&config, Arc::clone(&sql)));
+    let (admin_key, outage) = match prepared.transpose() {
+        Ok(admin_key) => (admin_key.flatten(), None),
+        Err(error) if error.is_outage() && config.public.is_some() => (None, Some(error)),
+        Err(error) => return Err(error),
+    };
+    let registry = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&sql))))?);
+    let (servers, tasks, stop_roles) = Default::default();
     let mut running = Running {
         public: None,
         local: None,
         certificate: None,
         admin_key,
-        servers: vec![],
-        tasks: vec![],
-        lease: None,
+        servers,
+        tasks,
+        roles: None,
+        stop_roles,
     };
-    serve_local(&wiring, &mut running)?;
-    if let Some((listen, tls)) = tls {
-        let mut socket = inherited.map_or_else(|| listener::bind(listen), Ok)?;
-        if control_plane == ControlPlane::SelfHosted {
-            let lease =
-                LeaderLease { registry: Arc::clone(&wiring.registry), own: wiring.config.overlay.address };
-            socket = lease.acquire(socket).await.map_err(StartError::Serve)?;
-            running.lease = Some((lease.clone(), actix_web::rt::spawn(lease.keep())));
+    let Some(public) = &config.public else {
+        let wiring = Wiring::new(config, registry, Connections::new(CONNECTIONS), None, None);
+        serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
+        if wiring.config.control_plane() != ControlPlane::Detached {
+            running.tasks = wiring.run();
         }
-        serve_public(&wiring, socket, tls, &mut running)?;
-    }
-    match control_plane {
-        ControlPlane::SelfHosted => running.tasks.extend(wiring.run()),
-        ControlPlane::External { endpoint } => {
-            wiring.registry.set_own_endpoint(&endpoint.to_string())?;
-            running.tasks.extend(wiring.run());
+        return Ok(running);
+    };
+
+    let tls = tls::load(&config)?;
+    let socket = inherited.map_or_else(|| listener::bind(public.listen), Ok)?;
+    let address = socket.local_addr().map_err(StartError::Serve)?;
+    running.certificate = Some((tls.fingerprint.clone(), tls.certificate.clone()));
+    running.public = Some(address);
+    let (sha256, certificate) = (tls.fingerprint.clone(), tls.certificate.clone());
+    let site = Site::new(Arc::clone(&config), tls, address.port(), is_elected || !config.rqlite.is_empty())?;
+    let is_waiting = is_elected || outage.is_some();
+    match (site.fallback.clone().filter(|_| is_waiting), outage) {
+        (Some((standby, _)), Some(error)) if !standby.is_usable() => return Err(error),
+        (Some((standby, degraded)), _) => {
+            let (role, watched) = watch::channel(Role::Alone);
+            let local = serve_local(&degraded, watched, &mut running)?;
+            let (site, registry) = (site.clone(), Arc::clone(&registry));
+            let roles = Roles { site, standby, degraded, sql, registry, socket, role, local, is_elected };
+            running.roles = Some(roles.start(Arc::clone(&running.stop_roles)).await?);
         }
-        ControlPlane::Detached => {}
+        (None, _) => {
+            let wiring = site.wiring(Arc::clone(&registry));
+            serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
+            site.prepare_to_lead(&registry);
+            running.add(site.serve(&wiring, socket, true)?);
+            running.tasks = site.run(&wiring);
+        }
     }
+    if let Some((standby, _)) = site.fallback {
+        running.tasks.push(spawn(standby.run(registry, Arc::clone(&site.identity.certificates))));
+    }
+    tracing::info!(%address, sha256, certificate = %certificate.display(), "serving operators and nodes");
     Ok(running)
 }
 
-fn serve_public(
-    wiring: &Arc<Wiring>,
-    socket: TcpListener,
-    tls: Tls,
+fn serve_local(
+    wiring: &Wiring,
+    role: watch::Receiver<Role>,
     running: &mut Running,
-) -> Result<(), StartError> {
-    let Tls { config, fingerprint, certificate, identity } = tls;
-    let address = socket.local_addr().map_err(StartError::Serve)?;
-    match identity.certificates.load(&wiring.registry) {
-        Ok(Some(public)) => tracing::info!(name = public.name, sha256 = public.sha256, "has a public name"),
-        Ok(None) => {}
-        Err(error) => {
-            tracing::error!(%error, "cannot use the certificate for the public name: install it again")
-        }
-    }
-    let renewing = acme::renew(Arc::clone(&wiring.registry), Arc::clone(&identity.certificates));
-    running.tasks.push(actix_web::rt::spawn(renewing));
-    let wiring = Arc::clone(wiring);
-    let connections = Arc::clone(&wiring.connections);
-    let terms = Terms { connections, tls: Some(config), signals: true, blocking_threads: BLOCKING_THREADS };
-    let server = orama_http::serve(socket, terms, move || {
-        App::new()
-            .wrap(api::headers())
-            .wrap(from_fn(orama_http::hold_body))
-            .wrap(from_fn(api::count))
-            .configure(|app| wiring.provide(&identity, address.port(), app))
-            .configure(api::public)
-    })
-    .map_err(StartError::Serve)?;
-    tracing::info!(%address, sha256 = fingerprint, certificate = %certificate.display(), "serving operators and nodes");
-    running.public = Some(address);
-    running.certificate = Some((fingerprint, certificate));
-    running.servers.push((server.handle(), actix_web::rt::spawn(server)));
-    Ok(())
-}
-
-fn serve_local(wiring: &Wiring, running: &mut Running) -> Result<(), StartError> {
-    let Some(address) = wiring.config.local else { return Ok(()) };
+) -> Result<Arc<Local>, StartError> {
+    let local = Arc::new(Local::new(Arc::clone(&wiring.fleet), role));
+    let Some(address) = wiring.config.local else { return Ok(local) };
     let socket = listener::bind(address)?;
     let address = socket.local_addr().map_err(StartError::Serve)?;
-    let fleet = web::Data::from(Arc::clone(&wiring.fleet));
+    let data = web::Data::from(Arc::clone(&local));
     let connections = Connections::new(LOCAL_CONNECTIONS);
     let terms = Terms { connections, tls: None, signals: true, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
         App::new()
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
-            .app_data(fleet.clone())
+            .app_data(data.clone())
             .configure(api::local)
     })
     .map_err(StartError::Serve)?;
     tracing::info!(%address, "serving the local agent");
     running.local = Some(address);
-    running.servers.push((server.handle(), actix_web::rt::spawn(server)));
-    Ok(())
+    running.add(server);
+    Ok(local)
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use actix_web::dev::Extensions;
 use actix_web::rt::spawn;
 use actix_web::web::{Data, ServiceConfig};
 use orama_http::Connections;
@@ -14,7 +15,8 @@ use crate::config::Config;
 use crate::controllers::Wake;
 use crate::controllers::alarms::Alarms;
 use crate::controllers::audit::AuditLog;
-use crate::controllers::backup::Backups;
+use crate::controllers::backup::{BackupJobs, Backups};
+use crate::controllers::budget::Budget;
 use crate::controllers::certificates::Identity;
 use crate::controllers::counters::Counters;
 use crate::controllers::enrollment::Enrollment;
@@ -22,10 +24,12 @@ use crate::controllers::fleet::Fleet;
 use crate::controllers::last_seen::LastSeen;
 use crate::controllers::leader::Forwarders;
 use crate::controllers::membership::Membership;
+use crate::controllers::named_alarms::NamedAlarms;
 use crate::controllers::notifier::Notifier;
 use crate::controllers::operators::Operators;
 use crate::controllers::rollout::Rollouts;
-use crate::controllers::safety::SafetyCheck;
+use crate::controllers::standby::Standby;
+use crate::controllers::statements::Statements;
 use crate::registry::Registry;
 
 pub struct Wiring {
@@ -36,24 +40,27 @@ pub struct Wiring {
     pub fleet: Arc<Fleet>,
     alarms: Arc<Alarms>,
     audit: Arc<AuditLog>,
+    backup_jobs: Arc<BackupJobs>,
     backups: Arc<Backups>,
+    budget: Arc<Budget>,
     counters: Arc<Counters>,
     enrollment: Arc<Enrollment>,
     membership: Arc<Membership>,
     notifier: Arc<Notifier>,
     rollouts: Arc<Rollouts>,
-    safety: Arc<SafetyCheck>,
+    statements: Arc<Statements>,
 }
 
 impl Wiring {
-    /// `identity` is that of the public listener, if there is one.
+    /// `identity` is that of the public listener, if there is one. With a `standby`, these are the controllers of a degraded
+    /// gateway, and `registry` is its copy.
     pub fn new(
-        config: Config,
-        registry: Registry,
+        config: Arc<Config>,
+        registry: Arc<Registry>,
         connections: Arc<Connections>,
         identity: Option<Arc<Identity>>,
+        standby: Option<Arc<Standby>>,
     ) -> Self {
-        let (config, registry) = (Arc::new(config), Arc::new(registry));
         let (plane, overlay, own) = (config.control_plane(), config.overlay, config.overlay.address);
         let mesh = config.mesh.as_ref().map(|mesh| orama_mesh::control::Client::new(&mesh.control));
         let mesh = mesh.map(|client| Arc::new(client) as Arc<dyn MeshControl>);
@@ -62,14 +69,18 @@ impl Wiring {
         let store = || Arc::clone(&registry);
 
         let counters = Arc::new(Counters::default());
-        let audit = Arc::new(AuditLog::new(store()));
+        let named_alarms = Arc::new(NamedAlarms::default());
+        let journal = standby.as_ref().map(|standby| standby.journal.clone());
+        let audit = Arc::new(AuditLog::new(store()).with_journal(journal));
         let last_seen = Arc::new(LastSeen::new(store()));
-        let safety = Arc::new(SafetyCheck::new(store()));
+        let budget = Arc::new(Budget::new(store()));
+        let statements = Arc::new(Statements::new(store(), plane, config.owner));
         let backups = Arc::new(Backups::new(store(), config.clone(), identity.clone(), changed.clone()));
+        let backup_jobs = BackupJobs::new(store(), config.clone(), backups.clone(), named_alarms.clone());
         let rules = config.updates.clone();
         let rollouts =
-            Rollouts::new(store(), rules, plane, own, safety.clone(), backups.clone(), audit.clone());
-        let rollouts = Arc::new(rollouts);
+            Rollouts::new(store(), rules, plane, own, budget.clone(), backups.clone(), audit.clone());
+        let rollouts = Arc::new(rollouts.with_alarms(named_alarms.clone()));
         let alarms = Arc::new(Alarms::new(
             store(),
             mesh.clone(),
@@ -78,14 +89,15 @@ impl Wiring {
             raised.clone(),
             changed.clone(),
         ));
-        let fleet = Arc::new(Fleet::new(
+        let fleet = Fleet::new(
             store(),
             alarms.clone(),
             rollouts.clone(),
             last_seen.clone(),
             identity,
             changed.clone(),
-        ));
+        );
+        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(standby));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
         let enrollment =
             Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
@@ -98,47 +110,67 @@ impl Wiring {
             fleet,
             alarms,
             audit,
+            backup_jobs: Arc::new(backup_jobs),
             backups,
+            budget,
             counters,
             enrollment: Arc::new(enrollment),
             membership: Arc::new(membership),
             notifier: Arc::new(notifier),
             rollouts,
-            safety,
+            statements,
         }
     }
 
     /// Makes the controllers available to the handlers of the public listener, which has one worker.
     pub fn provide(&self, identity: &Arc<Identity>, port: u16, app: &mut ServiceConfig) {
-        let Self { config, registry, connections, .. } = self;
-        let operators = Operators::new(registry.clone(), config.owner, identity.clone(), connections.clone());
+        let Self { config, registry, .. } = self;
         let forwarders = Forwarders { control_plane: config.control_plane(), overlay: config.overlay, port };
         app.app_data(Data::new(Agents::new(config)))
-            .app_data(Data::new(operators))
+            .app_data(Data::new(self.operators(identity)))
+            .app_data(Data::from(config.clone()))
             .app_data(Data::new(forwarders))
             .app_data(Data::from(identity.clone()))
             .app_data(Data::from(registry.clone()))
             .app_data(Data::from(self.alarms.clone()))
             .app_data(Data::from(self.audit.clone()))
+            .app_data(Data::from(self.backup_jobs.clone()))
             .app_data(Data::from(self.backups.clone()))
+            .app_data(Data::from(self.budget.clone()))
             .app_data(Data::from(self.counters.clone()))
             .app_data(Data::from(self.enrollment.clone()))
             .app_data(Data::from(self.fleet.clone()))
             .app_data(Data::from(self.membership.clone()))
             .app_data(Data::from(self.notifier.clone()))
             .app_data(Data::from(self.rollouts.clone()))
-            .app_data(Data::from(self.safety.clone()));
+            .app_data(Data::from(self.statements.clone()));
+    }
+
+    /// What replaces the leader's controllers in a request that is served without the registry.
+    pub fn replacements(&self, identity: &Arc<Identity>) -> Extensions {
+        let mut data = Extensions::new();
+        data.insert(Data::new(self.operators(identity)));
+        data.insert(Data::from(self.registry.clone()));
+        data.insert(Data::from(self.audit.clone()));
+        data.insert(Data::from(self.fleet.clone()));
+        data
+    }
+
+    fn operators(&self, identity: &Arc<Identity>) -> Operators {
+        Operators::new(self.registry.clone(), self.config.owner, identity.clone(), self.connections.clone())
     }
 
     /// Starts the background loops. Only the gateway that leads a cluster runs them.
-    pub fn run(&self) -> [JoinHandle<()>; 5] {
+    pub fn run(&self) -> Vec<JoinHandle<()>> {
         let agents = || Agents::new(&self.config);
-        [
+        vec![
             spawn(self.alarms.clone().run()),
             spawn(self.notifier.clone().run(agents())),
             spawn(self.audit.clone().run(agents())),
             spawn(self.rollouts.clone().run(agents())),
             spawn(self.membership.clone().run(agents())),
+            spawn(self.statements.clone().run(agents())),
+            spawn(self.backup_jobs.clone().run(agents())),
         ]
     }
 }

@@ -24,6 +24,8 @@ use orama_protocol::peers::CustodyStatus;
 use orama_protocol::update::Release;
 
 mod harness;
+#[path = "host_registry/leaders.rs"]
+mod leaders;
 #[path = "../../../services/program.rs"]
 mod program;
 
@@ -401,7 +403,7 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }
 
-/// Each entry of the log is a write to the disk of every node, and 250 gateways look at the turn every three seconds.
+/// Each entry of the log is a write to the disk of every node, and 250 gateways read the leader lease twice a second.
 #[test]
 fn reads_are_fresh_and_hardly_any_goes_through_the_log() {
     let folder = tempfile::tempdir().unwrap();
@@ -419,7 +421,7 @@ fn reads_are_fresh_and_hardly_any_goes_through_the_log() {
     // The reader's lease expires with time alone, and a read to find out would renew it.
     std::thread::sleep(Duration::from_secs(1));
     let before = entries();
-    assert_eq!((reader.turn().unwrap(), entries()), (None, before));
+    assert_eq!((reader.leader_lease().unwrap(), entries()), (None, before));
     (0..100).for_each(|_| assert!(reader.nodes().unwrap().is_empty()));
     assert!((1..20).contains(&(entries() - before)), "one for each lease, which had run out");
 }

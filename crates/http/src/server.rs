@@ -4,17 +4,18 @@
 use std::fmt::Debug;
 use std::net::TcpListener;
 use std::pin::{Pin, pin};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actix_http::{HttpService, Request, Response};
+use actix_http::{HttpService, KeepAlive, Request, Response};
 use actix_service::{
     IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_service, map_config,
 };
 use actix_web::Error;
 use actix_web::body::MessageBody;
 use actix_web::dev::{AppConfig, Server};
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 use nix::sys::socket::{Backlog, listen};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -65,13 +66,9 @@ where
     S::Response: Into<Response<B>> + 'static,
     B: MessageBody + 'static,
 {
-    crate::bound(&listener)?;
-    listen(&listener, Backlog::new(BACKLOG)?)?;
+    prepare(&listener)?;
     let Terms { connections, tls, signals, blocking_threads } = terms;
-    let tls = tls.map(|mut config| {
-        config.alpn_protocols.insert(0, b"http/1.1".to_vec());
-        TlsAcceptor::from(Arc::new(config))
-    });
+    let tls = tls.map(acceptor);
     let mut builder = Server::build()
         .workers(1)
         .worker_max_blocking_threads(blocking_threads)
@@ -110,6 +107,53 @@ where
         })
     })?;
     Ok(builder.run())
+}
+
+/// Gives a listening socket our bounds and backlog.
+pub fn prepare(listener: &TcpListener) -> std::io::Result<()> {
+    crate::bound(listener)?;
+    Ok(listen(listener, Backlog::new(BACKLOG)?)?)
+}
+
+/// For a caller that accepts connections itself: returns a function that serves one request on each, on this thread.
+pub async fn serve_accepted<I, S, B>(
+    connections: Arc<Connections>,
+    tls: ServerConfig,
+    application: I,
+) -> std::io::Result<Rc<dyn Fn(TcpStream) -> LocalBoxFuture<'static, ()>>>
+where
+    I: IntoServiceFactory<S, Request>,
+    S: ServiceFactory<Request, Config = AppConfig> + 'static,
+    S::Service: 'static,
+    <S::Service as Service<Request>>::Future: 'static,
+    S::Error: Into<Error> + 'static,
+    S::InitError: Debug,
+    S::Response: Into<Response<B>> + 'static,
+    B: MessageBody + 'static,
+{
+    let application = application.into_factory().map_err(|error| error.into().error_response());
+    let http = HttpService::<Stream, _, _>::build()
+        .keep_alive(KeepAlive::Disabled)
+        .client_request_timeout(HEAD_LIMIT)
+        .client_disconnect_timeout(DISCONNECT_LIMIT)
+        .h1(map_config(application, |()| AppConfig::default()));
+    let http = http.new_service(()).await;
+    let http = Rc::new(http.map_err(|()| std::io::Error::other("the application did not start"))?);
+    let tls = acceptor(tls);
+    Ok(Rc::new(move |io: TcpStream| {
+        let admission = io.peer_addr().ok().and_then(|peer| connections.admit(peer, Instant::now()));
+        let (http, tls) = (Rc::clone(&http), tls.clone());
+        Box::pin(async move {
+            let Some(mut admission) = admission else { return };
+            let served = async { http.call(open(io, Some(tls)).await?).await.map_err(drop) };
+            select(pin!(admission.evicted()), pin!(served)).await;
+        })
+    }))
+}
+
+fn acceptor(mut config: ServerConfig) -> TlsAcceptor {
+    config.alpn_protocols.insert(0, b"http/1.1".to_vec());
+    TlsAcceptor::from(Arc::new(config))
 }
 
 async fn open(io: TcpStream, tls: Option<TlsAcceptor>) -> Result<(Stream, Option<std::net::SocketAddr>), ()> {

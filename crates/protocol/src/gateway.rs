@@ -6,9 +6,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::alarms::NamedAlarm;
 use crate::peers::PeerList;
 use crate::states::{AlarmKind, CustodyState, Keeper, NodePhase, NodeRole};
 use crate::update::{UpdateRequest, UpdateStatus};
+
+/// Starts the error of a 409 that the disruption budget gives. The request may succeed later, and `force` overrides it.
+pub const OVER_BUDGET: &str = "over the disruption budget";
+/// On every response of a gateway that cannot reach the registry or the leader; the value says why. With 503, the request
+/// was not carried out.
+pub const DEGRADED_HEADER: &str = "orama-degraded";
 
 /// `POST /v1/node/invite`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -370,7 +377,7 @@ pub struct LeaveWait {
 pub struct NodeUpdateRequest {
     #[serde(flatten)]
     pub request: UpdateRequest,
-    /// With `apply`: proceed even if that leaves a node with too few guardians, or the release is stopped.
+    /// With `apply`: proceed even if that is over the disruption budget, or the release is stopped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
@@ -396,6 +403,15 @@ pub struct FleetReport {
     /// Absent from older gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<crate::cluster::ClusterInfo>,
+    /// Alarms about the whole cluster, such as an overdue backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cluster_alarms: Vec<NamedAlarm>,
+    /// Why the gateway answered without the registry. No node then counts as healthy, and the list may be out of date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub degraded: Option<String>,
+    /// Whether the running release is final.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finalization: Option<crate::finalize::Finalization>,
 }
 
 /// A problem that needs an operator.
@@ -505,6 +521,12 @@ pub struct NodeReport {
     /// RFC 3339, UTC: when the node last answered a gateway. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<String>,
+    /// The alarms of the node's agent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<NamedAlarm>,
+    /// Why each unhealthy service does not serve.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub service_reasons: BTreeMap<String, String>,
 }
 
 impl NodeReport {

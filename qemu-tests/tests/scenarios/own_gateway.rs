@@ -48,6 +48,7 @@ fn three_machines_and_a_wallet_are_a_cluster() {
     cluster.orders_are_on_record();
     cluster.the_wallet_alone_leads();
     cluster.a_stranger_stays_out();
+    cluster.quorum_is_guarded_and_can_be_restored();
     cluster.the_first_dies();
     let stays = cluster.all_but_one_leave();
     cluster.half_is_lost(stays);
@@ -112,7 +113,7 @@ impl Cluster {
 
     /// Through a gateway that passes connections on.
     fn orders_are_on_record(&mut self) {
-        self.owned.lead_through([if self.has_the_turn("node-10.0.0.3") { 1 } else { 2 }]);
+        self.owned.lead_through([if self.holds_the_lease("node-10.0.0.3") { 1 } else { 2 }]);
         let file = self.owned.fleet.folder().join("backup").display().to_string();
         self.owned.with_wallet(&["cluster", "backup", "--output", &file]).or_fail();
         let refused =
@@ -183,12 +184,52 @@ impl Cluster {
         self.owned.told("a machine that the owner's wallet did not admit stays out");
     }
 
+    fn quorum_is_guarded_and_can_be_restored(&mut self) {
+        let (second, third) = ("node-10.0.0.2", "node-10.0.0.3");
+        let command = |owned: &OwnedCluster, words: &[&str]| {
+            owned.orama::<Value>(&[&["node", "command", "--service"], words].concat())
+        };
+        self.owned.lead_through([0]);
+        self.owned.wait_healthy(MACHINES.into());
+        command(&self.owned, &["registry", "stop", second]).or_fail();
+        let refused = command(&self.owned, &["registry", "stop", third]).expect_err("one of three is down");
+        assert!(refused.message().contains("registry would lose quorum"), "{refused}");
+        command(&self.owned, &["registry", "stop", third, "--force"]).or_fail();
+        self.owned.wait_report("a degraded report", |report| report.degraded.is_some());
+
+        // A gateway that starts without quorum, and without a registry of its own.
+        let pid = |owned: &OwnedCluster| owned.status(third).map(|status| status.services["gateway"].pid);
+        let before = pid(&self.owned).or_fail();
+        command(&self.owned, &["gateway", "restart", third, "--force"]).or_fail();
+        self.owned.lead_through([2]);
+        self.owned.wait("the restarted gateway", || match pid(&self.owned) {
+            Ok(now) if now != before => Ok(()),
+            other => Err(other),
+        });
+        self.owned.orama::<Value>(&["monitor", "report"]).expect_err("it is never healthy");
+        self.owned.orama::<Value>(&["node", "logs", second, "--service", "registry"]).or_fail();
+        for node in [second, third] {
+            command(&self.owned, &["registry", "start", node]).or_fail();
+        }
+        self.owned.wait_healthy(MACHINES.into());
+        self.owned.wait("the journal in the audit log", || {
+            match self.owned.orama::<Value>(&["audit", "log"]) {
+                Ok(log) if log.to_string().contains("[degraded]") => Ok(()),
+                other => Err(other),
+            }
+        });
+        self.owned.told("the budget kept quorum until it was forced, and a degraded gateway restored it");
+    }
+
     fn the_first_dies(&mut self) {
+        let role = if self.holds_the_lease("node-10.0.0.1") { "leader" } else { "follower" };
         self.owned.fleet.machine(0).power_cut().or_fail();
+        let died = std::time::Instant::now();
         self.owned.lead_through(0..MACHINES.into());
         let token = self.owned.wait("an invite without the first node", || self.invite());
         assert!(token["token"].is_string(), "{token}");
-        self.owned.told("the first is dead, and the others lead the cluster");
+        self.owned
+            .told(&format!("the first died as {role}, and the API was back after {:.1?}", died.elapsed()));
         let machine = self.owned.fleet.machine(0);
         machine.power_on().or_fail();
         machine.wait_for("orama: phase waiting-for-owner", PROVISION_LIMIT).or_fail();
@@ -201,7 +242,7 @@ impl Cluster {
     /// By the owner's word, which no key of an operator replaces: the dead one first, and then the one whose gateway leads the other.
     /// What all have in common goes on with the last.
     fn all_but_one_leave(&mut self) -> (&'static str, usize) {
-        let (leads, stays) = match self.has_the_turn("node-10.0.0.3") {
+        let (leads, stays) = match self.holds_the_lease("node-10.0.0.3") {
             true => (("node-10.0.0.3", 2), ("node-10.0.0.2", 1)),
             false => (("node-10.0.0.2", 1), ("node-10.0.0.3", 2)),
         };
@@ -220,13 +261,13 @@ impl Cluster {
         stays
     }
 
-    fn has_the_turn(&self, node: &str) -> bool {
+    fn holds_the_lease(&self, node: &str) -> bool {
         let order = ["node", "logs", node, "--service", "gateway", "--lines", "1000", "--grep", "holds the"];
         let logs = self.owned.orama::<Value>(&order).or_fail();
         let log = logs["gateway"].as_str().unwrap_or_default();
         log.lines()
             .last()
-            .expect("a gateway that knows whose turn it is")
+            .expect("a gateway that knows the leader")
             .contains("this gateway holds the leader lease")
     }
 

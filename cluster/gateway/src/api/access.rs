@@ -7,7 +7,7 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::OperatorRole;
 
 use super::request::{data, peer};
-use super::{ApiError, audit};
+use super::{ApiError, audit, degraded};
 use crate::controllers::audit::{AuditLog, Order};
 use crate::controllers::operators::Operators;
 use crate::registry::{Blocking as _, Operator};
@@ -45,6 +45,7 @@ pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Op
     let operators = data::<Operators>(request)?;
     let operator = operators.store(move |operators| operators.identify(&key)).await?;
     let operator = operator.map_err(|why| wrong_credential(request, unauthorized(why)))?;
+    degraded::permit_operator(request, &operator).await?;
     if let Some(peer) = request.peer_addr() {
         operators.protect(peer);
     }

@@ -18,7 +18,7 @@ use crate::controllers::leader::Forwarders;
 use crate::registry::{Blocking as _, Node, Registry};
 
 /// Only these: others are secrets, or may become one.
-const FIELDS: [&str; 18] = [
+const FIELDS: [&str; 20] = [
     "action",
     "order",
     "force",
@@ -37,6 +37,8 @@ const FIELDS: [&str; 18] = [
     "remove",
     "expiry_seconds",
     "before_update",
+    "kind",
+    "sequence",
 ];
 /// Of each, so that a long one hides no other.
 const FIELD_CHARS: usize = 100;

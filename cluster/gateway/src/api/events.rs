@@ -103,7 +103,7 @@ pub async fn of_fleet(
             .map(|it| ("trouble", it))
             .chain(known.difference(&there).map(|it| ("over", it)));
         for (name, trouble) in changes {
-            let need = troubles::needs(&[trouble.clone()].into()).pop()?;
+            let need = troubles::needs_in(report, &[trouble.clone()].into()).pop()?;
             text += &event(
                 name,
                 &json!({ "kind": trouble.0.name(), "subject": trouble.1, "what": need.what, "next": need.next }),

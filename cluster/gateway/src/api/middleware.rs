@@ -8,13 +8,14 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage as _, web};
-use orama_protocol::backup::RESTORE_PATH;
+use orama_protocol::backup::{RESTORE_PART_PATH, RESTORE_PATH};
+use orama_protocol::statement::{STATEMENT_LIMIT_BYTES, STATEMENT_PATH};
 use schemars::generate::SchemaSettings;
 use serde::de::IgnoredAny;
 
 use super::access::{self, Access};
 use super::routes::{PUBLIC_ROUTES, Route};
-use super::{ApiError, audit};
+use super::{ApiError, audit, degraded};
 use crate::controllers::counters::{Counter, Counters};
 
 /// Middleware of the operators' routes, each of which knows its `path`. A stranger's body is never read.
@@ -30,16 +31,22 @@ pub async fn require_key(
         return next.call(request).await;
     };
     request.extensions_mut().insert(operator.clone());
-    if request.method() == Method::GET {
+    // The parts of a restore are too many to log; its beginning and its switch are logged.
+    if request.method() == Method::GET || path == RESTORE_PART_PATH {
         access::permit(&operator, needed)?;
         return next.call(request).await;
     }
     // A whole registry is too long to be read here, and says nothing that belongs in the log.
     let mut body = web::Bytes::new();
     if path != RESTORE_PATH {
-        body = super::request::body(request.extract::<web::Payload>().await?).await?;
+        let payload = request.extract::<web::Payload>().await?;
+        body = match path {
+            STATEMENT_PATH => super::request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?,
+            _ => super::request::body(payload).await?,
+        };
         request.set_payload(body.clone().into());
     }
+    degraded::permit_command(request.request(), &body)?;
     let what = audit::summary(&audit::target(path, request.query_string()), &body);
     let order = access::admit(request.request(), &operator, needed, what).await?;
     if let Err(error) = reject_unknown_fields(route, &body) {

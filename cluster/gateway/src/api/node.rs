@@ -10,10 +10,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::lookup::find;
-use super::{ApiError, request};
+use super::{ApiError, degraded, request};
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
-use crate::controllers::rollout::Rollouts;
-use crate::controllers::safety::SafetyError;
+use crate::controllers::budget::{Budget, BudgetError, Disruption};
 use crate::registry::Registry;
 
 /// Longest name of a service, as in profiles.
@@ -77,11 +76,12 @@ pub async fn status(
 ) -> Result<HttpResponse, ApiError> {
     let asked: NodeQuery = request::query(&request)?;
     let node = find(&registry, asked.node_id, asked.wg_ip).await?;
-    pass(agents.ask(&node, Ask::Get("/v1/agent/status"), None).await)
+    let reply = agents.ask(&node, Ask::Get("/v1/agent/status"), None).await;
+    pass(reply.map(|reply| degraded::mark_status(&request, reply)))
 }
 
 pub async fn command(
-    rollouts: web::Data<Rollouts>,
+    budget: web::Data<Budget>,
     registry: web::Data<Registry>,
     agents: web::Data<Agents>,
     request: HttpRequest,
@@ -92,23 +92,36 @@ pub async fn command(
     // Which services there are is the agent's to say.
     let command: CommandRequest = request::json(&body)?;
     let node = find(&registry, asked.node_id, asked.wg_ip).await?;
-    if command.action == Action::Leave {
+    let disruption = match (command.action, command.service) {
         // It would erase itself with everybody's shares.
-        return Err(ApiError::bad_request("a node leaves by POST /v1/node/leave"));
-    }
+        (Action::Leave, _) => return Err(ApiError::bad_request("a node leaves by POST /v1/node/leave")),
+        (Action::Status, _) => {
+            let reply = agents.ask(&node, Ask::Post("/v1/agent/command", body), None).await;
+            return pass(reply.map(|reply| degraded::mark_status(&request, reply)));
+        }
+        (Action::Reboot, _) => Some(Disruption::Reboot),
+        (Action::Poweroff, _) => Some(Disruption::PowerOff),
+        // No service has such a name, as the agent will say; a lease would store it.
+        (_, Some(name)) if name.len() > SERVICE_LIMIT_CHARS => None,
+        (Action::Stop, service) => Some(Disruption::Stop(service)),
+        (Action::Restart, service) => service.map(Disruption::Restart),
+        (Action::Start | Action::Reload, _) => None,
+    };
     let ask = Ask::Post("/v1/agent/command", body);
-    if matches!(command.action, Action::Reboot | Action::Poweroff) {
-        return pass(rollouts.take_down(&agents, &node, ask, command.force, None).await?);
+    // A degraded gateway cannot store a lease, and lets a disruption through only if it is forced.
+    match disruption.filter(|_| degraded::reason(&request).is_none()) {
+        Some(disruption) => pass(budget.send(&agents, &node, disruption, command.force, ask).await?),
+        None => pass(agents.ask(&node, ask, None).await),
     }
-    pass(agents.ask(&node, ask, None).await)
 }
 
-/// 409, naming the keys that would be at risk.
-impl From<SafetyError> for ApiError {
-    fn from(error: SafetyError) -> Self {
+impl From<BudgetError> for ApiError {
+    fn from(error: BudgetError) -> Self {
         match error {
-            SafetyError::Endangered(_) => Self::new(StatusCode::CONFLICT, error.to_string()),
-            SafetyError::Store(error) => error.into(),
+            BudgetError::Exceeded(_) | BudgetError::Busy => {
+                Self::new(StatusCode::CONFLICT, error.to_string())
+            }
+            BudgetError::Store(error) => error.into(),
         }
     }
 }

@@ -36,7 +36,11 @@ fn description() -> Value {
 }
 
 /// schemars describes an enum with documented variants as `oneOf` constants, which generated clients cannot parse.
+/// Nor can they parse the constant that is the tag of an enum with data.
 fn constants_as_enum(schema: &mut Schema) {
+    if let Some(constant) = schema.remove("const") {
+        schema.insert("enum".into(), json!([constant]));
+    }
     let values = |variant: &Value| match (&variant["const"], &variant["enum"]) {
         _ if variant["type"] != "string" => None,
         (Value::Null, values) => values.as_array().cloned(),

@@ -6,21 +6,28 @@ use std::collections::BTreeMap;
 use actix_web::http::Method;
 use actix_web::web;
 use orama_protocol::agent::{CommandRequest, CommandResponse, Status};
+use orama_protocol::alarms::{HEARTBEAT_PATH, HeartbeatStatus, NewHeartbeat};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
-use orama_protocol::backup::{BACKUP_PATH, Backup, BackupRequest, Dump, RESTORE_PATH, RESUME_PATH};
+use orama_protocol::backup::*;
 use orama_protocol::cluster::{CLUSTER_NAME_PATH, ClusterInfo, ClusterName, LABEL_CHANGE_PATH, LabelChange};
 use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
-use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout};
+use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout, SEALING_KEY_PATH, SealingKeyChoice};
 use orama_protocol::refusals::Refusals;
+use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
+use orama_protocol::statement::{
+    ClusterStatements, Delivery, OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
+};
+use orama_protocol::update::{ROLLBACK_PATH, RollbackRequest};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::node::{LogsQuery, NodeQuery, RefusalsQuery};
 use super::{
-    Access, adopt, alarm_targets, alarms, audit, backup, certificate, cluster, description, diagnosis,
-    dismissal, enroll, events, fleet, invite, label, leave, metrics, node, operator, secret, sign_in, update,
+    Access, adopt, alarm_heartbeat, alarm_targets, alarms, audit, backup, certificate, cluster, description,
+    diagnosis, dismissal, enroll, events, fleet, invite, label, leave, metrics, node, operator, replicas,
+    sealing_key, secret, sign_in, statements, update,
 };
 
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -85,6 +92,14 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, Status];
     /// Check for, apply, pause or resume a node's update
     POST "/v1/node/update", OPERATE, update::order[NodeQuery](NodeUpdateRequest) -> [CommandResponse];
+    /// Reboot a node into its previous release, as authorized by the owner's rollback statement
+    POST ROLLBACK_PATH, OPERATE, update::rollback[NodeQuery](RollbackRequest) -> [CommandResponse];
+    /// List the replicas of each replicated service, as one node sees them
+    GET NODE_REPLICAS_PATH, READ, replicas::survey[NodeQuery]() -> [Survey];
+    /// Compare the replicas now
+    POST NODE_COMPARE_PATH, OPERATE, replicas::compare[NodeQuery](Object) -> [CommandResponse];
+    /// Replace one node's replica with a copy of the leader's
+    POST REBUILD_PATH, OWN, replicas::rebuild(RebuildRequest) -> [Delivery];
     /// Get the last log lines of each service
     GET "/v1/node/logs", READ, node::logs[LogsQuery]() -> [BTreeMap<String, String>];
     /// Search a node's logs, one page at a time
@@ -135,6 +150,28 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST RESTORE_PATH, OWN, backup::restore(Dump) -> [CommandResponse];
     /// Accept a restored registry although the nodes report other members
     POST RESUME_PATH, OWN, backup::resume(Object) -> [CommandResponse];
+    /// Get the state of backups and restores
+    GET BACKUP_STATUS_PATH, READ, backup::status() -> [BackupStatus];
+    /// List the backups in the bucket
+    GET BACKUP_LIST_PATH, READ, backup::list() -> [BackupList];
+    /// Back up the registry and all services, to the bucket or into the response
+    POST BACKUP_CREATE_PATH, OPERATE, backup::create(CreateRequest) -> [] "application/octet-stream";
+    /// Begin a restore that the owner signed
+    POST RESTORE_BEGIN_PATH, OWN, backup::begin(RestoreRequest) -> [CommandResponse];
+    /// Stage one decrypted part of that restore
+    PUT RESTORE_PART_PATH, OWN, backup::stage[backup::PartQuery]() -> [CommandResponse];
+    /// Switch to the staged data and verify it
+    POST RESTORE_SWITCH_PATH, OWN, backup::switch(SwitchRequest) -> [] "application/octet-stream";
+    /// Cancel a restore and remove its staged data
+    POST RESTORE_CANCEL_PATH, OWN, backup::cancel(Object) -> [CommandResponse];
+    /// Choose the key that the gateway's backups are sealed to
+    POST SEALING_KEY_PATH, OWN, sealing_key::set(SealingKeyChoice) -> [SealingKeyChoice];
+    /// Store an owner's statement, such as settings, and send it to every node
+    POST STATEMENT_PATH, OWN, statements::submit(OwnerStatement) -> [Delivery];
+    /// Get the owner's latest statements without secrets, and which nodes have them
+    GET STATEMENTS_PATH, READ, statements::list() -> [ClusterStatements];
+    /// Get the owner's latest statements with their secrets
+    POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
     /// List operators' wallets
@@ -155,6 +192,12 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/alarms/target/remove", OWN, alarm_targets::remove(NamedTarget) -> [NamedTarget];
     /// Send a test to every target
     POST "/v1/alarms/target/test", OPERATE, alarm_targets::test(Object) -> [AlarmTest];
+    /// Set the URL of a dead man's switch
+    POST HEARTBEAT_PATH, OWN, alarm_heartbeat::set(NewHeartbeat) -> [HeartbeatStatus];
+    /// Show the state of the heartbeat
+    GET HEARTBEAT_PATH, READ, alarm_heartbeat::show() -> [HeartbeatStatus];
+    /// Stop sending heartbeats
+    POST "/v1/alarms/heartbeat/remove", OWN, alarm_heartbeat::remove(Object) -> [HeartbeatStatus];
     /// Stop repeating the alarms sent so far
     POST ACKNOWLEDGE_PATH, OPERATE, alarm_targets::acknowledge(Object) -> [CommandResponse];
     /// Read up to 250 entries of the audit log

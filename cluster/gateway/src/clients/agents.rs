@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::http::{Method, StatusCode};
 use actix_web::web::Bytes;
 use awc::Client;
 use orama_protocol::BODY_LIMIT_BYTES;
@@ -52,38 +52,36 @@ impl Agents {
 
     /// `limit` is for callers that cannot wait as long as the configuration says.
     pub async fn ask(&self, node: &Node, ask: Ask<'_>, limit: Option<Duration>) -> Result<Reply, AskError> {
-        let limit = limit.map_or(self.timeout, |limit| limit.min(self.timeout));
+        self.ask_for(node, ask, limit.map_or(self.timeout, |limit| limit.min(self.timeout))).await
+    }
+
+    /// For a command that is known to take longer than the configuration allows.
+    pub async fn ask_for(&self, node: &Node, ask: Ask<'_>, limit: Duration) -> Result<Reply, AskError> {
         let late = || AskError::Timeout {
             node: node.node_id.clone(),
             address: self.address(node),
             seconds: limit.as_secs(),
         };
-        tokio::time::timeout(limit, self.exchange(node, ask)).await.map_err(|_| late())?
+        tokio::time::timeout(limit, self.exchange(node, ask, limit)).await.map_err(|_| late())?
     }
 
     fn address(&self, node: &Node) -> String {
         format!("{}:{}", node.wg_ip, self.port)
     }
 
-    async fn exchange(&self, node: &Node, ask: Ask<'_>) -> Result<Reply, AskError> {
+    async fn exchange(&self, node: &Node, ask: Ask<'_>, limit: Duration) -> Result<Reply, AskError> {
         let (name, address) = (|| node.node_id.clone(), self.address(node));
         let Some(token) = &node.agent_token else { return Err(AskError::NoAgent { node: name() }) };
+        let request = |method, path: &str| {
+            // Later than the caller's limit, whose error says more.
+            let request = self.client.request(method, format!("http://{address}{path}")).timeout(limit * 2);
+            request.bearer_auth(token.expose())
+        };
+        let json = (CONTENT_TYPE, "application/json");
         let sent = match ask {
-            Ask::Get(path) => {
-                self.client.get(format!("http://{address}{path}")).bearer_auth(token.expose()).send()
-            }
-            Ask::Post(path, body) => self
-                .client
-                .post(format!("http://{address}{path}"))
-                .bearer_auth(token.expose())
-                .insert_header((CONTENT_TYPE, "application/json"))
-                .send_body(body),
-            Ask::Put(path, body) => self
-                .client
-                .put(format!("http://{address}{path}"))
-                .bearer_auth(token.expose())
-                .insert_header((CONTENT_TYPE, "application/json"))
-                .send_body(body),
+            Ask::Get(path) => request(Method::GET, path).send(),
+            Ask::Post(path, body) => request(Method::POST, path).insert_header(json).send_body(body),
+            Ask::Put(path, body) => request(Method::PUT, path).insert_header(json).send_body(body),
         };
         let mut response = sent.await.map_err(|error| AskError::Unreachable {
             node: name(),

@@ -5,6 +5,9 @@
 pub mod rqlite;
 pub mod sqlite;
 
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     Null,
@@ -45,6 +48,30 @@ pub trait Sql: Send + Sync {
     /// Only SQLite does: no release has used RQLite with an older schema.
     fn keep_copy(&self, _version: i64) -> Result<(), SqlError> {
         Ok(())
+    }
+    /// Other hosts with a replica, to ask when the configured ones do not answer.
+    fn set_spare_hosts(&self, _hosts: &[Ipv4Addr]) {}
+}
+
+impl<T: Sql + ?Sized> Sql for Arc<T> {
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        T::execute(self, statements)
+    }
+
+    fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        T::query(self, statement)
+    }
+
+    fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        T::query_stale(self, statement)
+    }
+
+    fn keep_copy(&self, version: i64) -> Result<(), SqlError> {
+        T::keep_copy(self, version)
+    }
+
+    fn set_spare_hosts(&self, hosts: &[Ipv4Addr]) {
+        T::set_spare_hosts(self, hosts);
     }
 }
 

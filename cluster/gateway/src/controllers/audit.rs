@@ -1,6 +1,8 @@
 //! Writes commands and their outcomes to the audit log, and sends its head to every node.
 //! Even an attacker who controls all gateways cannot rewrite unnoticed what a node has seen.
 
+mod journal;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,6 +16,7 @@ use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
 use crate::registry::{Blocking as _, Node, Registry, Role};
+pub use journal::Journal;
 
 /// So that a page of entries fits into an answer.
 const WHAT_BYTES: usize = 1500;
@@ -50,6 +53,8 @@ impl Order {
 
 pub struct AuditLog {
     registry: Arc<Registry>,
+    /// Takes the entries while the gateway is degraded.
+    journal: Option<Arc<Journal>>,
     appending: tokio::sync::Mutex<()>,
     appended: Notify,
     /// When a rejection was last logged, by operator.
@@ -60,10 +65,15 @@ impl AuditLog {
     pub fn new(registry: Arc<Registry>) -> Self {
         Self {
             registry,
+            journal: None,
             appending: tokio::sync::Mutex::default(),
             appended: Notify::default(),
             rejected: Mutex::default(),
         }
+    }
+
+    pub fn with_journal(self, journal: Option<Arc<Journal>>) -> Self {
+        Self { journal, ..self }
     }
 
     /// Logs a command before it is carried out.
@@ -84,7 +94,11 @@ impl AuditLog {
         entry.what = entry.what[..entry.what.floor_char_boundary(WHAT_BYTES)].replace(char::is_control, " ");
         let _alone = self.appending.lock().await;
         entry.at = rfc3339(now());
-        let number = self.store(move |this| this.registry.append_audit(entry)).await?;
+        let number = self.store(move |this| match &this.journal {
+            Some(journal) => journal.append(entry),
+            None => this.registry.append_audit(entry),
+        });
+        let number = number.await?;
         self.appended.notify_one();
         Ok(number)
     }

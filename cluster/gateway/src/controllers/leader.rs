@@ -1,125 +1,188 @@
 //! The leader lease of a self-hosted cluster. Every node runs a gateway, but only the leader serves requests and runs the
 //! controllers, so their in-memory state is authoritative. The others forward connections to it and take over if it stops.
+//!
+//! Missed heartbeats alone do not tell a dead leader from a slow registry, so the leader is also asked directly: one that
+//! does not react is replaced within seconds, one that does gets much longer. The timing is not what makes this safe:
+//! `registry::Fence` is.
 
 mod forward;
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::net::TcpListener as Listener;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-use crate::registry::{Blocking as _, Registry, Turn};
-pub use forward::Forwarders;
+use crate::registry::{Blocking as _, LeaderLease, Registry};
+pub use forward::{Forwarders, forward};
 
-/// Between two checks of the lease, and two heartbeats of the leader.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+/// Between two reads of the lease, which come from this node's replica.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Between two heartbeats. Each is a write to every node's disk.
+const BEAT_EVERY: Duration = Duration::from_secs(2);
+/// After this long without a heartbeat, the leader is asked whether it is alive.
+const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+/// How long it has to react.
+const PROBE_LIMIT: Duration = Duration::from_millis(2500);
 /// The leader steps down when it could not renew the lease for this long.
 const BEAT_LIMIT: Duration = Duration::from_secs(10);
-/// Another gateway takes the lease when it has seen no heartbeat for this long.
+/// After this long without a heartbeat, the lease is taken even from a leader that is alive.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// For releasing the lease at shutdown.
 const RELEASE_LIMIT: Duration = Duration::from_secs(3);
 
+/// What a gateway does with a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Leading,
+    Following(Ipv4Addr),
+    /// The lease cannot be read, and its last holder is alive.
+    Guessing(Ipv4Addr),
+    /// There is nobody to forward to.
+    Alone,
+}
+
+impl Role {
+    fn leader(self) -> Option<Ipv4Addr> {
+        match self {
+            Self::Following(address) | Self::Guessing(address) => Some(address),
+            Self::Leading | Self::Alone => None,
+        }
+    }
+}
+
 /// What to do after reading the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    /// Forward to the leader at this address.
     Forward(Ipv4Addr),
-    /// It can be taken.
+    /// Take it unless the gateway at this address is alive.
+    Probe(Ipv4Addr),
     Take,
 }
 
 /// The lease as last read, and since when it has not changed.
 #[derive(Default)]
-struct Seen(Option<(Turn, Instant)>);
+struct Seen(Option<(LeaderLease, Instant)>);
 
 impl Seen {
-    fn judge(&mut self, own: Ipv4Addr, turn: Option<Turn>, now: Instant) -> Next {
-        let Some(turn) = turn else { return Next::Take };
+    fn judge(&mut self, own: Ipv4Addr, lease: Option<LeaderLease>, now: Instant) -> Next {
+        let Some(lease) = lease else { return Next::Take };
         let since = match self.0 {
-            Some((last, since)) if last == turn => since,
+            Some((last, since)) if last == lease => since,
             Some(_) | None => now,
         };
-        self.0 = Some((turn, since));
-        // Ours from before a restart: nobody else has it.
-        if turn.wg_ip == own || now.duration_since(since) > SILENCE_LIMIT {
-            Next::Take
-        } else {
-            Next::Forward(turn.wg_ip)
+        self.0 = Some((lease, since));
+        match now.duration_since(since) {
+            // Ours from before a restart or a step-down.
+            _ if lease.wg_ip == own => Next::Take,
+            silence if silence > SILENCE_LIMIT => Next::Take,
+            silence if silence > SUSPECT_AFTER => Next::Probe(lease.wg_ip),
+            _ => Next::Forward(lease.wg_ip),
         }
     }
 }
 
-#[derive(Clone)]
-pub struct LeaderLease {
+pub struct Election {
     pub registry: Arc<Registry>,
-    /// This node's mesh address.
-    pub own: Ipv4Addr,
+    /// This node's mesh address, and the public port of all gateways.
+    pub own: SocketAddrV4,
 }
 
-impl LeaderLease {
-    /// Forwards connections to the leader until this gateway holds the lease, then returns the socket.
-    pub async fn acquire(&self, socket: TcpListener) -> std::io::Result<TcpListener> {
-        let (own, port) = (self.own, socket.local_addr()?.port());
-        let (leader, follower) = watch::channel(None);
-        let listener = socket.try_clone()?;
-        listener.set_nonblocking(true)?;
-        let forwarding =
-            actix_web::rt::spawn(forward::forward_all(Listener::from_std(listener)?, own, port, follower));
-        let mut seen = Seen::default();
-        loop {
-            match self.registry.store(Registry::turn).await {
-                Ok(lease) => match seen.judge(own, lease, Instant::now()) {
-                    Next::Forward(address) => {
-                        if leader.send_replace(Some(address)) != Some(address) {
-                            tracing::info!(%address, "another node's gateway holds the leader lease");
-                        }
-                    }
-                    Next::Take => {
-                        match self.registry.store(move |registry| registry.take_turn(own, lease)).await {
-                            Ok(true) => break,
-                            Ok(false) => {}
-                            Err(error) => tracing::warn!(%error, "cannot take the leader lease"),
-                        }
-                    }
-                },
-                Err(error) => tracing::warn!(%error, "cannot read the leader lease"),
+impl Election {
+    /// Keeps `role` current until this gateway holds the lease, which it takes only while `may_lead`.
+    pub async fn acquire(&self, role: &watch::Sender<Role>, may_lead: impl Fn() -> bool) {
+        let (own, mut seen) = (*self.own.ip(), Seen::default());
+        let follow = |address| {
+            if role.send_replace(Role::Following(address)).leader() != Some(address) {
+                tracing::info!(%address, "another node's gateway holds the leader lease");
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+        };
+        loop {
+            let lease = match self.registry.store(Registry::leader_lease).await {
+                Ok(lease) => lease,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the leader lease");
+                    // The leader could not renew it meanwhile either.
+                    if let Some((_, since)) = &mut seen.0 {
+                        *since = Instant::now().checked_sub(SUSPECT_AFTER).unwrap_or(*since);
+                    }
+                    self.guess(role).await;
+                    sleep(LOOK_EVERY).await;
+                    continue;
+                }
+            };
+            match seen.judge(own, lease, Instant::now()) {
+                Next::Forward(address) => follow(address),
+                Next::Probe(address) if self.is_alive(address).await => {
+                    follow(address);
+                    sleep(LOOK_EVERY).await;
+                }
+                Next::Probe(_) | Next::Take if !may_lead() => role.send_modify(|role| *role = Role::Alone),
+                next @ (Next::Probe(_) | Next::Take) => {
+                    if next != Next::Take {
+                        role.send_replace(Role::Alone);
+                    }
+                    match self.registry.store(move |registry| registry.take_leader_lease(own, lease)).await {
+                        Ok(true) => return tracing::info!("this gateway holds the leader lease"),
+                        Ok(false) => {}
+                        Err(error) => tracing::warn!(%error, "cannot take the leader lease"),
+                    }
+                }
+            }
+            sleep(LOOK_EVERY).await;
         }
-        forwarding.abort();
-        // Until it has ended, it accepts connections from the same socket.
-        let _ended = forwarding.await;
-        tracing::info!("this gateway holds the leader lease");
-        Ok(socket)
     }
 
-    /// Renews the lease, and returns when it is or may be lost.
-    pub async fn keep(self) {
-        let (own, mut kept) = (self.own, Instant::now());
+    async fn guess(&self, role: &watch::Sender<Role>) {
+        let Some(last) = role.borrow().leader() else { return };
+        role.send_replace(if self.is_alive(last).await { Role::Guessing(last) } else { Role::Alone });
+    }
+
+    async fn is_alive(&self, address: Ipv4Addr) -> bool {
+        // The registry's leader may have died with it. Finding the new one meanwhile saves seconds.
+        let find_registry = async {
+            sleep(LOOK_EVERY).await;
+            let _only_the_way_matters = self.registry.store(Registry::first_key).await;
+            std::future::pending().await
+        };
+        let gateway = SocketAddrV4::new(address, self.own.port());
+        tokio::select! {
+            is_alive = forward::answers(*self.own.ip(), gateway, PROBE_LIMIT) => is_alive,
+            never = find_registry => never,
+        }
+    }
+
+    /// Renews the lease. Returns when it is or may be lost, with the cause.
+    pub async fn keep(&self) -> &'static str {
+        let (own, mut kept) = (*self.own.ip(), Instant::now());
+        let mut pause = BEAT_EVERY;
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            sleep(pause).await;
             let begun = Instant::now();
-            let beat = self.registry.store(move |registry| registry.keep_turn(own));
-            match tokio::time::timeout(BEAT_LIMIT.saturating_sub(kept.elapsed()), beat).await {
-                Ok(Ok(true)) => kept = begun,
-                Ok(Ok(false)) => return tracing::warn!("another gateway has taken the leader lease"),
+            let beat = self.registry.store(move |registry| registry.renew_leader_lease(own));
+            // After a pause of this process the lease may well be ours still, so every attempt gets some time.
+            match timeout(BEAT_LIMIT.saturating_sub(kept.elapsed()).max(BEAT_EVERY), beat).await {
+                Ok(Ok(true)) => {
+                    (kept, pause) = (Instant::now(), BEAT_EVERY.saturating_sub(begun.elapsed()));
+                    continue;
+                }
+                Ok(Ok(false)) => return "another gateway has taken the leader lease",
                 Ok(Err(error)) => tracing::warn!(%error, "cannot renew the leader lease"),
                 Err(_) => {}
             }
             if kept.elapsed() >= BEAT_LIMIT {
-                return tracing::warn!("cannot renew the leader lease in time: stepping down");
+                return "cannot renew the leader lease in time";
             }
+            pause = LOOK_EVERY;
         }
     }
 
-    /// Best effort: otherwise the lease expires.
+    /// Best effort: otherwise the others find this gateway gone.
     pub async fn release(&self) {
-        let own = self.own;
-        let released = self.registry.store(move |registry| registry.give_turn_back(own));
-        let _late = tokio::time::timeout(RELEASE_LIMIT, released).await;
+        let own = *self.own.ip();
+        let released = self.registry.store(move |registry| registry.release_leader_lease(own));
+        let _late = timeout(RELEASE_LIMIT, released).await;
     }
 }
 
@@ -128,17 +191,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lease_is_taken_after_missed_heartbeats() {
+    fn missed_heartbeats_lead_to_a_probe_and_only_much_later_to_a_takeover() {
         let [own, other] = [1, 2].map(|last| Ipv4Addr::new(10, 0, 0, last));
         let (mut seen, start) = (Seen::default(), Instant::now());
-        let turn = |beat| Some(Turn { wg_ip: other, beat });
+        let mut judge = |own, beat, seconds| {
+            seen.judge(own, Some(LeaderLease { wg_ip: other, beat }), start + Duration::from_secs(seconds))
+        };
+        assert_eq!(judge(own, 1, 0), Next::Forward(other));
+        assert_eq!(judge(own, 2, 20), Next::Forward(other));
+        assert_eq!(judge(own, 2, 23), Next::Forward(other));
+        assert_eq!(judge(own, 2, 24), Next::Probe(other));
+        assert_eq!(judge(own, 2, 35), Next::Probe(other));
+        assert_eq!(judge(own, 2, 36), Next::Take);
+        assert_eq!(judge(other, 3, 36), Next::Take, "its own, from before a restart");
         assert_eq!(seen.judge(own, None, start), Next::Take);
-        assert_eq!(seen.judge(own, turn(1), start), Next::Forward(other));
-        assert_eq!(seen.judge(own, turn(2), start + SILENCE_LIMIT), Next::Forward(other));
-        assert_eq!(seen.judge(own, turn(2), start + SILENCE_LIMIT * 2), Next::Forward(other));
-        let later = start + SILENCE_LIMIT * 2 + Duration::from_secs(1);
-        assert_eq!(seen.judge(own, turn(2), later), Next::Take);
-        assert_eq!(seen.judge(other, turn(3), later), Next::Take, "its own, from before a restart");
-        assert!(BEAT_LIMIT + LOOK_EVERY < SILENCE_LIMIT);
     }
 }

@@ -7,28 +7,28 @@ use crate::clients::sql::{SqlError, Statement};
 
 /// The leader lease: its holder and the holder's heartbeat counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct LeaderLease {
     pub wg_ip: Ipv4Addr,
     pub beat: i64,
 }
 
 impl Registry {
     /// May be stale. A stale value cannot be used to take the lease.
-    pub fn turn(&self) -> Result<Option<Turn>, SqlError> {
+    pub fn leader_lease(&self) -> Result<Option<LeaderLease>, SqlError> {
         let rows = self
             .sql
             .query_stale(&Statement { sql: "SELECT wg_ip, beat FROM gateway_turn", values: vec![] })?
             .into_iter();
-        let mut turn = rows.map(|row| {
+        let mut lease = rows.map(|row| {
             let mut cells = Cells::new(row);
             let bad = || SqlError::Failed("cannot read the leader lease: invalid address".into());
-            Ok(Turn { wg_ip: cells.text()?.parse().map_err(|_| bad())?, beat: cells.integer()? })
+            Ok(LeaderLease { wg_ip: cells.text()?.parse().map_err(|_| bad())?, beat: cells.integer()? })
         });
-        turn.next().transpose()
+        lease.next().transpose()
     }
 
     /// Takes the lease if it is still as `seen`. False if it was renewed or taken since.
-    pub fn take_turn(&self, own: Ipv4Addr, seen: Option<Turn>) -> Result<bool, SqlError> {
+    pub fn take_leader_lease(&self, own: Ipv4Addr, seen: Option<LeaderLease>) -> Result<bool, SqlError> {
         let changed = self.execute(
             "INSERT INTO gateway_turn (row, wg_ip, beat) VALUES (1, ?, 1)
              ON CONFLICT (row) DO UPDATE SET wg_ip = excluded.wg_ip, beat = beat + 1 WHERE beat = ?",
@@ -38,15 +38,38 @@ impl Registry {
     }
 
     /// Renews the lease. False if another gateway holds it.
-    pub fn keep_turn(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
+    pub fn renew_leader_lease(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
         let sql = "UPDATE gateway_turn SET beat = beat + 1 WHERE wg_ip = ?";
         Ok(self.execute(sql, vec![own.to_string().as_str().into()])? == 1)
     }
 
     /// Releases the lease, so that the others need not wait for it to expire.
-    pub fn give_turn_back(&self, own: Ipv4Addr) -> Result<(), SqlError> {
+    pub fn release_leader_lease(&self, own: Ipv4Addr) -> Result<(), SqlError> {
         self.execute("DELETE FROM gateway_turn WHERE wg_ip = ?", vec![own.to_string().as_str().into()])?;
         Ok(())
+    }
+}
+
+/// The former name of [`LeaderLease`].
+pub type Turn = LeaderLease;
+
+/// The former names of the methods above.
+#[doc(hidden)]
+impl Registry {
+    pub fn turn(&self) -> Result<Option<Turn>, SqlError> {
+        self.leader_lease()
+    }
+
+    pub fn take_turn(&self, own: Ipv4Addr, seen: Option<Turn>) -> Result<bool, SqlError> {
+        self.take_leader_lease(own, seen)
+    }
+
+    pub fn keep_turn(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
+        self.renew_leader_lease(own)
+    }
+
+    pub fn give_turn_back(&self, own: Ipv4Addr) -> Result<(), SqlError> {
+        self.release_leader_lease(own)
     }
 }
 
@@ -59,18 +82,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let registry = super::super::for_test(folder.path());
         let [one, two] = [1, 2].map(|last| Ipv4Addr::new(10, 0, 0, last));
-        assert_eq!(registry.turn().unwrap(), None);
-        assert!(registry.take_turn(one, None).unwrap());
-        assert!(!registry.take_turn(two, None).unwrap(), "somebody was quicker");
-        let seen = registry.turn().unwrap();
-        assert!(registry.keep_turn(one).unwrap() && !registry.keep_turn(two).unwrap());
-        assert!(!registry.take_turn(two, seen).unwrap(), "it was renewed");
-        let seen = registry.turn().unwrap();
-        assert!(registry.take_turn(two, seen).unwrap());
-        assert!(!registry.keep_turn(one).unwrap());
-        registry.give_turn_back(one).unwrap();
-        assert_eq!(registry.turn().unwrap().unwrap().wg_ip, two);
-        registry.give_turn_back(two).unwrap();
-        assert!(registry.take_turn(one, None).unwrap());
+        assert_eq!(registry.leader_lease().unwrap(), None);
+        assert!(registry.take_leader_lease(one, None).unwrap());
+        assert!(!registry.take_leader_lease(two, None).unwrap(), "somebody was quicker");
+        let seen = registry.leader_lease().unwrap();
+        assert!(registry.renew_leader_lease(one).unwrap() && !registry.renew_leader_lease(two).unwrap());
+        assert!(!registry.take_leader_lease(two, seen).unwrap(), "it was renewed");
+        let seen = registry.leader_lease().unwrap();
+        assert!(registry.take_leader_lease(two, seen).unwrap());
+        assert!(!registry.renew_leader_lease(one).unwrap());
+        registry.release_leader_lease(one).unwrap();
+        assert_eq!(registry.leader_lease().unwrap().unwrap().wg_ip, two);
+        registry.release_leader_lease(two).unwrap();
+        assert!(registry.take_leader_lease(one, None).unwrap());
     }
 }

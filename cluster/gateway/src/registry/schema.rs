@@ -138,7 +138,7 @@ pub const ADDITIONS: &[&str] = &[
      WHERE name = 'common_data_begins' AND value NOT IN (SELECT node_id FROM wireguard_peers)",
     // Whom guardians name for the node with this WireGuard key.
     "CREATE TABLE IF NOT EXISTS owners (public_key TEXT PRIMARY KEY, owner TEXT NOT NULL UNIQUE)",
-    // Which of the nodes' gateways serves, and a number that it counts up.
+    // The leader lease: its holder, and the holder's heartbeat counter.
     "CREATE TABLE IF NOT EXISTS gateway_turn (
         row INTEGER PRIMARY KEY CHECK (row = 1), wg_ip TEXT NOT NULL, beat INTEGER NOT NULL)",
     // The owner's signature over the admission of whoever has this WireGuard key.

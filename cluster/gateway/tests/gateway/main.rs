@@ -2,6 +2,7 @@
 
 mod adoption;
 mod alarms;
+mod budget;
 mod cluster;
 mod compatibility;
 mod crowd;
@@ -20,5 +21,6 @@ mod previous;
 mod program;
 mod public_name;
 mod requests;
+mod statements;
 mod strangers;
 mod updates;

@@ -238,6 +238,12 @@ async fn what_would_lock_a_key_away_needs_force() {
 
     // The owner may reboot while its own three holders answer, and not any more when one is gone.
     let command = format!("/v1/node/command?node_id={}", id(&gateway, 6));
+    assert_eq!(
+        gateway.post(&command, json!({ "action": "reboot" })).await.0,
+        409,
+        "a holder was forced down"
+    );
+    holder.reports(json!({ "uptime_seconds": 1 }));
     assert_eq!(gateway.post(&command, json!({ "action": "reboot" })).await.0, 200);
     guardians.pop();
     let (status, body) = gateway.post(&command, json!({ "action": "reboot" })).await;

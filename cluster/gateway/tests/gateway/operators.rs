@@ -337,7 +337,8 @@ async fn a_node_leaves_whether_its_agent_answers_or_not() {
         assert_eq!(gateway.get(&format!("/v1/node/status?node_id={node_id}")).await.0, 404);
         assert_eq!(gateway.post("/v1/node/leave", json!({ "node_id": node_id })).await.0, 404);
     }
-    let [[method, path, _, body]] = agent.heard().try_into().unwrap();
+    let commands: Vec<_> = agent.heard().into_iter().filter(|[method, ..]| method == "POST").collect();
+    let [[method, path, _, body]] = commands.try_into().unwrap();
     assert_eq!(
         [method.as_str(), path.as_str(), body.as_str()],
         ["POST", "/v1/agent/command", r#"{"action":"leave"}"#]

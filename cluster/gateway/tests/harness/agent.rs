@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use actix_web::dev::ServerHandle;
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
+use orama_protocol::audit::WITNESS_PATH;
+use orama_protocol::statement::AGENT_STATEMENTS_PATH;
 
 #[derive(Clone)]
 pub struct FakeAgent {
@@ -47,12 +49,12 @@ impl FakeAgent {
     }
 
     pub fn heard(&self) -> Vec<[String; 4]> {
-        // That comes by itself, some time after each order.
+        // The gateway's background loops send those.
         self.heard
             .lock()
             .unwrap()
             .drain(..)
-            .filter(|[_, path, ..]| path != orama_protocol::audit::WITNESS_PATH)
+            .filter(|[_, path, ..]| ![WITNESS_PATH, AGENT_STATEMENTS_PATH].contains(&path.as_str()))
             .collect()
     }
 

@@ -34,6 +34,7 @@ struct State {
     update: Option<(String, Value)>,
     update_orders: Vec<Value>,
     refuses_updates: bool,
+    refuses_commands: bool,
     /// It takes orders, and its status does not come.
     hides_status: bool,
     /// Fields that replace those of its status.
@@ -140,6 +141,10 @@ impl Member {
         self.state.lock().unwrap().refuses_updates = true;
     }
 
+    pub fn refuses_commands(&self) {
+        self.state.lock().unwrap().refuses_commands = true;
+    }
+
     pub fn reports(&self, fields: Value) {
         self.state.lock().unwrap().reported = serde_json::from_value(fields).unwrap();
     }
@@ -180,6 +185,9 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
         ("GET", "/v1/agent/status") => {
             state.statuses += 1;
             HttpResponse::Ok().json(status(state, revision))
+        }
+        ("POST", "/v1/agent/command") if state.refuses_commands => {
+            HttpResponse::Forbidden().json(json!({ "error": "it is not signed" }))
         }
         ("POST", "/v1/agent/command") => {
             let order: Value = serde_json::from_slice(body).unwrap();

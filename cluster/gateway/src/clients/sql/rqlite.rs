@@ -61,6 +61,8 @@ struct Nodes {
     last: Option<SocketAddrV4>,
     /// Those that failed us last are at the end.
     configured: Vec<SocketAddrV4>,
+    /// Asked once the configured ones have failed for longer than most elections take: dead ones would slow those down.
+    spare: Vec<SocketAddrV4>,
 }
 
 /// Why a node gave no result.
@@ -110,7 +112,7 @@ impl Rqlite {
             .timeout_connect(Some(CONNECT_LIMIT))
             .build();
         let agent = Agent::with_parts(config, MeshConnector { own }, DefaultResolver::default());
-        let nodes = Mutex::new(Nodes { last: None, configured });
+        let nodes = Mutex::new(Nodes { last: None, configured, spare: vec![] });
         Self { agent, credential: None, nodes, confirmed: Mutex::default() }
     }
 
@@ -177,12 +179,19 @@ impl Sql for Rqlite {
         let part = nearest.and_then(|address| self.read_at(address, "none&freshness=5s", statement));
         part.map_or_else(|| self.query(statement), rows)
     }
+
+    fn set_spare_hosts(&self, hosts: &[Ipv4Addr]) {
+        let mut nodes = lock(&self.nodes);
+        let port = nodes.configured.first().map(SocketAddrV4::port);
+        nodes.spare = hosts.iter().filter_map(|host| Some(SocketAddrV4::new(*host, port?))).collect();
+    }
 }
 
 impl Nodes {
     fn failed(&mut self, address: SocketAddrV4) {
         self.last = self.last.filter(|last| *last != address);
         self.configured.sort_by_key(|other| *other == address);
+        self.spare.sort_by_key(|other| *other == address);
     }
 }
 
@@ -202,6 +211,9 @@ fn seek(
     loop {
         let known = lock(nodes).clone();
         let mut next: VecDeque<_> = known.last.into_iter().chain(known.configured).collect();
+        if began.elapsed() > patience * 3 / 10 {
+            next.extend(known.spare);
+        }
         let mut asked = BTreeSet::new();
         while let Some(address) = next.pop_front() {
             if !asked.insert(address) {
@@ -335,7 +347,7 @@ mod tests {
     }
 
     fn nodes(last: Option<u8>) -> Mutex<Nodes> {
-        Mutex::new(Nodes { last: last.map(node), configured: vec![node(2), node(3), node(4)] })
+        Mutex::new(Nodes { last: last.map(node), configured: vec![node(2), node(3), node(4)], spare: vec![] })
     }
 
     /// As 8.36.0 answers.

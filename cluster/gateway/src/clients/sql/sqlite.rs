@@ -55,9 +55,11 @@ impl Sqlite {
         Ok(Self { connection: Mutex::new(connection) })
     }
 
-    #[cfg(test)]
+    /// A scratch store.
     pub fn in_memory() -> Self {
-        Self { connection: Mutex::new(Connection::open_in_memory().unwrap()) }
+        let connection = Connection::open_in_memory().expect("it fails only when memory runs out");
+        connection.pragma_update(None, "temp_store", "MEMORY").expect("it changes only memory");
+        Self { connection: Mutex::new(connection) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Connection> {

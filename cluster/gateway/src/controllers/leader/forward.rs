@@ -3,19 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
-use tokio::net::{TcpListener as Listener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
+use super::Role;
 use crate::clients::transport;
 use crate::config::{ControlPlane, Overlay};
 
-/// Connections forwarded at once.
-const FORWARDED_MAX: usize = 256;
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// The leader's kernel accepts a connection however busy the machine is. This allows for one lost packet.
+const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
+/// For the first bytes of a connection from the leader.
+const FIRST_BYTES_LIMIT: Duration = Duration::from_secs(5);
 
 /// Followed by a port, the leader asks whose connection is forwarded from that port. No TLS record starts this way.
 const WHO: [u8; 4] = *b"who ";
@@ -50,51 +52,63 @@ impl Forwarders {
             stream.take(64).read_to_string(&mut answer).await.ok()?;
             answer.parse().ok()
         };
-        tokio::time::timeout(WHO_LIMIT, asked).await.ok()?
+        timeout(WHO_LIMIT, asked).await.ok()?
     }
 }
 
-pub(super) async fn forward_all(
-    listener: Listener,
+/// Forwards a connection to the leader's `port` until either ends it or the leader changes. Returns the connection
+/// untouched if no leader takes it.
+pub async fn forward(
+    mut caller: TcpStream,
     own: Ipv4Addr,
     port: u16,
-    leads: watch::Receiver<Option<Ipv4Addr>>,
-) {
-    let places = Arc::new(Semaphore::new(FORWARDED_MAX));
-    loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
-        // Without a leader the connection is closed, and the caller tries the next gateway.
-        let Some(leader) = *leads.borrow() else { continue };
-        actix_web::rt::spawn(async move {
-            if let Err(error) = forward(stream, own, SocketAddrV4::new(leader, port)).await {
-                tracing::debug!(%leader, %error, "a forwarded connection was cut short");
-            }
-            drop(place);
-        });
+    mut role: watch::Receiver<Role>,
+) -> Option<TcpStream> {
+    let Some(leader) = role.borrow().leader() else { return Some(caller) };
+    let address = caller.peer_addr().ok()?.ip();
+    if address == leader {
+        let mut first = [0; 6];
+        let peeked = timeout(FIRST_BYTES_LIMIT, caller.peek(&mut first)).await.ok()?.ok()?;
+        if peeked < first.len() || !first.starts_with(&WHO) {
+            // It takes this gateway for the leader: sending the connection back would make a loop.
+            return Some(caller);
+        }
+        let (_who, port) = (caller.read_u32().await.ok()?, caller.read_u16().await.ok()?);
+        let known = CALLERS.with_borrow(|callers| callers.get(&port).map(IpAddr::to_string));
+        caller.write_all(known.unwrap_or_default().as_bytes()).await.ok()?;
+        return None;
     }
+    let connected = timeout(CONNECT_LIMIT, transport::connect(own, SocketAddrV4::new(leader, port))).await;
+    let Ok(Ok(to_leader)) = connected else { return Some(caller) };
+    // A dead leader closes nothing, and the caller would wait for it until its own timeout.
+    let is_replaced = async {
+        let _or_shutting_down = role.wait_for(|role| role.leader() != Some(leader)).await.map(drop);
+    };
+    if let Err(error) = splice(caller, address, to_leader, is_replaced).await {
+        tracing::debug!(%leader, %error, "a forwarded connection was cut short");
+    }
+    None
+}
+
+/// Whether the gateway at this address is alive. Its TLS server rejects these bytes, which a frozen process does not.
+pub(super) async fn answers(own: Ipv4Addr, gateway: SocketAddrV4, limit: Duration) -> bool {
+    let asked = async {
+        let mut stream = transport::connect(own, gateway).await?;
+        stream.write_all(b"alive?").await?;
+        let _any_reaction = stream.read(&mut [0; 16]).await;
+        std::io::Result::Ok(())
+    };
+    matches!(timeout(limit, asked).await, Ok(Ok(())))
 }
 
 /// Copies raw bytes. TLS ends at the leader, which has the same certificate.
-/// Only the leader ends a connection: an idle caller would otherwise hold its slot forever.
-async fn forward(mut caller: TcpStream, own: Ipv4Addr, leader: SocketAddrV4) -> std::io::Result<()> {
-    let (address, mut first) = (caller.peer_addr()?.ip(), [0; 6]);
-    if address == *leader.ip()
-        && tokio::time::timeout(CONNECT_LIMIT, caller.peek(&mut first)).await?? == first.len()
-        && first.starts_with(&WHO)
-    {
-        let (_who, port) = (caller.read_u32().await?, caller.read_u16().await?);
-        let known = CALLERS.with_borrow(|callers| callers.get(&port).map(IpAddr::to_string));
-        return caller.write_all(known.unwrap_or_default().as_bytes()).await;
-    }
-    let mut leader = tokio::time::timeout(CONNECT_LIMIT, transport::connect(own, leader)).await??;
+/// The caller does not end a connection: an idle one would otherwise hold its slot forever.
+async fn splice(
+    mut caller: TcpStream,
+    address: IpAddr,
+    mut leader: TcpStream,
+    until: impl Future<Output = ()>,
+) -> std::io::Result<()> {
     let port = leader.local_addr()?.port();
     caller.set_nodelay(true)?;
     let ((mut from_caller, mut to_caller), (mut from_leader, mut to_leader)) =
@@ -108,6 +122,7 @@ async fn forward(mut caller: TcpStream, own: Ipv4Addr, leader: SocketAddrV4) -> 
     let ended = tokio::select! {
         ended = asks => ended,
         answered = copy(&mut from_leader, &mut to_caller) => answered.map(drop),
+        () = until => Ok(()),
     };
     CALLERS.with_borrow_mut(|callers| callers.remove(&port));
     ended

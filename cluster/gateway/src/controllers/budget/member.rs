@@ -1,0 +1,54 @@
+//! One member as the disruption budget sees it: what the registry says, what it answered, and its leases.
+
+use orama_protocol::agent::Status;
+use orama_protocol::states::NodePhase;
+
+use super::lease::{Disruption, Progress};
+use crate::clients::status;
+use crate::registry::Node;
+
+pub enum Look {
+    Unreachable,
+    /// A host whose guardian accepts connections.
+    Host,
+    Node(Box<Status>),
+}
+
+pub struct Member {
+    pub node: Node,
+    /// None: it was not asked.
+    pub look: Option<Look>,
+    pub is_leaving: bool,
+    /// It was sent into a release, and may reboot again by itself until its trial is over.
+    pub is_updating: bool,
+    pub leases: Vec<(Disruption, Progress)>,
+}
+
+impl Member {
+    pub fn status(&self) -> Option<&Status> {
+        if let Some(Look::Node(status)) = &self.look { Some(status) } else { None }
+    }
+
+    pub fn lease(&self, service: &str, wanted: Progress) -> Option<&Disruption> {
+        let mut leases = self.leases.iter();
+        leases.find(|(what, progress)| *progress == wanted && what.affects(service)).map(|(what, _)| what)
+    }
+
+    /// Why this service is about to go down, however well it looks.
+    pub fn going(&self, service: &str) -> Option<&'static str> {
+        match self.status().map(|status| &status.phase) {
+            Some(NodePhase::Rebooting) => Some("rebooting"),
+            Some(NodePhase::PoweringOff) => Some("powering off"),
+            _ if self.is_updating => Some("updating"),
+            _ => self.lease(service, Progress::Pending).map(Disruption::doing),
+        }
+    }
+
+    pub fn gives_shares(&self) -> bool {
+        match &self.look {
+            None | Some(Look::Unreachable) => false,
+            Some(Look::Host) => true,
+            Some(Look::Node(status)) => status::own_guardian(status) != Some(false),
+        }
+    }
+}

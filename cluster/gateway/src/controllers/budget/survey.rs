@@ -1,0 +1,173 @@
+//! One view of the cluster for the disruption budget: the registry's rows, then what every member answered.
+//! The rule for keys is `orama_keyshare::lifecycle::guard`; the one for Raft groups is in `voters`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
+use orama_protocol::agent::Status;
+use orama_protocol::peers::CustodyStatus;
+use orama_protocol::states::Keeper;
+
+use super::lease::{Disruption, Lease, Leases, Progress, RECORD};
+use super::member::{Look, Member};
+use super::{BudgetError, voters};
+use crate::clients::sql::SqlError;
+use crate::clients::status;
+use crate::registry::{Node, Registry};
+
+/// The service by which a node keeps shares.
+pub const GUARDIAN: &str = "vault-guardian";
+/// Keys named in one refusal; the rest are counted.
+const NAMED: usize = 3;
+
+pub struct Survey {
+    /// The leases' record as it is stored.
+    stored: Option<String>,
+    leases: Leases,
+    members: BTreeMap<String, Member>,
+    /// By owner. Of a locked or unreachable node, which needs its guardians most, the last report counts.
+    keys: BTreeMap<String, SplitKey>,
+    /// Whether the nodes' services replicate; in the oldest clusters each node keeps its own data.
+    is_replicated: bool,
+    restored: Option<String>,
+    now: i64,
+}
+
+impl Survey {
+    pub(super) fn read(registry: &Registry) -> Result<Self, SqlError> {
+        // First: everything else is at least as new.
+        let stored = registry.record_text(RECORD)?;
+        let leases = stored.as_deref().map_or_else(Leases::default, |text| {
+            serde_json::from_str(text).unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot read the leases of the disruption budget: replacing them");
+                Leases::default()
+            })
+        });
+        let (leaving, updating) = (registry.leaving()?, registry.down_for_update()?);
+        let (nodes, last) = (registry.nodes()?, registry.custody_seen()?);
+        let keys = nodes.iter().filter_map(|node| split_key(node, &last.get(&node.node_id)?.1));
+        let keys = keys.map(|key| (key.owner_id.clone(), key)).collect();
+        let member = |node: Node| Member {
+            look: None,
+            is_leaving: leaving.contains_key(&node.node_id),
+            is_updating: updating.contains(&node.wg_ip),
+            leases: vec![],
+            node,
+        };
+        let members = nodes.into_iter().map(|node| (node.node_id.clone(), member(node))).collect();
+        let (is_replicated, restored) = (registry.begins()?.is_some(), registry.restored()?);
+        Ok(Self { stored, leases, members, keys, is_replicated, restored, now: 0 })
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.members.values().map(|member| &member.node)
+    }
+
+    /// Takes in the answers, and drops the leases that they show to be over.
+    pub(super) fn see(&mut self, looks: Vec<(String, Look)>, now: i64) {
+        self.now = now;
+        for (node_id, look) in looks {
+            let Some(member) = self.members.get_mut(&node_id) else { continue };
+            member.look = Some(look);
+            if let Some(custody) = member.status().and_then(|status| status.custody.as_ref()) {
+                self.keys.remove(&node_id);
+                self.keys.extend(split_key(&member.node, custody).map(|key| (node_id, key)));
+            }
+        }
+        self.leases.held.retain(|held| {
+            let mut members = self.members.values_mut();
+            let Some(member) = members.find(|it| it.node.public_key == held.public_key) else { return false };
+            let progress = match member.look {
+                Some(_) => held.progress(member.status(), now),
+                None => Progress::Pending,
+            };
+            member.leases.push((held.disruption.clone(), progress));
+            progress != Progress::Over
+        });
+    }
+
+    /// Takes a lease, unless another was granted or released since the registry was read. Blocks.
+    pub fn take(
+        &mut self,
+        registry: &Registry,
+        node: &Node,
+        disruption: &Disruption,
+        force: bool,
+    ) -> Result<Lease, BudgetError> {
+        // It was removed or replaced since the caller looked it up.
+        let member = self.members.get(&node.node_id).ok_or(BudgetError::Busy)?;
+        if !force {
+            self.check(member, disruption).map_err(BudgetError::Exceeded)?;
+        }
+        let mut leases = self.leases.clone();
+        let lease = leases.grant(node, disruption, member.status(), self.now);
+        let stored =
+            registry.swap_record(RECORD, self.stored.as_deref(), &leases)?.ok_or(BudgetError::Busy)?;
+        (self.stored, self.leases) = (Some(stored), leases);
+        if let Some(member) = self.members.get_mut(&node.node_id) {
+            member.leases.push((disruption.clone(), Progress::Pending));
+        }
+        Ok(lease)
+    }
+
+    fn check(&self, member: &Member, disruption: &Disruption) -> Result<(), String> {
+        if let Some(why) = &self.restored {
+            return Err(format!(
+                "the restored registry may be out of date: {why}; run `orama cluster resume` first, or force it"
+            ));
+        }
+        let quorum = voters::check(&self.members, self.is_replicated, member, disruption).err();
+        let reasons: Vec<String> = quorum.into_iter().chain(self.keys_at_risk(member, disruption)).collect();
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        let node_id = &member.node.node_id;
+        Err(format!(
+            "without {node_id}, {}; wait until the other nodes are back, or force it",
+            reasons.join("; ")
+        ))
+    }
+
+    fn keys_at_risk(&self, member: &Member, disruption: &Disruption) -> Vec<String> {
+        let going = match disruption {
+            Disruption::Reboot | Disruption::PowerOff => Going::Down,
+            Disruption::Leave => Going::Away,
+            _ if !disruption.affects(GUARDIAN) => return vec![],
+            // A guardian that is down already may be restarted.
+            _ if member.status().is_some() && !member.gives_shares() => return vec![],
+            // The node stays unlocked, so it does not need its own key.
+            Disruption::Stop(_) | Disruption::Restart(_) => Going::Away,
+        };
+        let (address, is_locked) = (member.node.wg_ip, member.status().is_some_and(Status::is_locked));
+        // A locked node has nothing of its own to lose.
+        let keys = self.keys.values().filter(|key| key.owner != address || !is_locked);
+        let up =
+            self.members.values().filter(|other| other.gives_shares() && other.going(GUARDIAN).is_none());
+        let up: BTreeSet<Ipv4Addr> = up.map(|other| other.node.wg_ip).collect();
+        let found = endangered(&keys.cloned().collect::<Vec<_>>(), address, going, &up);
+        let more = (found.len() > NAMED).then(|| format!("so would {} more keys", found.len() - NAMED));
+        found.iter().take(NAMED).map(ToString::to_string).chain(more).collect()
+    }
+
+    /// A cluster of guardians without Raft groups, in which earlier leases do not count.
+    #[cfg(test)]
+    pub fn of_keys(registry: &Registry, keys: Vec<SplitKey>, reachable: BTreeSet<Ipv4Addr>) -> Self {
+        let mut survey = Self::read(registry).unwrap();
+        survey.leases.held.clear();
+        survey.keys = keys.into_iter().map(|key| (key.owner_id.clone(), key)).collect();
+        for member in survey.members.values_mut().filter(|it| reachable.contains(&it.node.wg_ip)) {
+            member.look = Some(Look::Host);
+        }
+        survey
+    }
+}
+
+fn split_key(owner: &Node, custody: &CustodyStatus) -> Option<SplitKey> {
+    (custody.keeper == Keeper::Guardians).then(|| SplitKey {
+        owner_id: owner.node_id.clone(),
+        owner: owner.wg_ip,
+        k: custody.k,
+        holders: status::holders(custody).collect(),
+    })
+}

@@ -1,0 +1,92 @@
+//! The copy across restarts, withdrawals, a damaged file and a disk that takes no more.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use orama_protocol::gateway::OperatorRole;
+
+use super::*;
+use crate::clients::sql::sqlite::Sqlite;
+use crate::clients::sql::{Row, Sql, Statement};
+use crate::registry::{Operator, enroll_for_test};
+
+const NOW: i64 = 1_800_000_000;
+
+fn open(folder: &Path) -> Standby {
+    Standby::open(Registry::new(Box::new(Sqlite::in_memory())).unwrap(), folder, None)
+}
+
+/// With one node and the keys `ada` and `bob`.
+fn filled(sql: Arc<dyn Sql>) -> Registry {
+    let registry = Registry::new(Box::new(sql)).unwrap();
+    registry.set_first_key("first").unwrap();
+    enroll_for_test(&registry, "node-10.0.0.2", Ipv4Addr::new(10, 0, 0, 2));
+    for name in ["ada", "bob"] {
+        let operator = Operator { name: name.into(), role: OperatorRole::Read };
+        registry.add_operator_key(name, &operator, "first", 0).unwrap().unwrap();
+    }
+    registry
+}
+
+fn accepts(standby: &Standby, key: &str) -> bool {
+    standby.copy.operator(key).unwrap().is_some()
+}
+
+#[test]
+fn the_copy_survives_a_restart_follows_withdrawals_and_ages() {
+    let (folder, registry) = (tempfile::tempdir().unwrap(), filled(Arc::new(Sqlite::in_memory())));
+    let standby = open(folder.path());
+    assert!(!standby.is_usable() && !accepts(&standby, "first"));
+    assert!(standby.refresh(&registry, NOW).unwrap() && !standby.refresh(&registry, NOW + 1).unwrap());
+    registry.withdraw_operator_key("bob").unwrap().unwrap();
+    assert!(standby.refresh(&registry, NOW + 2).unwrap());
+    assert_eq!(folder.path().join(FILE).metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
+    let week = TRUSTED_DAYS * 86_400;
+    for standby in [&standby, &open(folder.path())] {
+        assert_eq!(["first", "ada", "bob"].map(|key| accepts(standby, key)), [true, true, false]);
+        assert_eq!(standby.copy.nodes().unwrap()[0].node_id, "node-10.0.0.2");
+        assert!(standby.is_usable() && !standby.is_outdated(NOW + week));
+        assert!(standby.is_outdated(NOW + week + 3));
+    }
+    standby.refresh(&registry, NOW + week).unwrap();
+    assert!(!open(folder.path()).is_outdated(NOW + 2 * week), "an unchanged copy stays current");
+}
+
+#[test]
+fn a_replica_that_is_behind_brings_no_key_back() {
+    struct Lagging(Arc<dyn Sql>, Arc<dyn Sql>);
+    impl Sql for Lagging {
+        fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+            self.0.execute(statements)
+        }
+        fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+            self.0.query(statement)
+        }
+        fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+            self.1.query(statement)
+        }
+    }
+    let (folder, replica) = (tempfile::tempdir().unwrap(), Arc::new(Sqlite::in_memory()));
+    filled(replica.clone());
+    let registry = filled(Arc::new(Lagging(Arc::new(Sqlite::in_memory()), replica)));
+    registry.withdraw_operator_key("bob").unwrap().unwrap();
+    let standby = open(folder.path());
+    for now in [NOW, NOW + 3] {
+        standby.refresh(&registry, now).unwrap();
+        assert!(accepts(&standby, "ada") && !accepts(&standby, "bob"));
+    }
+}
+
+#[test]
+fn a_truncated_file_lets_nobody_in_and_is_replaced() {
+    let (folder, registry) = (tempfile::tempdir().unwrap(), filled(Arc::new(Sqlite::in_memory())));
+    open(folder.path()).refresh(&registry, NOW).unwrap();
+    let (path, whole) = (folder.path().join(FILE), std::fs::read(folder.path().join(FILE)).unwrap());
+    for length in [0, 1, whole.len() / 2, whole.len() - 1] {
+        std::fs::write(&path, &whole[..length]).unwrap();
+        let standby = open(folder.path());
+        assert!(!standby.is_usable() && !accepts(&standby, "ada"), "{length}");
+        standby.refresh(&registry, NOW).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), whole);
+    }
+}

@@ -1,0 +1,222 @@
+//! The public listener of a gateway that does not always lead: that of a node, or an external one that started during an
+//! outage of its registry. It never exits for want of the lease or the registry.
+//!
+//! ```text
+//! prepare the registry ──► wait for the lease ──► lead ──► step down ─┐
+//!                                 ▲───────────────────────────────────┘
+//! ```
+//! Whenever it does not lead, a connection is forwarded to the leader or, if none takes it, served by the standby.
+
+use std::convert::Infallible;
+use std::net::{SocketAddrV4, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::dev::ServerHandle;
+use actix_web::rt::spawn;
+use futures_util::future::LocalBoxFuture;
+use tokio::net::TcpStream;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::{Site, StartError, prepare};
+use crate::api::Local;
+use crate::clients::sql::Sql;
+use crate::controllers::leader::{Election, Role, forward};
+use crate::controllers::standby::Standby;
+use crate::registry::{Blocking as _, Fence, Registry};
+use crate::wiring::Wiring;
+
+/// Connections forwarded at once.
+const FORWARDED_MAX: usize = 256;
+/// After a failure, and between two looks at something that is about to end.
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub struct Roles {
+    pub site: Site,
+    pub standby: Arc<Standby>,
+    /// The controllers on the standby's copy.
+    pub degraded: Arc<Wiring>,
+    pub sql: Arc<dyn Sql>,
+    /// Not fenced.
+    pub registry: Arc<Registry>,
+    pub socket: TcpListener,
+    pub role: watch::Sender<Role>,
+    pub local: Arc<Local>,
+    /// Otherwise it leads as soon as the registry answers.
+    pub is_elected: bool,
+}
+
+/// Accepts connections while this gateway does not lead.
+struct Front {
+    listener: tokio::net::TcpListener,
+    serve_degraded: Rc<dyn Fn(TcpStream) -> LocalBoxFuture<'static, ()>>,
+    places: Arc<Semaphore>,
+}
+
+/// One leadership. Its controllers, requests and loops live on two threads, which end with it.
+struct Term {
+    fence: Option<Arc<Fence>>,
+    server: ServerHandle,
+    served: JoinHandle<std::io::Result<()>>,
+    loops: actix_rt::Arbiter,
+}
+
+impl Roles {
+    /// The task ends on `stop` or a signal, or when the registry cannot be used by this program at all.
+    pub async fn start(self, stop: Arc<Notify>) -> Result<JoinHandle<Result<(), StartError>>, StartError> {
+        let front = self.front().await.map_err(StartError::Serve)?;
+        let mut terminated = signal(SignalKind::terminate()).map_err(StartError::Serve)?;
+        let mut interrupted = signal(SignalKind::interrupt()).map_err(StartError::Serve)?;
+        let own = SocketAddrV4::new(self.site.config.overlay.address, self.site.port);
+        let election = self.is_elected.then(|| Election { registry: Arc::clone(&self.registry), own });
+        Ok(spawn(async move {
+            let mut term = None;
+            let outcome = tokio::select! {
+                failure = self.cycle(&front, election.as_ref(), &mut term) => failure.map(|never| match never {}),
+                () = stop.notified() => Ok(()),
+                _ = terminated.recv() => Ok(()),
+                _ = interrupted.recv() => Ok(()),
+            };
+            if let Some(term) = term {
+                self.role.send_replace(Role::Alone);
+                self.meanwhile(&front, term.end()).await;
+                if let Some(election) = election {
+                    self.meanwhile(&front, election.release()).await;
+                }
+            }
+            outcome
+        }))
+    }
+
+    async fn front(&self) -> std::io::Result<Front> {
+        orama_http::prepare(&self.socket)?;
+        self.socket.set_nonblocking(true)?;
+        let Site { connections, tls, .. } = self.site.clone();
+        Ok(Front {
+            listener: tokio::net::TcpListener::from_std(self.socket.try_clone()?)?,
+            serve_degraded: orama_http::serve_accepted(
+                connections,
+                tls,
+                self.site.application(&self.degraded),
+            )
+            .await?,
+            places: Arc::new(Semaphore::new(FORWARDED_MAX)),
+        })
+    }
+
+    async fn cycle(
+        &self,
+        front: &Front,
+        election: Option<&Election>,
+        current: &mut Option<Term>,
+    ) -> Result<Infallible, StartError> {
+        self.meanwhile(front, self.prepare()).await?;
+        let mut former: Option<JoinHandle<()>> = None;
+        loop {
+            let ready = async {
+                if let Some(election) = election {
+                    election
+                        .acquire(&self.role, || former.as_ref().is_none_or(JoinHandle::is_finished))
+                        .await;
+                }
+                let site = self.site.clone();
+                self.registry
+                    .store(move |registry| {
+                        site.prepare_to_lead(registry);
+                        Ok(())
+                    })
+                    .await
+            };
+            self.meanwhile(front, ready).await?;
+            let term = current.insert(self.lead()?);
+            let lost = async {
+                let Some(election) = election else { return std::future::pending().await };
+                election.keep().await
+            };
+            let why = tokio::select! { why = lost => why, _ = &mut term.served => "the listener failed" };
+            tracing::warn!("{why}: stepping down");
+            self.role.send_replace(Role::Alone);
+            self.local.report_to(&self.degraded.fleet);
+            former = current.take().map(|term| spawn(term.step_down()));
+        }
+    }
+
+    async fn prepare(&self) -> Result<(), StartError> {
+        loop {
+            let sql = Arc::clone(&self.sql);
+            match self.site.config.blocking(move |config| prepare(config, sql)).await {
+                Err(error) if error.is_outage() => tracing::warn!(%error, "waiting for the registry"),
+                prepared => return prepared.map(drop),
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn lead(&self) -> Result<Term, StartError> {
+        let config = &self.site.config;
+        let fence = self.is_elected.then(|| Fence::new(Arc::clone(&self.sql), config.overlay.address));
+        let registry = match fence.clone() {
+            Some(fence) => Arc::new(super::seal(config, Registry::migrated(Box::new(fence)))?),
+            None => Arc::clone(&self.registry),
+        };
+        let (site, wiring) = (self.site.clone(), self.site.wiring(registry));
+        let server = site.serve(&wiring, self.socket.try_clone().map_err(StartError::Serve)?, false)?;
+        self.local.report_to(&wiring.fleet);
+        let loops = actix_rt::Arbiter::new();
+        loops.spawn_fn(move || drop(site.run(&wiring)));
+        self.role.send_replace(Role::Leading);
+        Ok(Term { fence, server: server.handle(), served: spawn(server), loops })
+    }
+
+    /// Accepts connections until `work` is done. Those that were accepted go on.
+    async fn meanwhile<T>(&self, front: &Front, work: impl Future<Output = T>) -> T {
+        let accepting = async {
+            loop {
+                if let Err(error) = self.accept(front).await {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    sleep(PAUSE).await;
+                }
+            }
+        };
+        tokio::select! { done = work => done, never = accepting => never }
+    }
+
+    async fn accept(&self, front: &Front) -> std::io::Result<()> {
+        let place = Arc::clone(&front.places).acquire_owned().await;
+        let (stream, _) = front.listener.accept().await?;
+        let forwarded =
+            forward(stream, self.site.config.overlay.address, self.site.port, self.role.subscribe());
+        let (standby, serve) = (Arc::clone(&self.standby), Rc::clone(&front.serve_degraded));
+        spawn(async move {
+            let returned = forwarded.await;
+            drop(place);
+            // Without a copy the connection is closed, and the caller tries the next gateway.
+            if let Some(stream) = returned.filter(|_| standby.is_usable()) {
+                serve(stream).await;
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Term {
+    /// At shutdown, requests that are under way may still write.
+    async fn end(self) {
+        self.loops.stop();
+        self.server.stop(true).await;
+    }
+
+    /// Returns when nothing of this term can act any more, so that this gateway may take the lease again.
+    async fn step_down(self) {
+        let fence = self.fence.clone();
+        fence.iter().for_each(|fence| fence.close());
+        self.end().await;
+        while fence.as_ref().is_some_and(|fence| fence.is_busy()) {
+            sleep(PAUSE).await;
+        }
+    }
+}

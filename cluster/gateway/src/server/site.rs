@@ -1,0 +1,132 @@
+//! What the public listener serves, and what stays the same through every change of leader: the certificate, the table of
+//! connections and the standby.
+
+use std::net::TcpListener;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use actix_service::ServiceFactory;
+use actix_web::body::BoxBody;
+use actix_web::dev::{Server, ServiceRequest, ServiceResponse};
+use actix_web::middleware::from_fn;
+use actix_web::rt::spawn;
+use actix_web::{App, web};
+use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use rustls::ServerConfig;
+use tokio::task::JoinHandle;
+
+use super::{CONNECTIONS, StartError, seal};
+use crate::api::{self, Fallback};
+use crate::clients::sql::sqlite::Sqlite;
+use crate::config::{Config, ControlPlane};
+use crate::controllers::certificates::tls::Tls;
+use crate::controllers::certificates::{Identity, acme};
+use crate::controllers::standby::Standby;
+use crate::registry::Registry;
+use crate::wiring::Wiring;
+
+/// With RQLite. Calls that wait for a registry without quorum must leave threads to those that are served without it.
+const BLOCKING_THREADS_WITH_STANDBY: usize = 16;
+
+#[derive(Clone)]
+pub struct Site {
+    pub config: Arc<Config>,
+    pub tls: ServerConfig,
+    pub identity: Arc<Identity>,
+    pub connections: Arc<Connections>,
+    pub port: u16,
+    /// The standby, and the controllers on its copy. None where the registry cannot lose quorum.
+    pub fallback: Option<(Arc<Standby>, Arc<Wiring>)>,
+}
+
+impl Site {
+    pub fn new(config: Arc<Config>, tls: Tls, port: u16, has_standby: bool) -> Result<Self, StartError> {
+        let (connections, identity) = (Connections::new(CONNECTIONS), tls.identity);
+        let mut fallback = None;
+        if has_standby {
+            let copy = seal(&config, Registry::new(Box::new(Sqlite::in_memory()))?)?;
+            let own = (config.control_plane() == ControlPlane::SelfHosted).then_some(config.overlay.address);
+            let standby = Arc::new(Standby::open(copy, config.data_folder(), own));
+            let (copy, identity) = (standby.copy.clone(), Some(identity.clone()));
+            let wiring =
+                Wiring::new(config.clone(), copy, connections.clone(), identity, Some(standby.clone()));
+            fallback = Some((standby, Arc::new(wiring)));
+        }
+        Ok(Self { config, tls: tls.config, identity, connections, port, fallback })
+    }
+
+    /// New controllers for a leader.
+    pub fn wiring(&self, registry: Arc<Registry>) -> Arc<Wiring> {
+        let identity = Some(self.identity.clone());
+        Arc::new(Wiring::new(self.config.clone(), registry, self.connections.clone(), identity, None))
+    }
+
+    /// For a gateway that has just reached the registry. Blocks.
+    pub fn prepare_to_lead(&self, registry: &Registry) {
+        if let Some((standby, _)) = &self.fallback {
+            standby.set_outage(false);
+        }
+        match self.identity.certificates.load(registry) {
+            Ok(Some(public)) => {
+                tracing::info!(name = public.name, sha256 = public.sha256, "has a public name")
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::error!(%error, "cannot use the certificate for the public name: install it again");
+            }
+        }
+    }
+
+    /// Starts a leader's background loops on this thread.
+    pub fn run(&self, wiring: &Wiring) -> Vec<JoinHandle<()>> {
+        let mut tasks = vec![spawn(acme::renew(wiring.registry.clone(), self.identity.certificates.clone()))];
+        if self.config.control_plane() != ControlPlane::Detached {
+            tasks.extend(wiring.run());
+        }
+        tasks
+    }
+
+    /// Starts a leader's server.
+    pub fn serve(
+        &self,
+        wiring: &Arc<Wiring>,
+        socket: TcpListener,
+        signals: bool,
+    ) -> Result<Server, StartError> {
+        let blocking_threads =
+            self.fallback.as_ref().map_or(BLOCKING_THREADS, |_| BLOCKING_THREADS_WITH_STANDBY);
+        let (connections, tls) = (self.connections.clone(), Some(self.tls.clone()));
+        let (site, wiring) = (self.clone(), Arc::clone(wiring));
+        let terms = Terms { connections, tls, signals, blocking_threads };
+        orama_http::serve(socket, terms, move || site.application(&wiring)).map_err(StartError::Serve)
+    }
+
+    /// `wiring` is a leader's, or that of `self.fallback`.
+    pub fn application(
+        &self,
+        wiring: &Arc<Wiring>,
+    ) -> App<
+        impl ServiceFactory<
+            ServiceRequest,
+            Config = (),
+            Response = ServiceResponse<BoxBody>,
+            Error = actix_web::Error,
+            InitError = (),
+        > + use<>,
+    > {
+        let provide = |app: &mut web::ServiceConfig| {
+            wiring.provide(&self.identity, self.port, app);
+            let Some((standby, degraded)) = &self.fallback else { return };
+            let replacements =
+                (!Arc::ptr_eq(wiring, degraded)).then(|| Rc::new(degraded.replacements(&self.identity)));
+            app.app_data(web::Data::new(Fallback { standby: standby.clone(), replacements }));
+        };
+        App::new()
+            .configure(provide)
+            .configure(api::public)
+            .wrap(from_fn(api::dispatch))
+            .wrap(api::headers())
+            .wrap(from_fn(orama_http::hold_body))
+            .wrap(from_fn(api::count))
+    }
+}
