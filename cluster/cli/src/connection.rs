@@ -89,6 +89,14 @@ impl Connection {
         if gateway.has_key() {
             return Ok(gateway);
         }
+        // The request is still made, as `--gateway` has always won over the environment's URL.
+        if target.is_withheld {
+            crate::warn(&format!(
+                "no credential is sent to {}: this URL is not known to be that cluster's; if it is, give --api-key-file FILE",
+                target.label()
+            ));
+            return Ok(gateway);
+        }
         let ignored = match Exported::read().api_key_file {
             Some(_) => "; ORAMA_API_KEY_FILE was not used, as it may belong to another cluster",
             None => "",

@@ -2,9 +2,11 @@
 //! It knows status codes and error bodies; the commands interpret the responses.
 
 mod error;
+mod failover;
 mod node;
 mod proxy;
 mod route;
+mod stream;
 pub mod url;
 
 use std::time::Duration;
@@ -29,6 +31,8 @@ use crate::text;
 /// The gateway waits up to 50 s for an agent, an enrolling node or the whole cluster.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shorter than the pause of any polling: a kept connection to a gateway that has died would hang until `CALL_TIMEOUT`.
+const IDLE_LIMIT: Duration = Duration::from_millis(400);
 
 /// The name in the certificate of a self-hosted cluster (`orama_policy::Common`).
 const SELF_HOSTED_NAME: &str = "gateway.orama.internal";
@@ -75,7 +79,7 @@ impl Gateway {
         let route = if pin.is_some() { Route::to_any(urls)? } else { Route::to_gateway(urls)? };
         let cluster = route.url().to_owned();
         let base = if pin.is_some() { format!("https://{SELF_HOSTED_NAME}") } else { cluster.clone() };
-        let agent = route.agent(config().tls_config(tls).build());
+        let agent = route.agent(config().tls_config(tls).max_idle_age(IDLE_LIMIT).build());
         Ok(Self { client: Client { agent, base, route: Some(route) }, key, pin, cluster, ambiguity: None })
     }
 
@@ -165,7 +169,7 @@ struct Client {
 
 impl Client {
     fn get(&self, path: &str, key: Option<&Redacted>) -> Result<Vec<u8>, CallError> {
-        self.accept(path, with_headers(self.agent.get(format!("{}{path}", self.base)), key).call())
+        self.call(path, true, || with_headers(self.agent.get(format!("{}{path}", self.base)), key).call())
     }
 
     fn send(
@@ -175,10 +179,10 @@ impl Client {
         body: &impl Serialize,
         key: Option<&Redacted>,
     ) -> Result<Vec<u8>, CallError> {
-        let request = with_headers(method(&self.agent, format!("{}{path}", self.base)), key);
+        let request = || with_headers(method(&self.agent, format!("{}{path}", self.base)), key);
         // Serialized here, because the library would leave a copy of a key or token in memory.
         let body = zeroize::Zeroizing::new(serde_json::to_vec(body).expect("wire types are JSON"));
-        self.accept(path, request.content_type("application/json").send(&body[..]))
+        self.call(path, false, || request().content_type("application/json").send(&body[..]))
     }
 
     fn accept(&self, path: &str, result: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, CallError> {

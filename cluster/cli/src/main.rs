@@ -11,11 +11,13 @@ mod bounded;
 mod bundle;
 mod certificate;
 mod cluster;
+mod config;
 mod connection;
 mod consent;
 mod dev;
 mod environment;
 mod failure;
+mod finalize;
 mod fleet;
 mod gateway;
 mod image;
@@ -31,6 +33,7 @@ mod policy;
 mod reference;
 mod release;
 mod secret;
+mod statement;
 mod status;
 mod suggest;
 mod text;
@@ -79,6 +82,12 @@ enum Command {
     /// Shows the audit log, and verifies it against the nodes.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Shows and changes the cluster's settings: updates, backups, quotas and addresses.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Backs up and restores the registry and the data of services.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Collects status, logs and metrics of nodes into one file encrypted to your wallet.
     Bundle(bundle::BundleArgs),
     /// Backs up, restores and renames the cluster.
@@ -233,6 +242,8 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         }
         Command::Audit(command) => audit::run(command, &connection.with_key()?, output)?,
         Command::Bundle(args) => bundle::run(&args, &connection.with_key()?, output)?,
+        Command::Config(command) => config::run(command, connection, output)?,
+        Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => archive::unpack(&args, output)?,
         Command::Wallet(args) => wallet::show(&args, output)?,

@@ -17,9 +17,9 @@ use crate::wallet::WalletArgs;
 
 mod admission;
 mod adopt;
-mod agent;
+pub mod agent;
 mod decide;
-mod dismissal;
+pub mod dismissal;
 mod doctor;
 mod enroll;
 pub mod file;
@@ -28,10 +28,11 @@ mod genesis;
 mod inspect;
 mod invite;
 mod label;
-mod leave;
+pub mod leave;
 pub mod logs;
 mod manage;
 mod reboot;
+pub mod reconnect;
 mod recovery;
 mod refusals;
 mod selection;
@@ -78,6 +79,8 @@ pub enum NodeCommand {
     },
     /// Shows, starts, pauses and follows OS updates. By default, nodes update automatically.
     Update(update::UpdateArgs),
+    /// Returns nodes to their previous release.
+    Rollback(update::rollback::RollbackArgs),
     /// Prints, searches and follows the service logs of one or more nodes.
     Logs(logs::LogsArgs),
     /// Checks a node's DNS, clock, update server and WireGuard peers, and suggests fixes.
@@ -102,7 +105,7 @@ pub enum NodeCommand {
         /// The service to act on; without it, `start` and `stop` act on all services.
         #[arg(long, value_name = "NAME", value_parser = service_name)]
         service: Option<String>,
-        /// Skip the safety check, which keeps enough voters and key guardians online.
+        /// Override the disruption budget, which keeps enough voters and key guardians online.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -133,6 +136,9 @@ pub enum NodeCommand {
         /// Wait this long for the service to be healthy on each node, and stop at the first node where it is not.
         #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "5m", value_parser = text::parse_span)]
         wait: Option<u64>,
+        /// Override the disruption budget, which keeps enough voters and key guardians online.
+        #[arg(long)]
+        force: bool,
     },
     /// Hands the genesis node, which the owner's wallet enrolled, over to a gateway.
     Adopt(adopt::AdoptArgs),
@@ -162,7 +168,7 @@ pub enum NodeCommand {
 pub struct LeaveArgs {
     #[command(flatten)]
     node: Node,
-    /// Do not wait for the reshare; only for a dead node. A node with a key share on it may be unable to unlock after its next reboot.
+    /// Override the disruption budget and do not wait for the reshare; only for a dead node. A node with a key share on it may be unable to unlock after its next reboot.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -230,6 +236,7 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
                 .each_result(&gateway, output, |node, output| manage::status(node, network, &gateway, output))
         }
         NodeCommand::Update(args) => update::run(&args, &connection.with_key()?, output),
+        NodeCommand::Rollback(args) => update::rollback::run(&args, &connection.with_key()?, output),
         NodeCommand::Logs(args) => logs::run(&args, &connection.with_key()?, output),
         NodeCommand::Doctor(args) => doctor::run(&args, &connection.with_key()?, output),
         NodeCommand::Inspect(args) => inspect::run(&args, &connection.with_key()?, output),
@@ -250,8 +257,8 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Name { node, name } => {
             label::name(&Node::named(&node), name, &connection.with_key()?, output)
         }
-        NodeCommand::Restart { nodes, service, wait } => {
-            manage::restart(&nodes, &service, wait, &connection.with_key()?, output)
+        NodeCommand::Restart { nodes, service, wait, force } => {
+            manage::restart(&nodes, &service, wait, force, &connection.with_key()?, output)
         }
         NodeCommand::Adopt(args) => adopt::run(&args, connection, output),
         NodeCommand::Approve { node, address } => {

@@ -42,6 +42,8 @@ pub struct Target {
     pub api_key_file: Option<PathBuf>,
     /// If present, it is used instead of `ca` and `api_key_file`.
     session: Option<Session>,
+    /// The environment has a credential, but the URL is not known to be its cluster's.
+    pub is_withheld: bool,
 }
 
 impl Connection {
@@ -75,8 +77,11 @@ impl Connection {
         };
         target.session = session.cloned();
         (target.ca, target.api_key_file) = (self.ca.clone().or(ca), preferred.or(key));
+        if self.api_key_file.is_none() && !target.may_get_credential() {
+            target.is_withheld = target.session.take().is_some() | target.api_key_file.take().is_some();
+        }
         if let (None, Some(key)) = (&self.gateway, &self.api_key_file)
-            && let Some(owner) = other_owner(key, &target, &all)
+            && let Some(owner) = other_owner(key, &target.urls, target.pin().as_deref(), &all)
         {
             let what = format!(
                 "cannot use {} for {}: it is the key of environment {owner}",
@@ -118,7 +123,15 @@ impl Connection {
                 (Selector::Active, urls.to_owned(), Some(environment))
             }
         };
-        Ok(Target { urls, selector, environment, ca: None, api_key_file: None, session: None })
+        Ok(Target {
+            urls,
+            selector,
+            environment,
+            ca: None,
+            api_key_file: None,
+            session: None,
+            is_withheld: false,
+        })
     }
 
     /// The URLs to sign in at, and a CA file that was given for exactly those. `named` may be a new environment.
@@ -145,14 +158,24 @@ impl Connection {
                 && self.ca.is_none()
                 && certificate.as_deref().and_then(gateway::pin).is_some()
         };
+        // Whatever the URL in the variable says, an environment's key is for that environment's cluster.
+        let is_foreign = |pin: Option<&str>| {
+            exported
+                .api_key_file
+                .as_ref()
+                .is_some_and(|key| other_owner(key, &target.urls, pin, all).is_some())
+        };
+        let pin = if is_pinned() { certificate.clone() } else { target.pin() };
+        if is_foreign(pin.as_deref()) {
+            return false;
+        }
         let Some(theirs) = &exported.gateway else {
             // They name no cluster, so they complete only `--gateway` and handwritten profiles.
             let completes = self.gateway.is_some() || environment.is_some_and(|found| found.is_profile);
-            let foreign = exported.api_key_file.as_ref().and_then(|key| other_owner(key, target, all));
             let own_ca = environment.and_then(|found| read_ca(found.settings.ca.as_ref()?).ok());
             let other_ca =
                 own_ca.zip(certificate.as_ref()).is_some_and(|(own, theirs)| own.trim() != theirs.trim());
-            return completes && !other_ca && (foreign.is_none() || is_pinned());
+            return completes && !other_ca;
         };
         match environment.filter(|found| found.urls().is_some()) {
             _ if target.selector == Selector::Variable => true,
@@ -166,16 +189,15 @@ impl Connection {
     }
 }
 
-/// The environment that this key file belongs to, unless it also belongs to one of the target's cluster.
-fn other_owner<'a>(key: &Path, target: &Target, all: &'a [Environment]) -> Option<&'a str> {
+/// The environment that this key file belongs to, unless it also belongs to one of the cluster with these URLs and pin.
+fn other_owner<'a>(key: &Path, urls: &str, pin: Option<&str>, all: &'a [Environment]) -> Option<&'a str> {
     let key = key.canonicalize().ok()?;
     let owns = |environment: &&Environment| {
         let theirs = environment.settings.api_key_file.as_ref().and_then(|path| path.canonicalize().ok());
         environment.urls().is_some() && theirs.as_ref() == Some(&key)
     };
     let owners: Vec<&Environment> = all.iter().filter(owns).collect();
-    let pin = target.environment.as_ref().and_then(Environment::pin);
-    let foreign = !owners.iter().any(|owner| owner.serves(&target.urls, pin.as_deref()));
+    let foreign = !owners.iter().any(|owner| owner.serves(urls, pin));
     owners.first().filter(|_| foreign).map(|owner| owner.name.as_str())
 }
 
@@ -193,6 +215,27 @@ impl Target {
             Some(environment) => format!("{} ({url})", environment.name),
             None => url,
         }
+    }
+
+    fn pin(&self) -> Option<String> {
+        self.environment.as_ref()?.pin()
+    }
+
+    /// Whether the URL is one of the environment's, or only a gateway with its certificate can receive the credential.
+    fn may_get_credential(&self) -> bool {
+        let Some(environment) = self.environment.as_ref().filter(|found| found.urls().is_some()) else {
+            return true;
+        };
+        let trusted = match (&self.session, &self.ca) {
+            (Some(session), _) => Some(session.certificate.clone()),
+            (None, Some(path)) => read_ca(path).ok(),
+            (None, None) => self.pin(),
+        };
+        let pin = |pem: Option<String>| gateway::pin(&pem?);
+        let is_pinned = pin(trusted).is_some_and(|trusted| Some(trusted) == pin(self.pin()));
+        // A session trusts nothing but its gateway's certificate, which plain HTTP does not show.
+        let is_tls = url::check(&self.urls).is_ok_and(|url| url.to_ascii_lowercase().starts_with("https:"));
+        is_pinned || (self.session.is_some() && is_tls) || environment.serves(&self.urls, None)
     }
 
     pub fn conflict(&self) -> Option<Conflict> {

@@ -1,6 +1,7 @@
 //! Why an HTTP call failed, and the exit code and next step for each cause.
 
 use orama_protocol::BODY_LIMIT_BYTES;
+use orama_protocol::gateway::OVER_BUDGET;
 
 use super::proxy::ProxyError;
 use crate::failure::{Exit, Failure};
@@ -61,6 +62,11 @@ impl CallError {
         )
     }
 
+    /// Whether the disruption budget refused: the request may succeed once other nodes are back.
+    pub fn is_over_budget(&self) -> bool {
+        matches!(self, Self::Status { status: 409, error, .. } if error.starts_with(OVER_BUDGET))
+    }
+
     /// `doing` is the start of the message, such as "cannot sign in".
     pub fn into_failure(self, doing: &str) -> Failure {
         let (exit, next) = match &self {
@@ -81,6 +87,9 @@ impl CallError {
                 (Exit::Failed, "check that this is an Orama gateway of a compatible version")
             }
             Self::Ambiguous(_) => (Exit::Usage, "select one of them; nothing was changed"),
+            _ if self.is_over_budget() => {
+                (Exit::Failed, "see `orama status`; --force overrides the budget, at the risk of an outage")
+            }
             Self::Status { status, .. } => match status {
                 401 | 403 => {
                     (Exit::Unauthorized, "check that the credential is for this cluster and has not expired")
@@ -89,6 +98,7 @@ impl CallError {
                 502 | 504 => {
                     (Exit::Unreachable, "the gateway cannot reach the node: see `orama monitor report`")
                 }
+                503 => (Exit::Failed, "see `orama status`, and try again"),
                 429 => (Exit::Failed, "wait a minute, then try again"),
                 _ => (Exit::Failed, "see the gateway's log for details"),
             },

@@ -1,18 +1,20 @@
 //! Opens connections for the HTTP client: directly or through a proxy, and with failover.
 //!
 //! All gateways of a self-hosted cluster share one certificate. The first that completes a TLS handshake is used,
-//! since a node that is cut off from its peers still accepts TCP. No request is sent twice.
+//! since a node without a working gateway may still accept TCP. One that is slow is tried again only after all others.
 
+use std::collections::VecDeque;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
-    ConnectionDetails, Connector, NextTimeout, RustlsConnector, TcpConnector, Transport,
+    ConnectionDetails, Connector, NextTimeout, RustlsConnector, TcpConnector, Transport, time,
 };
 
 use super::proxy::Proxy;
@@ -21,6 +23,10 @@ use crate::failure::{Exit, Failure};
 
 /// The most endpoints that are tried for one request.
 const TRIED_MAX: usize = 16;
+/// For the first attempt at one of several endpoints: a dead one must not use up the time that a failover may take.
+const QUICK_CONNECT: Duration = Duration::from_secs(1);
+/// The same with the TLS handshake, during which a gateway tries to reach the leader.
+const QUICK_HANDSHAKE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug)]
 struct Endpoint {
@@ -101,6 +107,21 @@ impl Route {
         &self.current().url
     }
 
+    /// The endpoints in the order in which they are tried, each with its index.
+    fn in_order(&self) -> impl Iterator<Item = (usize, &Endpoint)> {
+        let all = self.endpoints.iter().enumerate().cycle().skip(self.current.load(Ordering::Relaxed));
+        all.take(self.endpoints.len().min(TRIED_MAX))
+    }
+
+    /// A route to each endpoint but the current one, with its index for [`Self::prefer`].
+    pub fn others(&self) -> impl Iterator<Item = (usize, Self)> {
+        self.in_order().skip(1).map(|(index, endpoint)| (index, Self::new(vec![endpoint.clone()])))
+    }
+
+    pub fn prefer(&self, index: usize) {
+        self.current.store(index, Ordering::Relaxed);
+    }
+
     /// Where a request for `path` went, for error messages.
     pub fn describe(&self, path: &str) -> String {
         let Endpoint { url, proxy, .. } = self.current();
@@ -112,8 +133,15 @@ impl Route {
         &self,
         endpoint: &Endpoint,
         details: &ConnectionDetails,
+        is_quick: bool,
     ) -> Result<Box<dyn Transport>, ureq::Error> {
         let mut details = restarted(details);
+        let limit = |details: &mut ConnectionDetails, limit| {
+            if is_quick {
+                details.timeout.after = time::Duration::Exact(limit);
+            }
+        };
+        limit(&mut details, QUICK_CONNECT);
         let transport = match (&endpoint.proxy, endpoint.address) {
             (Some(proxy), _) => proxy.connect(&endpoint.uri, &details)?,
             (None, Some(address)) => {
@@ -125,6 +153,7 @@ impl Route {
                 tcp(&details)?
             }
         };
+        limit(&mut details, QUICK_HANDSHAKE);
         Ok(self.tls.connect(&details, Some(transport))?.ok_or(ureq::Error::ConnectionFailed)?.boxed())
     }
 }
@@ -160,18 +189,38 @@ impl Connector for Route {
     type Out = Box<dyn Transport>;
 
     fn connect(&self, details: &ConnectionDetails, _: Option<()>) -> Result<Option<Self::Out>, ureq::Error> {
-        let in_turn = self.endpoints.iter().enumerate().cycle().skip(self.current.load(Ordering::Relaxed));
+        let quick = |(index, endpoint): (usize, &Endpoint)| {
+            (index, self.endpoints.len() > 1 && endpoint.proxy.is_none())
+        };
+        let mut attempts: VecDeque<(usize, bool)> = self.in_order().map(quick).collect();
         let mut first_error = None;
-        for (index, endpoint) in in_turn.take(self.endpoints.len().min(TRIED_MAX)) {
-            match self.open(endpoint, details) {
+        while let Some((index, is_quick)) = attempts.pop_front() {
+            match self.open(&self.endpoints[index], details, is_quick) {
                 Ok(transport) => {
-                    self.current.store(index, Ordering::Relaxed);
+                    self.prefer(index);
                     return Ok(Some(transport));
                 }
-                // The first error is that of the endpoint that `describe` names.
-                Err(error) => first_error = first_error.or(Some(error)),
+                Err(error) => {
+                    if is_quick && is_timeout(&error) {
+                        attempts.push_back((index, false));
+                    }
+                    // The first error is that of the endpoint that `describe` names.
+                    first_error = first_error.or(Some(error));
+                }
             }
         }
         Err(first_error.unwrap_or(ureq::Error::HostNotFound))
+    }
+}
+
+/// A timeout of the TLS handshake arrives inside an I/O error.
+fn is_timeout(error: &ureq::Error) -> bool {
+    match error {
+        ureq::Error::Timeout(_) => true,
+        ureq::Error::Io(error) => {
+            error.kind() == std::io::ErrorKind::TimedOut
+                || error.get_ref().and_then(|inner| inner.downcast_ref()).is_some_and(is_timeout)
+        }
+        _ => false,
     }
 }

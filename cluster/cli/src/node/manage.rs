@@ -16,6 +16,10 @@ use crate::output::Output;
 use crate::wallet::WalletArgs;
 use crate::{suggest, text};
 
+/// How long a restart of several nodes waits for the disruption budget without `--wait`.
+const BUDGET_WAIT_SECONDS: u64 = 300;
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
 pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| error.into_failure(&format!("cannot get the status of {node}"));
     let path = format!("/v1/node/status?{}", node.query());
@@ -87,6 +91,18 @@ pub fn command(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
+    send(node, request, wallet, Duration::ZERO, gateway, output)
+}
+
+/// Waits up to `patience` for the disruption budget.
+fn send(
+    node: &Node,
+    request: CommandRequest,
+    wallet: Option<&WalletArgs>,
+    patience: Duration,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
     let action = request.action;
     if action == Action::Status {
         return status(node, false, gateway, output);
@@ -97,14 +113,17 @@ pub fn command(
         None => format!("cannot {action} {node}"),
     };
     let failed = |error: CallError| match action {
-        Action::Reboot | Action::Poweroff => {
+        Action::Reboot | Action::Poweroff if !error.is_over_budget() => {
             let forced = "the nodes named above cannot unlock after a reboot until enough guardians are back";
             leave::refused(error, &doing, forced)
         }
         _ => error.into_failure(&doing),
     };
     let path = format!("/v1/node/command?{}", node.query());
-    let give = |signature| gateway.post(&path, &CommandRequest { signature, ..request.clone() });
+    let give = |signature| {
+        let request = CommandRequest { signature, ..request.clone() };
+        within_budget(patience, &doing, output, || gateway.post(&path, &request))
+    };
     let answer = match wallet.filter(|_| action == Action::Poweroff) {
         Some(wallet) => Signer::new(wallet).order(node, Deed::PowerOff, gateway, output, give)?,
         None => give(None),
@@ -115,15 +134,41 @@ pub fn command(
     Ok(())
 }
 
+/// Each refusal is an entry in the audit log, so the pauses grow.
+fn within_budget(
+    patience: Duration,
+    doing: &str,
+    output: &Output,
+    post: impl Fn() -> Result<Vec<u8>, CallError>,
+) -> Result<Vec<u8>, CallError> {
+    let (began, mut said) = (Instant::now(), String::new());
+    loop {
+        match post() {
+            Err(error) if error.is_over_budget() && began.elapsed() < patience => {
+                let why = format!("{doing} yet: {error}");
+                if why != said {
+                    output.progress(&why);
+                    said = why;
+                }
+                std::thread::sleep(several::pause(began.elapsed()).min(patience));
+            }
+            answer => return answer,
+        }
+    }
+}
+
 pub fn restart(
     nodes: &Nodes,
     service: &str,
     wait: Option<u64>,
+    force: bool,
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let request = CommandRequest { service: Some(service.into()), ..Action::Restart.into() };
-    let restart = |node: &Node, output: &Output| command(node, request.clone(), None, gateway, output);
+    let request = CommandRequest { service: Some(service.into()), force, ..Action::Restart.into() };
+    let patience = wait.or(nodes.may_be_several().then_some(BUDGET_WAIT_SECONDS)).unwrap_or_default();
+    let patience = Duration::from_secs(patience);
+    let restart = |node: &Node, output: &Output| send(node, request.clone(), None, patience, gateway, output);
     let Some(wait) = wait else { return nodes.each_result(gateway, output, restart) };
     let nodes = nodes.reports(gateway)?;
     let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
@@ -133,10 +178,11 @@ pub fn restart(
             let status = gateway.read::<Status>(&format!("/v1/node/status?{}", node.query()), "");
             status.ok()?.services.remove(service)
         };
-        let (before, began) = (look().and_then(|service| service.pid), Instant::now());
+        let before = look().and_then(|service| service.pid);
         let mut is_restarted = false;
         let ended = output.for_node(id, |output| {
             restart(&node, output)?;
+            let began = Instant::now();
             loop {
                 let now = look().filter(|now| now.pid != before);
                 is_restarted |= now.is_some();
@@ -149,7 +195,7 @@ pub fn restart(
                     return Err(Failure::new(Exit::Unfinished, what).next(format!("see `{logs}`")));
                 }
                 output.bar(done, ids.len(), "nodes");
-                std::thread::sleep(Duration::from_millis(500));
+                std::thread::sleep(LOOK_EVERY);
             }
         });
         ended.map_err(|failure| {

@@ -25,9 +25,12 @@ pub struct RebootArgs {
     /// Required for several nodes. Stops at the first node that does not become healthy again.
     #[arg(long)]
     rolling: bool,
-    /// How long to wait until a node can safely reboot, and again until it is healthy.
+    /// How long to wait until the disruption budget allows a reboot, and again until the node is healthy.
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
     wait: u64,
+    /// Override the disruption budget, which keeps enough voters and key guardians online.
+    #[arg(long)]
+    force: bool,
 }
 
 pub fn run(args: &RebootArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
@@ -47,7 +50,8 @@ pub fn run(args: &RebootArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     }
     let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
     for (done, id) in ids.iter().enumerate() {
-        let watch = Watch { gateway, output, limit: Duration::from_secs(args.wait), done, of: ids.len() };
+        let limit = Duration::from_secs(args.wait);
+        let watch = Watch { gateway, output, limit, force: args.force, done, of: ids.len() };
         let mut has_rebooted = false;
         let ended = watch.reboot(id, &mut has_rebooted).map_err(|failure| {
             let again = ["node", "reboot", "--rolling", "--wait", &format!("{}s", args.wait)];
@@ -67,6 +71,7 @@ struct Watch<'a> {
     gateway: &'a Gateway,
     output: &'a Output,
     limit: Duration,
+    force: bool,
     done: usize,
     of: usize,
 }
@@ -75,9 +80,12 @@ impl Watch<'_> {
     /// Sets `has_rebooted` only once the node's uptime proves it: an accepted command may still have no effect.
     fn reboot(&self, id: &str, has_rebooted: &mut bool) -> Result<(), Failure> {
         let (node, mut ordered) = (Node::named(id), Instant::now());
-        let order = CommandRequest::from(Action::Reboot);
-        self.until(|report| {
-            if fleet::may_fail(report) == 0
+        let order = CommandRequest { force: self.force, ..Action::Reboot.into() };
+        self.until(several::pause, |report| {
+            // A gateway that does not name its cluster is older than the disruption budget, and protects no voters.
+            if report.cluster.is_none()
+                && !self.force
+                && fleet::may_fail(report) == 0
                 && fleet::nodes(report).any(|other| other.node_id != id && !is_well(other))
             {
                 return Ok(Some(format!("cannot reboot {id} yet: {}", fleet::verdict(report))));
@@ -85,29 +93,34 @@ impl Watch<'_> {
             ordered = Instant::now();
             match self.gateway.post(&format!("/v1/node/command?{}", node.query()), &order) {
                 Ok(_) => Ok(None),
-                Err(error @ CallError::Status { status: 409, .. }) => {
+                // With 503 the command did not reach the node: the leader is changing, or the registry is down.
+                Err(error @ CallError::Status { status: 409 | 503, .. }) => {
                     Ok(Some(error.into_failure(&format!("cannot reboot {id} yet")).what().into()))
                 }
                 Err(error) => Err(error.into_failure(&format!("cannot reboot {id}"))),
             }
         })?;
-        self.until(|report| {
-            let now = node.find(report)?;
-            // Right after the command it is still healthy.
-            let is_new_boot =
-                now.uptime_seconds.is_some_and(|seconds| seconds <= ordered.elapsed().as_secs());
-            *has_rebooted |= is_new_boot;
-            Ok(match is_new_boot {
-                true if is_well(now) => None,
-                true => Some(format!("{id} is {}, and not healthy yet", text::printable(&now.phase, 32))),
-                false => Some(format!("waiting for {id} to reboot")),
-            })
-        })
+        self.until(
+            |_| LOOK_EVERY,
+            |report| {
+                let now = node.find(report)?;
+                // Right after the command it is still healthy.
+                let is_new_boot =
+                    now.uptime_seconds.is_some_and(|seconds| seconds <= ordered.elapsed().as_secs());
+                *has_rebooted |= is_new_boot;
+                Ok(match is_new_boot {
+                    true if is_well(now) => None,
+                    true => Some(format!("{id} is {}, and not healthy yet", text::printable(&now.phase, 32))),
+                    false => Some(format!("waiting for {id} to reboot")),
+                })
+            },
+        )
     }
 
     /// Polls until `obstacle` returns `None`. The gateway may be on the node that reboots.
     fn until(
         &self,
+        pause: fn(Duration) -> Duration,
         mut obstacle: impl FnMut(&FleetReport) -> Result<Option<String>, Failure>,
     ) -> Result<(), Failure> {
         let (began, mut said) = (Instant::now(), String::new());
@@ -130,7 +143,7 @@ impl Watch<'_> {
                 said = why;
             }
             self.output.bar(self.done, self.of, "nodes");
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(pause(began.elapsed()));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::gateway::{FleetReport, NodeReport};
@@ -37,6 +38,10 @@ pub struct Nodes {
 impl Nodes {
     pub fn is_all(&self) -> bool {
         self.all
+    }
+
+    pub fn may_be_several(&self) -> bool {
+        self.nodes.len() + self.node_id.len() + self.wg_ip.len() != 1
     }
 
     pub fn chosen(&self, gateway: &Gateway) -> Result<Vec<Node>, Failure> {
@@ -112,6 +117,11 @@ impl Nodes {
     ) -> Result<(), Failure> {
         self.each(gateway, output, |node, _| output.for_node(&node.name(), |output| work(node, output)))
     }
+}
+
+/// Before a command is repeated that has been refused for this long.
+pub fn pause(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_secs(1), Duration::from_secs(15))
 }
 
 /// Adds to the failure of a rolling operation the command that finishes it: `words`, then the remaining nodes.

@@ -84,6 +84,34 @@ impl Cluster {
 }
 
 #[test]
+fn a_stored_credential_goes_only_to_its_own_urls_or_to_its_pin() {
+    let (orama, a, other) = (operator(), gateway(), gateway());
+    succeeds(&orama, &format!("env add a {} --api-key-file api.key", a.url()));
+    succeeds(&orama, &format!("--env a --gateway {}/ monitor report", a.url()));
+    let elsewhere = format!("--env a --gateway {} monitor report", other.url());
+    fails(&orama, &elsewhere, 0, "no credential is sent");
+
+    let (own, stranger) = (Cluster::start("own"), Cluster::start("stranger"));
+    orama.file("own.pem", &own.certificate);
+    orama.file("stranger.pem", &stranger.certificate);
+    succeeds(&orama, "env add own https://127.0.0.1:1 --ca own.pem --api-key-file b.key");
+    succeeds(&orama, &format!("--env own --gateway {} monitor report", own.url));
+    assert_eq!(own.credentials(), ["key-of-b"], "another node of the same cluster");
+    fails(&orama, &format!("--env own --gateway {} monitor report", stranger.url), 3, "not trusted");
+    let repinned = format!("--env own --gateway {} --ca stranger.pem monitor report", stranger.url);
+    fails(&orama, &repinned, 0, "no credential is sent");
+    assert_eq!(stranger.credentials(), [""; 0]);
+
+    // Only ORAMA_GATEWAY has changed since a's variables were exported.
+    let orama = exporting(orama, &other);
+    for line in ["monitor report".into(), format!("--gateway {} monitor report", other.url())] {
+        fails(&orama, &line, 4, "ORAMA_API_KEY_FILE was not used");
+    }
+    assert_eq!(other.only_request().authorization, "");
+    succeeds(&orama, &format!("{elsewhere} --api-key-file api.key"));
+}
+
+#[test]
 fn environments_are_added_selected_listed_and_removed() {
     let (orama, a, b) = (operator(), gateway(), gateway());
     succeeds(&orama, &format!("env add default {} --api-key-file api.key", a.url()));

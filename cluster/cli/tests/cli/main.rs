@@ -2,10 +2,12 @@
 
 mod adopt;
 mod compatibility;
+mod config;
 mod connection;
 mod diagnosis;
 mod enroll;
 mod environments;
+mod failover;
 mod genesis;
 mod manage;
 mod mesh;
@@ -13,9 +15,12 @@ mod policy;
 #[path = "../../../../tests/compatibility/mod.rs"]
 mod previous;
 mod proxy;
+mod reconnect;
 mod recovery;
 mod release;
+mod release_checks;
 mod scripting;
+mod sealing;
 mod support;
 mod tls;
 mod update;

@@ -530,6 +530,47 @@ fn a_rolling_reboot_waits_for_each_node_and_stops_at_one_that_stays_sick() {
 }
 
 #[test]
+fn several_nodes_wait_for_the_budget_and_one_is_refused() {
+    let over = || error(409, "over the disruption budget: without it, rqlite would lose quorum");
+    let refusing_once = || {
+        FakeGateway::start(
+            move |_, before| if before == 1 { over() } else { ok(r#"{"status":"restarted"}"#) },
+        )
+    };
+    let gateway = refusing_once();
+    let ran = Orama::new().at(&gateway, &["node", "restart", "a", "b", "--service", "rqlite"]);
+    assert!(ran.code == 0 && ran.err.contains("cannot restart rqlite on b yet"), "{ran:?}");
+    assert_eq!(gateway.requests().len(), 3);
+
+    let gateway = FakeGateway::answering(over());
+    let ran = Orama::new().at(&gateway, &["node", "restart", "a", "--service", "rqlite"]);
+    assert!(ran.code == 1 && ran.err.contains("lose quorum") && ran.err.contains("--force"), "{ran:?}");
+    Orama::new().at(&gateway, &["node", "restart", "a", "--service", "rqlite", "--force"]);
+    let sent: Vec<_> = gateway.requests().iter().map(|request| request.body.contains("force")).collect();
+    assert_eq!(sent, [false, true]);
+}
+
+#[test]
+fn a_reboot_leaves_the_decision_to_a_gateway_with_a_budget() {
+    let commands = std::sync::atomic::AtomicU32::new(0);
+    let gateway = FakeGateway::start(move |request, _| {
+        let is_command = request.line.starts_with("POST");
+        match (is_command, commands.fetch_add(is_command.into(), std::sync::atomic::Ordering::Relaxed)) {
+            (true, 0) => error(409, "over the disruption budget: node-10.0.0.5 is rebooting"),
+            (true, _) => ok(r#"{"status":"rebooting"}"#),
+            (false, commands) => {
+                let node = GOOD.replace("3700", if commands < 2 { "3700" } else { "0" });
+                let down =
+                    GOOD.replace("10.0.0.4", "10.0.0.5").replace("\"healthy\":true", "\"healthy\":false");
+                ok(&format!(r#"{{"at":"","nodes":[{node},{down}],"cluster":{{"name":"c","id":"0"}}}}"#))
+            }
+        }
+    });
+    let ran = Orama::new().at(&gateway, &["node", "reboot", "10.0.0.4", "--wait", "20s"]);
+    assert!(ran.code == 0 && ran.err.contains("node-10.0.0.5 is rebooting"), "{ran:?}");
+}
+
+#[test]
 fn completion_and_manual_know_the_commands() {
     let orama = Orama::new();
     assert!(orama.run(&["completion", "bash"], "").out.contains("--rolling"));
