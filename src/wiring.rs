@@ -199,7 +199,7 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
     actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
     if let Some(esp) = system.esp {
         let (limit, is_static) = (config.update.trial(), matches!(config.network.mode, Mode::Static(_)));
-        actix_rt::spawn(trial::await_good_with(registry.clone(), esp, limit, timings.trial_check, is_static));
+        actix_rt::spawn(trial::await_good(registry.clone(), esp, limit, timings.trial_check, is_static));
     }
 }
 

@@ -155,8 +155,8 @@ async fn update_server(url: Option<&str>) -> Check {
         Err(why) => subject.is(
             Failed,
             &public(&why),
-            "check that the server is up and serves v1/latest without a redirect or login, that the provider's \
-             firewall allows outbound TCP to it, and [update] url in agent.toml",
+            "check that the server is up and serves v1/latest without a login, that the provider's \
+             firewall allows outbound TCP to it, and the update URL in `orama config status`",
         ),
     }
 }

@@ -44,7 +44,7 @@ async fn each_resolver_is_judged_and_one_that_works_makes_the_others_warnings() 
 async fn an_update_server_without_a_release_is_told_from_a_broken_one() {
     for (response, result, says) in [
         ("404 Not Found\r\ncontent-length: 0\r\n\r\n", Warning, "no release"),
-        ("302 Found\r\ncontent-length: 0\r\n\r\n", Failed, "302"),
+        ("302 Found\r\ncontent-length: 0\r\n\r\n", Failed, "redirects"),
         ("200 OK\r\ncontent-length: 6\r\n\r\n<html>", Failed, "/v1/latest"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

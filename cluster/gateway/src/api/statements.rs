@@ -45,6 +45,6 @@ impl From<SubmitError> for ApiError {
             SubmitError::Settings(_) => None,
             SubmitError::Store(error) => return Self::of_store(error),
         };
-        Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), error.to_string())
+        Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), orama_failure::chain(&error))
     }
 }

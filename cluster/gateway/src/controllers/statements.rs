@@ -35,7 +35,7 @@ const REASON_CHARS: usize = 300;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    #[error("cannot accept the statement: {0}")]
+    #[error("cannot accept the statement")]
     Refused(#[from] Refusal),
     #[error("cannot accept the settings: {0}")]
     Settings(String),
