@@ -17,9 +17,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use orama_slots::cmdline;
+use orama_slots::damage::{self, Verdict};
 use orama_slots::disk::{BootDisk, FindDiskError};
 use orama_slots::record::Record;
 use orama_slots::verity::{FindSlotError, find_slot};
+
+use crate::verity::OnCorruption;
 
 /// What becomes PID 1.
 const AGENT: &str = "/sbin/orama-agent";
@@ -43,6 +46,8 @@ enum InitError {
     Disk(#[source] FindDiskError),
     #[error(transparent)]
     Slot(#[from] FindSlotError),
+    #[error("this slot is damaged; release {0} in the other slot boots next")]
+    RolledBack(String),
     #[error("cannot verify the root file system on {}", partition.display())]
     Verity { partition: PathBuf, source: verity::VerityError },
     #[cfg(feature = "floor")]
@@ -58,14 +63,17 @@ fn main() -> ExitCode {
         Ok(never) => match never {},
         Err(error) => error,
     };
-    let line = format!("orama-init: {}", orama_failure::chain(&error));
-    eprintln!("{line}");
-    if let Some(record) = &mut record {
-        // The console has said it already.
-        let _ = record.line(&line);
-    }
+    say(&mut record, &format!("orama-init: {}", orama_failure::chain(&error)));
     // The end of PID 1 is a kernel panic, and a panic reboots.
     ExitCode::FAILURE
+}
+
+fn say(record: &mut Option<Record>, line: &str) {
+    eprintln!("{line}");
+    if let Some(record) = record {
+        // The console has said it already.
+        let _ = record.line(line);
+    }
 }
 
 fn start(record: &mut Option<Record>) -> Result<Infallible, InitError> {
@@ -73,10 +81,16 @@ fn start(record: &mut Option<Record>) -> Result<Infallible, InitError> {
     modules::load_listed()?;
     let trusted = cmdline::read()?;
     let disk = boot_disk()?;
-    let slot = find_slot(&disk, &trusted)?;
+    let slot = find_slot(&disk, &trusted)
+        .map_err(|error| damage::fall_back(&disk, &trusted).map_or(error.into(), InitError::RolledBack))?;
     let partition = disk.rootfs(slot).to_path_buf();
     *record = begin_record(&partition);
-    let root = verity::open(&partition, &trusted)
+    let on_corruption = match damage::check(&disk, slot, &trusted, |line| say(record, line)) {
+        Verdict::Boot => OnCorruption::Panic,
+        Verdict::Damaged => OnCorruption::ReadError,
+        Verdict::RolledBack(version) => return Err(InitError::RolledBack(version)),
+    };
+    let root = verity::open(&partition, &trusted, on_corruption)
         .map_err(|source| InitError::Verity { partition: partition.clone(), source })?;
     #[cfg(feature = "floor")]
     let key = floor::take_key()?;

@@ -14,6 +14,9 @@ use crate::uki;
 /// systemd-boot's counters have at most this many digits in our names; more is not ours.
 const COUNTER_DIGITS_LIMIT: usize = 4;
 
+/// The counter of a release that was rolled back. The boot loader never leaves it, as it counts each boot as done.
+pub(crate) const RETIRED: &str = "+0-0";
+
 /// The UKI that was booted while it is on trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trial {
@@ -52,6 +55,8 @@ pub enum CountError {
     Esp(#[from] EspError),
     #[error("no entry of {name} on the boot partition")]
     Gone { name: String },
+    #[error("{name} is being rolled back")]
+    Retired { name: String },
 }
 
 /// The trial that this boot is, `None` when the booted image is good already or there is no EFI.
@@ -118,8 +123,14 @@ fn open(esp: &Path) -> Result<File, CountError> {
     device.map_err(|source| CountError::Open { path: esp.into(), source })
 }
 
-fn set_on(device: &impl Device, trial: &Trial, counter: Counter) -> Result<(), CountError> {
-    let found = set_in(&mut Esp::open(device)?, trial, counter)?;
+pub(crate) fn set_on(device: &impl Device, trial: &Trial, counter: Counter) -> Result<(), CountError> {
+    let mut esp = Esp::open(device)?;
+    let files = esp.files()?;
+    let ends = files.iter().filter_map(|file| file.name.strip_prefix(&trial.name)?.strip_suffix(".efi"));
+    if ends.filter(|end| end.is_empty() || end.starts_with('+')).eq([RETIRED]) {
+        return Err(CountError::Retired { name: trial.name.clone() });
+    }
+    let found = set_in(&mut esp, trial, counter)?;
     if found { Ok(()) } else { Err(CountError::Gone { name: trial.name.clone() }) }
 }
 

@@ -5,11 +5,16 @@
 
 pub mod boot_count;
 pub mod cmdline;
+pub mod damage;
 mod device;
 pub mod disk;
 mod efivar;
+pub mod entries;
 pub mod esp;
+pub mod kept;
+pub mod previous;
 pub mod record;
+pub mod rollback;
 pub mod running;
 pub mod secure_boot;
 pub mod standby;

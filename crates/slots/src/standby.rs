@@ -12,15 +12,16 @@ use crate::boot_count::{Counter, parse_name, set_in};
 use crate::cmdline::{VERITY_BLOCK_BYTES, VerityRoot};
 use crate::device::Device;
 use crate::disk::{BOOT_RECORD_BYTES, BootDisk};
+use crate::entries::is_bootable;
 use crate::esp::{Entry, Esp, EspError};
 use crate::{uki, verity};
 
-mod tree;
+pub(crate) mod tree;
 
 pub use tree::superblock;
 
 /// Boots that a new release has to prove itself.
-const TRIES: u32 = 3;
+pub(crate) const TRIES: u32 = 3;
 
 /// The UKI on its way begins at a multiple of this.
 const STAGING_ALIGNMENT_BYTES: u64 = 1 << 20;
@@ -238,10 +239,5 @@ pub fn uki_offset(root: &VerityRoot) -> u64 {
         .next_multiple_of(STAGING_ALIGNMENT_BYTES)
 }
 
-/// What systemd-boot takes for an entry.
-fn is_bootable(file: &Entry) -> bool {
-    file.name.to_ascii_lowercase().ends_with(".efi")
-}
-
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

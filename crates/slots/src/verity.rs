@@ -1,5 +1,5 @@
 //! Which slot holds a root file system, told by its verity superblock and the top of its hash tree, and which one runs.
-//! What lies below the top is the kernel's to verify, block by block as it is read.
+//! The kernel verifies the rest block by block as it is read; [`verify`] does all of it at once.
 
 use std::fs::{self, File};
 use std::io;
@@ -33,6 +33,17 @@ pub enum HoldsError {
     Superblock { what: &'static str },
     #[error("the hash tree has a different root hash")]
     RootHash,
+}
+
+/// Why dm-verity would not read all of a partition.
+#[derive(Debug, thiserror::Error)]
+pub enum DamageError {
+    #[error(transparent)]
+    Holds(#[from] HoldsError),
+    #[error("a data block does not match the root hash")]
+    Data,
+    #[error("a block of the hash tree is corrupt")]
+    Tree,
 }
 
 /// Why there is nothing to start.
@@ -93,7 +104,7 @@ fn running_slot_in(block_class: &Path) -> Result<Slot, RunningSlotError> {
 }
 
 /// Whether the partition holds this root file system, as far as superblock and top of the tree tell.
-pub(crate) fn holds(partition: &impl Device, root: &VerityRoot) -> Result<(), HoldsError> {
+pub fn holds(partition: &impl Device, root: &VerityRoot) -> Result<(), HoldsError> {
     let bytes = partition.bytes()?.saturating_sub(BOOT_RECORD_BYTES);
     let (have, need) = (bytes / VERITY_BLOCK_BYTES, blocks_with_tree(root.data_blocks));
     if have < need {
@@ -110,6 +121,19 @@ pub(crate) fn holds(partition: &impl Device, root: &VerityRoot) -> Result<(), Ho
     partition.read_at(&mut block, top * VERITY_BLOCK_BYTES)?;
     let salt = found[88..][..root.salt.len() / 2].to_vec();
     if hex(&digest(&salt, &block)) == root.root_hash { Ok(()) } else { Err(HoldsError::RootHash) }
+}
+
+/// Reads every block of the root file system and of its hash tree.
+pub fn verify(partition: &impl Device, root: &VerityRoot) -> Result<(), DamageError> {
+    holds(partition, root)?;
+    let read = |buffer: &mut [u8], offset| partition.read_at(buffer, offset);
+    let (root_hash, tree) = crate::standby::tree::build(root, read).map_err(HoldsError::Read)?;
+    if root_hash != root.root_hash {
+        return Err(DamageError::Data);
+    }
+    let mut stored = vec![0; tree.len()];
+    read(&mut stored, (root.data_blocks + 1) * VERITY_BLOCK_BYTES).map_err(HoldsError::Read)?;
+    if stored == tree { Ok(()) } else { Err(DamageError::Tree) }
 }
 
 /// The hash of a block, version 1 of the format: salt first.

@@ -10,26 +10,26 @@ use crate::device::tests::{Disk, cut_everywhere};
 use crate::esp::tests::{files_by_mtools, partition};
 use crate::verity::tests::formatted;
 
-const SLOT_BYTES: usize = BOOT_RECORD_BYTES as usize + (2 << 20);
+pub(crate) const SLOT_BYTES: usize = BOOT_RECORD_BYTES as usize + (2 << 20);
 
-/// A release of a few blocks, as `fill`.
-struct Release {
-    root: VerityRoot,
+/// A release of a few blocks, as `fill`, with the version `1.{fill}`.
+pub(crate) struct Release {
+    pub root: VerityRoot,
     data: Vec<u8>,
-    uki: Vec<u8>,
+    pub uki: Vec<u8>,
 }
 
 impl Release {
-    fn new(fill: u8, blocks: usize) -> Release {
+    pub fn new(fill: u8, blocks: usize) -> Release {
         let data = vec![fill; blocks * 4096];
         let mut root = VerityRoot { root_hash: String::new(), salt: hex(fill), data_blocks: blocks as u64 };
         root.root_hash = tree_of(&data, &root).0;
-        let uki = uki(&root);
+        let uki = uki(&root, fill);
         Release { root, data, uki }
     }
 
     /// A slot that holds it.
-    fn slot(&self) -> Vec<u8> {
+    pub fn slot(&self) -> Vec<u8> {
         let mut slot = self.data.clone();
         slot.extend(superblock(&self.root));
         slot.resize(self.data.len() + 4096, 0);
@@ -55,27 +55,34 @@ fn tree_of(data: &[u8], root: &VerityRoot) -> (String, Vec<u8>) {
     .unwrap()
 }
 
-/// The least that is a PE file with a command line.
-fn uki(root: &VerityRoot) -> Vec<u8> {
+/// The least that is a PE file with a command line and a version.
+fn uki(root: &VerityRoot, minor: u8) -> Vec<u8> {
     let text = format!("orama.verity={}:{}:{} panic=10", root.root_hash, root.salt, root.data_blocks);
     let mut file = vec![0; 512];
     file[..2].copy_from_slice(b"MZ");
     file[60] = 64;
     file[64..68].copy_from_slice(b"PE\0\0");
-    file[70] = 1;
+    file[70] = 2;
     file[88..96].copy_from_slice(b".cmdline");
     file[96..100].copy_from_slice(&(text.len() as u32).to_le_bytes());
     file[104..108].copy_from_slice(&512_u32.to_le_bytes());
     file[108..112].copy_from_slice(&512_u32.to_le_bytes());
+    let version = format!("IMAGE_VERSION=1.{minor}\n");
+    file[128..134].copy_from_slice(b".osrel");
+    for (at, value) in [(136, version.len() as u32), (144, 64), (148, 1024)] {
+        file[at..at + 4].copy_from_slice(&value.to_le_bytes());
+    }
     file.extend(text.as_bytes());
+    file.resize(1024, b' ');
+    file.extend(version.as_bytes());
     file.resize(1100, b' ');
     file
 }
 
 /// The boot partition and the standby slot.
-type Disks = [Disk; 2];
+pub(crate) type Disks = [Disk; 2];
 
-fn disks(entries: &[(&str, &[u8])], slot: Vec<u8>) -> Disks {
+pub(crate) fn disks(entries: &[(&str, &[u8])], slot: Vec<u8>) -> Disks {
     let folder = tempfile::tempdir().unwrap();
     let esp = folder.path().join("esp");
     partition(&esp, entries);

@@ -13,7 +13,7 @@ const BLOCK: usize = VERITY_BLOCK_BYTES as usize;
 const BLOCKS_AT_ONCE: u64 = 256;
 
 /// The root hash, and the tree from its top: a hundredth of the data in size.
-pub(super) fn build(
+pub(crate) fn build(
     root: &VerityRoot,
     read: impl Fn(&mut [u8], u64) -> io::Result<()>,
 ) -> io::Result<(String, Vec<u8>)> {
