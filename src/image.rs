@@ -45,6 +45,12 @@ pub fn read_in(slot: Slot) -> Result<Image, ImageError> {
     Ok(Image { version, date, secure_boot: orama_slots::secure_boot::is_on(), slot })
 }
 
+/// The flavour that the image was built as, if it names one.
+pub fn flavour() -> Option<String> {
+    let release = std::fs::read_to_string(Path::new(OS_RELEASE)).ok()?;
+    orama_release::os_release_value(&release, orama_release::FLAVOUR_KEY).map(str::to_owned)
+}
+
 fn version_in(release: &str) -> Option<&str> {
     let value = release.lines().find_map(|line| line.strip_prefix("IMAGE_VERSION="))?;
     Some(value.trim_matches('"')).filter(|version| !version.is_empty())

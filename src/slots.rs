@@ -13,9 +13,10 @@ use orama_release::stream::{Layout, Part};
 use orama_release::{Manifest, ReadAt};
 use orama_slots::cmdline::{VERITY_BLOCK_BYTES, VerityRoot};
 use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk};
+use orama_slots::rollback::Rollback;
 use orama_slots::running::RunningUki;
 use orama_slots::standby::{Standby, uki_offset};
-use orama_slots::{Device, Slot, boot_count, record, secure_boot};
+use orama_slots::{Device, Slot, boot_count, damage, record, secure_boot, verity};
 
 /// Lines that are told of a boot that failed.
 const LAST_LINES: usize = 20;
@@ -31,6 +32,11 @@ pub struct DiskSlots {
 impl DiskSlots {
     pub fn new(disk: BootDisk, slot: Slot, root: VerityRoot) -> Self {
         Self { disk, slot, root, passed: AtomicBool::new(false) }
+    }
+
+    fn rollback(&self) -> Result<Rollback, SlotFailure> {
+        let is_older = |one: &str, other: &str| orama_release::version::compare(one, other).is_lt();
+        Rollback::open(&self.disk, self.slot.standby(), &self.root, is_older).map_err(failure)
     }
 }
 
@@ -80,6 +86,54 @@ impl Slots for DiskSlots {
         // What it says of boots is about the release before.
         record::forget(self.disk.rootfs(self.slot.standby())).map_err(failure)?;
         Ok(Box::new(Writing { standby, manifest: manifest.clone(), root: verity_root(manifest) }))
+    }
+
+    fn can_roll_back(&self) -> Result<bool, SlotFailure> {
+        self.rollback()?.has_older().map_err(failure)
+    }
+
+    fn disarm_older(&self) -> Result<(), SlotFailure> {
+        self.rollback()?.disarm().map_err(failure)
+    }
+
+    fn rollback_target(&self) -> Result<String, SlotFailure> {
+        self.rollback()?.verify().map_err(failure)
+    }
+
+    fn roll_back(&self) -> Result<(), SlotFailure> {
+        self.rollback()?.switch().map_err(failure)
+    }
+
+    fn content(&self, manifest: &Manifest) -> Option<Box<dyn ReadAt>> {
+        let root = verity_root(manifest);
+        if root == self.root {
+            return self.running().ok();
+        }
+        let slot = File::open(self.disk.rootfs(self.slot.standby())).ok()?;
+        // The superblock is written last.
+        verity::holds(&slot, &root).ok()?;
+        Some(Box::new(Staged { slot, uki_at: uki_offset(&root), layout: manifest.layout() }))
+    }
+
+    fn is_damaged(&self) -> bool {
+        record::read(self.disk.rootfs(self.slot))
+            .is_ok_and(|boots| boots.last().is_some_and(damage::was_found))
+    }
+}
+
+/// A release that is complete in the standby slot.
+struct Staged {
+    slot: File,
+    uki_at: u64,
+    layout: Layout,
+}
+
+impl ReadAt for Staged {
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.layout.read(buffer, offset, |part, buffer, within| match part {
+            Part::Root => self.slot.read_exact_at(buffer, within),
+            Part::Uki => self.slot.read_exact_at(buffer, self.uki_at + within),
+        })
     }
 }
 

@@ -1,20 +1,22 @@
-//! The trial of a freshly installed image. Once the node has been well for a minute, its boot entry is counted no more. One
-//! that does not get well in its time reboots, and after three such boots the boot loader takes the image before it. Waiting
-//! for other nodes or for the owner proves nothing about the image and costs it no try; but an image that cannot reach
-//! anybody looks the same, so after an hour the one before it may wait instead.
+//! The trial of a freshly installed image. Once the node has been healthy for a minute, its boot entry is counted no more.
+//! One that does not become healthy in time reboots, and after three such boots the boot loader takes the image before it.
+//! Waiting for other nodes or for the owner proves nothing about the image and costs it no try. But a broken image can
+//! look the same, so only the wait for the owner on a network that is known to work has no limit. `trial/standing.rs`
+//! tells these cases apart.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_actors::boot::ShutDown;
-use orama_actors::boot::machine::{Exit, Phase};
+use orama_actors::boot::machine::Exit;
 use orama_actors::describe;
-use orama_actors::facts::Facts;
 use orama_actors::registry::Registry;
-use orama_actors::update::{GetSickBefore, TrialPassed};
-use orama_protocol::agent::ServiceStatus;
+use orama_actors::update::TrialPassed;
 use orama_slots::boot_count::{self, CountError, Counter, Trial};
+
+mod standing;
+
+use standing::Standing;
 
 /// How long the node must have been well without a break.
 const PROBATION: Duration = Duration::from_secs(60);
@@ -29,7 +31,8 @@ pub const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Ends at once when the image is not on trial. `limit`: how long the node may be unwell. Each `pause` counts as
 /// [`LOOK_EVERY`].
-pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause: Duration) {
+/// `is_static`: the node's address does not come from DHCP, so having it proves nothing about the network.
+pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause: Duration, is_static: bool) {
     let trial = match boot_count::pending() {
         Ok(Some(trial)) => trial,
         Ok(None) => return,
@@ -39,11 +42,11 @@ pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause
     let mut judge = Judge::default();
     loop {
         tokio::time::sleep(pause).await;
-        let sick_before = registry.update.ask(GetSickBefore).await.unwrap_or_default();
-        match judge.look(standing(&registry.facts, &sick_before), limit) {
+        let (standing, ailing) = standing::look(&registry, is_static).await.judge();
+        match judge.look(standing, limit) {
             Some(Verdict::Waits) if trial.tries_done <= FREE_BOOTS => {
                 if count(&esp, &trial, Counter::Tries(trial.tries_left + 1)).await {
-                    tracing::info!("the node is waiting for its key: this boot does not count as a try");
+                    tracing::warn!("the node is waiting ({ailing}): this boot does not count as a try");
                 }
             }
             None | Some(Verdict::Waits) => {}
@@ -65,7 +68,6 @@ pub async fn await_good(registry: Registry, esp: PathBuf, limit: Duration, pause
                 }
                 // A wait may have given it back.
                 count(&esp, &trial, Counter::Tries(trial.tries_left)).await;
-                let ailing = ailing(&registry.facts, &sick_before);
                 let why = format!("image {} is on trial and unhealthy: {ailing}", trial.name);
                 let _ = registry.boot.ask(ShutDown { exit: Exit::Reboot, why }).await;
                 return;
@@ -139,49 +141,6 @@ async fn on<T: Send + 'static>(
     done.await.unwrap_or_else(|_| Err("the call panicked".into()))
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    Well,
-    /// For their shares of its key.
-    WaitsForNodes,
-    WaitsForOwner,
-    Unwell,
-}
-
-/// Enrolled nodes must run all their services but those that were sick before this image came; a node that was never
-/// enrolled has nothing more to prove than that it shows its code.
-fn standing(facts: &Facts, sick_before: &[String]) -> Standing {
-    match facts.node().phase {
-        Phase::Running if sick(&facts.services(), sick_before).is_empty() => Standing::Well,
-        Phase::Enrolling => Standing::Well,
-        Phase::Joining | Phase::Unlocking | Phase::WaitingForPeers => Standing::WaitsForNodes,
-        Phase::WaitingForOwner => Standing::WaitsForOwner,
-        Phase::Running
-        | Phase::Starting
-        | Phase::Provisioning
-        | Phase::Mounting
-        | Phase::StartingServices
-        | Phase::Degraded
-        | Phase::Rebooting
-        | Phase::Leaving
-        | Phase::PoweringOff => Standing::Unwell,
-    }
-}
-
-/// Services that were well before, or are new, and are not healthy now.
-fn sick<'a>(services: &'a BTreeMap<String, ServiceStatus>, before: &[String]) -> Vec<&'a str> {
-    let sick = services.iter().filter(|(name, service)| !service.healthy && !before.contains(name));
-    sick.map(|(name, _)| name.as_str()).collect()
-}
-
-fn ailing(facts: &Facts, sick_before: &[String]) -> String {
-    let node = facts.node();
-    if node.phase == Phase::Running {
-        return format!("{} not healthy", sick(&facts.services(), sick_before).join(", "));
-    }
-    format!("phase {}: {}", node.phase.name(), node.reason)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,21 +169,6 @@ mod tests {
         );
     }
 
-    #[test]
-    fn only_what_was_sick_before_may_be_sick() {
-        let service = |healthy: bool| -> ServiceStatus {
-            let status = serde_json::json!({
-                "state": "running", "healthy": healthy, "restarts": 0, "reason": "", "seccomp": "enforce"
-            });
-            serde_json::from_value(status).unwrap()
-        };
-        let now = [("gateway", false), ("new", false), ("olric", true), ("rqlite", false)];
-        let now = now.map(|(name, healthy)| (name.to_owned(), service(healthy))).into();
-        assert_eq!(sick(&now, &["gateway".into(), "olric".into()]), ["new", "rqlite"]);
-        // What an older agent installed has no list.
-        assert_eq!(sick(&now, &[]), ["gateway", "new", "rqlite"]);
-    }
-
     /// A release that never gets well would boot for ever if the moment in which it waits for its key gave the try back.
     #[test]
     fn only_a_long_wait_gives_the_try_back_and_only_while_it_lasts() {
@@ -234,7 +178,7 @@ mod tests {
         assert_eq!(verdicts(&long)[..3], [Verdict::Waits, Verdict::GoesOn, Verdict::Failed]);
     }
 
-    /// With a broken network driver a node waits for the others for ever, and nobody can reach it.
+    /// With a broken packet filter a node waits for the others for ever, and nobody can reach it.
     #[test]
     fn nobody_waits_in_vain_for_longer_than_an_hour_but_for_the_owner() {
         assert_eq!(verdicts(&[(Standing::WaitsForNodes, 719)]), [Verdict::Waits]);

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, SpawnHandle, WrapFuture};
-use orama_protocol::agent::ServiceState;
+use orama_protocol::agent::{ServiceState, ServiceStatus};
 use orama_protocol::states::CustodyState;
-use orama_protocol::update::{Progress, UpdateOrder, UpdateState, UpdateStatus};
+use orama_protocol::update::{Progress, UpdateOrder, UpdateStatus};
 use orama_protocol::window::Window;
-use orama_release::Trust;
+use orama_release::{DEFAULT_CHANNEL, Trust};
 
 use crate::boot::ShutDown;
 use crate::boot::machine::{Exit, Phase};
@@ -25,23 +25,31 @@ use crate::wg::WgActor;
 
 #[cfg(test)]
 mod actor_tests;
+mod check;
+mod chunks;
 mod install;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
 mod memory;
+pub mod readiness;
+mod redirect;
+mod rollback;
 mod select;
 mod serve;
 mod source;
+mod status;
 mod store;
 mod swarm;
 
 use install::Job;
+pub use machine::Excused;
 use machine::{Action, Denied, Event, Look, Machine, Running};
 use memory::Memory;
+pub use rollback::{RollBack, RollbackRefused};
 use select::Chosen;
 pub(crate) use serve::MEMBERS_PATH;
-pub use serve::serve;
+pub use serve::{serve, serve_node};
 pub(crate) use source::get;
 pub use source::{Source, client};
 pub use store::Store;
@@ -50,8 +58,15 @@ pub use store::Store;
 const TICK: Duration = Duration::from_secs(2);
 const NO_SIGNER: &str =
     "this image trusts no release signer: its agent.toml has neither [update] signers nor an [owner]";
+const ROOT_DAMAGED: &str = "the root file system has corrupt blocks, and no other release can boot; reading them fails. \
+                            Install a newer release with `orama node update`, or replace the node";
 /// Between two looks at the sources.
 pub const CHECK_EVERY: Duration = Duration::from_secs(3600);
+
+/// How long the alarm about a failed release stands. The status names it for longer.
+const ALARM_STANDS: Duration = Duration::from_secs(24 * 3600);
+/// A service that has run for so long is not in a crash loop, seconds.
+const STEADY_SECONDS: u64 = 600;
 
 /// Whom the actor speaks to.
 #[derive(Clone)]
@@ -84,8 +99,17 @@ pub struct UpdateSettings {
     pub window: Option<Window>,
 }
 
+/// Which releases are for this node.
+#[derive(Clone)]
+struct Track {
+    /// Unless the settings name another.
+    channel: String,
+    flavour: Option<String>,
+}
+
 pub struct UpdateActor {
     links: Links,
+    track: Track,
     settings: Arc<UpdateSettings>,
     console: Arc<dyn Console>,
     first_check: Duration,
@@ -103,6 +127,8 @@ struct Open {
     /// Complete, and without a boot entry.
     ready: Option<Box<dyn StandbySlot>>,
     job: Option<SpawnHandle>,
+    /// The settings' update server and channel: a change is checked at once.
+    source: (Option<String>, String),
 }
 
 /// An operator's or the gateway's word.
@@ -140,6 +166,11 @@ pub struct TrialPassed;
 #[rtype(result = "Vec<String>")]
 pub struct GetSickBefore;
 
+/// [`GetSickBefore`], with those that must at least run.
+#[derive(Debug, Message)]
+#[rtype(result = "Excused")]
+pub struct GetExcused;
+
 /// How the job goes.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
@@ -149,6 +180,7 @@ impl UpdateActor {
     pub fn new(links: impl Into<Links>, settings: Arc<UpdateSettings>, console: Arc<dyn Console>) -> Self {
         Self {
             links: links.into(),
+            track: Track { channel: DEFAULT_CHANNEL.into(), flavour: None },
             settings,
             console,
             first_check: FIRST_CHECK,
@@ -162,6 +194,16 @@ impl UpdateActor {
         Self { first_check, ..self }
     }
 
+    pub fn on_channel(mut self, channel: String) -> Self {
+        self.track.channel = channel;
+        self
+    }
+
+    pub fn of_flavour(mut self, flavour: Option<String>) -> Self {
+        self.track.flavour = flavour;
+        self
+    }
+
     fn tick(&mut self, context: &mut Context<Self>) {
         let node = self.links.facts.node();
         match &mut self.open {
@@ -172,7 +214,21 @@ impl UpdateActor {
                 }
                 self.open = None;
             }
-            Some(_) => drop(self.happened(Event::Tick, context)),
+            Some(open) => {
+                let services = self.links.facts.services();
+                if services.values().any(is_failing) {
+                    open.machine.hurry();
+                }
+                let source = source_of(&self.links.facts);
+                if std::mem::replace(&mut open.source, source) != open.source {
+                    open.machine.look_by(Duration::ZERO);
+                }
+                let is_recovered =
+                    |name: &str| services.get(name).is_none_or(|it| it.healthy && is_steady(it));
+                let actions = open.machine.recovered(is_recovered);
+                drop(self.carry_out(actions, context));
+                drop(self.happened(Event::Tick, context));
+            }
             None if node.phase == Phase::Running => self.open(context),
             None => {}
         }
@@ -187,13 +243,16 @@ impl UpdateActor {
         let memory = match memory {
             Ok(memory) => memory,
             Err(why) => {
-                return self
-                    .links
-                    .facts
-                    .raise_alarm(&format!("updates are disabled: cannot read the update state: {why}"));
+                let text = format!("updates are disabled: cannot read the update state: {why}");
+                return self.links.facts.set_alarm("update-state", &text);
             }
         };
+        self.links.facts.clear_alarm("update-state");
+        if self.settings.slots.is_damaged() {
+            self.links.facts.set_alarm("root-damaged", ROOT_DAMAGED);
+        }
         let running = Running {
+            version: self.settings.version.clone(),
             root_hash: self.settings.root_hash.clone(),
             boot_id: self.settings.boot_id.clone(),
             on_trial: self.settings.slots.on_trial(),
@@ -210,6 +269,7 @@ impl UpdateActor {
             chosen: None,
             ready: None,
             job: None,
+            source: source_of(&self.links.facts),
         });
         drop(self.carry_out(actions, context));
     }
@@ -242,14 +302,14 @@ impl UpdateActor {
                     let _ = boot.tell(ShutDown { exit: Exit::Reboot, why });
                 }
                 Action::Tell(text) => self.console.line(&text),
-                Action::Alarm(text) => self.links.facts.raise_alarm(&text),
+                Action::Alarm(text) => self.links.facts.set_alarm_for("update-failed", &text, ALARM_STANDS),
             }
         }
         Ok(())
     }
 
     fn job(&self) -> Job {
-        Job { links: self.links.clone(), settings: Arc::clone(&self.settings) }
+        Job { links: self.links.clone(), settings: Arc::clone(&self.settings), track: self.track.clone() }
     }
 
     fn check(&mut self, look: Look, context: &mut Context<Self>) {
@@ -257,12 +317,18 @@ impl UpdateActor {
         let Some(memory) = self.open.as_ref().map(|open| open.machine.memory.clone()) else { return };
         let asked = async move { job.check(&memory, &look).await };
         let handle = context.spawn(asked.into_actor(self).map(|outcome, actor, context| {
-            let found = outcome.map(|(found, chosen)| {
-                if let Some(open) = &mut actor.open {
+            let Some(open) = &mut actor.open else { return };
+            let found = match outcome {
+                Ok((found, chosen)) => {
                     open.chosen = chosen;
+                    Ok(found)
                 }
-                found
-            });
+                Err(failed) => {
+                    let server = failed.is_server.then(|| Err(failed.why.clone()));
+                    open.machine.note_server(server, actor.started.elapsed());
+                    Err(failed.why)
+                }
+            };
             // A full volume, for instance: nothing is being fetched then.
             if let Err(why) = actor.happened(Event::Checked(found), context) {
                 drop(actor.happened(Event::Sealed(Err(why)), context));
@@ -311,57 +377,22 @@ impl UpdateActor {
         }));
     }
 
-    fn status(&self) -> UpdateStatus {
-        let window = self.settings.window.map(|window| window.to_string());
-        let Some(open) = &self.open else {
-            let why = if self.settings.trust.is_some() { "the volume is not open yet" } else { NO_SIGNER };
-            let why = Some(why.to_owned());
-            // Known from the first moment, or somebody would take the node for updated.
-            let trial = self.settings.slots.on_trial();
-            return UpdateStatus {
-                why,
-                window,
-                ..nothing(if trial { UpdateState::Trial } else { UpdateState::Idle })
-            };
-        };
-        let machine = &open.machine;
-        let state = machine.state();
-        let fetching = state == UpdateState::Fetching;
-        let progress = open.progress.borrow();
-        let active = fetching || matches!(state, UpdateState::Verifying | UpdateState::Ready);
-        UpdateStatus {
-            window,
-            why: machine.why().map(str::to_owned),
-            target: machine.target().cloned(),
-            newest: machine.newest().cloned(),
-            progress: (active && progress.chunks > 0).then(|| Progress {
-                seconds_left: seconds_left(&progress, open.fetching_since.elapsed()).filter(|_| fetching),
-                ..progress.clone()
-            }),
-            rolled_back: machine.memory.given_up.last().cloned(),
-            checked_seconds_ago: machine.checked_at().map(|at| (self.started.elapsed() - at).as_secs()),
-            ..nothing(state)
-        }
+    fn excused(&self) -> Excused {
+        self.open.as_ref().map(|open| open.machine.excused(&self.settings.root_hash)).unwrap_or_default()
     }
 }
 
-fn nothing(state: UpdateState) -> UpdateStatus {
-    UpdateStatus {
-        state,
-        why: None,
-        target: None,
-        newest: None,
-        progress: None,
-        rolled_back: None,
-        window: None,
-        checked_seconds_ago: None,
-    }
+fn is_failing(service: &ServiceStatus) -> bool {
+    !service.healthy && service.state != ServiceState::Stopped
 }
 
-/// By the chunks that are written; fetching and writing share the work.
-fn seconds_left(progress: &Progress, so_far: Duration) -> Option<u64> {
-    let left = progress.chunks.checked_sub(progress.chunks_done)?;
-    (progress.chunks_done > 0).then(|| so_far.as_secs() * left / progress.chunks_done)
+fn is_steady(service: &ServiceStatus) -> bool {
+    service.uptime_seconds.is_some_and(|seconds| seconds >= STEADY_SECONDS)
+}
+
+fn source_of(facts: &Facts) -> (Option<String>, String) {
+    let update = &facts.settings().update;
+    (update.url(None), update.channel(""))
 }
 
 impl Actor for UpdateActor {
@@ -399,11 +430,12 @@ impl Handler<Order> for UpdateActor {
         if actions.contains(&Action::Arm)
             && let Some(installed) = &mut open.machine.memory.installed
         {
-            let services = self.links.facts.services().into_iter();
+            let mut sick = self.links.facts.services();
             // What an operator stopped starts again with the new release, and must be well in it.
-            let sick =
-                services.filter(|(_, service)| !service.healthy && service.state != ServiceState::Stopped);
-            installed.sick = sick.map(|(name, _)| name).collect();
+            sick.retain(|_, service| is_failing(service));
+            installed.sick = sick.keys().cloned().collect();
+            sick.retain(|_, service| service.is_unready() && is_steady(service));
+            installed.unready = sick.into_keys().collect();
         }
         let done = self.carry_out(actions, context);
         if let Err(why) = &done {
@@ -434,9 +466,15 @@ impl Handler<GetSickBefore> for UpdateActor {
     type Result = actix::MessageResult<GetSickBefore>;
 
     fn handle(&mut self, _: GetSickBefore, _: &mut Self::Context) -> Self::Result {
-        let installed = self.open.as_ref().and_then(|open| open.machine.memory.installed.as_ref());
-        let runs = installed.filter(|installed| installed.root_hash == self.settings.root_hash);
-        actix::MessageResult(runs.map(|installed| installed.sick.clone()).unwrap_or_default())
+        actix::MessageResult(self.excused().sick)
+    }
+}
+
+impl Handler<GetExcused> for UpdateActor {
+    type Result = actix::MessageResult<GetExcused>;
+
+    fn handle(&mut self, _: GetExcused, _: &mut Self::Context) -> Self::Result {
+        actix::MessageResult(self.excused())
     }
 }
 

@@ -1,7 +1,7 @@
-//! `POST /v1/agent/update`: commands that control OS updates.
+//! `POST /v1/agent/update` and `/v1/agent/rollback`: commands that control OS updates.
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_actors::update::{GetUpdate, Order, OrderRefused};
+use orama_actors::update::{GetUpdate, Order, OrderRefused, RollBack, RollbackRefused};
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
@@ -42,6 +42,19 @@ pub async fn update(
             refuse(409, error.to_string())
         }
         Ok(Err(error @ OrderRefused::NotOpen)) => refuse(503, error.to_string()),
+        Err(error) => unavailable(error),
+    }
+}
+
+/// Answers with the version that boots next. The owner's statement authorizes it.
+pub async fn rollback(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    match node.registry.update.ask(RollBack).await {
+        Ok(Ok(version)) => HttpResponse::Ok().json(CommandResponse { status: version }),
+        Ok(Err(error @ RollbackRefused::Unauthorized)) => refuse(403, error.to_string()),
+        Ok(Err(error)) => refuse(409, error.to_string()),
         Err(error) => unavailable(error),
     }
 }

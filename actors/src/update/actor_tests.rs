@@ -23,6 +23,9 @@ use crate::facts::Identity;
 use crate::ports::{Console, Mesh, MeshFailure, SlotFailure, StandbySlot};
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 
+mod rollback;
+mod sources;
+
 const SALT: [u8; 2] = [0xab, 0xcd];
 
 /// Words that do not compress away; `line` is in their middle.
@@ -104,12 +107,23 @@ async fn file(path: web::Path<String>, shared: web::Data<(PathBuf, Arc<AtomicU64
     }
 }
 
+/// Redirects so many times, and then to the file.
+async fn moved(path: web::Path<(u8, String)>) -> HttpResponse {
+    let location = match path.into_inner() {
+        (0 | 1, file) => format!("/{file}"),
+        (hops, file) => format!("/moved/{}/{file}", hops - 1),
+    };
+    HttpResponse::Found().insert_header(("location", location)).finish()
+}
+
 impl Server {
     fn start(folder: &Path) -> Self {
         let given = Arc::new(AtomicU64::new(0));
         let shared = web::Data::new((folder.to_owned(), Arc::clone(&given)));
         let server = HttpServer::new(move || {
-            App::new().app_data(shared.clone()).route("/{path:.*}", web::get().to(file))
+            let app =
+                App::new().app_data(shared.clone()).route("/moved/{hops}/{path:.*}", web::get().to(moved));
+            app.route("/{path:.*}", web::get().to(file))
         });
         let server = server.workers(1).disable_signals().bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let url = format!("http://{}", server.addrs()[0]);
@@ -161,10 +175,13 @@ impl Mesh for Neighbours {
 }
 
 /// A disk whose standby slot is a vector.
+#[derive(Default)]
 struct Disk {
     running: Vec<u8>,
     standby: Arc<Mutex<Vec<u8>>>,
     installed: Arc<Mutex<Option<String>>>,
+    /// The version that a rollback would boot.
+    previous: Mutex<Option<String>>,
 }
 
 impl Slots for Disk {
@@ -189,6 +206,23 @@ impl Slots for Disk {
         self.standby.lock().unwrap().resize(manifest.layout().end() as usize, 0);
         let (bytes, installed) = (Arc::clone(&self.standby), Arc::clone(&self.installed));
         Ok(Box::new(Writing { bytes, installed, manifest: manifest.clone() }))
+    }
+
+    fn content(&self, manifest: &Manifest) -> Option<Box<dyn ReadAt>> {
+        let holds = |stream: &Vec<u8>| {
+            let root = stream.get(..manifest.layout().root_bytes as usize);
+            root.is_some_and(|root| Content::new(root.to_vec(), b"").has_root(&manifest.root))
+        };
+        Some(Box::new([self.running.clone(), self.standby.lock().unwrap().clone()].into_iter().find(holds)?))
+    }
+
+    fn rollback_target(&self) -> Result<String, SlotFailure> {
+        self.previous.lock().unwrap().clone().ok_or(SlotFailure("the other slot is incomplete".into()))
+    }
+
+    fn roll_back(&self) -> Result<(), SlotFailure> {
+        *self.installed.lock().unwrap() = Some(self.rollback_target()?);
+        Ok(())
     }
 }
 
@@ -226,6 +260,7 @@ struct Node {
     link: Link<UpdateActor>,
     installed: Arc<Mutex<Option<String>>>,
     facts: Facts,
+    disk: Arc<Disk>,
     volume: tempfile::TempDir,
 }
 
@@ -244,6 +279,11 @@ impl Node {
             move |_| WgActor::new(Arc::clone(&mesh), Arc::clone(&screen))
         }));
         let uki = uki(old);
+        let disk = Arc::new(Disk {
+            running: Content::new(old.to_vec(), &uki).stream().to_vec(),
+            installed: Arc::clone(&installed),
+            ..Disk::default()
+        });
         let settings = Arc::new(UpdateSettings {
             url,
             trust: Some(trust()),
@@ -252,16 +292,12 @@ impl Node {
             root_hash: Content::new(old.to_vec(), b"").root_hash(&SALT).to_string(),
             boot_id: "boot".into(),
             volume_root: volume.path().to_owned(),
-            slots: Arc::new(Disk {
-                running: Content::new(old.to_vec(), &uki).stream().to_vec(),
-                standby: Arc::default(),
-                installed: Arc::clone(&installed),
-            }),
+            slots: disk.clone(),
             check_every: CHECK_EVERY,
             minimum_age: Duration::ZERO,
             window: None,
         });
-        actix_rt::spawn(serve(volume.path(), address).unwrap());
+        actix_rt::spawn(serve_node(volume.path(), address, facts.clone(), disk.clone()).unwrap());
         let links = Links { boot: (&Link::<BootActor>::default()).into(), wg, facts: facts.clone() };
         let link = Link::default();
         drop(supervise(
@@ -270,10 +306,13 @@ impl Node {
             &restarts,
             INTENSITY,
             |_| (),
-            move |_| UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen)),
+            move |_| {
+                UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen))
+                    .of_flavour(Some("mainnet".into()))
+            },
         ));
         facts.set_phase(Phase::Running, "");
-        Self { link, installed, facts, volume }
+        Self { link, installed, facts, disk, volume }
     }
 
     /// With release 1.1.0 in its standby slot.

@@ -1,25 +1,23 @@
-//! What the machine of updates asks for: looking for a release, and bringing one into the standby slot. Fetching is done by
-//! the swarm; disks are read and written on a thread of their own, which ends at the next chunk when the job is dropped.
+//! Brings a release into the standby slot. Fetching is done by the swarm, or chunk by chunk from peers; disks are read and
+//! written on a thread of their own, which ends at the next chunk when the job is dropped.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use futures_util::future::join_all;
 use orama_protocol::node_id;
 use orama_protocol::update::Progress;
-use orama_release::{Hash, Recipe, RecipeFile};
+use orama_release::{Hash, Manifest, Recipe, RecipeFile};
 
-use super::machine::{Found, Look};
-use super::memory::Memory;
-use super::select::{self, Chosen, Here, choose};
-use super::source::{self, Offer, Source};
+use super::chunks::Chunks;
+use super::select::Chosen;
+use super::source::{self, Source};
 use super::store::Store;
 use super::swarm::Swarm;
-use super::{Links, UpdateSettings};
+use super::{Links, Track, UpdateSettings};
 use crate::custody::heard;
 use crate::describe;
 use crate::ports::StandbySlot;
@@ -29,119 +27,63 @@ use crate::wg::GetWireguard;
 const NODES_MAX: usize = 16;
 /// What stays free in the volume for the services, bytes.
 const SPARE_BYTES: u64 = 64 << 20;
-/// How far back a release is looked for that this node can take: years, where one comes out every week.
-const STEPS_MAX: usize = 256;
-/// For all these steps. A quarter of the time between two looks, in which nothing else is looked for.
-const STEPS_LIMIT: Duration = Duration::from_secs(900);
-/// The same where it is only looked for behind offers that are signed by strangers.
-const STEPS_LIMIT_BY_CHANCE: Duration = Duration::from_secs(60);
 const COUNT_EVERY: Duration = Duration::from_millis(500);
 
 pub struct Job {
     pub links: Links,
     pub settings: Arc<UpdateSettings>,
+    pub track: Track,
+}
+
+/// One way to get a release.
+#[derive(Clone, Copy)]
+enum Way<'a> {
+    Pieces(&'a RecipeFile),
+    Chunks,
+}
+
+/// The download of one release.
+struct Download<'a> {
+    client: &'a awc::Client,
+    swarm: Swarm<'a>,
+    chosen: &'a Chosen,
+    store: &'a Store,
+    progress: &'a RefCell<Progress>,
+}
+
+impl Download<'_> {
+    async fn recipe(&self, file: &RecipeFile) -> Result<Recipe, String> {
+        self.swarm.fetch(vec![(file.sha256, file.bytes)]).await?;
+        let recipe = self.store.get(&file.sha256).ok_or("cannot read the recipe from the volume")?;
+        Recipe::parse(&recipe, &self.chosen.manifest.layout()).map_err(|error| describe(&error))
+    }
+
+    /// Whether a server or the peers have every piece of this recipe.
+    async fn can_follow(&self, file: &RecipeFile) -> bool {
+        if self.chosen.offers.iter().any(|offer| !offer.pieces.is_node) {
+            return true;
+        }
+        if !self.swarm.are_at_hand([(file.sha256, file.bytes)]).await {
+            return false;
+        }
+        let Ok(recipe) = self.recipe(file).await else { return false };
+        self.swarm.are_at_hand(recipe.steps.iter().filter_map(|step| step.piece())).await
+    }
+
+    /// What is left of other releases makes room, and from here on others can have what is here.
+    fn announce(&self, file: &RecipeFile, pieces: impl Iterator<Item = Hash>) -> Result<(), String> {
+        let offer = &self.chosen.offers[0];
+        let kept: BTreeSet<Hash> = pieces.chain([file.sha256, offer.latest.sha256]).collect();
+        let stored = self.store.keep_only(&kept);
+        let stored = stored.and_then(|()| self.store.put(&offer.latest.sha256, &offer.manifest));
+        let stored = stored.and_then(|()| self.store.set_latest(&offer.latest));
+        stored.map_err(|error| format!("cannot store the release in the volume: {error}"))
+    }
 }
 
 impl Job {
-    /// Asks everybody for releases and judges what they offer. When the newest is for others only, because one must be
-    /// installed before it or because other people sign now, the one before it is asked for, and so on.
-    pub async fn check(&self, memory: &Memory, look: &Look) -> Result<(Found, Option<Chosen>), String> {
-        let settings = &self.settings;
-        let Some(trust) = &settings.trust else { return Err(super::NO_SIGNER.into()) };
-        let client = source::client().map_err(|error| describe(&error))?;
-        let mut sources = self.nodes().await;
-        sources.extend(settings.url.clone().map(|url| Source::Server { url }));
-        if sources.is_empty() {
-            return Err(
-                "cannot check for releases: no update server is configured and no peer is reachable".into()
-            );
-        }
-        let ask = async |version: Option<&str>| {
-            join_all(sources.iter().map(|source| source.offer(&client, &settings.arch, version))).await
-        };
-        let mut memory = memory.clone();
-        let mut running = None;
-        if memory.floor == 0 {
-            let offers = ask(Some(&settings.version)).await.into_iter().flatten().flatten();
-            running = select::sequence_of(trust, &settings.root_hash, offers);
-            memory.floor = running.unwrap_or(0);
-        }
-        let (mut offers, mut silent) = (vec![], None);
-        for (source, answer) in sources.iter().zip(ask(look.version.as_deref()).await) {
-            match (answer, source) {
-                (Ok(offer), _) => offers.extend(offer.map(|offer| (source, offer))),
-                (Err(why), Source::Server { .. }) => silent = Some(why),
-                // A host of the cluster that is no node, or a node that does not run yet.
-                (Err(why), Source::Node { .. }) => tracing::debug!("update: {why}"),
-            }
-        }
-        if let Some(why) = silent.filter(|_| offers.is_empty()) {
-            return Err(why);
-        }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let here = Here {
-            arch: &settings.arch,
-            version: &settings.version,
-            root_hash: &settings.root_hash,
-            trust,
-            slot_bytes: settings.slots.slot_bytes(),
-            clock: now.as_secs(),
-            minimum_age: settings.minimum_age,
-        };
-        let mut told = BTreeSet::new();
-        let mut judged = |offers: &[(&Source, Offer)]| {
-            let offers = offers.iter().map(|(_, offer)| offer.clone()).collect();
-            let (mut found, chosen, problems) = choose(&here, &memory, look, offers);
-            // The releases before may have the same problem.
-            for problem in problems.iter().filter(|problem| told.insert((*problem).clone())) {
-                tracing::warn!("update: {problem}");
-            }
-            if found.newest.is_none() {
-                found.passed_over = problems.into_iter().next();
-            }
-            found.running = running;
-            (found, chosen)
-        };
-        let first = judged(&offers);
-        // What another source says stands, unless something better is found behind an offer that is not for this node.
-        let stands = first.1.as_ref().is_some_and(|chosen| !select::needs_another(&memory, &chosen.manifest));
-        let (installable, begun) =
-            (|found: &Found| found.newest.is_some() && found.passed_over.is_none(), Instant::now());
-        if look.version.is_some() || installable(&first.0) {
-            return Ok(first);
-        }
-        let limit = if stands { STEPS_LIMIT_BY_CHANCE } else { STEPS_LIMIT };
-        for _ in 0..STEPS_MAX {
-            let leads_on = |(_, offer): &(_, Offer)| select::leads_on(trust, &memory, offer);
-            let (on, others) = offers.into_iter().partition::<Vec<_>, _>(leads_on);
-            // One of them may be what the newest needs first.
-            let (found, chosen) = judged(&others);
-            if installable(&found) {
-                return Ok((found, chosen));
-            }
-            offers = on;
-            if offers.is_empty() || begun.elapsed() > limit {
-                break;
-            }
-            let before = offers.iter().map(|(source, offer)| source.before(&client, &settings.arch, offer));
-            let before = join_all(before).await;
-            offers = offers
-                .iter()
-                .zip(before)
-                .filter_map(|((source, _), offer)| Some((*source, offer?)))
-                .collect();
-            let (found, chosen) = judged(&offers);
-            let ends =
-                chosen.as_ref().is_some_and(|chosen| !select::needs_another(&memory, &chosen.manifest));
-            if installable(&found) || (ends && !stands) {
-                return Ok((found, chosen));
-            }
-        }
-        Ok(first)
-    }
-
     /// Other members of the mesh that are alive.
-    async fn nodes(&self) -> Vec<Source> {
+    pub async fn nodes(&self) -> Vec<Source> {
         let Ok(Ok(status)) = self.links.wg.ask(GetWireguard).await else { return vec![] };
         let mut heard: Vec<Ipv4Addr> = heard(&status).into_iter().collect();
         // Not always the same ones, where there are many.
@@ -168,43 +110,60 @@ impl Job {
         let own = self.links.facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
         let swarm = Swarm::new(&client, store, sources, progress, &own);
 
-        let manifest = &chosen.manifest;
-        let from_running = manifest.recipe_for(&running);
-        let mut standby = self.write(&swarm, &chosen, from_running, store, progress).await;
-        let from_nothing = manifest.recipes.iter().find(|recipe| recipe.base.is_none());
-        if let (Err(why), Some(from_nothing)) =
-            (&standby, from_nothing.filter(|other| *other != from_running))
-        {
-            tracing::warn!("update: cannot apply the delta: {why}; downloading the full release");
-            standby = self.write(&swarm, &chosen, from_nothing, store, progress).await;
+        let download = Download { client: &client, swarm, chosen: &chosen, store, progress };
+        let from_running = chosen.manifest.recipe_for(&running);
+        let from_nothing = full_recipe(&chosen.manifest).filter(|other| *other != from_running);
+        let mut ways: Vec<_> = [from_running].into_iter().chain(from_nothing).map(Way::Pieces).collect();
+        ways.insert(if download.can_follow(from_running).await { ways.len() } else { 0 }, Way::Chunks);
+        let mut problems = vec![];
+        for way in ways {
+            let standby = match way {
+                Way::Pieces(file) => self.write(&download, file).await,
+                Way::Chunks => self.copy(&download).await,
+            };
+            match standby {
+                Ok(mut standby) => {
+                    written();
+                    return blocking(move || standby.seal().map(|()| standby).map_err(|error| error.0)).await;
+                }
+                Err(why) => {
+                    tracing::warn!("update: cannot get release {}: {why}", chosen.manifest.version);
+                    problems.push(why);
+                }
+            }
         }
-        let mut standby = standby?;
-        written();
-        blocking(move || standby.seal().map(|()| standby).map_err(|error| error.to_string())).await
+        problems.dedup();
+        Err(problems.join("; "))
+    }
+
+    /// Copies the release from the slots of peers, with whichever recipe one of them has.
+    async fn copy(&self, download: &Download<'_>) -> Result<Box<dyn StandbySlot>, String> {
+        let Download { client, chosen, progress, .. } = *download;
+        for file in &chosen.manifest.recipes {
+            if !download.swarm.are_at_hand([(file.sha256, file.bytes)]).await {
+                continue;
+            }
+            let (recipe, peers) = (download.recipe(file).await?, self.nodes().await);
+            let (slots, manifest) = (Arc::clone(&self.settings.slots), chosen.manifest.clone());
+            let chunks = Chunks { client, peers, progress, release: chosen.offers[0].latest.sha256 };
+            let open = move || slots.standby(&manifest).map_err(|error| error.0);
+            let standby = chunks.write(&chosen.manifest, &recipe, open).await?;
+            download.announce(file, std::iter::empty())?;
+            return Ok(standby);
+        }
+        Err("no peer has the release".into())
     }
 
     /// Fetches what one recipe needs, and carries it out.
     async fn write(
         &self,
-        swarm: &Swarm<'_>,
-        chosen: &Chosen,
+        download: &Download<'_>,
         file: &RecipeFile,
-        store: &Store,
-        progress: &RefCell<Progress>,
     ) -> Result<Box<dyn StandbySlot>, String> {
-        let keep = |error: std::io::Error| format!("cannot store the release in the volume: {error}");
-        let (latest, layout) = (&chosen.offers[0].latest, chosen.manifest.layout());
-        swarm.fetch(vec![(file.sha256, file.bytes)]).await?;
-        let recipe = store.get(&file.sha256).ok_or("cannot read the recipe from the volume")?;
-        let recipe = Recipe::parse(&recipe, &layout).map_err(|error| describe(&error))?;
+        let Download { ref swarm, chosen, store, progress, .. } = *download;
+        let (recipe, layout) = (download.recipe(file).await?, chosen.manifest.layout());
         let wanted: BTreeMap<Hash, u64> = recipe.steps.iter().filter_map(|step| step.piece()).collect();
-
-        // What is left of other releases makes room, and from here on others can have what is here.
-        let mut kept: BTreeSet<Hash> = wanted.keys().copied().collect();
-        kept.extend([file.sha256, latest.sha256]);
-        store.keep_only(&kept).map_err(keep)?;
-        store.put(&latest.sha256, &chosen.offers[0].manifest).map_err(keep)?;
-        store.set_latest(latest).map_err(keep)?;
+        download.announce(file, wanted.keys().copied())?;
         let missing: u64 =
             wanted.iter().filter(|(hash, bytes)| !store.has(hash, **bytes)).map(|(_, bytes)| bytes).sum();
         room_for(missing, &self.settings.volume_root)?;
@@ -249,6 +208,10 @@ impl Job {
             }
         }
     }
+}
+
+fn full_recipe(manifest: &Manifest) -> Option<&RecipeFile> {
+    manifest.recipes.iter().find(|recipe| recipe.base.is_none())
 }
 
 fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {

@@ -3,12 +3,20 @@
 
 use std::time::Duration;
 
-use orama_protocol::update::{FailedBoot, Release, RolledBack, UpdateOrder, UpdateState};
+use orama_protocol::update::{FailedBoot, Release, RolledBack, ServerStatus, UpdateOrder, UpdateState};
 
 use super::memory::{Installed, Memory};
 
+mod rollback;
+
+pub use rollback::Excused;
+
 /// After a failure; doubled for each further one, up to the usual time between two looks.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
+/// Between two checks of an unhealthy node, whose cure may be a newer release.
+const UNHEALTHY_EVERY: Duration = Duration::from_secs(300);
+/// An update server that fails for so long has no passing outage.
+const LASTING: Duration = Duration::from_secs(1800);
 /// Failed releases that are remembered. Older ones are below the floor by then, or may be tried again.
 const GIVEN_UP_MAX: usize = 8;
 
@@ -29,6 +37,8 @@ pub enum Phase {
     /// It gets its boot entry, and then the node reboots.
     Applying,
     Trial,
+    /// The other slot is verified and made the one that boots, and then the node reboots.
+    RollingBack,
 }
 
 /// A release that may be installed.
@@ -43,6 +53,7 @@ pub struct Candidate {
 /// What runs, when the volume opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
+    pub version: String,
     pub root_hash: String,
     pub boot_id: String,
     /// The boot loader still counts the tries of what runs.
@@ -73,6 +84,8 @@ pub struct Found {
     pub passed_over: Option<String>,
     /// The number of the release that runs, when it was not known before and a signed manifest says so.
     pub running: Option<u64>,
+    /// How the update server answered, whatever the peers offer. `None`: there is none.
+    pub server: Option<Result<(), String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,6 +129,8 @@ pub enum Denied {
     OnTrial,
     #[error("the node is about to reboot into another release")]
     Rebooting,
+    #[error("release {0} has replaced the previous release in the other slot")]
+    Overwritten(String),
 }
 
 pub struct Machine {
@@ -133,6 +148,10 @@ pub struct Machine {
     newest: Option<Release>,
     why: Option<String>,
     checked: Option<Duration>,
+    server: Option<ServerStatus>,
+    server_fails_since: Option<Duration>,
+    /// What was unhealthy before the release that this node has left.
+    sick_before_rollback: Vec<String>,
 }
 
 impl Machine {
@@ -151,14 +170,25 @@ impl Machine {
             newest: None,
             why: None,
             checked: None,
+            server: None,
+            server_fails_since: None,
+            sick_before_rollback: vec![],
         };
-        let actions = machine.settle(running);
+        let mut actions = machine.settle_rollback(&running);
+        actions.extend(machine.settle(running));
         (machine, actions)
     }
 
     /// Looks at the sources no later than this.
     pub fn look_by(&mut self, latest: Duration) {
         self.due = self.due.min(latest);
+    }
+
+    /// Brings the next check forward, unless failures have postponed it.
+    pub fn hurry(&mut self) {
+        if let Some(checked) = self.checked.filter(|_| self.failures == 0) {
+            self.look_by(checked + UNHEALTHY_EVERY);
+        }
     }
 
     fn settle(&mut self, running: Running) -> Vec<Action> {
@@ -175,8 +205,8 @@ impl Machine {
             return vec![];
         }
         self.memory.installed = None;
-        if running.standby_boots.is_empty() {
-            // The power went before it had its boot entry: it is simply done again.
+        if running.standby_boots.is_empty() || self.is_rolled_back_by_owner(&release.version) {
+            // The power went before it had its boot entry, and it is simply done again; or its trial did not fail.
             return vec![Action::Remember];
         }
         let last = running.standby_boots.last().map_or("kernel", |boot| boot.phase.as_str());
@@ -185,11 +215,15 @@ impl Machine {
             release.version,
             running.standby_boots.len()
         );
-        self.memory.given_up.retain(|failed| failed.release.sha256 != release.sha256);
-        self.memory.given_up.push(RolledBack { release: release.clone(), boots: running.standby_boots });
+        self.give_up(RolledBack { release: release.clone(), boots: running.standby_boots });
+        vec![Action::Remember, Action::Alarm(text)]
+    }
+
+    fn give_up(&mut self, failed: RolledBack) {
+        self.memory.given_up.retain(|other| other.release.sha256 != failed.release.sha256);
+        self.memory.given_up.push(failed);
         let surplus = self.memory.given_up.len().saturating_sub(GIVEN_UP_MAX);
         self.memory.given_up.drain(..surplus);
-        vec![Action::Remember, Action::Alarm(text)]
     }
 
     pub fn step(&mut self, event: Event, now: Duration) -> Vec<Action> {
@@ -221,6 +255,12 @@ impl Machine {
                 vec![Action::Remember, Action::Tell(text)]
             }
             (Event::Good, Phase::Trial) => self.good(),
+            // The rollback may still be refused.
+            (Event::Good, Phase::RollingBack) => {
+                let actions = self.good();
+                self.phase = Phase::RollingBack;
+                actions
+            }
             // Late news of what was abandoned, and ticks while something goes on.
             (
                 Event::Tick
@@ -235,7 +275,8 @@ impl Machine {
                 | Phase::Verifying
                 | Phase::Ready
                 | Phase::Applying
-                | Phase::Trial,
+                | Phase::Trial
+                | Phase::RollingBack,
             ) => vec![],
         }
     }
@@ -283,7 +324,8 @@ impl Machine {
             }
             (UpdateOrder::Check, Phase::Fetching | Phase::Verifying) => Ok(vec![]),
             (UpdateOrder::Apply, Phase::Applying) => Ok(vec![]),
-            (UpdateOrder::Check, Phase::Applying) => Err(Denied::Rebooting),
+            (UpdateOrder::Check, Phase::Applying)
+            | (UpdateOrder::Check | UpdateOrder::Apply, Phase::RollingBack) => Err(Denied::Rebooting),
             (UpdateOrder::Check | UpdateOrder::Apply, Phase::Trial) => Err(Denied::OnTrial),
             (UpdateOrder::Apply, Phase::Ready | Phase::Checking)
                 if self.sealed
@@ -325,19 +367,21 @@ impl Machine {
             root_hash: target.root_hash.clone(),
             boot_id: self.boot_id.clone(),
             sick: vec![],
+            unready: vec![],
         });
         vec![Action::Remember, Action::Arm]
     }
 
     fn checked(&mut self, found: Result<Found, String>, now: Duration) -> Vec<Action> {
         self.rest();
-        let Found { newest, passed_over, running } = match found {
+        let Found { newest, passed_over, running, server } = match found {
             Ok(found) => found,
             Err(why) => {
                 self.failed(why, now);
                 return vec![];
             }
         };
+        self.note_server(server, now);
         (self.failures, self.checked, self.due) = (0, Some(now), now + self.every);
         self.newest = newest.as_ref().map(|newest| newest.release.clone());
         self.why = passed_over;
@@ -364,11 +408,28 @@ impl Machine {
         vec![Action::Remember, Action::Tell(text), Action::Install(candidate)]
     }
 
+    /// Also for a check that failed as a whole.
+    pub fn note_server(&mut self, answer: Option<Result<(), String>>, now: Duration) {
+        let was_lasting = self.server.as_ref().is_some_and(|server| server.lasting);
+        let fails = matches!(answer, Some(Err(_)));
+        self.server_fails_since = self.server_fails_since.or(Some(now)).filter(|_| fails);
+        let lasting = self
+            .server_fails_since
+            .is_some_and(|since| was_lasting || self.look.ordered || now >= since + LASTING);
+        self.server = answer.map(|answer| ServerStatus { error: answer.err(), lasting });
+    }
+
+    pub fn server(&self) -> Option<&ServerStatus> {
+        self.server.as_ref()
+    }
+
     fn good(&mut self) -> Vec<Action> {
         self.phase = Phase::Idle;
         let Some(installed) = self.memory.installed.take() else { return vec![] };
         self.memory.floor = self.memory.floor.max(installed.release.sequence);
-        vec![Action::Remember, Action::Tell(format!("release {} is good", installed.release.version))]
+        let text = format!("release {} is good", installed.release.version);
+        self.memory.confirmed = Some(installed);
+        vec![Action::Remember, Action::Tell(text)]
     }
 
     /// The next try comes later and later.
@@ -386,7 +447,7 @@ impl Machine {
         match self.phase {
             // A gateway reboots whoever is ready.
             Phase::Idle | Phase::Ready if self.memory.paused => UpdateState::Paused,
-            Phase::Idle => UpdateState::Idle,
+            Phase::Idle | Phase::RollingBack => UpdateState::Idle,
             // Whoever ordered the look wants what it finds, not what was ready before.
             Phase::Checking if self.sealed && !self.look.ordered => UpdateState::Ready,
             Phase::Checking => UpdateState::Checking,

@@ -22,6 +22,7 @@ fn candidate(sequence: u64) -> Candidate {
 
 fn running(sequence: u64, boot: u64, on_trial: bool) -> Running {
     Running {
+        version: format!("1.{sequence}.0"),
         root_hash: format!("root {sequence}"),
         boot_id: format!("boot {boot}"),
         on_trial,
@@ -250,6 +251,105 @@ fn the_number_of_what_runs_is_learned_once() {
         assert_eq!(machine.step(Event::Checked(Ok(found)), at(1)), expected);
         assert_eq!(machine.memory.floor, 7);
     }
+}
+
+/// Release 2 has passed its trial, and the node is about to reboot into release 1.
+fn rolling_back() -> Machine {
+    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    applied(&mut machine, 2);
+    machine.memory.installed.as_mut().unwrap().sick = vec!["ipfs".into()];
+    let (mut machine, _) = opened(machine.memory, running(2, 2, false));
+    assert_eq!(machine.begin_rollback(), Ok(vec![]));
+    assert_eq!(machine.leave("1.2.0", "1.1.0"), [Action::Remember]);
+    machine
+}
+
+#[test]
+fn a_release_that_the_owner_rolled_back_is_remembered_without_an_alarm() {
+    let mut machine = rolling_back();
+    assert_eq!(machine.step(Event::Tick, 10 * HOUR), [], "nothing overwrites the other slot");
+    assert_eq!(machine.order(UpdateOrder::Check, None), Err(Denied::Rebooting));
+    assert_eq!(machine.begin_rollback(), Err(Denied::Rebooting));
+    let (machine, actions) = opened(machine.memory, running(1, 3, true));
+    assert_eq!(actions, [Action::Remember]);
+    let back = &machine.memory.given_up[..];
+    assert!(matches!(back, [back] if back.is_by_owner() && back.release == candidate(2).release), "{back:?}");
+    assert_eq!((machine.memory.floor, machine.state()), (0, UpdateState::Idle));
+    assert_eq!(machine.excused("root 1").sick, ["ipfs"], "or its boots would run out");
+}
+
+#[test]
+fn a_rollback_that_a_power_cut_undid_is_reported_and_can_be_repeated() {
+    let (mut machine, actions) = opened(rolling_back().memory, running(2, 3, false));
+    assert!(
+        matches!(&actions[..], [Action::Remember, Action::Alarm(text)] if text.contains("1.2.0 runs again"))
+    );
+    assert_eq!(machine.memory.given_up, []);
+    machine.begin_rollback().unwrap();
+    machine.leave("1.2.0", "1.1.0");
+    assert_eq!(machine.memory.given_up[0].release, candidate(2).release);
+    assert_eq!(machine.cancel_rollback("1.2.0"), [Action::Remember]);
+    assert_eq!((machine.state(), &machine.memory.given_up), (UpdateState::Idle, &vec![]));
+}
+
+#[test]
+fn a_trial_can_be_rolled_back_but_an_overwritten_slot_cannot() {
+    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    ready(&mut machine, 2);
+    assert_eq!(machine.begin_rollback(), Err(Denied::Overwritten("1.2.0".into())));
+    machine.order(UpdateOrder::Apply, None).unwrap();
+    let (mut machine, _) = opened(machine.memory, running(2, 2, true));
+    machine.begin_rollback().unwrap();
+    machine.cancel_rollback("1.2.0");
+    assert_eq!(machine.state(), UpdateState::Trial);
+    let (mut passes, _) = opened(machine.memory.clone(), running(2, 2, true));
+    passes.begin_rollback().unwrap();
+    passes.step(Event::Good, at(70));
+    passes.cancel_rollback("1.2.0");
+    assert_eq!(passes.state(), UpdateState::Idle, "its trial ended meanwhile");
+    machine.begin_rollback().unwrap();
+    machine.leave("1.2.0", "1.1.0");
+    let boots = vec![FailedBoot { phase: "running".into(), last_lines: vec![] }];
+    let (machine, actions) = opened(machine.memory, Running { standby_boots: boots, ..running(1, 3, true) });
+    assert_eq!((actions, machine.memory.given_up[0].is_by_owner()), (vec![Action::Remember], true));
+}
+
+#[test]
+fn a_release_whose_slot_was_damaged_is_installed_again() {
+    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    applied(&mut machine, 2);
+    let (machine, _) = opened(machine.memory, running(2, 2, false));
+    let (machine, actions) = opened(machine.memory, running(1, 5, true));
+    assert!(
+        matches!(&actions[..], [Action::Remember, Action::Alarm(text)] if text.contains("1.2.0 is damaged"))
+    );
+    assert_eq!((machine.memory.floor, &machine.memory.given_up), (0, &vec![]));
+    assert_eq!(opened(machine.memory, running(1, 6, false)).1, [], "it is told once");
+}
+
+#[test]
+fn an_error_of_the_update_server_stands_until_the_server_answers() {
+    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let mut check = |hours: u32, answer: Result<(), String>| {
+        machine.step(Event::Tick, at(60) + hours * HOUR);
+        let found = Found { server: Some(answer), ..Found::default() };
+        machine.step(Event::Checked(Ok(found)), at(60) + hours * HOUR);
+        machine.server().map(|server| (server.error.is_some(), server.lasting)).unwrap()
+    };
+    assert_eq!(check(0, Err("no route".into())), (true, false));
+    assert_eq!(check(1, Err("no route".into())), (true, true));
+    assert_eq!(check(2, Ok(())), (false, false));
+    assert_eq!(check(3, Err("no route".into())), (true, false));
+}
+
+#[test]
+fn an_unhealthy_node_checks_every_five_minutes() {
+    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    machine.step(Event::Tick, at(60));
+    machine.step(Event::Checked(Ok(Found::default())), at(60));
+    machine.hurry();
+    assert_eq!(machine.step(Event::Tick, at(359)), []);
+    assert_eq!(machine.step(Event::Tick, at(360)), [Action::Check(BY_ITSELF)]);
 }
 
 proptest! {

@@ -24,8 +24,11 @@ pub struct Memory {
     pub clock_sequence: u64,
     /// What the standby slot was made for, from before its boot entry is written until it is known what became of it.
     pub installed: Option<Installed>,
-    /// Releases that were tried and failed, newest last.
+    /// Releases that failed or that the owner rolled back, newest last.
     pub given_up: Vec<RolledBack>,
+    /// The last release that passed its trial here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<Installed>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct Installed {
     /// Services that were not healthy then. None are known where an older agent installed it.
     #[serde(default)]
     pub sick: Vec<String>,
+    /// Those of them that ran steadily and were only not ready: they must still run in the new release.
+    #[serde(default)]
+    pub unready: Vec<String>,
 }
 
 impl Memory {

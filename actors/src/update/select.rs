@@ -15,6 +15,8 @@ use super::source::Offer;
 /// What the offers are compared with.
 pub struct Here<'a> {
     pub arch: &'a str,
+    pub channel: &'a str,
+    pub flavour: Option<&'a str>,
     pub version: &'a str,
     pub root_hash: &'a str,
     pub trust: &'a Trust,
@@ -31,6 +33,16 @@ pub struct Chosen {
     pub offers: Vec<Offer>,
 }
 
+/// The manifest of an offer that is signed, and built for this node's channel and flavour. Any other offer must not take
+/// part in the choice: its sequence number belongs to another series.
+pub fn accept(here: &Here<'_>, offer: &Offer) -> Result<Manifest, String> {
+    let refused =
+        |error: &dyn std::error::Error| format!("{}: {}", offer.pieces.from, orama_failure::chain(error));
+    let manifest = judge(here.trust, &offer.latest, &offer.manifest).map_err(|error| refused(&error))?;
+    manifest.is_for(here.channel, here.flavour).map_err(|error| refused(&error))?;
+    Ok(manifest)
+}
+
 /// Also says why each offer that is none was passed over, for the log.
 pub fn choose(
     here: &Here<'_>,
@@ -41,10 +53,10 @@ pub fn choose(
     let mut problems = vec![];
     let mut chosen: Option<Chosen> = None;
     for offer in offers {
-        let manifest = match judge(here.trust, &offer.latest, &offer.manifest) {
+        let manifest = match accept(here, &offer) {
             Ok(manifest) => manifest,
-            Err(error) => {
-                problems.push(format!("{}: {}", offer.pieces.from, orama_failure::chain(&error)));
+            Err(problem) => {
+                problems.push(problem);
                 continue;
             }
         };
@@ -73,14 +85,16 @@ pub fn choose(
         published: manifest.published,
     };
     let passed_over = why_not(here, memory, look.ordered, manifest, &newest);
-    (Found { newest: Some(newest), passed_over, running: None }, chosen, problems)
+    (Found { newest: Some(newest), passed_over, ..Found::default() }, chosen, problems)
 }
 
 /// Whether the release before this one may be for this node: this one needs another before it, or is signed by people whom
 /// the running one does not know.
-pub fn leads_on(trust: &Trust, memory: &Memory, offer: &Offer) -> bool {
-    match judge(trust, &offer.latest, &offer.manifest) {
-        Ok(manifest) => needs_another(memory, &manifest),
+pub fn leads_on(here: &Here<'_>, memory: &Memory, offer: &Offer) -> bool {
+    match judge(here.trust, &offer.latest, &offer.manifest) {
+        Ok(manifest) => {
+            manifest.is_for(here.channel, here.flavour).is_ok() && needs_another(memory, &manifest)
+        }
         Err(error) => matches!(error, JudgeError::Trust(_)),
     }
 }
@@ -90,9 +104,9 @@ pub fn needs_another(memory: &Memory, manifest: &Manifest) -> bool {
 }
 
 /// The number of the release with this root, when a signed manifest says so.
-pub fn sequence_of(trust: &Trust, root_hash: &str, offers: impl IntoIterator<Item = Offer>) -> Option<u64> {
-    let manifests = offers.into_iter().filter_map(|offer| judge(trust, &offer.latest, &offer.manifest).ok());
-    let ours = manifests.filter(|manifest| manifest.root.root_hash.to_string() == root_hash);
+pub fn sequence_of(here: &Here<'_>, offers: impl IntoIterator<Item = Offer>) -> Option<u64> {
+    let manifests = offers.into_iter().filter_map(|offer| accept(here, &offer).ok());
+    let ours = manifests.filter(|manifest| manifest.root.root_hash.to_string() == here.root_hash);
     ours.map(|manifest| manifest.sequence).max()
 }
 
@@ -140,13 +154,17 @@ fn why_not(
     if now > manifest.expires && !by_order {
         return Some(format!("{version} has expired; sign it again or publish a newer release"));
     }
-    let given_up = memory.given_up.iter().any(|failed| failed.release.sha256 == newest.release.sha256);
-    given_up.then(|| format!("{version} failed on this node before"))
+    // By version: signing a release again gives it another manifest.
+    let given_up = memory.given_up.iter().rfind(|failed| failed.release.version == *version)?;
+    Some(match given_up.is_by_owner() {
+        true => format!("{version} was rolled back by the owner"),
+        false => format!("{version} failed on this node before"),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use orama_protocol::update::RolledBack;
+    use orama_protocol::update::{FailedBoot, RolledBack};
     use orama_release::{Hash, RecipeFile, Root, Uki};
     use orama_wallet::Address;
 
@@ -168,6 +186,8 @@ mod tests {
             trust: Trust { threshold: 1, signers: vec![signer()] },
             recipes: vec![RecipeFile { base: None, sha256: hash, bytes: 1, fetched_bytes: 1 }],
             notes: String::new(),
+            channel: None,
+            flavour: None,
         }
     }
 
@@ -182,6 +202,8 @@ mod tests {
         let trust = manifest.trust.clone();
         let here = Here {
             arch: "amd64",
+            channel: "stable",
+            flavour: None,
             version: "1.0.0",
             root_hash: "old root",
             trust: &trust,
@@ -235,8 +257,13 @@ mod tests {
         let known = Memory { clock: 3_000_000, clock_sequence: 6, ..Memory::default() };
         assert_eq!(why(&known, now, |_| ()), [None, None]);
         says(why(&known, 1_007_000, |_| ()), "not 2 hours old yet", "");
-        let failed = RolledBack { release: release(&manifest()), boots: vec![] };
-        let known = Memory { given_up: vec![failed], ..Memory::default() };
-        says(why(&known, now, |_| ()), "failed on this node before", "failed on this node before");
+        let boot = FailedBoot { phase: "kernel".into(), last_lines: vec![] };
+        for (boots, told) in
+            [(vec![boot], "failed on this node before"), (vec![], "rolled back by the owner")]
+        {
+            let release = Release { sha256: "before it was renewed".into(), ..release(&manifest()) };
+            let known = Memory { given_up: vec![RolledBack { release, boots }], ..Memory::default() };
+            says(why(&known, now, |_| ()), told, told);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Gives other nodes the release that this one has, on its mesh address only: which it is, which pieces of it are here, and
-//! the pieces; and who belongs to the cluster. All of it is signed and public, so nobody needs a token. Few at a time: services go first.
+//! the pieces and chunks; who belongs to the cluster; and which services are ready. None of it is secret, so nobody needs a
+//! token. Few at a time: services go first.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -15,8 +16,10 @@ use orama_protocol::update::RELEASE_PORT;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use super::Store;
+use super::{Store, chunks, readiness};
 use crate::custody::newcomers;
+use crate::facts::Facts;
+use crate::ports::Slots;
 
 /// Connections at a time, and of one node, which fetches four pieces at once and asks what there is. Each may have a piece of
 /// 1 MiB in memory, but their pace allows few.
@@ -32,8 +35,31 @@ const JSON: &str = "application/json";
 #[derive(Clone)]
 struct Pace(Arc<Mutex<Instant>>);
 
-/// `address` must be one of the WireGuard interface.
+/// Only what is in the volume. `address` must be one of the WireGuard interface.
 pub fn serve(volume_root: &Path, address: Ipv4Addr) -> std::io::Result<Server> {
+    listen(volume_root, address, |_| ())
+}
+
+/// Also the releases in the node's slots, and the readiness of its services.
+pub fn serve_node(
+    volume_root: &Path,
+    address: Ipv4Addr,
+    facts: Facts,
+    slots: Arc<dyn Slots>,
+) -> std::io::Result<Server> {
+    listen(volume_root, address, move |app| {
+        app.app_data(web::Data::new(facts.clone()))
+            .app_data(web::Data::from(Arc::clone(&slots)))
+            .route(readiness::PATH, web::get().to(services))
+            .route("/chunks/{manifest}/{index}", web::get().to(chunk));
+    })
+}
+
+fn listen(
+    volume_root: &Path,
+    address: Ipv4Addr,
+    more: impl Fn(&mut web::ServiceConfig) + Clone + Send + Sync + 'static,
+) -> std::io::Result<Server> {
     let (store, pace) = (Store::at(volume_root), Pace(Arc::new(Mutex::new(Instant::now()))));
     let volume_root = web::Data::new(volume_root.to_owned());
     let listener = orama_http::listen(SocketAddr::from((address, RELEASE_PORT)))?;
@@ -54,6 +80,8 @@ pub fn serve(volume_root: &Path, address: Ipv4Addr) -> std::io::Result<Server> {
             .route(MEMBERS_PATH, web::get().to(members))
             .route("/pieces/", web::get().to(held))
             .route("/pieces/{hash}", web::get().to(piece))
+            .route(crate::statements::PEER_PATH, web::get().to(statements))
+            .configure(more.clone())
     })
 }
 
@@ -73,6 +101,14 @@ async fn members(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> Ht
     answer(store, JSON, move |_| newcomers::kept(&volume_root).ok()).await
 }
 
+async fn statements(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> HttpResponse {
+    answer(store, "text/plain", move |_| crate::statements::for_peers(&volume_root)).await
+}
+
+async fn services(facts: web::Data<Facts>) -> HttpResponse {
+    HttpResponse::Ok().json(readiness::of(&facts))
+}
+
 async fn held(store: web::Data<Store>) -> HttpResponse {
     let list =
         |store: &Store| Some(store.held().iter().map(|hash| format!("{hash}\n")).collect::<String>().into());
@@ -81,9 +117,27 @@ async fn held(store: web::Data<Store>) -> HttpResponse {
 
 async fn piece(store: web::Data<Store>, pace: web::Data<Pace>, hash: web::Path<String>) -> HttpResponse {
     let Ok(hash) = hash.parse() else { return HttpResponse::NotFound().finish() };
+    paced(store, &pace, move |store| store.get(&hash)).await
+}
+
+async fn chunk(
+    store: web::Data<Store>,
+    pace: web::Data<Pace>,
+    slots: web::Data<dyn Slots>,
+    path: web::Path<(String, usize)>,
+) -> HttpResponse {
+    let (Ok(manifest), index) = (path.0.parse(), path.1) else { return HttpResponse::NotFound().finish() };
+    paced(store, &pace, move |store| chunks::read(store, slots.get_ref(), &manifest, index)).await
+}
+
+async fn paced(
+    store: web::Data<Store>,
+    pace: &Pace,
+    find: impl FnOnce(&Store) -> Option<Vec<u8>> + Send + 'static,
+) -> HttpResponse {
     let mut next = pace.0.lock().await;
     sleep_until(*next).await;
-    let answer = answer(store, "application/octet-stream", move |store| store.get(&hash)).await;
+    let answer = answer(store, "application/octet-stream", find).await;
     if let BodySize::Sized(bytes) = answer.body().size() {
         *next = Instant::now() + Duration::from_secs_f64(bytes as f64 / PACE);
     }

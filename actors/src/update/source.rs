@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use awc::http::StatusCode;
+use awc::http::{StatusCode, Uri, header};
 use orama_protocol::update::RELEASE_PORT;
 use orama_release::{Hash, Latest, MANIFEST_LIMIT_BYTES, Manifest};
 
+use super::redirect::{self, REDIRECTS_MAX};
 use crate::describe;
 use crate::enroll::pinned_tls::{PinError, any_certificate};
 
@@ -17,7 +18,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// For what is small: which release, which pieces.
 const QUESTION_LIMIT: Duration = Duration::from_secs(10);
 /// For a piece of 1 MiB from another node, which has others to serve. Slower ones are not asked again.
-const PEER_LIMIT: Duration = Duration::from_secs(30);
+pub const PEER_LIMIT: Duration = Duration::from_secs(30);
 /// From the update server, which may be behind a thin line, or serve 250 nodes at once: 4 KiB a second.
 const SERVER_LIMIT: Duration = Duration::from_secs(256);
 /// `v1/latest`, bytes.
@@ -71,7 +72,7 @@ impl Source {
         }
     }
 
-    fn base(&self) -> String {
+    pub(super) fn base(&self) -> String {
         match self {
             Self::Node { address, .. } => format!("http://{address}:{RELEASE_PORT}"),
             Self::Server { url } => url.trim_end_matches('/').to_owned(),
@@ -85,9 +86,9 @@ impl Source {
         arch: &str,
         version: Option<&str>,
     ) -> Result<Option<Offer>, String> {
-        let base = self.base();
+        let (base, is_node) = (self.base(), matches!(self, Self::Node { .. }));
         let url = format!("{base}/v1/{}?arch={arch}", version.unwrap_or("latest"));
-        let Some(latest) = get(client, &url, QUESTION_LIMIT, LATEST_LIMIT_BYTES).await? else {
+        let Some(latest) = fetch(client, &url, !is_node, QUESTION_LIMIT, LATEST_LIMIT_BYTES).await? else {
             return Ok(None);
         };
         let latest: Latest = serde_json::from_slice(&latest)
@@ -97,10 +98,9 @@ impl Source {
             Self::Server { .. } => resolve(&base, &latest.url)?,
         };
         let folder = manifest_url.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned();
-        let manifest = get(client, &manifest_url, QUESTION_LIMIT, MANIFEST_LIMIT_BYTES).await?;
+        let manifest = fetch(client, &manifest_url, !is_node, QUESTION_LIMIT, MANIFEST_LIMIT_BYTES).await?;
         let manifest = manifest.ok_or_else(|| format!("{manifest_url} does not exist"))?;
-        let pieces =
-            Pieces { from: self.name().to_owned(), folder, is_node: matches!(self, Self::Node { .. }) };
+        let pieces = Pieces { from: self.name().to_owned(), folder, is_node };
         Ok(Some(Offer { latest, manifest, pieces }))
     }
 
@@ -141,7 +141,9 @@ impl Pieces {
     ) -> Result<Option<Vec<u8>>, String> {
         let url = format!("{}/{hash}", self.folder);
         let limit = if self.is_node { PEER_LIMIT } else { SERVER_LIMIT };
-        let Some(piece) = get(client, &url, limit, bytes as usize).await? else { return Ok(None) };
+        let Some(piece) = fetch(client, &url, !self.is_node, limit, bytes as usize).await? else {
+            return Ok(None);
+        };
         if Hash::of(&piece) == *hash {
             Ok(Some(piece))
         } else {
@@ -150,24 +152,50 @@ impl Pieces {
     }
 }
 
-/// `None` for 404 and 204.
+/// `None` for 404 and 204. Follows no redirect.
 pub(crate) async fn get(
     client: &awc::Client,
     url: &str,
     time: Duration,
     limit: usize,
 ) -> Result<Option<Vec<u8>>, String> {
+    fetch(client, url, false, time, limit).await
+}
+
+/// `time` is for all redirects together.
+async fn fetch(
+    client: &awc::Client,
+    url: &str,
+    follows_redirects: bool,
+    time: Duration,
+    limit: usize,
+) -> Result<Option<Vec<u8>>, String> {
     let asked = async {
-        // No connection is used twice: awc would reuse one that an HTTP/1.0 server is about to close.
-        let mut response =
-            client.get(url).force_close().timeout(time).send().await.map_err(|error| describe(&error))?;
-        match response.status() {
-            StatusCode::OK => {}
-            StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => return Ok(None),
-            status => return Err(format!("answered {status}")),
+        let server: Uri = url.parse().map_err(|_| "not a URL")?;
+        let (mut current, mut address) = (server.clone(), None);
+        for _ in 0..=REDIRECTS_MAX {
+            // No connection is used twice: awc would reuse one that an HTTP/1.0 server is about to close.
+            let mut request = client.get(&current).force_close().timeout(time);
+            if let Some(address) = address {
+                request = request.address(address);
+            }
+            let mut response = request.send().await.map_err(|error| describe(&error))?;
+            match response.status() {
+                StatusCode::OK => {
+                    let body = response.body().limit(limit).await.map_err(|error| describe(&error))?;
+                    return Ok(Some(body.to_vec()));
+                }
+                StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => return Ok(None),
+                status if follows_redirects && matches!(status.as_u16(), 301..=303 | 307 | 308) => {
+                    let location = response.headers().get(header::LOCATION);
+                    current =
+                        redirect::target(&current, location.map_or(&[], |location| location.as_bytes()))?;
+                    address = redirect::address(&server, &current).await?;
+                }
+                status => return Err(format!("answered {status}")),
+            }
         }
-        let body = response.body().limit(limit).await.map_err(|error| describe(&error))?;
-        Ok(Some(body.to_vec()))
+        Err(format!("it redirects more than {REDIRECTS_MAX} times"))
     };
     match tokio::time::timeout(time, asked).await {
         Ok(answer) => answer.map_err(|why| format!("{url}: {why}")),

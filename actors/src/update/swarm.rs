@@ -106,6 +106,14 @@ impl<'a> Swarm<'a> {
         Ok(())
     }
 
+    /// Whether each piece is here, or a node lists it.
+    pub async fn are_at_hand(&self, pieces: impl IntoIterator<Item = Wanted>) -> bool {
+        self.look().await;
+        pieces
+            .into_iter()
+            .all(|(hash, bytes)| self.store.has(&hash, bytes) || !self.who_has(&hash).is_empty())
+    }
+
     async fn piece(&self, piece: Wanted) -> Result<(), String> {
         loop {
             self.look().await;
@@ -237,7 +245,7 @@ impl<'a> Swarm<'a> {
     }
 }
 
-fn tally<'a>(progress: &'a mut Progress, from: &str) -> &'a mut Tally {
+pub(super) fn tally<'a>(progress: &'a mut Progress, from: &str) -> &'a mut Tally {
     let at = progress.sources.iter().position(|tally| tally.from == from).unwrap_or_else(|| {
         progress.sources.push(Tally { from: from.to_owned(), ..Tally::default() });
         progress.sources.len() - 1

@@ -8,6 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::states::NodePhase;
 use crate::words::words;
 
+mod blame;
+mod rollback;
+
+pub use blame::{Serving, is_cluster_wide};
+pub use rollback::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH, Rollback, RollbackRequest};
+
 /// TCP port on which a node serves releases to its peers, on its mesh address only.
 pub const RELEASE_PORT: u16 = 9997;
 
@@ -82,6 +88,20 @@ pub struct UpdateStatus {
     /// Time since the last successful check.
     #[serde(default)]
     pub checked_seconds_ago: Option<u64>,
+    /// The last check of the update server. Absent before the first, and on a node that has no server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<ServerStatus>,
+    /// Services that were unhealthy before the running release was installed, and have not recovered.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unhealthy_before: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServerStatus {
+    /// Why it cannot be reached, or offers nothing that this node accepts.
+    pub error: Option<String>,
+    /// The error has lasted for half an hour, or a check that an operator asked for has confirmed it.
+    pub lasting: bool,
 }
 
 /// In one line: `fetching 1.1.0: 40 %, 12 s left`.
@@ -149,8 +169,14 @@ pub struct Source {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolledBack {
     pub release: Release,
-    /// What happened in each boot of it, first to last.
+    /// What happened in each boot of it, first to last. Empty after `orama node rollback`.
     pub boots: Vec<FailedBoot>,
+}
+
+impl RolledBack {
+    pub fn is_by_owner(&self) -> bool {
+        self.boots.is_empty()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,0 +1,198 @@
+//! A check for releases: asks peers and the update server, and follows the chain of releases back when the newest cannot
+//! be installed directly. `select.rs` judges the offers.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use orama_release::Hash;
+
+use super::install::Job;
+use super::machine::{Found, Look};
+use super::memory::Memory;
+use super::select::{self, Chosen, Here, choose};
+use super::source::{self, Offer, Source};
+use super::store::Store;
+use crate::describe;
+
+/// How far back a release is looked for that this node can take: years, where one comes out every week.
+const STEPS_MAX: usize = 256;
+/// For all these steps. A quarter of the time between two looks, in which nothing else is looked for.
+const STEPS_LIMIT: Duration = Duration::from_secs(900);
+/// The same where it is only looked for behind offers that are signed by strangers.
+const STEPS_LIMIT_BY_CHANCE: Duration = Duration::from_secs(60);
+
+pub type Checked = (Found, Option<Chosen>);
+
+pub struct CheckFailed {
+    pub why: String,
+    /// No source offered anything, and this is the update server's error.
+    pub is_server: bool,
+}
+
+impl From<String> for CheckFailed {
+    fn from(why: String) -> Self {
+        Self { why, is_server: false }
+    }
+}
+
+struct Search<'a> {
+    client: &'a awc::Client,
+    here: &'a Here<'a>,
+    memory: &'a Memory,
+    look: &'a Look,
+    /// The releases before may have the same problem.
+    logged: BTreeSet<String>,
+}
+
+impl Job {
+    pub async fn check(&self, memory: &Memory, look: &Look) -> Result<Checked, CheckFailed> {
+        let (settings, live) = (&self.settings, self.links.facts.settings());
+        let trust = settings.trust.as_ref().ok_or_else(|| super::NO_SIGNER.to_owned())?;
+        let client = source::client().map_err(|error| describe(&error))?;
+        let mut sources = self.nodes().await;
+        sources.extend(live.update.url(settings.url.clone()).map(|url| Source::Server { url }));
+        if sources.is_empty() {
+            let why = "cannot check for releases: no update server is configured and no peer is reachable";
+            return Err(why.to_owned().into());
+        }
+        let channel = live.update.channel(&self.track.channel);
+        let here = Here {
+            arch: &settings.arch,
+            channel: &channel,
+            flavour: self.track.flavour.as_deref(),
+            version: &settings.version,
+            root_hash: &settings.root_hash,
+            trust,
+            slot_bytes: settings.slots.slot_bytes(),
+            clock: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+            minimum_age: live.update.minimum_age(settings.minimum_age),
+        };
+        let ask = async |version: Option<&str>| {
+            join_all(sources.iter().map(|source| source.offer(&client, &settings.arch, version))).await
+        };
+        let (mut memory, mut running) = (memory.clone(), None);
+        if memory.floor == 0 {
+            running = select::sequence_of(
+                &here,
+                ask(Some(&settings.version)).await.into_iter().flatten().flatten(),
+            );
+            memory.floor = running.unwrap_or(0);
+        }
+        let (mut offers, mut server, mut unreachable) = (vec![], None, None);
+        for (source, answer) in sources.iter().zip(ask(look.version.as_deref()).await) {
+            match (&answer, source) {
+                (_, Source::Server { url }) => {
+                    server = Some(verdict(url, &answer, &here, look));
+                    unreachable = answer.as_ref().err().cloned();
+                }
+                // A host of the cluster that is no node, or a node that does not run yet.
+                (Err(why), Source::Node { .. }) => tracing::debug!("update: {why}"),
+                (Ok(_), Source::Node { .. }) => {}
+            }
+            offers.extend(answer.ok().flatten().map(|offer| (source, offer)));
+        }
+        if let Some(why) = unreachable.filter(|_| offers.is_empty()) {
+            return Err(CheckFailed { why, is_server: true });
+        }
+        let search = Search { client: &client, here: &here, memory: &memory, look, logged: BTreeSet::new() };
+        let (found, chosen) = search.run(offers).await;
+        // Its newest may be signed by people whom an earlier release introduces.
+        let serves = |chosen: &Chosen| chosen.offers.iter().any(|offer| !offer.pieces.is_node);
+        if is_installable(&found) && chosen.as_ref().is_some_and(serves) {
+            server = Some(Ok(()));
+        }
+        if let Some(chosen) = &chosen
+            && let Err(why) = self.keep_if_running(&client, chosen).await
+        {
+            tracing::info!("update: cannot offer the running release to peers: {why}");
+        }
+        Ok((Found { running, server, ..found }, chosen))
+    }
+
+    /// A node that was flashed with a release can serve it too, once it has the manifest and one recipe.
+    async fn keep_if_running(&self, client: &awc::Client, chosen: &Chosen) -> Result<(), String> {
+        let (store, offer) = (Store::at(&self.settings.volume_root), &chosen.offers[0]);
+        let is_running = |root: &Hash| root.to_string() == self.settings.root_hash;
+        if !is_running(&chosen.manifest.root.root_hash) || store.latest().is_some() {
+            return Ok(());
+        }
+        for file in &chosen.manifest.recipes {
+            let Some(recipe) = offer.pieces.get(client, &file.sha256, file.bytes).await? else { continue };
+            let stored = store.put(&file.sha256, &recipe);
+            let stored = stored.and_then(|()| store.put(&offer.latest.sha256, &offer.manifest));
+            return stored.and_then(|()| store.set_latest(&offer.latest)).map_err(|error| error.to_string());
+        }
+        Ok(())
+    }
+}
+
+/// Whether updates can come from the server. A server may lack a release that an operator names.
+fn verdict(
+    url: &str,
+    answer: &Result<Option<Offer>, String>,
+    here: &Here<'_>,
+    look: &Look,
+) -> Result<(), String> {
+    match answer {
+        Err(why) => Err(why.clone()),
+        Ok(_) if look.version.is_some() => Ok(()),
+        Ok(None) => Err(format!("{url} has no v1/latest")),
+        Ok(Some(offer)) => select::accept(here, offer).map(drop),
+    }
+}
+
+fn is_installable(found: &Found) -> bool {
+    found.newest.is_some() && found.passed_over.is_none()
+}
+
+impl Search<'_> {
+    /// When the newest is for others only, because one must be installed before it or because other people sign now, the
+    /// one before it is asked for, and so on.
+    async fn run(mut self, mut offers: Vec<(&Source, Offer)>) -> Checked {
+        let (first, begun) = (self.judge(&offers), Instant::now());
+        if self.look.version.is_some() || is_installable(&first.0) {
+            return first;
+        }
+        // What another source says stands, unless something better is found behind an offer that is not for this node.
+        let stands = self.ends_chain(&first);
+        let limit = if stands { STEPS_LIMIT_BY_CHANCE } else { STEPS_LIMIT };
+        for _ in 0..STEPS_MAX {
+            let leads_on = |(_, offer): &(_, Offer)| select::leads_on(self.here, self.memory, offer);
+            let (on, others) = offers.into_iter().partition::<Vec<_>, _>(leads_on);
+            // One of them may be what the newest needs first.
+            let checked = self.judge(&others);
+            if is_installable(&checked.0) {
+                return checked;
+            }
+            if on.is_empty() || begun.elapsed() > limit {
+                break;
+            }
+            let before = on.iter().map(|(source, offer)| source.before(self.client, self.here.arch, offer));
+            let before = join_all(before).await;
+            offers =
+                on.iter().zip(before).filter_map(|((source, _), offer)| Some((*source, offer?))).collect();
+            let checked = self.judge(&offers);
+            if is_installable(&checked.0) || (self.ends_chain(&checked) && !stands) {
+                return checked;
+            }
+        }
+        first
+    }
+
+    fn ends_chain(&self, (_, chosen): &Checked) -> bool {
+        chosen.as_ref().is_some_and(|chosen| !select::needs_another(self.memory, &chosen.manifest))
+    }
+
+    fn judge(&mut self, offers: &[(&Source, Offer)]) -> Checked {
+        let offers = offers.iter().map(|(_, offer)| offer.clone()).collect();
+        let (mut found, chosen, problems) = choose(self.here, self.memory, self.look, offers);
+        for problem in problems.iter().filter(|problem| self.logged.insert((*problem).clone())) {
+            tracing::warn!("update: {problem}");
+        }
+        if found.newest.is_none() {
+            found.passed_over = problems.into_iter().next();
+        }
+        (found, chosen)
+    }
+}

@@ -1,0 +1,107 @@
+//! A release as plain chunks from the slots of other nodes. A peer stores only the pieces of the delta that it needed
+//! itself, but its slot has all of the release. Every recipe names the same chunks, so any of them verifies what arrives.
+
+use std::cell::RefCell;
+use std::ops::Range;
+
+use orama_protocol::update::Progress;
+use orama_release::{Hash, Manifest, Recipe};
+
+use super::install::blocking;
+use super::source::{self, PEER_LIMIT, Source};
+use super::store::Store;
+use super::swarm::tally;
+use crate::ports::{Slots, StandbySlot};
+
+/// One chunk of the release with this manifest, if the node has both.
+pub fn read(store: &Store, slots: &dyn Slots, manifest: &Hash, index: usize) -> Option<Vec<u8>> {
+    let manifest = Manifest::parse(&store.get(manifest)?).ok()?;
+    let place = Some(manifest.layout().chunk(index)).filter(|place| !place.is_empty())?;
+    let mut chunk = buffer(&place);
+    slots.content(&manifest)?.read_exact_at(&mut chunk, place.start).ok()?;
+    Some(chunk)
+}
+
+fn buffer(place: &Range<u64>) -> Vec<u8> {
+    vec![0; (place.end - place.start) as usize]
+}
+
+/// The peers that have given every chunk that they were asked for.
+pub struct Chunks<'a> {
+    pub client: &'a awc::Client,
+    pub peers: Vec<Source>,
+    pub progress: &'a RefCell<Progress>,
+    /// SHA-256 of the manifest.
+    pub release: Hash,
+}
+
+impl Chunks<'_> {
+    /// Fails before the standby slot is touched if no peer has the release.
+    pub async fn write(
+        mut self,
+        manifest: &Manifest,
+        recipe: &Recipe,
+        open: impl FnOnce() -> Result<Box<dyn StandbySlot>, String> + Send + 'static,
+    ) -> Result<Box<dyn StandbySlot>, String> {
+        let layout = manifest.layout();
+        let first = recipe.steps.first().ok_or("the recipe is empty")?;
+        let mut fetched = Some(self.fetch(0, &first.makes, &layout.chunk(0)).await?);
+        {
+            let mut progress = self.progress.borrow_mut();
+            (progress.chunks, progress.chunks_done, progress.saved_bytes) = (recipe.steps.len() as u64, 0, 0);
+        }
+        let mut standby = blocking(open).await?;
+        for (index, step) in recipe.steps.iter().enumerate() {
+            let (place, makes) = (layout.chunk(index), step.makes);
+            let (at, mut there) = (place.start, buffer(&place));
+            let is_there;
+            (standby, is_there) = blocking(move || {
+                let read = standby.read_exact_at(&mut there, at);
+                read.map_err(|error| format!("cannot read the standby slot: {error}"))?;
+                Ok((standby, Hash::of(&there) == makes))
+            })
+            .await?;
+            let chunk = match fetched.take() {
+                _ if is_there => None,
+                Some(chunk) => Some(chunk),
+                None => Some(self.fetch(index, &makes, &place).await?),
+            };
+            if let Some(chunk) = chunk {
+                let write = move || standby.write_all_at(&chunk, at).map(|()| standby);
+                standby = blocking(move || {
+                    write().map_err(|error| format!("cannot write the standby slot: {error}"))
+                })
+                .await?;
+            }
+            self.progress.borrow_mut().chunks_done = index as u64 + 1;
+        }
+        Ok(standby)
+    }
+
+    /// The peers take turns.
+    async fn fetch(&mut self, index: usize, makes: &Hash, place: &Range<u64>) -> Result<Vec<u8>, String> {
+        let bytes = place.end - place.start;
+        while !self.peers.is_empty() {
+            let turn = index % self.peers.len();
+            let peer = &self.peers[turn];
+            let url = format!("{}/chunks/{}/{index}", peer.base(), self.release);
+            let answer = source::get(self.client, &url, PEER_LIMIT, bytes as usize).await;
+            let mut progress = self.progress.borrow_mut();
+            match answer {
+                Ok(Some(chunk)) if Hash::of(&chunk) == *makes => {
+                    progress.fetched_bytes += bytes;
+                    tally(&mut progress, peer.name()).bytes += bytes;
+                    return Ok(chunk);
+                }
+                Ok(Some(_)) => {
+                    tally(&mut progress, peer.name()).left_out =
+                        Some("it sent a chunk with the wrong hash".into());
+                }
+                Ok(None) => {}
+                Err(why) => tracing::info!("update: {why}"),
+            }
+            self.peers.remove(turn);
+        }
+        Err("no peer has the complete release".into())
+    }
+}

@@ -1,0 +1,78 @@
+//! The update actor's state as the node reports it.
+
+use std::time::Duration;
+
+use orama_protocol::update::{Progress, UpdateState, UpdateStatus};
+
+use super::machine::Machine;
+use super::{NO_SIGNER, UpdateActor};
+
+impl UpdateActor {
+    pub(super) fn status(&self) -> UpdateStatus {
+        let window = self.links.facts.settings().update.window(self.settings.window);
+        let window = window.map(|window| window.to_string());
+        let Some(open) = &self.open else {
+            let why = if self.settings.trust.is_some() { "the volume is not open yet" } else { NO_SIGNER };
+            let why = Some(why.to_owned());
+            // Known from the first moment, or somebody would take the node for updated.
+            let trial = self.settings.slots.on_trial();
+            return UpdateStatus {
+                why,
+                window,
+                ..nothing(if trial { UpdateState::Trial } else { UpdateState::Idle })
+            };
+        };
+        let machine = &open.machine;
+        let state = machine.state();
+        let fetching = state == UpdateState::Fetching;
+        let progress = open.progress.borrow();
+        let active = fetching || matches!(state, UpdateState::Verifying | UpdateState::Ready);
+        UpdateStatus {
+            state,
+            window,
+            why: why(machine),
+            target: machine.target().cloned(),
+            newest: machine.newest().cloned(),
+            progress: (active && progress.chunks > 0).then(|| Progress {
+                seconds_left: seconds_left(&progress, open.fetching_since.elapsed()).filter(|_| fetching),
+                ..progress.clone()
+            }),
+            rolled_back: machine.memory.given_up.last().cloned(),
+            checked_seconds_ago: machine.checked_at().map(|at| (self.started.elapsed() - at).as_secs()),
+            server: machine.server().cloned(),
+            unhealthy_before: self.excused().sick,
+        }
+    }
+}
+
+/// With the update server's error, which a peer's offer of the running release would hide.
+fn why(machine: &Machine) -> Option<String> {
+    let error = machine.server().and_then(|server| server.error.as_deref());
+    match (machine.why(), error.filter(|_| machine.state() == UpdateState::Idle)) {
+        (Some(why), Some(error)) if why != error => {
+            Some(format!("update server: {error}; from peers: {why}"))
+        }
+        (why, error) => why.or(error).map(str::to_owned),
+    }
+}
+
+fn nothing(state: UpdateState) -> UpdateStatus {
+    UpdateStatus {
+        state,
+        why: None,
+        target: None,
+        newest: None,
+        progress: None,
+        rolled_back: None,
+        window: None,
+        checked_seconds_ago: None,
+        server: None,
+        unhealthy_before: vec![],
+    }
+}
+
+/// By the chunks that are written; fetching and writing share the work.
+fn seconds_left(progress: &Progress, so_far: Duration) -> Option<u64> {
+    let left = progress.chunks.checked_sub(progress.chunks_done)?;
+    (progress.chunks_done > 0).then(|| so_far.as_secs() * left / progress.chunks_done)
+}
