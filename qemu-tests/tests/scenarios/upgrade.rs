@@ -47,6 +47,7 @@ fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_
 fn rolls_back(scenario: &mut Scenario, node: &Enrolled) {
     scenario.operator.look_for_releases(&node.node_id).or_fail();
     scenario.machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
+    scenario.machine.wait_for("orama: settings: imported from slot a, verified", UPDATE_LIMIT).or_fail();
     for _ in 0..3 {
         let told = scenario.machine.wait_for("is on trial and unhealthy", UPDATE_LIMIT).or_fail();
         assert!(told.contains("rqlite not healthy"), "{told}");

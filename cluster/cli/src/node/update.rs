@@ -23,6 +23,7 @@ use crate::wallet::WalletArgs;
 use follow::Follow;
 
 mod follow;
+pub mod rollback;
 pub mod words;
 
 #[derive(Args)]
@@ -36,7 +37,7 @@ pub struct UpdateArgs {
     #[arg(long, value_name = "VERSION", value_parser = version)]
     #[arg(conflicts_with_all = ["watch", "pause", "resume", "stop", "allow"])]
     to: Option<String>,
-    /// Reboot even if the safety check fails or the release is stopped.
+    /// Reboot even if that exceeds the disruption budget, or the release is stopped or unhealthy on other nodes.
     #[arg(long, requires = "now")]
     force: bool,
     /// How long to wait with --watch and --now.
@@ -68,7 +69,7 @@ struct Order {
     /// Continue the rollout of a release that --stop or failing nodes stopped.
     #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with_all = ["nodes", "node_id", "wg_ip", "label"])]
     allow: Option<String>,
-    /// Check, download and reboot now, one node at a time. Ignores the maintenance window, but not the safety check.
+    /// Check, download and reboot now, one node at a time. Ignores the maintenance window, but not the disruption budget.
     #[arg(long)]
     now: bool,
 }

@@ -254,3 +254,81 @@ fn a_node_that_must_wait_is_in_nobodys_way() {
     let path = "POST /v1/node/update?node_id=node-10.0.0";
     assert_eq!(rebooted(&gateway), [format!("{path}.4"), format!("{path}.5")]);
 }
+
+/// Nodes 4 (healthy) and 5 (unhealthy) run 1.1.0, and 6 was never updated. Node 4 answers its first command with `first`.
+fn rolling_back(first: fn() -> Answer) -> FakeGateway {
+    let state = std::sync::Mutex::new((false, vec![]));
+    FakeGateway::start(move |request, _| {
+        let (asked, back) = &mut *state.lock().unwrap();
+        let last = request.line.chars().last().and_then(|last| last.to_digit(10)).unwrap_or(0);
+        if request.line.starts_with("POST /v1/node/rollback") {
+            if last == 4 && !std::mem::replace(asked, true) {
+                return first();
+            }
+            back.push(last);
+            return ok(r#"{"status":"1.0.0"}"#);
+        }
+        let is_back = back.contains(&last);
+        let status = serde_json::json!({ "node_id": "n", "phase": "running", "reason": "", "uptime_seconds": 1, "slot": "a",
+            "version": if is_back || last == 6 { "1.0.0" } else { "1.1.0" }, "healthy": is_back || last != 5,
+            "boot_id": format!("boot-{last}-{is_back}"), "alarms": [], "services": {}, "update": "",
+            "os_update": { "state": "idle", "rolled_back": is_back.then(|| serde_json::json!({
+                "release": { "version": "1.1.0", "sequence": 2, "sha256": "aa" }, "boots": [] })) },
+            "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
+        match request.line.as_str() {
+            "GET /v1/fleet/report" => report(&[4, 5, 6].map(|last| node(last, "1.1.0", "null"))),
+            "GET /v1/cluster/statements" => {
+                ok(r#"{"cluster":"0123456789abcdef","statements":[],"nodes":{},"silent":{}}"#)
+            }
+            "POST /v1/cluster/statement" => ok(r#"{"kind":"rollback","sequence":1,"nodes":{}}"#),
+            _ => ok(&status.to_string()),
+        }
+    })
+}
+
+fn posts(gateway: &FakeGateway) -> Vec<String> {
+    let posts = gateway.requests().into_iter().filter(|request| request.line.starts_with("POST"));
+    posts.map(|request| format!("{} {}", request.line, request.body)).collect()
+}
+
+#[test]
+fn a_rollback_is_signed_once_and_waits_for_the_budget() {
+    let gateway =
+        rolling_back(|| error(409, &format!("{}: no quorum", orama_protocol::gateway::OVER_BUDGET)));
+    let orama = Orama::new();
+    for wrong in [
+        &[][..],
+        &["--all"],
+        &["--at", "file"],
+        &["--all", "--at", "file", "--force"],
+        &["n", "--from", "1 2"],
+    ] {
+        assert_eq!(orama.at(&gateway, &[&["node", "rollback"], wrong].concat()).code, 2, "{wrong:?}");
+    }
+    assert_eq!(posts(&gateway), [""; 0], "not without confirmation");
+    let ran = orama.at(&gateway, &["node", "rollback", "--all", "--yes"]);
+    assert!(
+        ran.code == 0 && ran.out.contains("rolled back node-10.0.0.5, node-10.0.0.4 from 1.1.0"),
+        "{ran:?}"
+    );
+    let sent = posts(&gateway);
+    assert!(
+        sent[0].contains("boot-4-false") && sent[0].contains("boot-5-false") && !sent[0].contains("boot-6")
+    );
+    let command = |last| format!(r#"POST /v1/node/rollback?node_id=node-10.0.0.{last} {{"force":false}}"#);
+    assert_eq!(sent[1..], [5, 4, 4].map(command));
+
+    let again = orama.at(&gateway, &["node", "rollback", "--all", "--yes"]);
+    assert!(again.code == 1 && again.err.contains("no chosen node runs 1.1.0 any more"), "{again:?}");
+}
+
+#[test]
+fn a_node_that_refuses_its_rollback_fails_the_command() {
+    let gateway = rolling_back(|| error(409, "the other slot holds no previous release"));
+    let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);
+    assert!(
+        ran.code == 1 && ran.err.contains("node-10.0.0.4") && ran.err.contains("no previous release"),
+        "{ran:?}"
+    );
+    assert_eq!(posts(&gateway).len(), 3, "a refusal is not retried");
+}

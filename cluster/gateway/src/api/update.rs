@@ -1,19 +1,19 @@
-//! Update commands for one node, forwarded to its agent (`apply` after the safety check), and for the whole rollout.
+//! Update commands for one node, forwarded to its agent (`apply` and rollback under the disruption budget), and for the whole rollout.
 
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::NodeUpdateRequest;
-use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
+use orama_protocol::update::{Release, RollbackRequest, UpdateOrder, UpdateRequest};
 
 use super::lookup::find;
 use super::node::{NodeQuery, pass};
 use super::{ApiError, request};
-use crate::clients::agents::{Agents, Ask};
+use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::status;
 use crate::controllers::backup::Backups;
-use crate::controllers::rollout::Rollouts;
+use crate::controllers::rollout::{Obstacle, Rollouts};
 use crate::registry::{Blocking as _, Node, Registry};
 
 /// How long a node may take to say what it has ready.
@@ -51,8 +51,7 @@ pub async fn order(
             agents.ask(&node, ask(&request)?, None).await
         }
     };
-    let unknown = |status| matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-    if reply.as_ref().is_ok_and(|reply| unknown(reply.status)) {
+    if is_unknown(&reply) {
         let what = format!(
             "the agent of {} is older than OS updates: write a newer image to its disk",
             node.node_id
@@ -62,7 +61,32 @@ pub async fn order(
     pass(reply)
 }
 
-/// The release that the node would boot. 409 when nobody gets it, unless it is forced; 502 when the node does not say.
+pub async fn rollback(
+    registry: web::Data<Registry>,
+    rollouts: web::Data<Rollouts>,
+    agents: web::Data<Agents>,
+    request: HttpRequest,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let asked: NodeQuery = request::query(&request)?;
+    let RollbackRequest { force } = request::json(&request::body(payload).await?)?;
+    let node = find(&registry, asked.node_id, asked.wg_ip).await?;
+    let reply = rollouts.roll_back(&agents, &node, force).await?;
+    if is_unknown(&reply) {
+        let what = "the node's agent is older than this command; publish a fixed release";
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, what));
+    }
+    pass(reply)
+}
+
+/// The agent does not have the route.
+fn is_unknown(reply: &Result<Reply, AskError>) -> bool {
+    reply
+        .as_ref()
+        .is_ok_and(|reply| matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED))
+}
+
+/// The release that the node would boot. 409 when nobody gets it now, unless it is forced; 502 when the node does not say.
 async fn ready(
     rollouts: &web::Data<Rollouts>,
     agents: &Agents,
@@ -78,12 +102,15 @@ async fn ready(
     }
     let release = rollouts.ready(&node.node_id);
     if let Some(release) = release.as_ref().filter(|_| !force)
-        && let Some(why) = rollouts.stopped(release).await?
+        && let Some(obstacle) = rollouts.obstacle(agents, release).await?
     {
         let version = &release.version;
-        let what = format!(
-            "release {version} is stopped: {why}; `orama node update --allow {version}` allows it again; or force it"
-        );
+        let what = match obstacle {
+            Obstacle::Stopped(why) => format!(
+                "release {version} is stopped: {why}; `orama node update --allow {version}` allows it again; or force it"
+            ),
+            Obstacle::Doubt(why) => format!("release {version} {why}; or force it"),
+        };
         return Err(ApiError::new(StatusCode::CONFLICT, what));
     }
     Ok(release)

@@ -1,21 +1,25 @@
 //! Reboots nodes into the releases they have staged. Each node that is down has a lease in the registry,
-//! which other gateways respect. `machine` and the safety check decide which node may go, and when.
+//! which other gateways respect. `machine` and the disruption budget decide which node may go, and when.
 
+mod commands;
+mod health;
+#[cfg(test)]
+mod health_tests;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
 
 #[cfg(test)]
 mod tests;
+mod updated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
-use orama_keyshare::lifecycle::guard::Going;
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{Alarm, RolloutReport};
 use orama_protocol::states::AlarmKind;
@@ -24,13 +28,16 @@ use tokio::sync::Notify;
 
 use super::audit::AuditLog;
 use super::backup::Backups;
-use super::safety::{Departures, SafetyCheck, SafetyError, Survey};
-use crate::clients::agents::{Agents, Ask, AskError, Reply};
+use super::budget::{self, Budget, BudgetError, Disruption, Survey};
+use super::named_alarms::NamedAlarms;
+use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
+use crate::clients::status;
 use crate::clock::now;
 use crate::config::{ControlPlane, Rules};
 use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
-use machine::{Plan, Sight, Sights, Trouble, View};
+pub use commands::Obstacle;
+use machine::{Plan, Sights, View};
 
 /// Between two rounds, when no node shows anything new.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -38,6 +45,9 @@ const INTERVAL: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a plan is good: this machine may have slept over it.
 const PLAN_SECONDS: i64 = 30;
+/// How long an updated node may take to report its health.
+const LOOK_LIMIT: Duration = Duration::from_secs(3);
+const SERVER_ALARM: &str = "update-server";
 /// Why a release is stopped that no node failed on. That is no alarm.
 const ORDERED: &str = "an operator ordered it";
 
@@ -54,7 +64,8 @@ pub struct Rollouts {
     control_plane: ControlPlane,
     /// This gateway's mesh address, for the audit log.
     own: Ipv4Addr,
-    safety: Arc<SafetyCheck>,
+    budget: Arc<Budget>,
+    alarms: Arc<NamedAlarms>,
     backups: Arc<Backups>,
     audit: Arc<AuditLog>,
     /// What the nodes last reported. After a restart they are asked again.
@@ -68,7 +79,7 @@ impl Rollouts {
         rules: Rules,
         control_plane: ControlPlane,
         own: Ipv4Addr,
-        safety: Arc<SafetyCheck>,
+        budget: Arc<Budget>,
         backups: Arc<Backups>,
         audit: Arc<AuditLog>,
     ) -> Self {
@@ -77,12 +88,17 @@ impl Rollouts {
             rules,
             control_plane,
             own,
-            safety,
+            budget,
+            alarms: Arc::default(),
             backups,
             audit,
             seen: Mutex::default(),
             news: Notify::default(),
         }
+    }
+
+    pub fn with_alarms(self, alarms: Arc<NamedAlarms>) -> Self {
+        Self { alarms, ..self }
     }
 
     /// A detached gateway reboots no nodes on its own.
@@ -96,22 +112,7 @@ impl Rollouts {
 
     /// None: it does not answer.
     pub fn see(&self, node_id: &str, status: Option<&Status>) {
-        let sight = status.and_then(|status| {
-            Some(Sight {
-                at: now(),
-                version: status.version.clone(),
-                phase: status.phase.clone(),
-                healthy: status.healthy,
-                uptime: i64::try_from(status.uptime_seconds).unwrap_or(i64::MAX),
-                custody: status
-                    .custody
-                    .as_ref()
-                    .map(|custody| (custody.keeper.clone(), custody.state.clone())),
-                update: status.os_update.clone()?,
-                since: now(),
-            })
-        });
-        if self.lock().sights.see(node_id, Trouble::of(status), sight, now()) {
+        if self.lock().sights.see_status(node_id, status, now()) {
             self.news.notify_one();
         }
     }
@@ -170,34 +171,54 @@ impl Rollouts {
     }
 
     async fn round(self: &Arc<Self>, agents: &Agents) -> Result<(), SqlError> {
-        let (plan, revision) = self.store(Self::refresh).await?;
+        let (plan, _) = self.store(Self::refresh).await?;
         if plan.candidates.is_empty() || plan.free == 0 {
             return Ok(());
         }
-        let survey = self.safety.survey(agents, None).await?;
+        let versions = plan.candidates.into_iter().map(|(_, release)| release.version).collect();
+        self.poll_updated(agents, versions).await?;
+        let mut survey = self.budget.survey(agents).await?;
         let taken = self.store(move |this| {
-            if this.registry.restored()?.is_some() {
-                return Ok(vec![]);
+            let (plan, revision) = this.refresh()?;
+            let Some((_, first)) = plan.candidates.first() else { return Ok(vec![]) };
+            if this.registry.restored()?.is_none() {
+                this.backups.before_update(first)?;
             }
-            this.backups.before_update(&plan.candidates[0].1)?;
-            let at = (now(), Instant::now());
-            let (taken, waiting) =
-                take(&this.registry, this.safety.departures(), plan, revision, &survey, at)?;
+            let (taken, waiting) = take(&this.registry, plan, revision, &mut survey, now())?;
             this.lock().waiting.extend(waiting);
             Ok(taken)
         });
-        let taken = taken.await?;
-        let orders =
-            taken.iter().map(|(node, version, taken_at)| self.order(agents, node, version, *taken_at));
+        let orders = taken.await?.into_iter().map(|step| self.order(agents, step));
         join_all(orders).await.into_iter().collect()
+    }
+
+    /// A step rests on what the nodes that run these versions report now. A new leader has not seen them at all.
+    async fn poll_updated(
+        self: &Arc<Self>,
+        agents: &Agents,
+        versions: BTreeSet<String>,
+    ) -> Result<(), SqlError> {
+        let read = self.store(|this| Ok((this.registry.nodes()?, this.registry.rollout()?.leases)));
+        let (mut nodes, mut leases) = read.await?;
+        leases.retain(|lease| lease.outcome == Some(Outcome::Updated) && versions.contains(&lease.version));
+        nodes.retain(|node| leases.iter().any(|lease| lease.node_id == node.node_id));
+        let looks = nodes.iter().map(async |node| {
+            self.see(&node.node_id, status::agent(agents, node, LOOK_LIMIT).await.ok().as_ref());
+        });
+        join_all(looks).await;
+        Ok(())
     }
 
     /// Looks at the store and at what the nodes showed; after an operator's decision as well.
     fn refresh(&self) -> Result<(Plan, i64), SqlError> {
         let sights = self.lock().sights.clone();
         let decided = decide(&self.registry, &sights, &self.rules, now())?;
+        match &decided.server_alarm {
+            Some(text) => self.alarms.set(SERVER_ALARM, text),
+            None => self.alarms.clear(SERVER_ALARM),
+        }
         let mut seen = self.lock();
-        // What the safety check said of a candidate holds until it is asked again.
+        // What the budget said of a candidate holds until it is asked again.
         let candidates = decided.plan.candidates.iter();
         let mut waiting = decided.plan.waiting.clone();
         waiting.extend(candidates.filter_map(|(node_id, _)| seen.waiting.remove_entry(node_id)));
@@ -205,92 +226,39 @@ impl Rollouts {
         Ok((decided.plan, decided.revision))
     }
 
-    async fn order(
-        self: &Arc<Self>,
-        agents: &Agents,
-        node: &Node,
-        version: &str,
-        taken_at: i64,
-    ) -> Result<(), SqlError> {
-        let request =
-            UpdateRequest { order: UpdateOrder::Apply, version: Some(version.into()), signature: None };
-        let body = serde_json::to_vec(&request).map_err(|error| SqlError::Failed(error.to_string()))?.into();
+    async fn order(self: &Arc<Self>, agents: &Agents, step: Step) -> Result<(), SqlError> {
+        let Step { node, version, taken_at, budget } = step;
         let node_id = node.node_id.clone();
         let what = format!("/v1/node/update node_id={node_id} order=\"apply\" version={version:?}");
+        let request = UpdateRequest { order: UpdateOrder::Apply, version: Some(version), signature: None };
+        let body = serde_json::to_vec(&request).map_err(|error| SqlError::Failed(error.to_string()))?.into();
         let Ok(noted) = self.audit.begin("the rollout".into(), self.own.to_string(), what).await else {
-            return self.stays(node, Some(taken_at)).await;
+            return self.stays(&node, budget, Some(taken_at)).await;
         };
-        let reply = agents.ask(node, Ask::Post("/v1/agent/update", body), None).await;
+        let reply = agents.ask(&node, Ask::Post("/v1/agent/update", body), None).await;
         noted.end(reply.as_ref().map_or(StatusCode::BAD_GATEWAY, |reply| reply.status), None).await;
-        match reply {
+        match &reply {
             Ok(reply) if reply.status.is_success() => {
-                tracing::info!(node_id, "the node reboots into its update");
-                return Ok(());
+                tracing::info!(node_id, "the node reboots into its update")
             }
             Ok(reply) => {
                 tracing::warn!(node_id, status = %reply.status, "a node refuses to reboot into its update")
             }
-            Err(error @ AskError::NoAgent { .. }) => tracing::warn!(node_id, %error, "cannot update a node"),
             Err(error) => {
-                tracing::warn!(node_id, %error, "the node may not have received the command to reboot into its update");
-                return Ok(());
+                tracing::warn!(node_id, %error, "cannot confirm that a node reboots into its update")
             }
         }
-        self.stays(node, Some(taken_at)).await
-    }
-
-    /// Why nobody gets the release, when it is stopped.
-    pub async fn stopped(self: &Arc<Self>, release: &Release) -> Result<Option<String>, SqlError> {
-        let sha256 = release.sha256.clone();
-        let why = self.store(move |this| {
-            // A node may just have shown that it rolled back.
-            this.refresh()?;
-            let releases = this.report().releases;
-            Ok(releases.into_iter().find(|known| known.sha256 == sha256).and_then(|known| known.stopped))
-        });
-        why.await
-    }
-
-    /// An operator sends the node down: whatever others do, it counts as down from now on. Gives the time of the lease, unless
-    /// the node is on its way already.
-    async fn lease(self: &Arc<Self>, node: &Node, release: Release) -> Result<Option<i64>, SqlError> {
-        let (node_id, at) = (node.node_id.clone(), now());
-        let taken = self.store(move |this| this.registry.take_lease(&node_id, &release, None, at)).await?;
-        Ok(taken.then_some(at))
-    }
-
-    /// Sends a command that takes the node down, after the safety check unless forced. `release`: what it reboots into.
-    pub async fn take_down(
-        self: &Arc<Self>,
-        agents: &Agents,
-        node: &Node,
-        ask: Ask<'_>,
-        force: bool,
-        release: Option<Release>,
-    ) -> Result<Result<Reply, AskError>, SafetyError> {
-        if !force {
-            self.safety.check(agents, node, Going::Down).await?;
-        }
-        let lease = match release.filter(|_| self.is_enabled()) {
-            Some(release) => self.lease(node, release).await?,
-            None => None,
-        };
-        let reply = agents.ask(node, ask, None).await;
-        // After a timeout or a broken connection the node may still be going down.
-        let stays_up = match &reply {
-            Ok(reply) => !reply.status.is_success(),
-            Err(AskError::NoAgent { .. }) => true,
-            Err(AskError::Unreachable { .. } | AskError::Timeout { .. } | AskError::Answer { .. }) => false,
-        };
-        if stays_up {
-            self.stays(node, lease).await?;
-        }
-        Ok(reply)
+        if commands::stays_up(&reply) { self.stays(&node, budget, Some(taken_at)).await } else { Ok(()) }
     }
 
     /// It stays up after all.
-    async fn stays(self: &Arc<Self>, node: &Node, lease: Option<i64>) -> Result<(), SqlError> {
-        self.safety.departures().stays(node.wg_ip);
+    async fn stays(
+        self: &Arc<Self>,
+        node: &Node,
+        budget: budget::Lease,
+        lease: Option<i64>,
+    ) -> Result<(), SqlError> {
+        self.budget.release(budget).await;
         let Some(taken_at) = lease else { return Ok(()) };
         let node_id = node.node_id.clone();
         let ended =
@@ -340,6 +308,7 @@ impl Rollouts {
 struct Decided {
     plan: Plan,
     report: RolloutReport,
+    server_alarm: Option<String>,
     /// Of the leases that the plan was made by.
     revision: i64,
 }
@@ -374,6 +343,20 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
             rollout.heard.insert(node_id.clone(), (release.sha256.clone(), now));
         }
     }
+    let view = View { now, nodes: &nodes, sights, rollout: &rollout, rules };
+    let revised: Vec<_> = rollout.leases.iter().map(|lease| view.revised(lease)).collect();
+    for (lease, outcome) in
+        rollout.leases.iter_mut().zip(revised).filter_map(|(lease, to)| Some((lease, to?)))
+    {
+        tracing::info!(
+            node_id = lease.node_id,
+            version = lease.version,
+            ?outcome,
+            "an updated node has changed"
+        );
+        registry.revise_lease(lease, outcome)?;
+        lease.outcome = Some(outcome);
+    }
     for halt in (View { now, nodes: &nodes, sights, rollout: &rollout, rules }).halts() {
         tracing::error!("ALARM: no more nodes get release {}: {}", halt.version, halt.why);
         registry.stop_release(&halt.release, &halt.version, &halt.why, now)?;
@@ -381,7 +364,8 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
         rollout = registry.rollout()?;
     }
     let view = View { now, nodes: &nodes, sights, rollout: &rollout, rules };
-    Ok(Decided { plan: view.plan(), report: view.report(), revision: rollout.revision })
+    let (report, server_alarm) = (view.report(), view.server_alarm());
+    Ok(Decided { plan: view.plan(), report, server_alarm, revision: rollout.revision })
 }
 
 /// Enrolled nodes that nobody asked to leave.
@@ -393,18 +377,22 @@ fn staying(registry: &Registry) -> Result<BTreeSet<String>, SqlError> {
     Ok(nodes.map(|node| node.node_id).collect())
 }
 
-/// Nodes with what they are to run and the times of their leases, and why others wait.
-type Taken = (Vec<(Node, String, i64)>, BTreeMap<String, String>);
+/// A node that may reboot now, with its two leases.
+struct Step {
+    node: Node,
+    version: String,
+    taken_at: i64,
+    budget: budget::Lease,
+}
 
-/// Takes a lease for each node that may go now, with the time of it; and says why others may not.
+/// Takes the leases of each node that may go now, and says why others may not.
 fn take(
     registry: &Registry,
-    departures: &Departures,
     mut plan: Plan,
     mut revision: i64,
-    survey: &Survey,
-    (now, clock): (i64, Instant),
-) -> Result<Taken, SqlError> {
+    survey: &mut Survey,
+    now: i64,
+) -> Result<(Vec<Step>, BTreeMap<String, String>), SqlError> {
     let nodes: BTreeMap<String, Node> =
         registry.nodes()?.into_iter().map(|node| (node.node_id.clone(), node)).collect();
     let (mut taken, mut waiting) = (vec![], BTreeMap::new());
@@ -418,17 +406,22 @@ fn take(
             waiting.insert(node_id, "others go first".to_owned());
             continue;
         }
-        if let Err(refusal) = survey.let_go(departures, node.wg_ip, Going::Down, clock) {
-            waiting.insert(node_id, refusal.to_string());
-            continue;
-        }
+        let budget = match survey.take(registry, node, &Disruption::Reboot, false) {
+            Ok(lease) => lease,
+            Err(refusal @ BudgetError::Exceeded(_)) => {
+                waiting.insert(node_id, refusal.to_string());
+                continue;
+            }
+            Err(BudgetError::Busy) => break,
+            Err(BudgetError::Store(error)) => return Err(error),
+        };
         if !registry.take_lease(&node_id, &release, Some(revision), now)? {
             // Another gateway or an operator was quicker: all of this was decided without knowing of it.
-            departures.stays(node.wg_ip);
+            budget.release(registry)?;
             break;
         }
         (plan.free, *room, revision) = (plan.free - 1, *room - 1, revision + 1);
-        taken.push((node.clone(), release.version, now));
+        taken.push(Step { node: node.clone(), version: release.version, taken_at: now, budget });
     }
     Ok((taken, waiting))
 }

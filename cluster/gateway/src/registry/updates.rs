@@ -18,7 +18,7 @@ pub enum Outcome {
     /// It runs the release, past its trial.
     Updated,
     RolledBack,
-    /// It should have been well long ago. This alone does not end a lease.
+    /// It should have been healthy long ago, which alone does not end a lease; or it became unhealthy after its trial.
     Lost,
     /// It failed in one of these ways, and an operator had the release go on.
     Forgiven,
@@ -76,6 +76,13 @@ pub struct Rollout {
 }
 
 impl Rollout {
+    /// Why no node gets this release. Also by version, as signing a release again changes its hash.
+    pub fn stop_of(&self, release: &Release) -> Option<&str> {
+        let mut stops = self.stops.iter();
+        let is_it = |sha256: &str, stop: &Stop| sha256 == release.sha256 || stop.version == release.version;
+        stops.find_map(|(sha256, stop)| stop.why.as_deref().filter(|_| is_it(sha256, stop)))
+    }
+
     /// Every release that a node was sent down for, or that was stopped, with its version.
     pub fn releases(&self) -> BTreeMap<&str, &str> {
         let stopped = self.stops.iter().map(|(release, stop)| (release.as_str(), &*stop.version));
@@ -176,6 +183,16 @@ impl Registry {
         let sql = "UPDATE update_leases SET outcome = 'lost'
                    WHERE node_id = ? AND taken_at = ? AND ended_at IS NULL AND outcome IS NULL";
         self.execute(sql, vec![node_id.into(), taken_at.into()]).map(drop)
+    }
+
+    /// Changes the outcome of a lease that has ended, unless the row has changed since it was read.
+    pub fn revise_lease(&self, lease: &Lease, outcome: Outcome) -> Result<(), SqlError> {
+        let sql = "UPDATE update_leases SET outcome = ?
+                   WHERE node_id = ? AND taken_at = ? AND ended_at IS NOT NULL AND outcome = ?";
+        let was = lease.outcome.map_or("", Outcome::name);
+        let values =
+            vec![outcome.name().into(), lease.node_id.as_str().into(), lease.taken_at.into(), was.into()];
+        self.execute(sql, values).map(drop)
     }
 
     /// The node has this release ready. One row for each node: whatever a node claims, it takes no more room.

@@ -173,3 +173,82 @@ async fn a_release_can_be_stopped_before_any_node_was_seen() {
         "{body}"
     );
 }
+
+/// Three nodes with 1.1.0 ready, of which the first has been updated, and the gateway has not looked since.
+async fn after_the_canary() -> (Gateway, Vec<(String, Member)>) {
+    let gateway = Gateway::start().await;
+    assert_eq!(gateway.post("/v1/fleet/update", json!({ "order": "pause" })).await.0, 200);
+    let mut nodes = vec![];
+    for last in 5..8 {
+        let node_id = gateway.add_node(last, AGENT_TOKEN);
+        let member = Member::start(gateway.overlay(last), gateway.config.agent.port).await;
+        member.custody(split(0, &[]));
+        member.update("1.0.0", json!({ "state": "ready", "target": new(), "newest": new() }));
+        nodes.push((node_id, member));
+    }
+    nodes[0].1.update("1.1.0", json!({ "state": "idle", "newest": new() }));
+    let (registry, now) = (gateway.registry(), jiff::Timestamp::now().as_second());
+    assert!(registry.take_lease(&nodes[0].0, &serde_json::from_value(new()).unwrap(), None, now).unwrap());
+    registry.end_lease(&nodes[0].0, now, orama_gateway::registry::Outcome::Updated, now).unwrap();
+    gateway.report().await;
+    (gateway, nodes)
+}
+
+#[actix_web::test]
+async fn no_step_is_taken_while_an_updated_node_is_unhealthy() {
+    let (gateway, nodes) = after_the_canary().await;
+    nodes[0].1.guardian_is_down();
+    nodes[0].1.reports(json!({ "healthy": false }));
+    let path = format!("/v1/node/update?node_id={}", nodes[1].0);
+    let (status, body) = gateway.post(&path, json!({ "order": "apply" })).await;
+    assert!(status == 409 && body.to_string().contains("has unhealthy vault-guardian"), "{status} {body}");
+
+    gateway.post("/v1/fleet/update", json!({ "order": "resume" })).await;
+    let why = gateway.report_of(&nodes[1].0).await.unwrap().os_update.unwrap().why.unwrap();
+    assert!(why.contains("has unhealthy vault-guardian"), "{why}");
+    let fix = json!({ "version": "1.2.0", "sequence": 3, "sha256": "c".repeat(64) });
+    nodes[0].1.update("1.1.0", json!({ "state": "ready", "target": fix, "newest": fix }));
+    let members: Vec<Member> = nodes.into_iter().map(|(_, member)| member).collect();
+    assert_eq!(next(&gateway, &members).await, 0, "the unhealthy node gets the fix");
+}
+
+#[actix_web::test]
+async fn a_rollback_takes_the_budget_and_stops_the_release() {
+    let (gateway, nodes) = after_the_canary().await;
+    let path = format!("/v1/node/rollback?node_id={}", nodes[0].0);
+    let stopped = async || gateway.report().await.rollout.unwrap().releases.pop().and_then(|it| it.stopped);
+    assert_eq!(gateway.post(&path, json!({ "froce": true })).await.0, 400);
+    assert_eq!((gateway.post(&path, json!({})).await.0.as_u16(), stopped().await), (501, None));
+
+    nodes[0].1.serves("/v1/agent/rollback", r#"{"status":"1.0.0"}"#.into());
+    nodes[0].1.custody(split(2, &[gateway.overlay(11), gateway.overlay(12)]));
+    let (status, body) = gateway.post(&path, json!({})).await;
+    assert!(status == 409 && body.to_string().contains("of the 2 guardians it needs"), "{status} {body}");
+    assert_eq!(stopped().await, None);
+    assert_eq!(gateway.post(&path, json!({ "force": true })).await.0, 200);
+    assert_eq!(stopped().await.as_deref(), Some("an operator ordered it"));
+}
+
+#[actix_web::test]
+async fn a_restored_registry_holds_back_updates_and_rollbacks() {
+    let (gateway, nodes) = after_the_canary().await;
+    let hold = "INSERT INTO settings VALUES ('restored', 'it was restored')";
+    rusqlite::Connection::open(&gateway.config.store).unwrap().execute_batch(hold).unwrap();
+    for (route, body) in [("update", json!({ "order": "apply" })), ("rollback", json!({}))] {
+        let (status, body) = gateway.post(&format!("/v1/node/{route}?node_id={}", nodes[1].0), body).await;
+        assert!(status == 409 && body.to_string().contains("orama cluster resume"), "{status} {body}");
+    }
+    assert!(nodes[1].1.update_orders().is_empty());
+}
+
+#[actix_web::test]
+async fn an_update_server_that_no_node_reaches_is_an_alarm() {
+    let (gateway, nodes) = after_the_canary().await;
+    for error in [json!("answered 503"), Value::Null] {
+        nodes[0].1.update("1.1.0", json!({ "state": "idle", "server": { "error": error, "lasting": true } }));
+        gateway.report().await;
+        gateway.post("/v1/fleet/update", json!({ "order": "pause" })).await;
+        let alarms = gateway.report().await.cluster_alarms;
+        assert_eq!(alarms.iter().any(|alarm| alarm.name == "update-server"), error.is_string(), "{alarms:?}");
+    }
+}

@@ -19,7 +19,7 @@ use crate::{suggest, text};
 
 /// Between two polls of the fleet report.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Before retrying a reboot that the safety check refused; each check polls the whole cluster.
+/// Before retrying a reboot that the gateway refused; each check polls the whole cluster.
 const GUARD_PAUSE: Duration = Duration::from_secs(15);
 
 /// Nodes that are followed until each runs the release, or cannot.
@@ -187,6 +187,7 @@ impl Follow {
 impl Apply {
     /// Reboots the next node, unless one is rebooting. `to`: only into this release.
     fn next(&mut self, nodes: &[&NodeReport], to: Option<&String>, gateway: &Gateway) -> Result<(), Failure> {
+        let is_healthy = |id: &String| nodes.iter().any(|node| node.node_id == *id && node.healthy);
         let ready: BTreeSet<&String> =
             nodes.iter().filter(|node| ready(node).is_some()).map(|node| &node.node_id).collect();
         // A node that is still ready this long after the command did not reboot.
@@ -195,9 +196,9 @@ impl Apply {
         if self.rebooting.is_some() {
             return Ok(());
         }
-        // A refused node must not block the others: take untried nodes first, then the least recently tried.
+        // A refused node must not block the others: take untried nodes first, unhealthy before healthy, then the least recently tried.
         let asked = |id: &String| self.refused.get(id).map(|(at, _)| *at);
-        let next = ready.into_iter().min_by_key(|id| asked(id));
+        let next = ready.into_iter().min_by_key(|id| (asked(id), is_healthy(id)));
         let Some(id) = next.filter(|id| asked(id).is_none_or(|at| at.elapsed() >= GUARD_PAUSE)) else {
             return Ok(());
         };
@@ -207,7 +208,7 @@ impl Apply {
             self.force,
             gateway,
         ) {
-            // The safety check: it is retried when the others are back.
+            // Over budget, or an updated node is unhealthy: it is retried.
             Err(CallError::Status { status: 409, error, .. }) => {
                 let why = format!("{} must wait: {error}", text::printable(id, 64));
                 self.refused.insert(id.clone(), (Instant::now(), why));
@@ -247,8 +248,9 @@ fn another(node: &NodeReport, to: &str) -> Option<End> {
 /// The release that the node has ready is stopped.
 fn stopped(node: &NodeReport, rollout: &RolloutReport) -> Option<End> {
     let target = ready(node)?.target.as_ref()?;
-    let release = rollout.releases.iter().find(|release| release.sha256 == target.sha256)?;
-    let why = text::printable(release.stopped.as_ref()?, 600);
+    let mut releases =
+        rollout.releases.iter().filter(|it| it.sha256 == target.sha256 || it.version == target.version);
+    let why = text::printable(releases.find_map(|release| release.stopped.as_ref())?, 600);
     Some(End::Failed(format!(
         "cannot install {}: the release is stopped: {why}",
         text::printable(&target.version, 32)

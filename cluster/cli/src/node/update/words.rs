@@ -28,6 +28,9 @@ pub fn line(update: &UpdateStatus) -> String {
     let target = update.target.as_ref().map_or_else(|| "a release".to_owned(), version);
     let mut said = match update.state {
         UpdateState::Idle => match (&update.rolled_back, &update.newest) {
+            (Some(back), _) if back.is_by_owner() => {
+                format!("rolled back from {} by the owner", version(&back.release))
+            }
             (Some(back), _) => format!("rolled back from {}", version(&back.release)),
             (None, Some(newest)) => format!("newest known is {}", version(newest)),
             (None, None) => "no release known".to_owned(),
@@ -146,6 +149,9 @@ pub fn whole(node_id: &str, status: &Status) -> String {
     }
     if let Some(seconds) = update.checked_seconds_ago {
         shown.push_str(&format!("  checked for releases {} ago\n", span(seconds)));
+    }
+    if let Some(error) = update.server.as_ref().and_then(|server| server.error.as_ref()) {
+        shown.push_str(&format!("  cannot use the update server: {}\n", printable(error, WORDS)));
     }
     if let Some(back) = &update.rolled_back {
         shown.push_str(&failed_boots(node_id, back));

@@ -1,8 +1,8 @@
 //! Which nodes may reboot for their update now. Pure: it takes the registry's rows, the nodes' last reports and the time.
-//! The safety check then decides whether the cluster can spare each candidate.
+//! The disruption budget then decides whether the cluster can spare each candidate.
 //!
 //! A release goes to one node, then to a tenth, half, and all, with a pause between these waves.
-//! Too many failures stop it until an operator resumes it.
+//! Unhealthy nodes go first. Too many failures, during a trial or after it, stop a release until an operator resumes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateState, UpdateStatus};
 use orama_protocol::window::Window;
 
+use super::health::Health;
 use crate::config::Rules;
 use crate::registry::{Lease, Outcome, Rollout};
 
@@ -102,11 +103,30 @@ impl Sight {
 pub struct Sights {
     /// Of nodes that answered, and that tell of their updates.
     pub shown: BTreeMap<String, Sight>,
+    pub health: Health,
     /// Since when nodes have this trouble, and when that was seen last.
     troubles: BTreeMap<String, (Trouble, i64, i64)>,
 }
 
 impl Sights {
+    /// [`Self::see`] from a status, or from none when the node does not answer.
+    pub fn see_status(&mut self, node_id: &str, status: Option<&Status>, now: i64) -> bool {
+        let sight = status.and_then(|status| {
+            Some(Sight {
+                at: now,
+                version: status.version.clone(),
+                phase: status.phase.clone(),
+                healthy: status.healthy,
+                uptime: i64::try_from(status.uptime_seconds).unwrap_or(i64::MAX),
+                custody: status.custody.as_ref().map(|it| (it.keeper.clone(), it.state.clone())),
+                update: status.os_update.clone()?,
+                since: now,
+            })
+        });
+        self.health.see(node_id, status, now);
+        self.see(node_id, Trouble::of(status), sight, now)
+    }
+
     /// True when it shows something new, or has for a while.
     pub fn see(&mut self, node_id: &str, trouble: Option<Trouble>, sight: Option<Sight>, now: i64) -> bool {
         let before = self.troubles.remove(node_id);
@@ -125,6 +145,7 @@ impl Sights {
 
     pub fn keep_only(&mut self, known: &BTreeSet<&str>) {
         self.shown.retain(|node_id, _| known.contains(node_id.as_str()));
+        self.health.keep_only(known);
         self.troubles.retain(|node_id, _| known.contains(node_id.as_str()));
     }
 
@@ -154,7 +175,7 @@ pub struct View<'a> {
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     pub made_at: i64,
-    /// In the order in which the safety check is asked.
+    /// In the order in which the budget is asked.
     pub candidates: Vec<(String, Release)>,
     /// How many may go down now, of all, and for each release.
     pub free: usize,
@@ -191,7 +212,7 @@ pub fn outcome(lease: &Lease, sight: &Sight) -> Option<Outcome> {
     } else if sight.version == lease.version && is_up {
         // It has passed its trial: what is not healthy was not before either.
         Some(Outcome::Updated)
-    } else if !sight.healthy {
+    } else if !sight.healthy && sight.ready().is_none() {
         None
     } else {
         Some(back)
@@ -251,6 +272,9 @@ impl View<'_> {
 
     fn reason(&self, release: &str) -> String {
         let why = |lease: &Lease| {
+            if let Some(why) = self.failure(lease) {
+                return why;
+            }
             let back =
                 self.sights.shown.get(&lease.node_id).and_then(|sight| sight.update.rolled_back.as_ref());
             let boot = back.filter(|back| back.release.sha256 == release).and_then(|back| back.boots.last());
@@ -259,6 +283,9 @@ impl View<'_> {
                 (Some(boot), ..) => {
                     let line = boot.last_lines.last().map(|line| format!(" ({line})")).unwrap_or_default();
                     format!("{node} rolled back, its last boot ended in phase {}{line}", boot.phase)
+                }
+                (None, Some(_), _) if lease.outcome == Some(Outcome::Lost) => {
+                    format!("{node} was unhealthy after its trial")
                 }
                 (None, Some(_), _) => format!("{node} rolled back"),
                 (None, None, Some((Trouble::Locked, ..))) => {
@@ -289,10 +316,10 @@ impl View<'_> {
         });
         let mut ready: Vec<_> =
             ready.filter(|(.., lease)| lease.is_none_or(|lease| lease.ended_at.is_some())).collect();
-        // One that does not go, or that the safety check holds back, is in nobody's way.
-        ready.sort_by_key(|(node, .., lease)| {
+        // One that does not go, or that the budget holds back, is in nobody's way. The release may cure an unhealthy one.
+        ready.sort_by_key(|(node, sight, _, lease)| {
             let begins = self.rollout.begins.as_ref() == Some(*node);
-            (!begins, lease.map(|lease| lease.taken_at), *node)
+            (sight.healthy, !begins, lease.map(|lease| lease.taken_at), *node)
         });
         for (node, sight, release, lease) in ready {
             if let Some(why) = self.obstacle(node, sight, release, lease) {
@@ -331,8 +358,11 @@ impl View<'_> {
         if self.rollout.paused {
             return Some("updates are paused; `orama node update --all --resume` resumes them".into());
         }
-        if let Some(why) = self.rollout.stops.get(&release.sha256).and_then(|stop| stop.why.as_ref()) {
+        if let Some(why) = self.rollout.stop_of(release) {
             return Some(format!("{version} is stopped: {why}"));
+        }
+        if let Some(why) = self.doubt(release) {
+            return Some(why);
         }
         let heard =
             self.rollout.heard.values().filter(|(heard, _)| *heard == release.sha256).map(|(_, at)| at);
@@ -354,8 +384,8 @@ impl View<'_> {
                 "its image lets it reboot at {window} UTC only; `--now` does not wait for it"
             ));
         }
-        if !sight.healthy {
-            return Some("the node is not healthy".into());
+        if sight.phase != NodePhase::Running {
+            return Some(format!("the node is in phase {}", sight.phase));
         }
         if sight.at + FRESH < self.now {
             return Some("the node is unreachable".into());
@@ -396,8 +426,10 @@ impl View<'_> {
         let named: BTreeSet<&str> =
             self.sights.shown.values().flat_map(Sight::named).map(|named| &*named.sha256).collect();
         // Who is down for one may have been the last to name it.
-        releases.retain(|release, _| {
-            named.contains(release) || self.down().any(|lease| lease.release == *release)
+        releases.retain(|release, version| {
+            let is_stopped = self.rollout.stops.get(*release).is_some_and(|stop| stop.why.is_some());
+            let still_runs = is_stopped && self.sights.shown.values().any(|sight| sight.version == *version);
+            still_runs || named.contains(release) || self.down().any(|lease| lease.release == *release)
         });
         let releases = releases.into_iter().map(|(release, version)| RolloutRelease {
             version: version.to_owned(),

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use super::machine::{Sight, Trouble};
 use super::tests::{START, release};
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;

@@ -3,10 +3,11 @@
 
 use std::net::Ipv4Addr;
 
-use orama_keyshare::lifecycle::guard::{SplitKey, endangered};
+use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
 use orama_protocol::update::UpdateState;
 use proptest::prelude::*;
 
+use super::machine::{Sight, Trouble};
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::config::UpdatesForm;
@@ -49,7 +50,6 @@ struct Fleet {
     keys: Vec<SplitKey>,
     rules: Rules,
     now: i64,
-    clock: Instant,
     random: u64,
 }
 
@@ -57,7 +57,6 @@ struct Fleet {
 #[derive(Default)]
 struct Gateway {
     sights: Sights,
-    departures: Departures,
     plan: Option<(Plan, i64)>,
     survey: Option<Survey>,
 }
@@ -88,7 +87,7 @@ impl Fleet {
         let keys = (0..count).filter(|number| fates[usize::from(*number)] != Fate::Wallet).map(key).collect();
         let text = if window { "window = \"22:00-01:00\"\nwave_pause_minutes = 1" } else { "" };
         let rules = toml::from_str::<UpdatesForm>(text).unwrap().check().unwrap();
-        Self { registry, nodes, keys, rules, now: START, clock: Instant::now(), random: random | 1 }
+        Self { registry, nodes, keys, rules, now: START, random: random | 1 }
     }
 
     fn roll(&mut self, sides: u64) -> u64 {
@@ -100,7 +99,6 @@ impl Fleet {
 
     fn pass(&mut self, seconds: i64) {
         self.now += seconds;
-        self.clock += Duration::from_secs(seconds as u64);
         for node in &mut self.nodes {
             let Body::Away([_, up, good]) = node.body else { continue };
             node.booted = if self.now >= up { up } else { node.booted };
@@ -171,22 +169,21 @@ impl Fleet {
             gateway.plan = Some((decided.plan, decided.revision));
             return;
         };
-        let Some(survey) = gateway.survey.take() else {
+        let Some(mut survey) = gateway.survey.take() else {
             let down = self.registry.down_for_update().unwrap();
             let up = self.nodes.iter().filter(|node| self.answers(node) && !down.contains(&node.ip));
             let reachable = up.map(|node| node.ip).collect();
-            gateway.survey = Some(Survey { keys: self.keys.clone(), reachable, locked: BTreeSet::new() });
+            gateway.survey = Some(Survey::of_keys(&self.registry, self.keys.clone(), reachable));
             gateway.plan = Some((plan, revision));
             return;
         };
-        let at = (self.now, self.clock);
-        let (taken, _) = take(&self.registry, &gateway.departures, plan, revision, &survey, at).unwrap();
-        for (node, _, taken_at) in taken {
-            self.order(&node.node_id, taken_at, &gateway.departures);
+        let (taken, _) = take(&self.registry, plan, revision, &mut survey, self.now).unwrap();
+        for step in taken {
+            self.order(&step.node.node_id, step.taken_at, step.budget);
         }
     }
 
-    fn order(&mut self, id: &str, taken_at: i64, departures: &Departures) {
+    fn order(&mut self, id: &str, taken_at: i64, lease: budget::Lease) {
         let delays = [self.roll(20), 30 + self.roll(200), 60 + self.roll(200)];
         let (now, open) = (self.now, self.rules.window.is_open(self.now - PLAN_SECONDS));
         let steady = |node: &&Node| matches!(node.body, Body::Ready | Body::Updated | Body::Back);
@@ -202,7 +199,7 @@ impl Fleet {
             Fate::Deaf => node.fate = Fate::Fine,
             Fate::Refuses => {
                 node.fate = Fate::Fine;
-                departures.stays(node.ip);
+                lease.release(&self.registry).unwrap();
                 self.registry.end_lease(id, taken_at, Outcome::Stayed, now).unwrap();
             }
             Fate::Fine | Fate::FallsBack | Fate::Dies | Fate::Wallet => {
