@@ -9,7 +9,7 @@ use orama_mesh::{PeerConfig, PublicKey as WireguardPublic};
 use orama_protocol::genesis::{GENESIS_CONFIGURATION_LIMIT_BYTES, GenesisConfiguration, GenesisRequest};
 use orama_wallet::statement::{Genesis, OneTimeKey, StatementError, UtcSeconds, WireguardKey};
 use orama_wallet::{
-    Address, PublicKey, PublicKeyError, RecoverError, Signature, SignatureError, VerifyError,
+    Address, PublicKey, PublicKeyError, RecoverError, Signature, SignatureError, VerifyError, sealing,
 };
 use sha2::{Digest, Sha256};
 
@@ -34,7 +34,7 @@ pub struct Accepted {
     pub address: Ipv4Net,
     pub listen_port: u16,
     pub operator: PeerConfig,
-    /// The owner's, recovered from the signature: the volume key is sealed to it.
+    /// The volume key is sealed to it: the sealing key that the statement names, or else its signer.
     pub owner: PublicKey,
     pub token_key: PublicKey,
 }
@@ -98,7 +98,8 @@ pub fn judge(request: &GenesisRequest, expected: &Expected) -> Result<Accepted, 
     let signature: Signature = request.signature.parse().map_err(GenesisProblem::Signature)?;
     let owner = signature.recover(&request.statement).map_err(GenesisProblem::Recover)?;
     signature.verify(&request.statement, &expected.owner).map_err(GenesisProblem::Signer)?;
-    let statement: Genesis = request.statement.parse().map_err(GenesisProblem::Statement)?;
+    let (statement, sealing_key) = sealing::named_in(&request.statement);
+    let statement: Genesis = statement.parse().map_err(GenesisProblem::Statement)?;
     judge_statement(&statement, expected)?;
     let text = &request.configuration;
     if text.len() > GENESIS_CONFIGURATION_LIMIT_BYTES {
@@ -115,7 +116,7 @@ pub fn judge(request: &GenesisRequest, expected: &Expected) -> Result<Accepted, 
             configuration: printable(&configuration.node_id),
         });
     }
-    accept(configuration, owner, expected)
+    accept(configuration, sealing_key.unwrap_or(owner), expected)
 }
 
 fn judge_statement(statement: &Genesis, expected: &Expected) -> Result<(), GenesisProblem> {

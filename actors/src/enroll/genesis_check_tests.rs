@@ -89,6 +89,16 @@ fn what_the_owner_signed_is_accepted() {
 }
 
 #[test]
+fn only_the_owner_can_name_a_sealing_key() {
+    let (fixture, key) = (Fixture::new(), SecretKey::from_bytes(&[0x44; 32]).unwrap().public_key());
+    let mut request = fixture.request();
+    request.statement += &format!("\nseal to {key}");
+    refused(&fixture, &request, true, "the signature is one of");
+    request.signature = fixture.owner.sign(&request.statement).to_string();
+    assert_eq!(fixture.judge(&request).unwrap().owner, key);
+}
+
+#[test]
 fn another_wallet_another_text_or_another_configuration_is_refused() {
     let fixture = Fixture::new();
     let stranger = Fixture { owner: SecretKey::from_bytes(&[0x33; 32]).unwrap(), ..Fixture::new() };

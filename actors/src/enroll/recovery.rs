@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use super::Agreed;
 use super::check::Checked;
 use super::genesis_check::{clock, is_valid};
-use crate::unlock::Recovered;
+use crate::unlock::{Keeper, Recovered};
 
 /// Seconds between packets to the operator's machine that keep its way to us open.
 const KEEPALIVE_SECONDS: u16 = 25;
@@ -56,7 +56,7 @@ pub enum RecoveryProblem {
 
 /// A wish that the node will fulfil.
 pub(super) struct Wish {
-    /// The owner's key, recovered from the signature.
+    /// The sealing key that the statement names, or else its signer.
     pub owner: PublicKey,
     operator: WireguardPublic,
     operator_address: Ipv4Addr,
@@ -86,7 +86,8 @@ pub(super) fn judge(
     let signature: Signature = request.signature.parse().map_err(RecoveryProblem::Signature)?;
     let signer = signature.recover(&request.statement).map_err(RecoveryProblem::Recover)?;
     signature.verify(&request.statement, &owner).map_err(RecoveryProblem::Signer)?;
-    let statement: Recovery = request.statement.parse().map_err(RecoveryProblem::Statement)?;
+    let (statement, sealing_key) = orama_wallet::sealing::named_in(&request.statement);
+    let statement: Recovery = statement.parse().map_err(RecoveryProblem::Statement)?;
     let (until, now) = (statement.valid_until, expected.now_unix_seconds);
     if !is_valid(until, now) {
         return Err(RecoveryProblem::Time { until, now: clock(now) });
@@ -106,7 +107,12 @@ pub(super) fn judge(
         allowed_ips: vec![Ipv4Net::from(operator_address)],
         keepalive_seconds: KEEPALIVE_SECONDS,
     });
-    Ok(Wish { owner: signer, operator, operator_address, shared })
+    let owner = sealing_key.unwrap_or(signer);
+    // The gateway names the wallet, which may be unable to decrypt.
+    if let Keeper::Wallet(keeper) = &mut checked.keeper {
+        *keeper = owner;
+    }
+    Ok(Wish { owner, operator, operator_address, shared })
 }
 
 /// The last one of the mesh, which gateways do not give to nodes.

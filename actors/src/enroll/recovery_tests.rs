@@ -68,6 +68,16 @@ fn the_owners_wish_adds_the_operator_and_names_whom_to_seal_to() {
     assert_eq!(peer.allowed_ips, ["10.0.0.254/32".parse().unwrap()]);
 }
 
+#[test]
+fn a_named_sealing_key_gets_both_the_recovery_key_and_the_one_in_the_header() {
+    let (mut checked, key) = (checked(), wallet(3).public_key());
+    checked.keeper = Keeper::Wallet(wallet(1).public_key());
+    let statement = format!("{}\nseal to {key}", statement(&checked, &PrivateKey::generate().public()));
+    let request = RecoveryRequest { signature: wallet(1).sign(&statement).to_string(), statement };
+    assert_eq!(judge(&request, &expected(), &mut checked).unwrap().owner, key);
+    assert!(matches!(checked.keeper, Keeper::Wallet(keeper) if keeper == key));
+}
+
 fn refused(edit: impl FnOnce(&mut Recovery, &mut Checked, &mut Expected), by: u8, words: &str) {
     let (mut checked, mut expected) = (checked(), expected());
     let mut statement = statement(&checked, &PrivateKey::generate().public());

@@ -21,6 +21,14 @@ fn main() -> ExitCode {
     }
     match arguments[..] {
         ["sign", text, "--chain", "evm"] => println!("Signature: 0x{}", key.sign(text)),
+        // The published reference of `rw` has no such command.
+        ["decrypt", ..] if mood == "signs-only" => {
+            eprintln!("error: unknown command 'decrypt'");
+            return ExitCode::FAILURE;
+        }
+        // The existing CLI describes one with a symmetric key, which prints base64.
+        ["decrypt", ..] if mood == "symmetric" => println!("{}=", "Q".repeat(43)),
+        ["decrypt", ..] if mood == "garbles" => println!("{}", "ab".repeat(32)),
         ["decrypt", text, "--purpose", "genesis-luks", "--chain", "evm"] => {
             let opened = sealed_from_text(text).ok().and_then(|sealed| open(&key, &sealed).ok());
             match opened.as_deref().map(|opened| std::str::from_utf8(opened)) {

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use orama_wallet::PublicKey;
 use orama_wallet::archive::{self, Files};
+use orama_wallet::sealing::Recipient;
 
 use crate::failure::{Exit, Failure};
 use crate::node::file::write_private;
@@ -47,8 +47,8 @@ pub fn new_path(asked: Option<&PathBuf>, kind: &str) -> Result<PathBuf, Failure>
     Ok(path)
 }
 
-pub fn seal(to: &PublicKey, files: &Files) -> Result<String, Failure> {
-    archive::seal(to, files).map_err(|error| Failure::because(Exit::Failed, &error))
+pub fn seal(to: &Recipient, files: &Files) -> Result<String, Failure> {
+    archive::seal_to(to, files).map_err(|error| Failure::because(Exit::Failed, &error))
 }
 
 pub fn read(path: &Path) -> Result<String, Failure> {

@@ -1,9 +1,12 @@
 //! The operator's wallet: a keystore file or the program `rw`. Signs statements and decrypts sealed keys, and never
 //! prints a private key.
 
+mod keyring;
 mod password;
 mod rw;
+mod sealing;
 
+use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -12,9 +15,15 @@ use orama_wallet::{
 };
 use zeroize::Zeroizing;
 
+use self::keyring::Keyring;
+pub use self::sealing::SealingKey;
 use crate::bounded;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+
+/// Signed to learn a wallet's public key.
+const ADDRESS_TEXT: &str =
+    "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
 
 #[derive(Args)]
 pub struct WalletArgs {
@@ -27,6 +36,9 @@ pub struct WalletArgs {
     /// The wallet program [default: rw from PATH].
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "rw")]
     rw: Option<PathBuf>,
+    /// File with the passphrase of the sealing key, which a wallet that cannot decrypt needs; `-` for stdin; without it, the CLI prompts [env: ORAMA_PASSPHRASE_FILE].
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
 }
 
 impl WalletArgs {
@@ -40,7 +52,12 @@ impl WalletArgs {
     }
 }
 
-pub enum Wallet {
+pub struct Wallet {
+    signer: Signer,
+    keyring: Keyring,
+}
+
+enum Signer {
     Program(PathBuf),
     Keystore(SecretKey),
 }
@@ -49,16 +66,29 @@ impl Wallet {
     /// A keystore is opened immediately, so that a wrong password stops a command before it changes anything.
     /// Each flag overrides its own variable.
     pub fn find(args: &WalletArgs) -> Result<Self, Failure> {
+        let passphrase_file = args.passphrase_file.clone().or_else(|| variable("ORAMA_PASSPHRASE_FILE"));
+        Ok(Self { signer: Self::signer(args)?, keyring: Keyring::new(passphrase_file) })
+    }
+
+    /// For a command that may not need it. It is opened only once, as its password may come from stdin.
+    pub fn find_once<'a>(args: &WalletArgs, opened: &'a OnceCell<Self>) -> Result<&'a Self, Failure> {
+        match opened.get() {
+            Some(wallet) => Ok(wallet),
+            None => Self::find(args).map(|found| opened.get_or_init(|| found)),
+        }
+    }
+
+    fn signer(args: &WalletArgs) -> Result<Signer, Failure> {
         if let Some((path, saved_password_file)) = args.keystore() {
             let password_file = args.password_file.clone().or_else(|| variable("ORAMA_PASSWORD_FILE"));
             return open_keystore(&path, password_file.or(saved_password_file).as_deref())
-                .map(Self::Keystore);
+                .map(Signer::Keystore);
         }
         if args.password_file.is_some() {
             return Err(Failure::new(Exit::Usage, "cannot use --password-file: no keystore is given")
                 .next("add --keystore FILE, or set ORAMA_KEYSTORE"));
         }
-        rw::find(args.rw.as_deref().unwrap_or(Path::new("rw"))).map(Self::Program).ok_or_else(|| {
+        rw::find(args.rw.as_deref().unwrap_or(Path::new("rw"))).map(Signer::Program).ok_or_else(|| {
             let what = match &args.rw {
                 Some(program) => format!("cannot find the wallet program {}", program.display()),
                 None => "no wallet is configured, and the program rw is not in PATH".into(),
@@ -75,17 +105,15 @@ impl Wallet {
 
     /// personal_sign over exactly this text.
     pub fn sign(&self, text: &str) -> Result<Signature, Failure> {
-        match self {
-            Self::Program(program) => rw::sign(program, text),
-            Self::Keystore(key) => Ok(key.sign(text)),
+        match &self.signer {
+            Signer::Program(program) => rw::sign(program, text),
+            Signer::Keystore(key) => Ok(key.sign(text)),
         }
     }
 
     /// Recovered from a signature, as `rw` has no command for it.
     pub fn public_key(&self) -> Result<PublicKey, Failure> {
-        const TEXT: &str =
-            "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
-        self.sign(TEXT)?.recover(TEXT).map_err(|error| Failure::because(Exit::Failed, &error))
+        self.sign(ADDRESS_TEXT)?.recover(ADDRESS_TEXT).map_err(|error| Failure::because(Exit::Failed, &error))
     }
 
     /// Signs, and fails unless this is the owner's wallet.
@@ -102,25 +130,45 @@ impl Wallet {
         Ok(signature)
     }
 
-    /// Decrypts a volume key that was sealed to this wallet.
+    /// Decrypts a key that was sealed to this wallet, or to one of its sealing keys.
     pub fn open_key(&self, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure> {
-        match self {
-            Self::Program(program) => rw::decrypt(program, sealed),
-            Self::Keystore(key) => {
-                let failed = |error: &dyn std::error::Error| {
-                    let cause = Failure::because(Exit::Failed, error);
-                    Failure::new(
-                        Exit::Failed,
-                        format!("the sealed key does not open with this wallet: {}", cause.what()),
-                    )
-                    .next("use the wallet that it was sealed to")
-                };
-                let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
-                let opened = open(key, &sealed).map_err(|error| failed(&error))?;
-                opened_key(&opened).map_err(|error| failed(&error))
+        sealing::open(self, None, sealed)
+    }
+
+    /// The same where the owner is known, which spares a wallet that only signs a request that it cannot serve.
+    pub fn open_key_of(&self, owner: &Address, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure> {
+        sealing::open(self, Some(owner), sealed)
+    }
+
+    /// With the wallet's own key.
+    fn decrypt(&self, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure> {
+        match &self.signer {
+            Signer::Program(program) => {
+                // It becomes an argument of the program, and may come from a node or a file.
+                sealed_from_text(sealed).map_err(|error| Failure::because(Exit::Failed, &error))?;
+                rw::decrypt(program, sealed)
             }
+            Signer::Keystore(key) => decrypt(key, sealed),
         }
     }
+}
+
+#[cfg(test)]
+impl From<SecretKey> for Wallet {
+    fn from(key: SecretKey) -> Self {
+        Self { signer: Signer::Keystore(key), keyring: Keyring::new(None) }
+    }
+}
+
+fn decrypt(key: &SecretKey, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure> {
+    let failed = |error: &dyn std::error::Error| {
+        let cause = Failure::because(Exit::Failed, error);
+        Failure::new(Exit::Failed, format!("the sealed key does not open with this wallet: {}", cause.what()))
+            .next("use the wallet that it was sealed to")
+    };
+    let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
+    let opened = open(key, &sealed).map_err(|error| failed(&error))?;
+    opened_key(&opened).map_err(|error| failed(&error))
 }
 
 pub fn show(args: &WalletArgs, output: &Output) -> Result<(), Failure> {
@@ -141,7 +189,7 @@ fn open_keystore(path: &Path, password_file: Option<&Path>) -> Result<SecretKey,
     };
     let text = bounded::read_text(path, keystore::FILE_LIMIT_BYTES as u64).map_err(|error| wrong(&error))?;
     let keystore = Keystore::parse(text.as_bytes()).map_err(|error| wrong(&error))?;
-    let password = password::read(password_file, path)?;
+    let password = password::read("password", password_file, &format!("password for {}", path.display()))?;
     // Trailing white space may be part of the password, but more often an editor added it.
     let opened = keystore.open(password.as_bytes()).or_else(|error| match password.trim_end() {
         trimmed if trimmed.len() < password.len() => keystore.open(trimmed.as_bytes()),

@@ -11,6 +11,12 @@ use crate::states::RecoveryState;
 pub const RECOVERY_PATH: &str = "/v1/node/enroll/recovery";
 /// `GET` on the agent's API while the owner's wallet keeps the key: [`RecoveryKey`].
 pub const RECOVERY_KEY_PATH: &str = "/v1/agent/recovery-key";
+/// `POST` on the gateway: [`SealingKeyChoice`].
+pub const SEALING_KEY_PATH: &str = "/v1/cluster/sealing-key";
+/// `GET` on the agent's API, with the owner's signature as [`OWNER_PARAMETER`].
+pub const CLUSTER_SECRET_PATH: &str = "/v1/agent/cluster-secret";
+/// The query parameter that gives the holder of a node file full access to the agent's API until the node reboots.
+pub const OWNER_PARAMETER: &str = "owner";
 /// Longest sealed answer, characters of hex; a real one has about 1400.
 pub const RECOVERY_ANSWER_LIMIT_BYTES: usize = 8192;
 /// What a [`RecoveryAnswer`] is sealed for; the raw WireGuard public keys of node and operator follow it.
@@ -24,6 +30,15 @@ pub struct RecoveryRequest {
     pub statement: String,
     /// 65 bytes in hex.
     pub signature: String,
+}
+
+/// The key that the gateway's backups are sealed to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SealingKeyChoice {
+    /// The text of a passphrase-protected key that the owner's wallet has certified; null for the wallet itself.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub key: Option<String>,
 }
 
 /// What the node gives to the operator. Travels sealed between their two WireGuard keys: the gateway sees none of it.

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 use crate::between::TEXT_LIMIT_BYTES;
+use crate::sealing::Recipient;
 use crate::secret_key::random;
-use crate::{PublicKey, SealError, open_between, seal_between, seal_key};
+use crate::{PublicKey, SealError, open_between, seal_between};
 
 const TITLE: &str = "OramaOS archive 1";
 
@@ -25,6 +26,10 @@ pub enum ArchiveError {
 }
 
 pub fn seal(to: &PublicKey, files: &Files) -> Result<String, SealError> {
+    seal_to(&Recipient::Wallet(*to), files)
+}
+
+pub fn seal_to(to: &Recipient, files: &Files) -> Result<String, SealError> {
     let key = random()?;
     let head = |path: &str, text: &str| format!("{} {path}\n", text.len());
     let bytes = files.iter().map(|(path, text)| head(path, text).len() + text.len()).sum();
@@ -32,7 +37,7 @@ pub fn seal(to: &PublicKey, files: &Files) -> Result<String, SealError> {
     for (path, text) in files {
         plain.extend([&*head(path, text), text]);
     }
-    let mut lines = vec![TITLE.to_owned(), seal_key(to, &key)?];
+    let mut lines = vec![TITLE.to_owned(), to.seal(&key)?];
     let parts = plain.as_bytes().chunks(TEXT_LIMIT_BYTES);
     for (index, part) in parts.clone().enumerate() {
         lines.push(seal_between(&key, &info(index, parts.len()), part)?);

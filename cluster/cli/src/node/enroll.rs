@@ -44,12 +44,8 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
             fetch_code(args.node_ip, args.node_port)?
         }
     };
-    // Opened once: its password may come from stdin.
     let opened = OnceCell::new();
-    let wallet = || match opened.get() {
-        Some(wallet) => Ok(wallet),
-        None => Wallet::find(args.genesis.wallet()).map(|found| opened.get_or_init(|| found)),
-    };
+    let wallet = || Wallet::find_once(args.genesis.wallet(), &opened);
     introduce(&args, &shown, gateway, &wallet, output)?;
     let path = match &args.recovery {
         Some(path) => Some(path.clone()),
@@ -58,7 +54,7 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     let pending = match path {
         Some(path) => {
             let node = (shown.wireguard, shown.owner);
-            Some(recovery::request(&path, &args, node, gateway, &token, wallet()?)?)
+            Some(recovery::request(&path, &args, node, gateway, &token, (wallet()?, output))?)
         }
         None => None,
     };
@@ -80,7 +76,8 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
         recovery: pending.as_ref().map(|pending| pending.request.clone()),
         admission,
     };
-    let body = post(gateway, &request, &token, output).map_err(|error| refused(error, args.node_ip))?;
+    let body = post(gateway, &request, &token, output)
+        .map_err(|error| recovery::explain_old_image(refused(error, args.node_ip)))?;
     let enrolled: EnrollResponse = gateway::decode(PATH, &body)
         .map_err(|error| error.into_failure("cannot tell whether the node is enrolled"))?;
     let node_id = text::printable(&enrolled.node_id, 64);

@@ -48,7 +48,7 @@ pub struct NodeFile {
     pub recovery: Option<SealedKey>,
 }
 
-/// The volume key, sealed to the owner's wallet.
+/// The volume key, sealed to the owner's wallet or to the sealing key that is attached to it.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SealedKey {
@@ -101,6 +101,11 @@ impl NodeFile {
             io::ErrorKind::AlreadyExists => taken(path),
             _ => failed(path, "cannot write", &error),
         })
+    }
+
+    /// Replaces the file that this was read from.
+    pub fn write_back(&self, path: &Path) -> Result<(), Failure> {
+        write_private(path, self.to_text(path)?.as_bytes())
     }
 
     /// Checks before an enrollment that [`NodeFile::write_to`] will work after it.
@@ -385,7 +390,7 @@ mod tests {
         let file = of_previous_release("recovery.toml");
         assert_eq!((&*file.node_id, &*file.endpoint().to_string()), ("node-127.77.0.5", "127.78.0.4:51820"));
         let keystore = orama_wallet::Keystore::parse(fixture("wallet.json").as_bytes()).unwrap();
-        let wallet = crate::wallet::Wallet::Keystore(keystore.open(b"development").unwrap());
+        let wallet = crate::wallet::Wallet::from(keystore.open(b"development").unwrap());
         let SealedKey { volume, sealed_key } = file.recovery.unwrap();
         assert_eq!(volume, fixture("node/uuid").trim());
         let digest = Sha256::digest(*wallet.open_key(&sealed_key).unwrap());

@@ -26,7 +26,7 @@ use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::wallet::Wallet;
+use crate::wallet::{SealingKey, Wallet};
 use crate::{suggest, text};
 
 /// How long a signed statement is valid: time to read it on the wallet, and slack for slow clocks.
@@ -40,7 +40,7 @@ pub struct PendingRecovery {
     path: PathBuf,
     operator: PrivateKey,
     node: PublicKey,
-    owner: Address,
+    sealing_key: SealingKey,
 }
 
 /// The expiry of a statement that is signed now.
@@ -48,6 +48,16 @@ pub fn valid_until() -> Result<UtcSeconds, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UtcSeconds::from_unix_seconds((now + VALID).as_secs())
         .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is far in the future"))
+}
+
+/// An image that predates sealing keys rejects the line that names one, before it formats anything.
+pub fn explain_old_image(failure: Failure) -> Failure {
+    if !failure.what().contains("this statement has") {
+        return failure;
+    }
+    failure.next(
+        "the node's image does not support sealing keys: flash a newer one, or use a wallet that can decrypt",
+    )
 }
 
 /// The recovery file without `--recovery`: one is written in a self-hosted cluster, and wherever the gateway requires it.
@@ -88,7 +98,7 @@ pub fn request(
     node: (Option<PublicKey>, Option<Address>),
     gateway: &Gateway,
     token: &Redacted,
-    wallet: &Wallet,
+    (wallet, output): (&Wallet, &Output),
 ) -> Result<PendingRecovery, Failure> {
     NodeFile::refuse_unwritable(path)?;
     let (Some(node), Some(owner)) = node else {
@@ -106,16 +116,17 @@ pub fn request(
         }
         error => error.into_failure("the node is not enrolled"),
     })?;
+    let sealing_key = SealingKey::prove(wallet, Some(&owner), output)?;
     let operator = PrivateKey::generate();
     let statement = Recovery {
         wireguard: WireguardKey::from_bytes(*node.as_bytes()),
         operator: WireguardKey::from_bytes(*operator.public().as_bytes()),
         valid_until: valid_until()?,
     };
-    let statement = statement.to_string();
+    let statement = sealing_key.recipient().name_in(&statement);
     let signature = wallet.sign_as(&owner, &statement)?;
     let request = RecoveryRequest { statement, signature: signature.to_string() };
-    Ok(PendingRecovery { request, path: path.to_owned(), operator, node, owner })
+    Ok(PendingRecovery { request, path: path.to_owned(), operator, node, sealing_key })
 }
 
 impl PendingRecovery {
@@ -164,12 +175,14 @@ impl PendingRecovery {
         sealed_from_text(&answer.sealed_key).map_err(|error| format!("sealed_key: {error}"))?;
         let token = bearer(answer.agent_token.expose()).ok_or("agent_token is invalid")?;
         let node = (self.node, answer.wireguard_port);
-        let mut file = NodeFile::new(args.node_ip, address, node, self.owner, (&self.operator, operator));
+        let mut file =
+            NodeFile::new(args.node_ip, address, node, self.sealing_key.owner(), (&self.operator, operator));
         if file.node_id != answer.node_id {
             return Err(format!("wireguard_address {address} is not that of {}", answer.node_id));
         }
         file.agent_token = Some(token);
-        file.recovery = Some(SealedKey { volume: answer.volume, sealed_key: answer.sealed_key });
+        let sealed_key = self.sealing_key.recipient().attach(&answer.sealed_key);
+        file.recovery = Some(SealedKey { volume: answer.volume, sealed_key });
         Ok(file)
     }
 }
@@ -198,10 +211,10 @@ fn await_answer(gateway: &Gateway, token: &Redacted, wait: Duration) -> Result<S
     }
 }
 
-/// Writes the recovery file of a genesis node, which stores its key sealed to the wallet.
+/// Writes the recovery file of a genesis node, which stores its key sealed to the owner.
 pub fn keep_genesis_key(
     path: &Path,
-    agent: &NodeAgent,
+    (agent, sealing_key): (&NodeAgent, &SealingKey),
     file: &mut NodeFile,
     output: &Output,
 ) -> Result<(), Failure> {
@@ -212,7 +225,8 @@ pub fn keep_genesis_key(
     if key.node_id != file.node_id || sealed_from_text(&key.sealed_key).is_err() {
         return Err(Failure::new(Exit::Failed, format!("{doing}: the response is invalid")));
     }
-    file.recovery = Some(SealedKey { volume: key.volume, sealed_key: key.sealed_key });
+    let sealed_key = sealing_key.recipient().attach(&key.sealed_key);
+    file.recovery = Some(SealedKey { volume: key.volume, sealed_key });
     file.write_to(path)?;
     output.progress(&format!("the recovery key is in {}; store a copy offline", path.display()));
     Ok(())

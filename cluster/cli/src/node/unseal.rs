@@ -13,6 +13,9 @@ use crate::wallet::{Wallet, WalletArgs};
 pub struct UnsealArgs {
     /// The node's data partition, or a copy of its first 4 MiB; it is changed in place.
     header: PathBuf,
+    /// Any recovery file of the same owner; only if the wallet cannot decrypt and this machine lacks its sealing key.
+    #[arg(long, value_name = "FILE")]
+    recovery: Option<PathBuf>,
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -21,9 +24,13 @@ pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
     let failed = |error| Failure::because(Exit::Failed, &error);
     let volume = LuksVolume::new(&args.header, PathBuf::new());
     let sealed = volume.state_key_for_owner().map_err(failed)?;
-    // It becomes an argument of the wallet's program, and comes from a disk that others could write.
-    orama_wallet::sealed_from_text(&sealed).map_err(|error| Failure::because(Exit::Failed, &error))?;
-    let node_id = volume.unseal(Wallet::find(&args.wallet)?.open_key(&sealed)?).map_err(failed)?;
+    let wallet = Wallet::find(&args.wallet)?;
+    let file = args.recovery.as_deref().map(super::file::read_path).transpose()?;
+    if let Some(kept) = file.and_then(|file| file.recovery) {
+        // Opening it stores the attached sealing key on this machine.
+        wallet.open_key(&kept.sealed_key)?;
+    }
+    let node_id = volume.unseal(wallet.open_key(&sealed)?).map_err(failed)?;
     let json = serde_json::json!({ "status": "unsealed", "node_id": node_id });
     output.answer(
         &json,

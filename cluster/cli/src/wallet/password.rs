@@ -14,17 +14,18 @@ use crate::failure::{Exit, Failure};
 const LIMIT_BYTES: usize = 1024;
 
 /// One newline at the end does not belong to the password; other white space does.
-pub fn read(file: Option<&Path>, keystore: &Path) -> Result<Zeroizing<String>, Failure> {
+/// `noun` is `password` or `passphrase`, as in its flag.
+pub fn read(noun: &str, file: Option<&Path>, question: &str) -> Result<Zeroizing<String>, Failure> {
     let limit = LIMIT_BYTES as u64;
     let read = match file {
         Some(path) if path == Path::new("-") => bounded::read_secret_from(io::stdin().lock(), limit)
-            .map_err(|error| format!("cannot read the password from stdin: {error}")),
+            .map_err(|error| format!("cannot read the {noun} from stdin: {error}")),
         Some(path) => bounded::read_secret(path, limit)
-            .map_err(|error| format!("cannot read the password file {}: {error}", path.display())),
-        None => prompt(keystore).map_err(|error| format!("cannot prompt for the password: {error}")),
+            .map_err(|error| format!("cannot read the {noun} file {}: {error}", path.display())),
+        None => prompt(question).map_err(|error| format!("cannot prompt for the {noun}: {error}")),
     };
     let mut password = read.map_err(|what| {
-        Failure::new(Exit::Usage, what).next("use --password-file FILE, or --password-file - for stdin")
+        Failure::new(Exit::Usage, what).next(format!("use --{noun}-file FILE, or --{noun}-file - for stdin"))
     })?;
     if password.ends_with('\n') {
         password.pop();
@@ -35,9 +36,9 @@ pub fn read(file: Option<&Path>, keystore: &Path) -> Result<Zeroizing<String>, F
     Ok(password)
 }
 
-fn prompt(keystore: &Path) -> io::Result<Zeroizing<String>> {
+fn prompt(question: &str) -> io::Result<Zeroizing<String>> {
     let mut terminal = OpenOptions::new().read(true).write(true).open("/dev/tty")?;
-    write!(terminal, "password for {}: ", keystore.display())?;
+    write!(terminal, "{question}: ")?;
     terminal.flush()?;
     let shown = tcgetattr(&terminal)?;
     let mut hidden = shown.clone();

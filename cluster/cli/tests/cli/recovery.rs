@@ -14,25 +14,25 @@ use orama_wallet::{Keystore, SecretKey, Signature, seal_between, seal_key};
 
 use crate::support::{Answer, FakeGateway, Orama, Ran, Request, error, ok, serve};
 
-const INVITE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+pub const INVITE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const TOKEN: &str = "abababababababababababababababababababababababababababababababab";
-const VOLUME: &str = "00112233-4455-6677-8899-aabbccddeeff";
+pub const VOLUME: &str = "00112233-4455-6677-8899-aabbccddeeff";
 /// The WireGuard key of its first node.
 const CLUSTER: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 const KEY: [u8; 32] = [0x5a; 32];
 
-fn owner() -> SecretKey {
+pub fn owner() -> SecretKey {
     SecretKey::from_bytes(&[0x11; 32]).unwrap()
 }
 
 /// An address that no other test of this process uses: the agent's port is always the same.
-fn node_address(last: u8) -> Ipv4Addr {
+pub fn node_address(last: u8) -> Ipv4Addr {
     let [_, high, low, _] = std::process::id().to_be_bytes().map(|byte| byte.max(1));
     Ipv4Addr::new(127, high ^ low, 200, last)
 }
 
 /// The page of a node in enrollment mode.
-fn page(node: &PrivateKey, owner: &SecretKey) -> FakeGateway {
+pub fn page(node: &PrivateKey, owner: &SecretKey) -> FakeGateway {
     let shown = serde_json::json!({
         "code": "7K3M9QXZ", "expires": "", "wireguard_public_key": node.public().to_string(),
         "genesis": { "one_time_key": "00", "owner": owner.public_key().address().to_string() },
@@ -46,6 +46,9 @@ fn sealed(node: &PrivateKey, request: &Request, answer: &RecoveryAnswer) -> Stri
     let text = body["recovery"]["statement"].as_str().unwrap();
     let signature: Signature = body["recovery"]["signature"].as_str().unwrap().parse().unwrap();
     signature.verify(text, &owner().public_key().address()).unwrap();
+    let (text, sealing_key) = orama_wallet::sealing::named_in(text);
+    let sealed_key = sealing_key.map_or(answer.sealed_key.clone(), |key| seal_key(&key, &KEY).unwrap());
+    let answer = &RecoveryAnswer { sealed_key, ..answer.clone() };
     let statement: Recovery = text.parse().unwrap();
     assert_eq!(statement.wireguard.as_bytes(), node.public().as_bytes());
     let operator = PublicKey::from_bytes(*statement.operator.as_bytes());
@@ -53,7 +56,7 @@ fn sealed(node: &PrivateKey, request: &Request, answer: &RecoveryAnswer) -> Stri
     seal_between(&node.agree(&operator).unwrap(), &info, &serde_json::to_vec(answer).unwrap()).unwrap()
 }
 
-fn answer(address: Ipv4Addr) -> RecoveryAnswer {
+pub fn answer(address: Ipv4Addr) -> RecoveryAnswer {
     RecoveryAnswer {
         node_id: format!("node-{address}"),
         volume: VOLUME.into(),
@@ -77,7 +80,7 @@ fn assert_admitted(node_id: &str, node: &PrivateKey, request: &Request) {
 }
 
 /// A gateway that enrolls the node at this address and then has the answer, or what a test makes of it.
-fn gateway(
+pub fn gateway(
     node: PrivateKey,
     given: RecoveryAnswer,
     show: impl Fn(String) -> Answer + Send + 'static,
@@ -109,7 +112,7 @@ fn gateway(
     })
 }
 
-fn there(answer: String) -> Answer {
+pub fn there(answer: String) -> Answer {
     ok(&serde_json::json!({ "state": "there", "answer": answer }).to_string())
 }
 
@@ -141,12 +144,12 @@ fn enroll(orama: &Orama, page: &FakeGateway, gateway: &FakeGateway, file: &str) 
     orama.run(&arguments, "")
 }
 
-fn copy(key: &PrivateKey) -> PrivateKey {
+pub fn copy(key: &PrivateKey) -> PrivateKey {
     PrivateKey::from_base64(&key.to_base64()).unwrap()
 }
 
 /// Plays the agent until the volume is opened.
-fn agent(address: Ipv4Addr, volume: &'static str) -> Arc<Mutex<Vec<Request>>> {
+pub fn agent(address: Ipv4Addr, volume: &'static str) -> Arc<Mutex<Vec<Request>>> {
     let listener = TcpListener::bind((address, 9998)).unwrap();
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);

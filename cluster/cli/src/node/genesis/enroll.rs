@@ -21,14 +21,14 @@ use sha2::{Digest as _, Sha256};
 use super::super::EnrollArgs;
 use super::super::agent::{NodeAgent, failure};
 use super::super::file::{NodeFile, NodeFiles};
-use super::super::recovery::{keep_genesis_key, own_path, valid_until};
+use super::super::recovery::{explain_old_image, keep_genesis_key, own_path, valid_until};
 use super::gateway as own;
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
 use crate::output::Output;
-use crate::wallet::Wallet;
+use crate::wallet::{SealingKey, Wallet};
 use crate::{suggest, text};
 
 /// How often the node's progress is polled, and how many polls may fail before port 9999 counts as closed.
@@ -55,6 +55,8 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
 
     output.progress(&format!("asking {} for its one-time key", args.node_ip));
     let offer = node.offer()?;
+    let sealing_key = SealingKey::prove(&wallet, Some(&offer.owner), output)?;
+    let keys = (&wallet, &sealing_key);
     let recovery = match &args.recovery {
         Some(path) => Some(path.clone()),
         None if args.no_wait || args.genesis.led_by_host => None,
@@ -63,7 +65,7 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     let operator = (&PrivateKey::generate(), operator_address);
     let wireguard = (offer.wireguard, WIREGUARD_PORT);
     let mut file = NodeFile::new(args.node_ip, args.genesis.address, wireguard, offer.owner, operator);
-    let path = configure(&node, &offer, &mut file, &NodeFiles::of(&environment), &wallet, output)?;
+    let path = configure(&node, &offer, &mut file, &NodeFiles::of(&environment), keys, output)?;
     environment.save(|_| {})?;
     connection.choose(&environment);
 
@@ -82,12 +84,12 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     json["healthy"] = running.healthy.into();
     // Before anything else can fail: the node hands out this key only now.
     if let Some(recovery) = &recovery {
-        keep_genesis_key(recovery, &agent, &mut file, output)?;
+        keep_genesis_key(recovery, (&agent, &sealing_key), &mut file, output)?;
         json["recovery"] = recovery.display().to_string().into();
     }
     let mut said = format!("{} is running at {}; keep {}", file.node_id, file.wg_ip, path.display());
     if !args.genesis.led_by_host
-        && let Some(access) = own::begin((&file, &path), &agent, &environment, &wallet, wait, output)?
+        && let Some(access) = own::begin((&file, &path), &agent, &environment, keys, wait, output)?
     {
         access.tell(&mut json, &mut said);
     } else if args.genesis.led_by_host {
@@ -133,7 +135,7 @@ fn configure(
     offer: &Offer,
     file: &mut NodeFile,
     files: &NodeFiles,
-    wallet: &Wallet,
+    keys: (&Wallet, &SealingKey),
     output: &Output,
 ) -> Result<PathBuf, Failure> {
     let token_key = SecretKey::generate().map_err(|error| Failure::because(Exit::Failed, &error))?;
@@ -150,13 +152,13 @@ fn configure(
         "signing: {} with WireGuard key {} becomes the first node of a cluster owned by {}",
         file.node_id, offer.wireguard, offer.owner
     ));
-    let (request, owner_public_key) = signed(&configuration, offer, wallet)?;
+    let (request, owner_public_key) = signed(&configuration, offer, keys)?;
     file.owner_public_key = Some(owner_public_key.to_string());
 
     // Before the node gets it: a power cut here must not lose the only key that reaches the node.
     let (path, node_id) = (files.write(file)?, file.node_id.clone());
     let undo = |failure| files.remove(&node_id).err().unwrap_or(failure);
-    let sealed = node.enroll(&request, output).map_err(undo)?;
+    let sealed = node.enroll(&request, output).map_err(explain_old_image).map_err(undo)?;
     file.agent_token = Some(opened(&token_key, &sealed)?);
     files.write(file)?;
     output.progress(&format!("the keys to reach the node are in {}", path.display()));
@@ -167,7 +169,7 @@ fn configure(
 fn signed(
     configuration: &GenesisConfiguration,
     offer: &Offer,
-    wallet: &Wallet,
+    (wallet, sealing_key): (&Wallet, &SealingKey),
 ) -> Result<(GenesisRequest, orama_wallet::PublicKey), Failure> {
     let configuration_text = serde_json::to_string(configuration).expect("wire types are JSON");
     let statement = Genesis {
@@ -177,7 +179,7 @@ fn signed(
         configuration: Sha256::digest(&configuration_text).into(),
         valid_until: valid_until()?,
     };
-    let statement = statement.to_string();
+    let statement = sealing_key.recipient().name_in(&statement);
     let signature = wallet.sign_as(&offer.owner, &statement)?;
     let owner = signature.recover(&statement).map_err(|error| Failure::because(Exit::Failed, &error))?;
     let signature = signature.to_string();

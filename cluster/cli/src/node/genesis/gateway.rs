@@ -1,5 +1,5 @@
 //! Starts the self-hosted control plane on the genesis node, and saves the way to it in the environment.
-//! The certificate and the first API key are derived from the cluster secret, which needs the node's token to read.
+//! The certificate and the first API key are derived from the cluster secret, which only the owner can read.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -11,11 +11,12 @@ use orama_protocol::gateway::{CERTIFICATE_PATH, CertificateSignature};
 use super::super::adopt::{self, Owner};
 use super::super::agent::NodeAgent;
 use super::super::file::{NodeFile, NodeFiles};
+use super::super::signed::Direct;
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway, Trust};
 use crate::output::Output;
-use crate::wallet::Wallet;
+use crate::wallet::{SealingKey, Wallet};
 use crate::{cluster, login, suggest};
 
 /// The services of a self-hosted control plane.
@@ -37,7 +38,7 @@ pub fn begin(
     (file, path): (&NodeFile, &Path),
     agent: &NodeAgent,
     environment: &Environment,
-    wallet: &Wallet,
+    (wallet, sealing_key): (&Wallet, &SealingKey),
     wait: Duration,
     output: &Output,
 ) -> Result<Option<Access>, Failure> {
@@ -45,7 +46,9 @@ pub fn begin(
     if !SERVICES.iter().all(|name| status.services.contains_key(*name)) {
         return Ok(None);
     }
-    let Some(common) = adopt::common_of(agent, &file.node_id)? else { return Ok(None) };
+    let opened = || Ok(wallet);
+    let node = Direct { agent, file, wallet: &opened };
+    let Some(common) = adopt::common_of(&node, output)? else { return Ok(None) };
     let secret = common.cluster_secret;
     let common = Common::new(secret.expose(), Vec::new());
     let (certificate, key) = (common.tls_certificate("gateway"), common.secret_of(OPERATOR));
@@ -66,7 +69,7 @@ pub fn begin(
     output.progress("waiting for the node's gateway");
     let end = Instant::now() + wait;
     loop {
-        match adopt::take_in(file, (agent, Some(secret.clone())), (false, Some(&owner)), &gateway, output) {
+        match adopt::take_in(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output) {
             Ok(_) => break,
             Err(failure) if failure.exit != Exit::Unreachable || Instant::now() + LOOK_EVERY > end => {
                 let retry = suggest::local_command(&[
@@ -85,6 +88,9 @@ pub fn begin(
     let failed =
         |error: CallError| error.into_failure("cannot store the signature of the gateway's certificate");
     gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature }).map_err(failed)?;
+    if sealing_key.has_passphrase() {
+        sealing_key.register(&gateway)?;
+    }
     environment.save(|saved| {
         saved.gateway.get_or_insert_with(|| access.url.clone());
         (saved.ca, saved.api_key_file) = (Some(access.certificate.clone()), Some(access.key.clone()));

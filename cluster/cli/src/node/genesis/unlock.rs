@@ -80,7 +80,7 @@ pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result
     let (sealed_key, found) = first(kind, &agent, &file, output)?;
     check_volume(&file, &found)?;
     let wallet = Wallet::find(&args.wallet)?;
-    let key = wallet.open_key(&sealed_key)?;
+    let key = wallet.open_key_of(&file.owner, &sealed_key)?;
     // The owner may have taken longer over the wallet than a challenge lives.
     let (_, fresh) = fetch(kind, &agent, &file)?;
     let signature = sign(kind, &wallet, &file, &fresh)?;

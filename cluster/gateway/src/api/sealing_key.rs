@@ -1,0 +1,28 @@
+//! Chooses the key that the gateway's backups are sealed to.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpResponse, web};
+use orama_protocol::recovery::SealingKeyChoice;
+use orama_wallet::sealing::PassphraseKey;
+
+use super::{ApiError, request};
+use crate::controllers::operators::Operators;
+use crate::registry::{Blocking as _, Registry};
+
+pub async fn set(
+    _: request::NoQuery,
+    registry: web::Data<Registry>,
+    operators: web::Data<Operators>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let choice: SealingKeyChoice = request::json(&request::body(payload).await?)?;
+    let key = choice.key.as_deref().map(PassphraseKey::parse).transpose();
+    let key = key.map_err(|error| ApiError::bad_request(format!("cannot use the sealing key: {error}")))?;
+    let owner = operators.store(Operators::owner).await?;
+    if let Some(key) = key.as_ref().filter(|key| Some(key.owner()) != owner) {
+        let why = format!("cannot use the sealing key: {} is not the owner of this cluster", key.owner());
+        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    }
+    registry.store(move |registry| registry.set_sealing_key(key.as_ref())).await?;
+    Ok(HttpResponse::Ok().json(choice))
+}
