@@ -13,7 +13,7 @@ use orama_protocol::agent::CommandResponse;
 use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX, PeerList, PeersAccepted};
 
 use super::auth::Gate;
-use super::{Node, bad_json, refuse, unavailable};
+use super::{Node, bad_json, operator, refuse, unavailable};
 
 /// Largest list, bytes: 250 peers with the longest texts.
 const LIST_LIMIT_BYTES: usize = 256 * 1024;
@@ -49,6 +49,9 @@ pub async fn dismissal(
     if let Err(refusal) = gate.admit_change(&request) {
         return refusal.answer();
     }
+    if let Some(why) = node.common.would_lose_quorum(&machine.node_id).await {
+        return refuse(409, why);
+    }
     match node.registry.custody.ask(Dismiss(machine.into_inner())).await {
         Ok(Ok(())) => HttpResponse::Ok().json(CommandResponse { status: "dismissed".into() }),
         Ok(Err(problem)) => refused(&problem),
@@ -67,7 +70,7 @@ fn refused(problem: &PeersProblem) -> HttpResponse {
     refuse(status, describe(problem))
 }
 
-/// Only for who may change the node.
+/// Every credential of the cluster is derived from it, so it needs the signature of the owner, if there is one.
 pub async fn cluster_secret(
     request: HttpRequest,
     gate: web::Data<Gate>,
@@ -75,6 +78,9 @@ pub async fn cluster_secret(
 ) -> HttpResponse {
     if let Err(refusal) = gate.admit_change(&request) {
         return refusal.answer();
+    }
+    if let Some(refusal) = operator::refusal_of_anyone(&request, &node) {
+        return refusal;
     }
     match node.registry.custody.ask(GetClusterSecret).await {
         Ok(Ok(secret)) => HttpResponse::Ok().json(secret),

@@ -71,6 +71,16 @@ fn enrollment(genesis: &mut Genesis) {
     genesis.machine.wait_for("orama: all services spawned", PROVISION_LIMIT).or_fail();
     assert!(node::is_closed(genesis.network(), node::enrollment()), "port 9999 answers after enrollment");
     assert!(node::is_closed(genesis.network(), node::public_agent()), "the agent answers in public");
+    let overlay = genesis.overlay();
+    for (method, path, body) in
+        [("GET", "/v1/agent/cluster-secret", ""), ("POST", "/v1/agent/command", r#"{"action":"stop"}"#)]
+    {
+        let answer = overlay.ask(method, path, None, body).or_fail();
+        assert_eq!(answer.status, 403, "the node file alone opens {path}");
+    }
+    let guardian = (overlay.file.wg_ip, orama_protocol::GUARDIAN_PORT).into();
+    assert!(node::is_closed(overlay.network(), guardian), "the node file reaches the guardian");
+    drop(overlay);
     let again = genesis.unlock("owner");
     assert_eq!(again.code, Some(1), "{again:?}");
     assert!(again.errors.contains("not needed now"), "{again:?}");

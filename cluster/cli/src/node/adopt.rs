@@ -1,6 +1,7 @@
 //! `orama node adopt FILE`: introduces a genesis node and a gateway to each other. The gateway comes first, as it
 //! supplies the node's peer list. Every step is idempotent.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 use orama_protocol::peers::PeersAccepted;
+use orama_protocol::recovery::CLUSTER_SECRET_PATH;
 use orama_protocol::states::NodePhase;
 
 use super::admission;
@@ -18,17 +20,17 @@ use super::agent::{NodeAgent, TunnelMode, failure};
 use super::file::{self, NodeFile};
 use super::genesis;
 use super::recovery::{keep_genesis_key, own_path};
+use super::signed::Direct;
 use crate::connection::{Connection, Exported, Target};
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{SealingKey, Wallet, WalletArgs};
 use crate::{cluster, suggest, text};
 
 const ADOPT_PATH: &str = "/v1/node/adopt";
 const PEERS_PATH: &str = "/v1/agent/peers";
-const SECRET_PATH: &str = "/v1/agent/cluster-secret";
 /// How often to check whether the gateway reaches the node; WireGuard retries a handshake every 5 s.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -47,7 +49,7 @@ pub struct AdoptArgs {
     /// next reboot.
     #[arg(long)]
     force: bool,
-    /// For a node of a self-hosted cluster, the owner must sign the admission of the gateway's host.
+    /// The owner must sign, unless an external gateway adopts the node within an hour of genesis.
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -102,12 +104,14 @@ fn by_itself(
     };
     connection.choose(&environment);
     let wallet = Wallet::find(&args.wallet)?;
+    let sealing_key = SealingKey::prove(&wallet, Some(&file.owner), output)?;
     let recovery = own_path(Some(&environment), file.node_ip, &file.node_id)?;
     if !recovery.exists() {
-        keep_genesis_key(&recovery, &agent, &mut file, output)?;
+        keep_genesis_key(&recovery, (&agent, &sealing_key), &mut file, output)?;
     }
     let wait = Duration::from_secs(args.wait);
-    let begun = genesis::begin((&file, &args.file), &agent, &environment, &wallet, wait, output)?;
+    let begun =
+        genesis::begin((&file, &args.file), &agent, &environment, (&wallet, &sealing_key), wait, output)?;
     let access = begun.ok_or_else(|| {
         Failure::new(Exit::Usage, "no gateway is given, and the node has none")
             .next("give --gateway URL or set ORAMA_GATEWAY")
@@ -149,18 +153,19 @@ fn by_gateway(
 ) -> Result<(), Failure> {
     let (file, agent) = running(args, output)?;
     let node_id = &file.node_id;
-    let common = common_of(&agent, node_id)?;
+    let opened = OnceCell::new();
+    let wallet = || Wallet::find_once(&args.wallet, &opened);
+    let node = Direct { agent: &agent, file: &file, wallet: &wallet };
+    let common = common_of(&node, output)?;
     let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
     // A self-hosted cluster is identified by the key of its genesis node.
     let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
-    let wallet = cluster
-        .flatten()
-        .or_else(begins)
-        .map(|cluster| Ok((Wallet::find(&args.wallet)?, cluster)))
-        .transpose()?;
-    let owner = wallet.as_ref().map(|(wallet, cluster)| Owner::new(&file, wallet, cluster.clone(), output));
-    let revision =
-        take_in(&file, (&agent, secret), (args.force, owner.transpose()?.as_ref()), gateway, output)?;
+    let owner =
+        cluster.flatten().or_else(begins).map(|cluster| Owner::new(&file, wallet()?, cluster, output));
+    let revision = take_in(&node, secret, (args.force, owner.transpose()?.as_ref()), gateway, output)?;
+    if let Err(failure) = SealingKey::register_stored(&file.owner, gateway) {
+        output.warning(&format!("{}; until that works, its backups cannot be opened", failure.what()));
+    }
     output.progress("waiting until the gateway reaches the node");
     until_reached(node_id, gateway, Duration::from_secs(args.wait))?;
     if let Some(environment) = Environment::holding(&args.file) {
@@ -196,13 +201,13 @@ fn complete(
 
 /// Registers the node with the gateway and sends it the peer list. Returns the list's revision.
 pub fn take_in(
-    file: &NodeFile,
-    (agent, cluster_secret): (&NodeAgent, Option<Redacted>),
+    node: &Direct,
+    cluster_secret: Option<Redacted>,
     (force, owner): (bool, Option<&Owner>),
     gateway: &Gateway,
     output: &Output,
 ) -> Result<u64, Failure> {
-    let node_id = &file.node_id;
+    let (file, node_id) = (node.file, &node.file.node_id);
     let mut request = request(file, cluster_secret, force)?;
     if let Some(Owner { cluster, signature, .. }) = owner {
         request.cluster = Some(cluster.clone());
@@ -229,18 +234,20 @@ pub fn take_in(
         failure(error, &format!("cannot send the peer list to {node_id}, which the gateway has registered"))
             .next("run the same command again")
     };
-    let answer = agent.put(PEERS_PATH, &adopted.list).map_err(refused)?;
+    let answer =
+        node.as_owner(PEERS_PATH, output, |path| node.agent.put(path, &adopted.list))?.map_err(refused)?;
     let taken: PeersAccepted = gateway::decode(PEERS_PATH, &answer).map_err(refused)?;
     Ok(taken.revision)
 }
 
 /// The cluster secret, which later nodes share. None: an older agent does not serve it.
-pub fn common_of(agent: &NodeAgent, node_id: &str) -> Result<Option<ClusterSecret>, Failure> {
-    let answer = match agent.get(SECRET_PATH) {
+pub fn common_of(node: &Direct, output: &Output) -> Result<Option<ClusterSecret>, Failure> {
+    let node_id = &node.file.node_id;
+    let answer = match node.as_owner(CLUSTER_SECRET_PATH, output, |path| node.agent.get(path))? {
         Err(CallError::Status { status: 404, .. }) => return Ok(None),
         other => other.map_err(|error| failure(error, &format!("cannot adopt {node_id}")))?,
     };
-    let answer: Result<ClusterSecret, CallError> = gateway::decode(SECRET_PATH, &answer);
+    let answer: Result<ClusterSecret, CallError> = gateway::decode(CLUSTER_SECRET_PATH, &answer);
     answer.map(Some).map_err(|error| failure(error, &format!("cannot adopt {node_id}")))
 }
 

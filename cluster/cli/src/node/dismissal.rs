@@ -2,12 +2,15 @@
 
 use std::path::Path;
 
+use orama_protocol::agent::ClusterSecret;
 use orama_protocol::gateway::DismissalText;
 use orama_protocol::peers::{self, DISMISSAL_PATH};
+use orama_protocol::recovery::CLUSTER_SECRET_PATH;
+use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_wallet::statement::{Admission, Dismissal};
 
 use super::agent::{NodeAgent, TunnelMode, failure};
-use super::{Node, adopt, file};
+use super::{Node, file};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -38,24 +41,34 @@ pub fn order(
 pub fn tell(path: &Path, gone: &str, wallet: &Wallet, output: &Output) -> Result<Option<String>, Failure> {
     let file = file::read_path(path)?;
     let agent = NodeAgent::of(&file, TunnelMode::Auto)?;
-    let failed =
-        |error: CallError| failure(error, &format!("cannot notify {} that {gone} is removed", file.node_id));
-    let cluster = adopt::common_of(&agent, &file.node_id)?.and_then(|common| common.cluster);
-    let cluster = cluster.and_then(|key| key.parse().ok()).ok_or_else(|| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot use --at: the cluster of {} is not self-hosted", file.node_id),
-        )
-        .next("run the command without --at")
+    let Some(machine) = sign_at(&agent, &file.node_id, gone, wallet, output)? else {
+        output.progress(&format!("{} has already dropped {gone}", file.node_id));
+        return Ok(None);
+    };
+    let doing = format!("cannot notify {} that {gone} is removed", file.node_id);
+    agent.post(DISMISSAL_PATH, &machine).map_err(|error| failure(error, &doing))?;
+    output.progress(&format!("{} has dropped {gone}", file.node_id));
+    Ok(Some(machine.signature))
+}
+
+/// Signs the dismissal of the machine that the node `at` knows as `gone`. None: it has no such peer.
+fn sign_at(
+    agent: &NodeAgent,
+    at: &str,
+    gone: &str,
+    wallet: &Wallet,
+    output: &Output,
+) -> Result<Option<peers::Dismissal>, Failure> {
+    let failed = |error: CallError| failure(error, &format!("cannot ask {at} about {gone}"));
+    let cluster = cluster_of(agent).map_err(failed)?.and_then(|key| key.parse().ok()).ok_or_else(|| {
+        Failure::new(Exit::Failed, format!("cannot use --at: the cluster of {at} is not self-hosted"))
+            .next("run the command without --at")
     })?;
     let status = agent.status().map_err(failed)?;
     let address = gone.strip_prefix("node-").map(|address| format!("{address}/32")).unwrap_or_default();
     let peers = status.wireguard.map(|wireguard| wireguard.peers).unwrap_or_default();
     let peer = peers.into_iter().find(|peer| peer.allowed_ips.contains(&address));
-    let Some(public_key) = peer.map(|peer| peer.public_key) else {
-        output.progress(&format!("{} has already dropped {gone}", file.node_id));
-        return Ok(None);
-    };
+    let Some(public_key) = peer.map(|peer| peer.public_key) else { return Ok(None) };
     let malformed = |error| Failure::because(Exit::Failed, &error);
     let machine = Admission {
         node: gone.parse().map_err(malformed)?,
@@ -63,10 +76,18 @@ pub fn tell(path: &Path, gone: &str, wallet: &Wallet, output: &Output) -> Result
         cluster,
     };
     let signature = sign(&Dismissal(machine), wallet, output)?;
-    let machine = peers::Dismissal { node_id: gone.to_owned(), public_key, signature };
-    agent.post(DISMISSAL_PATH, &machine).map_err(failed)?;
-    output.progress(&format!("{} has dropped {gone}", file.node_id));
-    Ok(Some(machine.signature))
+    Ok(Some(peers::Dismissal { node_id: gone.to_owned(), public_key, signature }))
+}
+
+fn cluster_of(agent: &NodeAgent) -> Result<Option<String>, CallError> {
+    match agent.get(AGENT_STATEMENTS_PATH) {
+        // An older agent tells it only beside the cluster secret, and without a signature.
+        Err(CallError::Status { status: 404, .. }) => {
+            Ok(gateway::decode::<ClusterSecret>(CLUSTER_SECRET_PATH, &agent.get(CLUSTER_SECRET_PATH)?)?
+                .cluster)
+        }
+        answer => Ok(gateway::decode::<NodeStatements>(AGENT_STATEMENTS_PATH, &answer?)?.cluster),
+    }
 }
 
 fn sign(dismissal: &Dismissal, wallet: &Wallet, output: &Output) -> Result<String, Failure> {

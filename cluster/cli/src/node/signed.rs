@@ -1,13 +1,48 @@
 //! Commands that need the owner's signature. The wallet is used only if the node asks for one, and signs what the operator typed.
 
 use orama_protocol::agent::{NEEDS_OWNER, Status};
+use orama_protocol::recovery::OWNER_PARAMETER;
 use orama_wallet::statement::{Deed, Order};
 
+use super::agent::{NodeAgent, failure};
+use super::file::NodeFile;
 use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
+
+/// A node that is reached with its file instead of a gateway. The file alone may only read.
+pub struct Direct<'a> {
+    pub agent: &'a NodeAgent,
+    pub file: &'a NodeFile,
+    pub wallet: &'a dyn Fn() -> Result<&'a Wallet, Failure>,
+}
+
+impl Direct<'_> {
+    /// Calls with this path, and again with the owner's signature in it if the node asks for one.
+    pub fn as_owner<T>(
+        &self,
+        path: &str,
+        output: &Output,
+        call: impl Fn(&str) -> Result<T, CallError>,
+    ) -> Result<Result<T, CallError>, Failure> {
+        match call(path) {
+            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {}
+            answer => return Ok(answer),
+        }
+        let node = &self.file.node_id;
+        let doing = format!("cannot get the status of {node}");
+        let status = self.agent.status().map_err(|error| failure(error, &doing))?;
+        // It becomes a line of the signed text.
+        let boot = node_id(&status.boot_id)
+            .map_err(|_| Failure::new(Exit::Failed, format!("{doing}: its boot id is invalid")))?;
+        output.progress(&format!("signing the command for {node}: {}", Deed::Manage));
+        let order = Order { node, boot: &boot, deed: Deed::Manage };
+        let signature = (self.wallet)()?.sign_as(&self.file.owner, &order.to_string())?;
+        Ok(call(&format!("{path}?{OWNER_PARAMETER}={signature}")))
+    }
+}
 
 pub struct Signer<'a> {
     args: &'a WalletArgs,

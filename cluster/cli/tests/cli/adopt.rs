@@ -4,6 +4,9 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
+use orama_protocol::agent::NEEDS_OWNER;
+use orama_wallet::statement::{Deed, Order};
+
 use crate::support::{Answer, FakeGateway, Orama, Ran, Request, error, ok, serve};
 
 const TOKEN: &str = "abababababababababababababababababababababababababababababababab";
@@ -12,7 +15,7 @@ const LIST: &str = r#"{"revision":7,"peers":[{"node_id":"node-10.0.0.9","wg_ip":
 
 fn status(phase: &str) -> Answer {
     ok(&format!(
-        r#"{{"node_id":"n","version":"1","phase":"{phase}","reason":"","healthy":true,"uptime_seconds":1,"slot":"a",
+        r#"{{"node_id":"n","version":"1","phase":"{phase}","boot_id":"b00t","reason":"","healthy":true,"uptime_seconds":1,"slot":"a",
         "wireguard":null,"unlock":null,"alarms":[],"services":{{}},"update":"",
         "agent":{{"version":"1","rss_bytes":1,"root_processes":1,"actor_restarts":{{}}}}}}"#
     ))
@@ -31,6 +34,9 @@ fn node(last: u8, phase: &'static str, puts: Answer) -> (Ipv4Addr, Arc<Mutex<Vec
                 "GET /v1/agent/status" => status(phase),
                 "GET /v1/agent/cluster-secret" => ok(r#"{"cluster_secret":"of all nodes"}"#),
                 "PUT /v1/agent/peers" => puts.clone(),
+                line if line.starts_with("PUT /v1/agent/peers?owner=") => {
+                    ok(r#"{"status":"accepted","revision":7}"#)
+                }
                 other => panic!("{other}"),
             };
             serve(stream, &answer, &seen);
@@ -125,4 +131,26 @@ fn adoption_gives_the_environment_of_the_genesis_its_gateway() {
     assert_eq!(gateway.requests().pop().unwrap().body, r#"{"name":"testnet"}"#);
     let ran = orama.run(&["monitor", "report", "--env", "testnet"], "");
     assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
+fn a_node_that_asks_for_the_owners_signature_gets_it() {
+    let gateway = FakeGateway::answering(ok(&format!(r#"{{"status":"adopted","list":{LIST}}}"#)));
+    let (address, requests) = node(6, "running", error(403, NEEDS_OWNER));
+    let without = adopt(&gateway, address, OWNER);
+    assert!(without.code == 2 && without.err.contains("no wallet"), "{without:?}");
+
+    let orama =
+        Orama::new().variable("ORAMA_KEYSTORE", "owner.json").variable("ORAMA_PASSWORD_FILE", "password");
+    let owner = crate::recovery::owner();
+    orama.file(
+        "owner.json",
+        &orama_wallet::Keystore::write(&owner, b"x", orama_wallet::keystore::Cost::Cheap).unwrap(),
+    );
+    orama.file("password", "x");
+    let ran = adopt_file(&orama, "node.toml", &gateway, address, OWNER);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let line = requests.lock().unwrap().pop().unwrap().line;
+    let order = Order { node: &format!("node-{address}"), boot: "b00t", deed: Deed::Manage };
+    assert!(order.is_signed(line.split_once("?owner=").unwrap().1, &owner.public_key().address()));
 }

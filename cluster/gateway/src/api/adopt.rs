@@ -7,13 +7,16 @@ use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 use super::{ApiError, request};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::adopt::AdoptError;
+use crate::registry::Registry;
 
 pub async fn order(
     _: request::NoQuery,
+    registry: web::Data<Registry>,
     membership: web::Data<Membership>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked: AdoptRequest = request::json(&request::body(payload).await?)?;
+    super::backup::refuse_while_behind(&registry).await?;
     let list = membership.adopt(asked).await.map_err(refused)?;
     Ok(HttpResponse::Ok().json(AdoptResponse { status: "adopted".into(), list }))
 }

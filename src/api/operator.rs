@@ -1,0 +1,78 @@
+//! What the holder of a node or recovery file may do without the owner's wallet. The file has the agent token and a
+//! WireGuard key, whose peer is known by its mesh address. Alone it reads, and sends what the owner has signed.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use actix_web::http::Method;
+use actix_web::{HttpRequest, HttpResponse, web};
+use orama_actors::custody::MayLeave;
+use orama_protocol::agent::Action;
+use orama_protocol::genesis::UNLOCK_PATH;
+use orama_protocol::peers::{DISMISSAL_PATH, ENDPOINTS_PATH};
+use orama_protocol::recovery::{CLUSTER_SECRET_PATH, OWNER_PARAMETER};
+use orama_protocol::statement::AGENT_STATEMENT_PATH;
+use orama_wallet::statement::Deed;
+
+use super::Node;
+
+/// Routes that check the owner's signature themselves, or whose effect ends with the next handshake.
+/// A route that is missing here is refused.
+const SIGNED_OR_HARMLESS: &[&str] = &[
+    UNLOCK_PATH,
+    DISMISSAL_PATH,
+    AGENT_STATEMENT_PATH,
+    ENDPOINTS_PATH,
+    orama_protocol::update::AGENT_ROLLBACK_PATH,
+    "/v1/agent/command",
+];
+/// The signature at genesis also covers an adoption that follows within this time, as older CLIs expect.
+const ADOPTION: Duration = Duration::from_secs(3600);
+
+/// Stands before every route.
+pub fn refusal(request: &HttpRequest) -> Option<HttpResponse> {
+    let is_allowed = request.method() == Method::GET || SIGNED_OR_HARMLESS.contains(&path(request));
+    if is_allowed { None } else { refusal_unless_signed(request) }
+}
+
+/// For commands other than `status`. Those that carry their own signature pass.
+pub async fn refusal_of_command(request: &HttpRequest, node: &Node, action: Action) -> Option<HttpResponse> {
+    let needs_dismissal = async || matches!(node.registry.custody.ask(MayLeave(None)).await, Ok(Ok(false)));
+    if action == Action::Poweroff || (action == Action::Leave && needs_dismissal().await) {
+        return None;
+    }
+    refusal_unless_signed(request)
+}
+
+/// Whether the request comes through a file's tunnel. A handler of `GET` must then leave out secrets.
+pub fn is_from_file(request: &HttpRequest, node: &Node) -> bool {
+    let source = request.peer_addr().map(|address| address.ip().to_canonical());
+    matches!(source, Some(IpAddr::V4(source)) if node.registry.facts.is_operator(source))
+}
+
+fn refusal_unless_signed(request: &HttpRequest) -> Option<HttpResponse> {
+    let node = request.app_data::<web::Data<Node>>()?;
+    if is_from_file(request, node) { refusal_of_anyone(request, node) } else { None }
+}
+
+/// For [`CLUSTER_SECRET_PATH`], which a token alone opens from no address.
+pub fn refusal_of_anyone(request: &HttpRequest, node: &Node) -> Option<HttpResponse> {
+    let facts = node.registry.facts.node();
+    let is_genesis = facts.identity.is_some_and(|identity| identity.first == Some(true));
+    let is_adoption = [CLUSTER_SECRET_PATH, "/v1/agent/peers"].contains(&path(request));
+    if is_genesis && is_adoption && !facts.listed && node.registry.facts.enrolled_within(ADOPTION) {
+        return None;
+    }
+    let mut parameters = request.query_string().split('&').filter_map(|pair| pair.split_once('='));
+    let signature = parameters.find(|(name, _)| *name == OWNER_PARAMETER).map(|(_, value)| value);
+    node.refuse_unsigned(Deed::Manage, signature)
+}
+
+/// As the router sees it, with percent escapes decoded.
+fn path(request: &HttpRequest) -> &str {
+    request.match_info().as_str()
+}
+
+#[cfg(test)]
+#[path = "operator_tests.rs"]
+mod tests;
