@@ -1,15 +1,17 @@
 //! What this node's packet filter lets through: what profiles declare, what the agent needs, WireGuard once it is up, and port 9999
 //! until the node is enrolled. How that is done is `orama_firewall`'s matter.
 
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use orama_actors::boot::machine::Phase;
 use orama_actors::facts::Facts;
 use orama_actors::wg::INTERFACE;
-use orama_firewall::{Opening, ROOT};
+use orama_firewall::{Limit, Opening, ROOT};
 use orama_policy::Policy;
-use orama_protocol::ENROLL_PORT;
 use orama_protocol::agent::FirewallRule;
+use orama_protocol::peers::Reach;
+use orama_protocol::{ENROLL_PORT, GUARDIAN_PORT};
 
 const ENROLLMENT: &str = "agent: enrollment";
 const OWN: [(&str, Opening); 5] = [
@@ -26,9 +28,15 @@ pub struct FirewallError(#[source] std::io::Error);
 
 /// What the kernel has.
 #[derive(Clone, Default)]
-pub struct Firewall(Arc<Mutex<Vec<Entry>>>);
+pub struct Firewall(Arc<Mutex<Filter>>);
 
-#[derive(Clone)]
+#[derive(Clone, Default, PartialEq)]
+struct Filter {
+    entries: Vec<Entry>,
+    limits: Vec<(Ipv4Addr, Limit)>,
+}
+
+#[derive(Clone, PartialEq)]
 struct Entry {
     of: String,
     uid: u32,
@@ -39,7 +47,7 @@ impl Firewall {
     /// Before any interface is up.
     pub fn raise(policies: &[Arc<Policy>]) -> Result<Self, FirewallError> {
         let firewall = Self::default();
-        firewall.change(|entries| {
+        firewall.change(|Filter { entries, .. }| {
             entries.extend(OWN.map(|(of, opening)| Entry { of: of.into(), uid: ROOT, opening }));
             for policy in policies {
                 let orama_policy::Firewall { public_tcp, public_udp, outbound_tcp, outbound_udp } =
@@ -60,10 +68,21 @@ impl Firewall {
 
     /// The gateway may have chosen another port than the image.
     pub fn open_wireguard(&self, port: u16) -> Result<(), FirewallError> {
-        self.change(|entries| {
+        self.change(|Filter { entries, .. }| {
             entries.retain(|entry| !matches!(entry.opening, Opening::Wireguard(_)));
             // First, as most packets are its.
             entries.insert(0, Entry { of: "WireGuard".into(), uid: ROOT, opening: Opening::Wireguard(port) });
+        })
+    }
+
+    /// Replaces the limits on single peers.
+    pub fn restrict(&self, peers: &[(Ipv4Addr, Reach)]) -> Result<(), FirewallError> {
+        let limit = |reach| match reach {
+            Reach::GuardianOnly => Limit::OnlyTcp(GUARDIAN_PORT),
+            Reach::AllButGuardian => Limit::NotTcp(GUARDIAN_PORT),
+        };
+        self.change(|filter| {
+            filter.limits = peers.iter().map(|(peer, reach)| (*peer, limit(*reach))).collect()
         })
     }
 
@@ -71,8 +90,11 @@ impl Firewall {
     pub async fn close_after_enrollment(self, facts: Facts) {
         let may_enroll = |phase| matches!(phase, Phase::Starting | Phase::Enrolling | Phase::Provisioning);
         let _ = facts.watch().wait_for(|node| !may_enroll(node.phase)).await;
-        if let Err(error) = self.change(|entries| entries.retain(|entry| entry.of != ENROLLMENT)) {
-            facts.raise_alarm(&orama_actors::describe(&error));
+        if let Err(error) = self.change(|filter| filter.entries.retain(|entry| entry.of != ENROLLMENT)) {
+            facts.set_alarm(
+                "enrollment-port",
+                &format!("{}; reboot this node", orama_actors::describe(&error)),
+            );
         }
     }
 
@@ -91,15 +113,18 @@ impl Firewall {
                 port,
             }
         };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(rule).collect()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).entries.iter().map(rule).collect()
     }
 
-    fn change(&self, edit: impl FnOnce(&mut Vec<Entry>)) -> Result<(), FirewallError> {
+    fn change(&self, edit: impl FnOnce(&mut Filter)) -> Result<(), FirewallError> {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = current.clone();
         edit(&mut next);
-        let openings: Vec<_> = next.iter().map(|entry| (entry.uid, entry.opening)).collect();
-        orama_firewall::apply(INTERFACE, &openings).map_err(FirewallError)?;
+        if next == *current {
+            return Ok(());
+        }
+        let openings: Vec<_> = next.entries.iter().map(|entry| (entry.uid, entry.opening)).collect();
+        orama_firewall::apply_limited(INTERFACE, &openings, &next.limits).map_err(FirewallError)?;
         *current = next;
         Ok(())
     }

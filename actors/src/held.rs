@@ -20,6 +20,7 @@ use crate::ports::Console;
 use crate::supervise::{Link, lock};
 use crate::wg::WgActor;
 
+mod peers;
 mod requests;
 
 /// Why nothing can be changed before the volume is open.
@@ -91,6 +92,8 @@ enum HeldProblem {
     Record(#[source] RecordProblem),
     #[error("cannot read the agent's files in the volume")]
     Files(#[source] VaultError),
+    #[error("cannot list the WireGuard peers")]
+    Mesh,
     #[error("a blocking volume call panicked")]
     Panicked,
     /// The one who wrote for all said why.

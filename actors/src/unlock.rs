@@ -17,7 +17,7 @@ use crate::boot::machine::Event;
 use crate::facts::{ApiToken, Facts, Identity, Scope};
 use crate::ports::Console;
 use crate::supervise::{Link, Outlet};
-use crate::wg::WgActor;
+use crate::wg::{Limits, WgActor};
 
 mod challenges;
 mod comeback;
@@ -138,6 +138,15 @@ impl Handler<Unlock> for UnlockActor {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, Unlock { state }: Unlock, _: &mut Self::Context) -> Self::Result {
+        // Before any service starts. A failure raises an alarm; staying locked would not mend it.
+        let limited = Limits::of(&state).enforce(&self.links.wg, &self.links.facts);
+        let opened = self.open(state);
+        Box::pin(limited.into_actor(self).then(|_, _, _| opened))
+    }
+}
+
+impl UnlockActor {
+    fn open(&mut self, state: Arc<EarlyState>) -> ResponseActFuture<Self, ()> {
         if let Some(sealed_key) = state.sealed_key.clone() {
             return self.wait_for_owner(state, sealed_key);
         }
@@ -155,7 +164,10 @@ impl Handler<Unlock> for UnlockActor {
                 () = recovered => {}
             }
         };
-        Box::pin(opened.into_actor(self).map(|(), actor, _| actor.stop_waiting()))
+        Box::pin(opened.into_actor(self).map(|(), actor, _| {
+            actor.links.facts.clear_alarm(gather::ALARM);
+            actor.stop_waiting();
+        }))
     }
 }
 
@@ -187,10 +199,15 @@ impl Handler<Provision> for UnlockActor {
 
     fn handle(&mut self, Provision { setup, progress }: Provision, _: &mut Self::Context) -> Self::Result {
         let (volume, console) = (Arc::clone(&self.volume), Arc::clone(&self.console));
-        let port = self.settings.guardian_port;
+        let (settings, links) = (self.settings, self.links.clone());
         let (node_id, wg_ip) = (setup.node_id.clone(), setup.address.addr());
         let identity = Identity { node_id, wg_ip, first: setup.first };
-        let work = async move { provision::provision(&volume, &*console, port, setup, progress).await };
+        let work = async move {
+            let (token, limits) = provision::provision(&volume, &*console, settings, setup, progress).await?;
+            // The node is enrolled either way, and a failure raises an alarm.
+            let _ = limits.enforce(&links.wg, &links.facts).await;
+            Ok::<_, ProvisionError>(token)
+        };
         Box::pin(work.into_actor(self).map(|result, actor, _| {
             let token = result?;
             actor.links.facts.set_identity(identity);
@@ -237,8 +254,11 @@ fn mount(
     let genuine = sealed.verify(&mac_key).map_err(MountProblem::Edited);
     let token = vault.agent_token().map_err(MountProblem::Files)?;
     let genuine = genuine.and_then(|()| held_is_genuine(volume, &mac_key));
-    if let (Some(kept), Ok(())) = (recovered, &genuine) {
-        vault.write_recovered_key(&kept.key, kept.generation).map_err(MountProblem::Files)?;
+    if let (Some(kept), Ok(())) = (recovered, &genuine)
+        && let Err(error) = vault.write_recovered_key(&kept.key, kept.generation)
+    {
+        // A full or read-only volume must still come up, or nobody could repair it.
+        tracing::error!("{}; the next boot may need the recovery file again", crate::describe(&error));
     }
     Ok((token, genuine))
 }

@@ -1,7 +1,7 @@
 //! WgActor: owns the node's WireGuard interface. Brings it up, sets and removes peers, reads its state. All backend
 //! calls block and run on a blocking thread. Decides nothing about who may be a peer.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -9,11 +9,16 @@ use actix::{Actor, Context, Handler, Message, ResponseActFuture, WrapFuture};
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig, control};
 use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};
 use orama_protocol::mesh_control::{LINE_LIMIT_BYTES, MeshRequest, MeshResponse};
+use orama_protocol::peers::Reach;
 use zeroize::Zeroizing;
 
 use crate::admission::{Door, DoorSource};
 use crate::ports::{Console, Mesh, MeshFailure};
 use crate::socket::line_of;
+
+mod reach;
+
+pub(crate) use reach::Limits;
 
 /// Name of the interface on a node.
 pub const INTERFACE: &str = "orama0";
@@ -53,6 +58,11 @@ pub struct RemovePeer(pub PublicKey);
 #[rtype(result = "Result<usize, WgError>")]
 pub struct Redirect(pub Vec<(PublicKey, SocketAddr)>);
 
+/// Replaces the limits on what single peers may reach.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<(), WgError>")]
+struct Restrict(Vec<(Ipv4Addr, Reach)>);
+
 #[derive(Debug, Message)]
 #[rtype(result = "Result<WireguardStatus, WgError>")]
 pub struct GetWireguard;
@@ -75,6 +85,8 @@ pub enum WgError {
     },
     #[error("cannot try other endpoints of unreachable peers")]
     Redirect(#[source] MeshFailure),
+    #[error("cannot restrict peers")]
+    Restrict(#[source] MeshFailure),
     #[error("cannot read {INTERFACE}")]
     Read(#[source] MeshFailure),
 }
@@ -137,6 +149,15 @@ impl Handler<Redirect> for WgActor {
             })
         });
         Box::pin(async move { redirected.await.map_err(WgError::Redirect) }.into_actor(self))
+    }
+}
+
+impl Handler<Restrict> for WgActor {
+    type Result = ResponseActFuture<Self, Result<(), WgError>>;
+
+    fn handle(&mut self, Restrict(peers): Restrict, _: &mut Self::Context) -> Self::Result {
+        let restricted = blocking(Arc::clone(&self.mesh), move |mesh| mesh.restrict(&peers));
+        Box::pin(async move { restricted.await.map_err(WgError::Restrict) }.into_actor(self))
     }
 }
 

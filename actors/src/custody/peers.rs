@@ -73,6 +73,16 @@ pub(super) fn merged(
     list: &PeerList,
     owner: Option<Address>,
 ) -> Result<Merged, ListProblem> {
+    merged_without(state, list, owner, Vec::new())
+}
+
+/// `expelled` count as dismissed.
+fn merged_without(
+    state: &EarlyState,
+    list: &PeerList,
+    owner: Option<Address>,
+    expelled: Vec<Dismissed>,
+) -> Result<Merged, ListProblem> {
     if list.peers.len() > PEERS_MAX {
         return Err(ListProblem::TooMany(list.peers.len()));
     }
@@ -97,7 +107,7 @@ pub(super) fn merged(
     let (on_their_way, left): (Vec<_>, Vec<_>) =
         proven.into_iter().partition(|machine| list.peers.iter().any(|peer| is(peer, machine)));
     if let Some(door) = &mut door {
-        door.shut_for(left);
+        door.shut_for([left, expelled].concat());
     }
     let mut needed = still_needed(state, list, door.as_ref());
     let (mut seen, mut left_out) = (BTreeSet::new(), Vec::new());
@@ -229,22 +239,43 @@ pub(super) fn without(
     owner: Option<Address>,
 ) -> Result<Option<Merged>, ListProblem> {
     let stays = |peer: &&PeerState| peer.public_key != machine.public_key && !peer.leaving;
-    let peers = state.wireguard.peers.iter().filter(stays).filter_map(|peer| {
-        Some(Peer {
-            node_id: peer.node_id.clone()?,
-            wg_ip: peer.allowed_ips.first()?.strip_suffix("/32")?.to_owned(),
-            public_key: peer.public_key.clone(),
-            endpoint: peer.endpoint.clone(),
-            guardian: peer.guardian,
-            leaving: false,
-            node: peer.node,
-            admission: None,
-        })
-    });
+    let peers = state.wireguard.peers.iter().filter(stays).filter_map(as_listed);
     let (peers, key) = (peers.collect(), machine.public_key.clone());
     let list = PeerList { peers, dismissals: vec![machine], ..PeerList::default() };
     let merged = merged(state, &list, owner)?;
     Ok(merged.dismissed.iter().any(|machine| machine.public_key == key).then_some(merged))
+}
+
+/// The peers that the node has, without these machines.
+pub(super) fn expelling(
+    state: &EarlyState,
+    mut machines: Vec<Dismissed>,
+    owner: Option<Address>,
+) -> Result<Merged, ListProblem> {
+    machines.retain(|machine| machine.node_id != state.node_id && !state.dismissed.contains(machine));
+    let mut peers: Vec<Peer> = state.wireguard.peers.iter().filter_map(as_listed).collect();
+    peers.retain(|peer| {
+        let machine = Dismissed { node_id: peer.node_id.clone(), public_key: peer.public_key.clone() };
+        !machines.contains(&machine) && !state.gone.contains(&peer.node_id)
+    });
+    // Counts only where the owner does not admit nodes. An id that another machine has by now is not gone.
+    let ids = machines.iter().map(|machine| &machine.node_id);
+    let ids = ids.filter(|id| peers.iter().all(|peer| peer.node_id != **id)).chain(&state.gone);
+    let gone = BTreeSet::from_iter(ids.take(PEERS_MAX).cloned()).into_iter().collect();
+    merged_without(state, &PeerList { peers, gone, ..PeerList::default() }, owner, machines)
+}
+
+fn as_listed(peer: &PeerState) -> Option<Peer> {
+    Some(Peer {
+        node_id: peer.node_id.clone()?,
+        wg_ip: peer.allowed_ips.first()?.strip_suffix("/32")?.to_owned(),
+        public_key: peer.public_key.clone(),
+        endpoint: peer.endpoint.clone(),
+        guardian: peer.guardian,
+        leaving: peer.leaving,
+        node: peer.node,
+        admission: None,
+    })
 }
 
 /// This node's own WireGuard key.

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use actix::{ActorFutureExt, Handler, ResponseActFuture, ResponseFuture, WrapFuture};
 use orama_mesh::{PeerConfig, PublicKey};
 use orama_protocol::agent::ClusterSecret;
-use orama_volume::{EarlyState, PeerState};
+use orama_volume::{Dismissed, EarlyState, PeerState};
 
 use super::presence::{self, Candidates};
 use super::record::{PeersChange, Record};
-use super::{CustodyActor, Dismiss, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
+use super::{CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
 use crate::boot::mesh_state;
 use crate::describe;
 use crate::facts::{Departure, Member};
 use crate::supervise::Link;
-use crate::wg::{GetWireguard, RemovePeer, SetPeer, WgActor};
+use crate::wg::{GetWireguard, Limits, RemovePeer, SetPeer, WgActor};
 
 impl Handler<SetPeers> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<u64, PeersProblem>>;
@@ -39,6 +39,17 @@ impl Handler<Dismiss> for CustodyActor {
     }
 }
 
+impl Handler<Expel> for CustodyActor {
+    type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
+
+    fn handle(&mut self, Expel(nodes): Expel, _: &mut Self::Context) -> Self::Result {
+        let machines =
+            nodes.into_iter().map(|(node_id, key)| Dismissed { node_id, public_key: key.to_string() });
+        let machines = machines.collect();
+        self.take(async move |record: &Record| record.write_expulsion(machines).await)
+    }
+}
+
 impl Handler<Meet> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
 
@@ -53,7 +64,7 @@ impl CustodyActor {
         &self,
         write: impl AsyncFnOnce(&Record) -> Result<Option<PeersChange>, PeersProblem> + 'static,
     ) -> ResponseActFuture<Self, Result<(), PeersProblem>> {
-        let wg = self.links.wg.clone();
+        let (wg, facts) = (self.links.wg.clone(), self.links.facts.clone());
         let open = self.open.as_ref().map(|open| (open.record.clone(), Arc::clone(&open.peers_turn)));
         let taken = async move {
             let (record, turn) = open.ok_or(PeersProblem::NotOpen)?;
@@ -71,6 +82,9 @@ impl CustodyActor {
                 None => {}
             }
             *behind = false;
+            // After WireGuard has dropped a removed peer, whose limit ends here.
+            let limits = record.look(Limits::of).await.map_err(PeersProblem::Record)?;
+            limits.enforce(&wg, &facts).await.map_err(PeersProblem::WireGuard)?;
             record.look(told).await.map_err(PeersProblem::Record)
         };
         Box::pin(taken.into_actor(self).map(move |result, actor, context| {

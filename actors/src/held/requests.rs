@@ -1,8 +1,6 @@
 //! The guardian's requests, each answered from what is held or by a change of it. Owns the wire's texts and bounds; when
 //! something may be changed is decided in `held.rs`.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use base16ct::lower::encode_string as hex;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -16,7 +14,6 @@ use super::{HeldProblem, HeldShares};
 use crate::describe;
 use crate::socket::line_of;
 use crate::supervise::lock;
-use crate::wg::GetWireguard;
 
 impl HeldShares {
     /// A line of the guardian, and the answer's.
@@ -82,11 +79,13 @@ impl HeldShares {
                 }
                 None => Ok(bad("facts")),
             },
-            StoreRequest::Endpoint { wg_ip } => Ok(self.endpoint(wg_ip).await),
-            StoreRequest::MayForget { wg_ip } => Ok(match self.0.record.may_forget(wg_ip).await {
-                Ok(may) => StoreResponse::MayForget { may },
-                Err(error) => StoreResponse::Error { error: crate::describe(&error) },
-            }),
+            StoreRequest::Endpoint { wg_ip } => self.endpoint(wg_ip).await,
+            StoreRequest::Heard {} => self.heard().await,
+            StoreRequest::Bind { identity, wg_ip } => self.bind(identity, wg_ip).await,
+            StoreRequest::MayForget { wg_ip } => self.may_forget(None, wg_ip).await,
+            StoreRequest::MayForgetIdentity { identity, wg_ip } => {
+                self.may_forget(Some(identity), wg_ip).await
+            }
         };
         answer.unwrap_or_else(refused)
     }
@@ -132,16 +131,6 @@ impl HeldShares {
         })
         .await
     }
-
-    async fn endpoint(&self, wg_ip: Ipv4Addr) -> StoreResponse {
-        let Ok(Ok(status)) = self.0.links.wg.ask(GetWireguard).await else {
-            return StoreResponse::Error { error: "cannot list the WireGuard peers".into() };
-        };
-        let address = format!("{wg_ip}/32");
-        let peer = status.peers.into_iter().find(|peer| peer.allowed_ips.contains(&address));
-        let endpoint = peer.and_then(|peer| peer.endpoint?.parse::<SocketAddr>().ok());
-        StoreResponse::Endpoint { endpoint }
-    }
 }
 
 fn bad(field: &str) -> StoreResponse {
@@ -156,7 +145,9 @@ fn refused(problem: HeldProblem) -> StoreResponse {
         HeldProblem::Hold(HoldError::TooMany | HoldError::Full { .. } | HoldError::Facts { .. }) => {
             StoreResponse::Full { why }
         }
-        HeldProblem::Hold(HoldError::Name | HoldError::Empty) => StoreResponse::Error { error: why },
+        HeldProblem::Hold(HoldError::Name | HoldError::Empty) | HeldProblem::Mesh => {
+            StoreResponse::Error { error: why }
+        }
         HeldProblem::Read(_)
         | HeldProblem::Edited(_)
         | HeldProblem::Write(_)
@@ -170,7 +161,7 @@ fn refused(problem: HeldProblem) -> StoreResponse {
     }
 }
 
-fn parse_identity(text: &str) -> Option<HeldIdentity> {
+pub(super) fn parse_identity(text: &str) -> Option<HeldIdentity> {
     base16ct::lower::decode_vec(text).ok()?.try_into().ok()
 }
 

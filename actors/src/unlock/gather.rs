@@ -28,6 +28,9 @@ const JITTER: f64 = 0.2;
 /// that a guardian allows in a minute, each.
 const RELEASE_PAUSE_MIN: Duration = Duration::from_secs(4);
 
+/// Stands while the volume does not open with the shares.
+pub(super) const ALARM: &str = "unlock";
+
 /// What the gathering needs besides the early state.
 pub(super) struct Gathering {
     pub links: Links,
@@ -170,7 +173,7 @@ impl Gathering {
     }
 
     fn alarm(&self, text: &str) {
-        self.facts().raise_alarm(text);
+        self.facts().set_alarm(ALARM, text);
     }
 
     fn facts(&self) -> &Facts {

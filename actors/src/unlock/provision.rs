@@ -18,12 +18,14 @@ use orama_volume::{
     CloseError, DataVolume, EarlyState, EarlyStateError, FilesystemError, FormatError, MacKey, MountError,
     OpenError, PeerState, PrivateKeyText, Probe, RandomError, WireguardState, WriteStateError,
 };
-use orama_wallet::{PublicKey, SealError, seal_key};
+use orama_wallet::{Address, PublicKey, SealError, seal_key};
 use tokio::sync::{mpsc, oneshot};
 
+use super::UnlockSettings;
 use super::first_shares::{read_back, store};
 use crate::ports::Console;
 use crate::shares::{DealError, GuardianClient, SplitFor, deal};
+use crate::wg::Limits;
 
 /// The first split of a volume's key.
 const FIRST_GENERATION: u64 = 1;
@@ -63,7 +65,7 @@ pub struct Recovered {
 pub enum Keeper {
     /// At least three, all different.
     Guardians(Vec<Guardian>),
-    /// The owner's: a genesis node has nobody else yet.
+    /// The owner's wallet, or the sealing key that it named: a genesis node has nobody else yet.
     Wallet(PublicKey),
 }
 
@@ -132,12 +134,12 @@ impl From<DealError> for ProvisionError {
 pub(super) async fn provision(
     volume: &Arc<dyn DataVolume>,
     console: &dyn Console,
-    guardian_port: u16,
+    settings: UnlockSettings,
     setup: NodeSetup,
     progress: mpsc::Sender<String>,
-) -> Result<AgentToken, ProvisionError> {
-    let mut work = Work { volume, console, progress, stored: None };
-    let client = GuardianClient::new(orama_mesh::identity(&setup.private_key), guardian_port);
+) -> Result<(AgentToken, Limits), ProvisionError> {
+    let mut work = Work { volume, console, owner: settings.owner, progress, stored: None };
+    let client = GuardianClient::new(orama_mesh::identity(&setup.private_key), settings.guardian_port);
     let guardians = setup.keeper.guardians().to_vec();
     let result = work.run(&client, setup).await;
     if result.is_err() {
@@ -190,6 +192,8 @@ struct Kept {
 struct Work<'a> {
     volume: &'a Arc<dyn DataVolume>,
     console: &'a dyn Console,
+    /// The wallet that the image names.
+    owner: Option<Address>,
     progress: mpsc::Sender<String>,
     /// The secret's name, once a share may be at a guardian.
     stored: Option<String>,
@@ -200,7 +204,7 @@ impl Work<'_> {
         &mut self,
         client: &GuardianClient,
         mut setup: NodeSetup,
-    ) -> Result<AgentToken, ProvisionError> {
+    ) -> Result<(AgentToken, Limits), ProvisionError> {
         let recovery = setup.recovery.take();
         let plan = setup.keeper.plan()?;
         let key = VolumeKey::generate().map_err(ProvisionError::Key)?;
@@ -246,9 +250,10 @@ impl Work<'_> {
         let (state, token) = record(setup, volume_uuid, kept, state_key)?;
         // From here on the shares stay where they are: a write that fails may have reached the disk all the same.
         self.stored = None;
+        let limits = Limits::of(&state);
         self.blocking((state, mac_key), |volume, (state, mac_key)| commit(volume, state, mac_key)).await?;
         self.console.line(&said);
-        Ok(token)
+        Ok((token, limits))
     }
 
     /// Gives every guardian its share, and proves that the stored shares make the key.
@@ -287,7 +292,9 @@ impl Work<'_> {
             Vault::at(volume.root()).write_volume_key(key).map_err(ProvisionError::Files)
         })
         .await?;
-        let said = format!("key sealed to the owner's wallet {}", owner.address());
+        let is_wallet = self.owner.is_none_or(|wallet| wallet == owner.address());
+        let kind = if is_wallet { "wallet" } else { "sealing key" };
+        let said = format!("key sealed to the owner's {kind} {}", owner.address());
         Ok(Kept { custody: Custody::wallet(), sealed_key: Some(sealed), said })
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::removed;
 use crate::support::enrolled::{enrolled, provision_as, setup};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with};
@@ -17,7 +18,7 @@ use orama_actors::socket::AgentSocket;
 use orama_actors::unlock::{GuardianClient, NodeSetup};
 use orama_keyshare::collector::Failure;
 use orama_protocol::guardian_store::{FACTS_LIMIT_BYTES, LINE_LIMIT_BYTES};
-use orama_protocol::peers::Dismissal;
+use orama_protocol::peers::{Dismissal, Endpoints, HEARD_PATH};
 use orama_volume::{CrashPoint, DirectoryVolume, HELD_FACTS_LIMIT_BYTES, HELD_SECRETS_LIMIT_BYTES};
 use orama_wallet::statement::{self, Admission};
 use orama_wallet::{Address, SecretKey};
@@ -446,4 +447,61 @@ async fn where_the_owner_admits_nodes_no_share_is_deleted_without_his_word() {
     assert_eq!(may().await, [false; 3]);
     dismiss(&wallet).await.unwrap();
     assert_eq!(may().await, [true, false, false]);
+}
+
+#[actix::test]
+async fn a_dismissal_deletes_the_shares_of_its_machine_and_not_of_the_next_with_that_id() {
+    let (guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
+    removed::enroll(base.path(), &guardians).await;
+    let owner = Some(removed::wallet().public_key().address());
+    let keeper = boot_with(DirectoryVolume::power_on(base.path()).unwrap(), &guardians, owner).await;
+    keeper.running().await;
+    crate::support::until("the record is read", || keeper.node.registry.facts.custody().is_some()).await;
+    // Where this test's requests come from.
+    let ip = Ipv4Addr::LOCALHOST;
+    let with = |key: Option<u8>| {
+        removed::holders().into_iter().chain(key.map(|key| removed::member(ip, removed::key(key)))).collect()
+    };
+    // Of the first machine, of its successor, and of one that stored its share under the previous release.
+    let may = async || {
+        let identities =
+            ['a', 'b', 'c'].map(|digit| Identity::parse(&String::from(digit).repeat(64)).unwrap());
+        keeper
+            .store(move |store| identities.map(|one| store.may_forget_identity(&one, Some(ip)).unwrap()))
+            .await
+    };
+    removed::tell(&keeper.node, 1, with(Some(21))).await;
+    keeper.client('a').put(OWN, "luks-0a-g1", 1, b"first").await.unwrap();
+    assert_eq!(may().await, [false; 3]);
+    removed::dismiss(&keeper.node, ip, removed::key(21)).await;
+    assert_eq!(may().await, [true; 3]);
+
+    removed::tell(&keeper.node, 2, with(Some(22))).await;
+    keeper.client('b').put(OWN, "luks-0b-g1", 1, b"second").await.unwrap();
+    assert_eq!(may().await, [true, false, false]);
+    // A gateway can drop a peer without the owner.
+    removed::tell(&keeper.node, 3, with(None)).await;
+    assert_eq!(may().await, [true, false, false]);
+    removed::dismiss(&keeper.node, ip, removed::key(22)).await;
+    assert_eq!(may().await, [true; 3]);
+}
+
+#[actix::test]
+async fn a_locked_nodes_guardian_is_healthy_and_tells_where_it_hears_its_peers() {
+    let (mut guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
+    removed::enroll(base.path(), &guardians).await;
+    for index in 0..3 {
+        guardians.stop(index).await;
+    }
+    let keeper = boot(base.path(), &guardians).await;
+    keeper.node.wait_for(Phase::WaitingForPeers, SOON).await;
+    keeper.node.mesh.0.lock().unwrap().as_mut().unwrap().peers[0].last_handshake = None;
+    let get = async |path: &str| {
+        let url = format!("http://{OWN}:{}{path}", keeper.port);
+        awc::Client::new().get(url).send().await.unwrap().body().await.unwrap()
+    };
+    assert_eq!(get("/healthz").await, "ok");
+    let heard: Endpoints = serde_json::from_slice(&get(HEARD_PATH).await).unwrap();
+    let keys: Vec<String> = heard.endpoints.into_iter().map(|peer| peer.public_key).collect();
+    assert_eq!(keys, [12, 13, 14, 15].map(|last| removed::key(last).to_string()));
 }

@@ -14,6 +14,7 @@ use orama_protocol::guardian::{
     ChallengeRequest, Deleted, Noted, Presence, PutSecret, REVOKED, SESSION_HEADER, SHARE_LIMIT_BYTES,
     Secret, SecretList, SessionRequest, Stored,
 };
+use orama_protocol::peers::HEARD_PATH;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
@@ -22,9 +23,9 @@ use crate::auth::{Authority, SessionOrder, TokenError};
 use crate::clock::Clock;
 use crate::error::ApiError;
 use crate::names::{Identity, SecretName};
-use crate::operator;
 use crate::release::Watch;
 use crate::store::Store;
+use crate::{node, operator};
 
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,6 +82,16 @@ pub(crate) fn routes(config: &mut web::ServiceConfig) {
                 .route(web::put().to(put))
                 .route(web::delete().to(delete))
                 .default_service(web::to(|request| wrong_method(request, "GET, PUT, DELETE"))),
+        )
+        .service(
+            web::resource(HEARD_PATH)
+                .route(web::get().to(node::heard))
+                .default_service(web::to(|request| wrong_method(request, "GET"))),
+        )
+        .service(
+            web::resource(node::HEALTH_PATH)
+                .route(web::get().to(node::health))
+                .default_service(web::to(|request| wrong_method(request, "GET"))),
         )
         .default_service(web::to(unknown_path));
 }

@@ -10,6 +10,7 @@ mod clock;
 mod config;
 mod error;
 mod names;
+mod node;
 mod operator;
 pub mod program;
 mod rate;

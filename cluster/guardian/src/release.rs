@@ -86,6 +86,8 @@ pub(crate) struct Watch {
     doomed: Mutex<Vec<Identity>>,
     /// Digests of owners that an operator revoked while the agent could not say whether they may be.
     suspended: Mutex<BTreeSet<String>>,
+    /// Identities that the store has bound to their WireGuard keys since this guardian started.
+    bound: Mutex<BTreeSet<Identity>>,
     /// One write of facts at a time, so that an older text never follows a newer one. Why the last one failed: a node
     /// that waits for its volume tells it once.
     saving: Mutex<Option<String>>,
@@ -106,6 +108,7 @@ impl Watch {
             places,
             doomed: Mutex::default(),
             suspended: Mutex::default(),
+            bound: Mutex::default(),
             saving: Mutex::default(),
         })
     }
@@ -213,6 +216,20 @@ impl Watch {
         if name.is_of_disk_key() {
             self.locate(source, |machine, place, now| machine.show(identity, place, Sign::Stored(name), now));
             self.save();
+            self.bind(identity, source);
+        }
+    }
+
+    /// Has the store note which machine this is, so that only its own dismissal deletes its secrets. After a failure
+    /// the next heartbeat tries again.
+    fn bind(&self, identity: &Identity, source: IpAddr) {
+        let IpAddr::V4(wg_ip) = source else { return };
+        let is_at_home = self.machine().is_at_home(identity, source);
+        let is_bound = lock(&self.bound).contains(identity);
+        if is_at_home && !is_bound && self.store.bind(identity, wg_ip).is_ok() {
+            let mut bound = lock(&self.bound);
+            bound.retain(|identity| self.machine().knows(identity));
+            bound.insert(identity.clone());
         }
     }
 
@@ -220,6 +237,7 @@ impl Watch {
     pub fn deleted(&self, identity: &Identity, name: &SecretName) {
         if name.is_of_disk_key() && self.keeps_no_disk_key(identity) {
             self.machine().forget(identity);
+            lock(&self.bound).remove(identity);
         }
     }
 
@@ -231,6 +249,9 @@ impl Watch {
             }
         };
         self.locate(source, |machine, place, now| machine.presence(identity, session, place, sign, now));
+        if sign == Sign::Alive {
+            self.bind(identity, source);
+        }
     }
 
     /// Reports a sign to the machine, with where and when it came. Signs from this host count for nothing.
@@ -260,18 +281,21 @@ impl Watch {
 
     pub fn revoke(&self, owner: &str) -> Result<HoldDecided, DecideError> {
         let decided = |durable| Ok(HoldDecided { status: "revoked".into(), durable });
-        let (known, address) = self.machine().whereabouts(owner);
+        let (identity, address) = self.machine().whereabouts(owner);
         let address = match address {
             Some(IpAddr::V4(address)) => Some(address),
             Some(IpAddr::V6(_)) | None => None,
         };
-        let may = self.store.may_forget(address);
+        let may = match &identity {
+            Some(identity) => self.store.may_forget_identity(identity, address),
+            None => self.store.may_forget(None),
+        };
         let mut suspended = lock(&self.suspended);
         suspended.remove(owner);
         match may {
             Ok(true) => {}
             // Nothing of it is here that could be given out or deleted. What was revoked before may still have to be written.
-            Ok(false) if !known => return decided(self.save()),
+            Ok(false) if identity.is_none() => return decided(self.save()),
             Ok(false) => return Err(DecideError::NotDismissed),
             Err(error) => {
                 tracing::warn!(

@@ -147,13 +147,17 @@ impl Gate {
     ) -> Result<ServiceResponse<BoxBody>, actix_web::Error> {
         let start = Instant::now();
         let held = orama_http::HeldPayload::take_from(&mut request);
-        let response = match self.admit(&request) {
+        let is_probe = request.path() == crate::node::HEALTH_PATH;
+        let response = match if is_probe { Ok(()) } else { self.admit(&request) } {
             Ok(()) => next.call(request).await?,
             Err(error) => request.into_response(error.error_response()),
         };
         let mut response = held.keep_with(response);
         response.response_mut().head_mut().set_connection_type(actix_web::http::ConnectionType::Close);
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        if is_probe {
+            return Ok(response);
+        }
         let request = response.request();
         // Debug output escapes what a client may have put into the path.
         tracing::debug!(

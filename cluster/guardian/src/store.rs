@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use orama_protocol::guardian::SecretEntry;
+use orama_protocol::peers::Endpoints;
 use zeroize::Zeroizing;
 
 use crate::names::{Identity, SecretName};
@@ -57,6 +58,21 @@ pub trait Store: Send + Sync {
     /// Whether an operator may have the secrets of the node with this mesh address deleted.
     fn may_forget(&self, _wg_ip: Option<Ipv4Addr>) -> Result<bool, AgentError> {
         Ok(true)
+    }
+
+    /// As [`Self::may_forget`], for the secrets of this identity, which usually asks from that address.
+    fn may_forget_identity(&self, _identity: &Identity, wg_ip: Option<Ipv4Addr>) -> Result<bool, AgentError> {
+        self.may_forget(wg_ip)
+    }
+
+    /// Notes that the peer at this mesh address is the machine behind the identity, where dismissals count.
+    fn bind(&self, _identity: &Identity, _wg_ip: Ipv4Addr) -> Result<(), AgentError> {
+        Ok(())
+    }
+
+    /// Where the WireGuard peers with a recent handshake are; none if the store does not know.
+    fn heard(&self) -> Result<Option<Endpoints>, AgentError> {
+        Ok(None)
     }
 
     /// The public address at which the WireGuard peer with this mesh address was heard last, where the store knows

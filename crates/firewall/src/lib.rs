@@ -1,4 +1,4 @@
-//! The packet filter of a node, for IPv4 and IPv6: what passes on interfaces other than loopback and the mesh. It keeps no state, so a
+//! The packet filter of a node, for IPv4 and IPv6: what passes on interfaces other than loopback and the mesh, and limits on single peers. It keeps no state, so a
 //! flood has no table to fill. TCP is judged by who begins a connection, an answer over UDP by its ports.
 //! Mesh addresses are kept off other interfaces by `orama_mesh::confine`.
 
@@ -7,6 +7,7 @@
 mod nftables;
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use nftables::{Chain, Match, Rule, Verdict};
 
@@ -29,8 +30,24 @@ pub enum Opening {
     Wireguard(u16),
 }
 
+/// A limit on one peer in the mesh, in both directions. It also cuts connections that are open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    OnlyTcp(u16),
+    NotTcp(u16),
+}
+
 /// Replaces the filter in one step. Each opening is for one user; all else is rejected.
 pub fn apply(mesh: &str, openings: &[(u32, Opening)]) -> io::Result<()> {
+    apply_limited(mesh, openings, &[])
+}
+
+/// As [`apply`], with limits on the peers at these mesh addresses.
+pub fn apply_limited(
+    mesh: &str,
+    openings: &[(u32, Opening)],
+    limits: &[(Ipv4Addr, Limit)],
+) -> io::Result<()> {
     use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
     let mut input = vec![vec![Interface(mesh)], vec![Interface("lo")]];
     let mut output = input.clone();
@@ -59,5 +76,25 @@ pub fn apply(mesh: &str, openings: &[(u32, Opening)]) -> io::Result<()> {
         let rejected = [([&rest[..], &[TCP]].concat(), Verdict::Reset), (rest, Verdict::Drop)];
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
-    nftables::replace(rules)
+    nftables::replace(limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit)).chain(rules))
+}
+
+fn limiting(mesh: &str, peer: Ipv4Addr, limit: Limit) -> Vec<Rule<'_>> {
+    use Match::{From, Interface, NoNewConnection, Peer, To};
+    let rules = match limit {
+        Limit::OnlyTcp(port) => vec![
+            (vec![TCP, To(port)], Verdict::Accept),
+            (vec![TCP, From(port), NoNewConnection], Verdict::Accept),
+            (vec![TCP], Verdict::Reset),
+            (vec![], Verdict::Drop),
+        ],
+        Limit::NotTcp(port) => vec![(vec![TCP, To(port)], Verdict::Reset)],
+    };
+    let in_chain = |chain| {
+        rules.iter().map(move |(matches, verdict)| {
+            let matches = [&[Interface(mesh), Peer(peer)], &matches[..]].concat();
+            Rule { chain, matches, verdict: *verdict }
+        })
+    };
+    in_chain(Chain::Input).chain(in_chain(Chain::Output)).collect()
 }

@@ -2,6 +2,7 @@
 //! numbered as in the kernel's include/uapi/linux/netfilter/nf_tables.h.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
 
 use nix::errno::Errno;
@@ -12,6 +13,9 @@ use nix::sys::socket::{
 const TABLE: &str = "orama";
 /// Of `struct nlmsghdr`.
 const HEADER_BYTES: usize = 16;
+/// Where an IPv4 header has its addresses.
+const SOURCE_AT: i32 = 12;
+const DESTINATION_AT: i32 = 16;
 /// Where a TCP header has its flags, and two of them.
 const TCP_FLAGS_AT: i32 = 13;
 const SYN: u8 = 0x02;
@@ -27,6 +31,8 @@ pub enum Chain {
 pub enum Match<'a> {
     Interface(&'a str),
     Protocol(u8),
+    /// The source of a packet that comes in, the destination of one that goes out.
+    Peer(Ipv4Addr),
     /// Ports, behind a match of the protocol.
     From(u16),
     To(u16),
@@ -112,10 +118,10 @@ impl Match<'_> {
         let register = |kind| number(kind, libc::NFT_REG_1);
         let data = |kind, bytes: &[u8]| nested(kind, &[attribute(1, bytes)]);
         let meta = |key| expression("meta", &[register(1), number(2, key)]);
-        let header = |offset, length| {
-            let base = number(2, libc::NFT_PAYLOAD_TRANSPORT_HEADER);
-            expression("payload", &[register(1), base, number(3, offset), number(4, length)])
+        let payload = |base, offset, length| {
+            expression("payload", &[register(1), number(2, base), number(3, offset), number(4, length)])
         };
+        let header = |offset, length| payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset, length);
         let compare = |how, bytes: &[u8]| expression("cmp", &[register(1), number(2, how), data(3, bytes)]);
         let is = |bytes: &[u8]| compare(libc::NFT_CMP_EQ, bytes);
         match self {
@@ -127,6 +133,18 @@ impl Match<'_> {
                 vec![meta(key), is(format!("{name}\0").as_bytes())]
             }
             Self::Protocol(protocol) => vec![meta(libc::NFT_META_L4PROTO), is(&[protocol])],
+            Self::Peer(address) => {
+                let offset = match chain {
+                    Chain::Input => SOURCE_AT,
+                    Chain::Output => DESTINATION_AT,
+                };
+                vec![
+                    meta(libc::NFT_META_NFPROTO),
+                    is(&[libc::NFPROTO_IPV4 as u8]),
+                    payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, 4),
+                    is(&address.octets()),
+                ]
+            }
             Self::From(port) => vec![header(0, 2), is(&port.to_be_bytes())],
             Self::To(port) => vec![header(2, 2), is(&port.to_be_bytes())],
             Self::ToAtLeast(port) => vec![header(2, 2), compare(libc::NFT_CMP_GTE, &port.to_be_bytes())],

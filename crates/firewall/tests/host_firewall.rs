@@ -2,6 +2,7 @@
 //! for the mesh.
 
 use std::fs::File;
+use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::process::Command;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Uid, setfsuid};
-use orama_firewall::{Opening, ROOT, apply};
+use orama_firewall::{Limit, Opening, ROOT, apply, apply_limited};
 
 const WEB: u32 = 2001;
 const RESOLVER: u32 = 2002;
@@ -136,4 +137,32 @@ fn only_what_is_opened_passes_and_only_for_its_user() {
     let many: Vec<_> = (1..2000).map(|port| (WEB, Opening::PublicUdp(port))).collect();
     node.run(ROOT, || apply("mesh0", &many)).unwrap();
     assert!(!enrolls());
+}
+
+#[test]
+fn a_limited_peer_has_one_port_or_all_but_one() {
+    let [node, peer] = &node_and_neighbour();
+    let limit = |last, limit| {
+        let limits = [(Ipv4Addr::new(10, 0, 0, last), limit)];
+        node.run(ROOT, || apply_limited("mesh0", &[], &limits)).unwrap();
+    };
+    // Inwards and outwards.
+    let passes =
+        |port| [(peer, node), (node, peer)].map(|(from, to)| connects(MESH, (from, ROOT), (to, ROOT, port)));
+    let listener = node.run(ROOT, || TcpListener::bind((MESH(1), 4002))).unwrap();
+    let mut raft = peer.run(ROOT, || TcpStream::connect((MESH(1), 4002))).unwrap();
+    let (mut accepted, _) = listener.accept().unwrap();
+    accepted.set_read_timeout(Some(PATIENCE)).unwrap();
+
+    limit(2, Limit::OnlyTcp(7500));
+    assert_eq!([7500, 4001, 443].map(passes), [[true; 2], [false; 2], [false; 2]]);
+    assert!(!arrives(MESH, (peer, ROOT, 7500), (node, ROOT, 7500)));
+    assert!(!arrives(MESH, (node, ROOT, 3322), (peer, ROOT, 3322)));
+    raft.write_all(b"x").unwrap();
+    assert!(accepted.read_exact(&mut [0]).is_err(), "a connection from before goes on");
+
+    limit(2, Limit::NotTcp(7500));
+    assert_eq!([7500, 4001].map(passes), [[false; 2], [true; 2]]);
+    limit(3, Limit::OnlyTcp(7500));
+    assert_eq!(passes(4001), [true; 2], "another peer is limited");
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
 use crate::guardian::SecretEntry;
+use crate::peers::Endpoints;
 
 /// Longest line either side takes, bytes: the largest share that fits, in base64, or a list of a thousand entries.
 pub const LINE_LIMIT_BYTES: usize = 384 * 1024;
@@ -54,6 +55,18 @@ pub enum StoreRequest {
     MayForget {
         wg_ip: Option<Ipv4Addr>,
     },
+    /// As `MayForget`, for this identity: the dismissal must name the WireGuard key that it was bound to.
+    MayForgetIdentity {
+        identity: String,
+        wg_ip: Option<Ipv4Addr>,
+    },
+    /// The WireGuard peer with this mesh address has used this identity. The first binding of an identity stays.
+    Bind {
+        identity: String,
+        wg_ip: Ipv4Addr,
+    },
+    /// The endpoints of all WireGuard peers with a recent handshake.
+    Heard {},
     /// From which public address the WireGuard peer with this mesh address was heard last.
     Endpoint {
         wg_ip: Ipv4Addr,
@@ -101,6 +114,7 @@ pub enum StoreResponse {
     Endpoint {
         endpoint: Option<SocketAddr>,
     },
+    Heard(Endpoints),
     MayForget {
         may: bool,
     },

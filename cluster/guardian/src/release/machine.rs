@@ -356,10 +356,15 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether this owner has keys here, and where in the mesh it is.
-    pub fn whereabouts(&self, digest: &str) -> (bool, Option<IpAddr>) {
+    /// Whether this is the owner's usual mesh address.
+    pub fn is_at_home(&self, identity: &Identity, overlay: IpAddr) -> bool {
+        self.owners.get(identity).and_then(|owner| owner.usual).is_some_and(|usual| usual.overlay == overlay)
+    }
+
+    /// This owner's identity, if it has keys here, and where in the mesh it is.
+    pub fn whereabouts(&self, digest: &str) -> (Option<Identity>, Option<IpAddr>) {
         let owner = self.owners.iter().find(|(identity, _)| identity.digest() == digest);
-        (owner.is_some(), owner.and_then(|(_, owner)| Some(owner.usual?.overlay)))
+        (owner.map(|(identity, _)| identity.clone()), owner.and_then(|(_, owner)| Some(owner.usual?.overlay)))
     }
 
     /// The owner is refused from now on. Gives its identity, if it has keys here, so that they are deleted.

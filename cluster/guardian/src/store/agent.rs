@@ -12,14 +12,16 @@ use base64::engine::general_purpose::STANDARD;
 use orama_protocol::Redacted;
 use orama_protocol::guardian::{SHARE_LIMIT_BYTES, SecretEntry};
 use orama_protocol::guardian_store::{FACTS_LIMIT_BYTES, LINE_LIMIT_BYTES, StoreRequest, StoreResponse};
+use orama_protocol::peers::Endpoints;
 use zeroize::Zeroizing;
 
 use super::{DeleteError, FactsError, ListError, OpenStoreError, PutError, ReadError, Store};
 use crate::names::{Identity, SecretName};
 use crate::record::Record;
 
-/// How long the agent may take: a write of the header takes below a second, and a few may wait for each other.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the agent may take: longer than a client waits for a store. To the client a timeout here would be a
+/// refusal, which ends its reshare, while its own timeout only makes it ask again.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Why the agent was asked in vain.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +62,14 @@ impl AgentStore {
             Ok(StoreResponse::Error { error }) => Err(AgentError::Refused(error)),
             Ok(response) => Ok(response),
             Err(_) => Err(AgentError::Malformed),
+        }
+    }
+
+    fn may(&self, request: &StoreRequest) -> Result<bool, AgentError> {
+        match self.ask(request)? {
+            StoreResponse::MayForget { may } => Ok(may),
+            StoreResponse::Locked { why } => Err(AgentError::Refused(why)),
+            _ => Err(AgentError::Malformed),
         }
     }
 
@@ -191,8 +201,24 @@ impl Store for AgentStore {
     }
 
     fn may_forget(&self, wg_ip: Option<Ipv4Addr>) -> Result<bool, AgentError> {
-        match self.ask(&StoreRequest::MayForget { wg_ip })? {
-            StoreResponse::MayForget { may } => Ok(may),
+        self.may(&StoreRequest::MayForget { wg_ip })
+    }
+
+    fn may_forget_identity(&self, identity: &Identity, wg_ip: Option<Ipv4Addr>) -> Result<bool, AgentError> {
+        self.may(&StoreRequest::MayForgetIdentity { identity: identity.as_str().into(), wg_ip })
+    }
+
+    fn bind(&self, identity: &Identity, wg_ip: Ipv4Addr) -> Result<(), AgentError> {
+        match self.ask(&StoreRequest::Bind { identity: identity.as_str().into(), wg_ip })? {
+            StoreResponse::Done {} => Ok(()),
+            StoreResponse::Locked { why } => Err(AgentError::Refused(why)),
+            _ => Err(AgentError::Malformed),
+        }
+    }
+
+    fn heard(&self) -> Result<Option<Endpoints>, AgentError> {
+        match self.ask(&StoreRequest::Heard {})? {
+            StoreResponse::Heard(endpoints) => Ok(Some(endpoints)),
             _ => Err(AgentError::Malformed),
         }
     }

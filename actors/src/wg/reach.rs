@@ -1,0 +1,61 @@
+//! Which peers are less than full members: removed nodes that stay in WireGuard for a key share, and the holders of
+//! node files. Derives that from the early state and hands it to the packet filter and the API.
+
+use std::net::Ipv4Addr;
+
+use orama_protocol::peers::Reach;
+use orama_volume::{EarlyState, PeerState};
+
+use super::{Restrict, WgActor};
+use crate::describe;
+use crate::facts::Facts;
+use crate::supervise::Link;
+
+const ALARM: &str = "mesh-filter";
+
+/// By mesh address; any other peer may reach everything.
+pub(crate) struct Limits(Vec<(Ipv4Addr, Reach)>);
+
+impl Limits {
+    pub fn of(state: &EarlyState) -> Self {
+        let limit = |peer: &PeerState| {
+            let [address] = &peer.allowed_ips[..] else { return None };
+            Some((address.strip_suffix("/32")?.parse().ok()?, reach(state, peer)?))
+        };
+        Self(state.wireguard.peers.iter().filter_map(limit).collect())
+    }
+
+    /// The API knows at once, the packet filter when the future ends. A failure also raises an alarm.
+    pub fn enforce(
+        self,
+        wg: &Link<WgActor>,
+        facts: &Facts,
+    ) -> impl Future<Output = Result<(), String>> + use<> {
+        let operators = self.0.iter().filter(|(_, reach)| *reach == Reach::AllButGuardian);
+        facts.set_operators(operators.map(|(address, _)| *address).collect());
+        let (wg, facts) = (wg.clone(), facts.clone());
+        async move {
+            let answer = wg.ask(Restrict(self.0)).await.map_err(|error| describe(&error));
+            let result = answer.and_then(|result| result.map_err(|error| describe(&error)));
+            match &result {
+                Ok(()) => facts.clear_alarm(ALARM),
+                Err(why) => facts
+                    .set_alarm(ALARM, &format!("{why}; removed nodes may reach services: reboot this node")),
+            }
+            result
+        }
+    }
+}
+
+fn reach(state: &EarlyState, peer: &PeerState) -> Option<Reach> {
+    let Some(node_id) = &peer.node_id else {
+        // A gateway's peer has no node id either, but it has an endpoint.
+        return peer.endpoint.is_none().then_some(Reach::AllButGuardian);
+    };
+    let is_dismissed = state
+        .dismissed
+        .iter()
+        .any(|machine| machine.public_key == peer.public_key && machine.node_id == *node_id);
+    let is_gone = peer.leaving && state.gone.contains(node_id);
+    (is_dismissed || is_gone).then_some(Reach::GuardianOnly)
+}
