@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Message, SpawnHandle, WrapFuture};
 use orama_keyshare::lifecycle::{Action, Event, Lifecycle, Note, SWEEP_PAUSE};
-use orama_mesh::PrivateKey;
+use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::guardian::PRESENCE_SECONDS;
 use orama_protocol::peers::{CustodyHolder, CustodyStatus, Dismissal, Peer, PeerList};
@@ -23,8 +23,10 @@ use crate::shares::GuardianClient;
 use crate::supervise::Link;
 use crate::wg::{GetWireguard, WgActor};
 
+mod addresses;
 mod ask;
 mod hand;
+pub(crate) mod machines;
 pub mod newcomers;
 mod peers;
 mod presence;
@@ -53,7 +55,7 @@ const READ_AGAIN: Duration = Duration::from_secs(5);
 pub struct CustodySettings {
     /// TCP port on which every guardian listens, on its mesh address.
     pub guardian_port: u16,
-    /// How often WireGuard is asked who is alive.
+    /// How often WireGuard is asked who is alive, and where.
     pub look_every: Duration,
     /// How often the holders of the key get a sign of life.
     pub show_every: Duration,
@@ -86,6 +88,8 @@ pub struct CustodyActor {
     open: Option<Open>,
     /// Told whenever `open` is filled.
     opened: Arc<Notify>,
+    /// How often peers were asked for the addresses of others.
+    address_rounds: usize,
 }
 
 /// While the volume is open and its record genuine.
@@ -133,6 +137,11 @@ pub struct MayLeave(pub Option<String>);
 #[rtype(result = "Result<(), PeersProblem>")]
 pub struct Dismiss(pub Dismissal);
 
+/// Removes these nodes, by id and WireGuard key, as their dismissals would. The sender has verified the owner's decision.
+#[derive(Clone, Debug, Message)]
+#[rtype(result = "Result<(), PeersProblem>")]
+pub struct Expel(pub Vec<(String, PublicKey)>);
+
 #[derive(Debug, thiserror::Error)]
 pub enum PeersProblem {
     #[error("the volume is not open yet; try again when the node is running")]
@@ -169,6 +178,7 @@ impl CustodyActor {
             started: Instant::now(),
             open: None,
             opened: Arc::default(),
+            address_rounds: 0,
         }
     }
 
@@ -278,6 +288,21 @@ impl CustodyActor {
             let members = open.last_heard.members(&open.candidates, &heard, now);
             actor.feed(Event::Members(members), context);
         }));
+    }
+
+    /// Records peers that have moved, if the volume is open, and searches for those that are not heard.
+    fn follow_addresses(&mut self, context: &mut Context<Self>) {
+        self.address_rounds = self.address_rounds.wrapping_add(1);
+        let (wg, port, round) = (self.links.wg.clone(), self.settings.guardian_port, self.address_rounds);
+        let open = self.open.as_ref().filter(|open| open.withdrawal.is_none());
+        let open = open.map(|open| (open.record.clone(), Arc::clone(&open.peers_turn)));
+        let follow = async move {
+            if let Some((record, peers_turn)) = open {
+                addresses::record_moves(&wg, &record, &peers_turn).await;
+            }
+            addresses::ask_around(&wg, port, round).await;
+        };
+        context.spawn(follow.into_actor(self));
     }
 
     /// Gives the machine an event, and does what it asks for; what is answered at once goes round again.
@@ -462,6 +487,7 @@ impl Actor for CustodyActor {
             if actor.open.is_some() {
                 actor.look(context);
             }
+            actor.follow_addresses(context);
         });
         context.run_interval(self.settings.show_every, |actor, context| actor.show_alive(context));
         context.run_interval(self.settings.verify_every, |actor, context| actor.verify_holders(context));

@@ -1,25 +1,25 @@
 //! The one writer of the header while the volume is open: every token in it is written behind this lock. What it has in memory is what is on the disk: after
 //! a write that failed the disk is read again, and what it says is believed only with the volume's own MAC.
 
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use orama_keyshare::lifecycle::Custody;
 use orama_keyshare::{ShareSet, VolumeKey};
+use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
-use orama_protocol::peers::{Dismissal, Peer, PeerList};
-use orama_protocol::{Redacted, node_id};
+use orama_protocol::peers::{Dismissal, Endpoints, Peer, PeerList};
 use orama_volume::vault::{Vault, VaultError};
 use orama_volume::{
-    DataVolume, EarlyState, MacKey, MacMismatch, OpenError, PeerState, Probe, ProbeError, WriteStateError,
+    DataVolume, Dismissed, EarlyState, MacKey, MacMismatch, OpenError, PeerState, Probe, ProbeError,
+    WriteStateError,
 };
 use orama_wallet::Address;
 use tokio::sync::Mutex;
 
-use super::PeersProblem;
-use super::newcomers;
+use super::addresses::Former;
 use super::peers::{self, Merged};
+use super::{PeersProblem, machines, newcomers};
 use crate::admission::{Door, DoorSource};
 use crate::describe;
 
@@ -55,6 +55,7 @@ pub struct Record {
 struct Kept {
     state: EarlyState,
     mac_key: MacKey,
+    former: Former,
 }
 
 /// What a list of peers changed.
@@ -89,7 +90,7 @@ impl Record {
     }
 
     /// Looks at the record and at the files in the volume, while nobody else does.
-    pub(super) async fn with_state<T: Send + 'static>(
+    pub(crate) async fn with_state<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn DataVolume, &EarlyState) -> T + Send + 'static,
     ) -> Result<T, RecordProblem> {
@@ -142,11 +143,14 @@ impl Record {
     }
 
     /// Takes a list of peers; `None` when it is the one that is there already.
-    pub(super) async fn write_peers(&self, list: PeerList) -> Result<Option<PeersChange>, PeersProblem> {
+    pub(super) async fn write_peers(&self, mut list: PeerList) -> Result<Option<PeersChange>, PeersProblem> {
         let owner = self.owner;
         let written = self.blocking(move |volume, kept| {
-            let now = take(volume, kept)?;
+            let mut now = take(volume, kept)?;
             let (known, revision) = (now.state.peers_revision, list.revision);
+            if revision > known {
+                now.former.correct(&mut list.peers, &now.state.wireguard.peers);
+            }
             let merged = peers::merged(&now.state, &list, owner);
             let begins = list.begins.as_ref() == Some(&now.state.node_id);
             *kept = Some(now);
@@ -224,6 +228,35 @@ impl Record {
         written.await.map_err(PeersProblem::Record)?
     }
 
+    /// Removes these machines as if they were dismissed.
+    pub(super) async fn write_expulsion(
+        &self,
+        machines: Vec<Dismissed>,
+    ) -> Result<Option<PeersChange>, PeersProblem> {
+        let owner = self.owner;
+        let written = self.blocking(move |volume, kept| {
+            let now = take(volume, kept)?;
+            let merged = peers::expelling(&now.state, machines, owner);
+            *kept = Some(now);
+            match merged {
+                Ok(merged) => Ok(Ok(Some(change_peers(volume, kept, merged, |_| ())?))),
+                Err(problem) => Ok(Err(PeersProblem::List(problem))),
+            }
+        });
+        written.await.map_err(PeersProblem::Record)?
+    }
+
+    /// Records the peers that are heard from another address than the header has.
+    pub(super) async fn write_endpoints(&self, heard: Endpoints) -> Result<(), RecordProblem> {
+        self.blocking(move |volume, kept| {
+            let mut now = take(volume, kept)?;
+            let has_moved = now.former.follow(&mut now.state.wireguard.peers, &heard);
+            *kept = Some(now);
+            if has_moved { change(volume, kept, |_| ()) } else { Ok(()) }
+        })
+        .await
+    }
+
     /// None: the cluster's gateway alone says who belongs to it.
     pub async fn door(&self) -> Result<Option<Door>, RecordProblem> {
         let owner = self.owner;
@@ -238,22 +271,6 @@ impl Record {
                 let key = peers::own_key(state);
                 key.is_ok_and(|key| door.dismisses(&state.node_id, key, dismissal.as_deref()))
             })
-        })
-        .await
-    }
-
-    /// Whether the secrets of this node may be deleted because somebody revoked it: where its owner admits each node, only when he
-    /// dismissed it.
-    pub(crate) async fn may_forget(&self, wg_ip: Option<Ipv4Addr>) -> Result<bool, RecordProblem> {
-        self.look(move |state| {
-            let Some(node_id) = wg_ip.map(node_id) else { return state.cluster.is_none() };
-            let is_dismissed = |key: Option<&String>| {
-                let mut machines = state.dismissed.iter().filter(|machine| machine.node_id == node_id);
-                machines.any(|machine| key.is_none_or(|key| machine.public_key == *key))
-            };
-            // Another machine may have its place.
-            let now = state.wireguard.peers.iter().find(|peer| peer.node_id.as_ref() == Some(&node_id));
-            state.cluster.is_none() || is_dismissed(now.map(|peer| &peer.public_key))
         })
         .await
     }
@@ -354,7 +371,7 @@ fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, Record
     {
         tracing::error!("cannot seal the early state to the TPM: {}", describe(&error));
     }
-    Ok(Kept { state, mac_key })
+    Ok(Kept { state, mac_key, former: Former::default() })
 }
 
 fn change_peers(
@@ -369,6 +386,9 @@ fn change_peers(
     }
     let mut before = after.clone();
     change(volume, kept, |state| {
+        if cluster.is_some() {
+            machines::note_dropped(volume.root(), &state.wireguard.peers, &after, &dismissed);
+        }
         std::mem::swap(&mut state.wireguard.peers, &mut before);
         (state.cluster, state.gone, state.dismissed) = (cluster, gone, dismissed);
         edit(state);

@@ -1,8 +1,12 @@
 //! The peer list that the gateway sends to a node, and the key custody that the node reports.
 
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::agent::{WireguardPeerStatus, WireguardStatus};
 use crate::enroll::Admission;
 use crate::states::{CustodyState, Keeper};
 
@@ -10,6 +14,27 @@ use crate::states::{CustodyState, Keeper};
 pub const PEERS_MAX: usize = 250;
 /// Number of voters for the services' replicated state, so that two may fail. The other nodes are replicas.
 pub const VOTERS: usize = 5;
+
+/// How long a leaving node waits for its services to give up their votes.
+pub const LEAVE_SERVICES_LIMIT: Duration = Duration::from_secs(10);
+/// How long it then waits to learn who its guardians are.
+pub const LEAVE_RECORD_LIMIT: Duration = Duration::from_secs(3);
+/// How long it then waits for them to delete its shares.
+pub const LEAVE_SHARES_LIMIT: Duration = Duration::from_secs(33);
+/// How long an agent may take to answer `leave`: the steps above, and 6 s for a header write and the network.
+pub const LEAVE_LIMIT: Duration = LEAVE_SERVICES_LIMIT
+    .saturating_add(LEAVE_RECORD_LIMIT)
+    .saturating_add(LEAVE_SHARES_LIMIT)
+    .saturating_add(Duration::from_secs(6));
+
+/// What a peer that is not a full member may reach on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// A removed node that still holds a key share: the guardian port, in both directions.
+    GuardianOnly,
+    /// The holder of a node file: everything but the guardian, whose operator token is derived from the file.
+    AllButGuardian,
+}
 
 /// `PUT /v1/agent/peers`: all members of the cluster except the node itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -82,6 +107,25 @@ pub struct PeersAccepted {
 /// makes a new handshake when the last is older than 120 s.
 pub const SILENT_SECONDS: u64 = 180;
 
+/// Takes [`Endpoints`], on the agent's API.
+pub const ENDPOINTS_PATH: &str = "/v1/agent/endpoints";
+/// `GET` on a node's guardian, also while the node is locked: the [`Endpoints`] of the peers that it hears.
+pub const HEARD_PATH: &str = "/v2/vault/endpoints";
+
+/// The new endpoint of a peer that is known at `recorded` and heard from `heard`; none if it has not moved.
+///
+/// The port stays, because an address translator forwards the recorded one and forgets its own choice after a power
+/// cut. A private address never replaces a public one: that is how a translator shows its other clients.
+pub fn moved(recorded: SocketAddr, heard: SocketAddr) -> Option<SocketAddr> {
+    let is_local = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
+    };
+    let (old, new) = (recorded.ip().to_canonical(), heard.ip().to_canonical());
+    let is_usable = !new.is_unspecified() && !new.is_multicast() && (is_local(old) || !is_local(new));
+    (new != old && is_usable).then(|| SocketAddr::new(new, recorded.port()))
+}
+
 /// `PUT /v1/agent/endpoints`: where peers were heard of that this node does not hear. Taken while the volume is locked, too: it
 /// goes to WireGuard only, changes no peer but a silent one, and makes none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +140,27 @@ pub struct PeerEndpoint {
     pub public_key: String,
     /// `ip:port`.
     pub endpoint: String,
+}
+
+impl Endpoints {
+    /// The peers of this interface that have a recent handshake.
+    pub fn heard_by(interface: &WireguardStatus) -> Self {
+        let heard = interface.peers.iter().filter(|peer| is_heard(peer)).filter_map(|peer| {
+            Some(PeerEndpoint { public_key: peer.public_key.clone(), endpoint: peer.endpoint.clone()? })
+        });
+        Self { endpoints: heard.collect() }
+    }
+
+    /// Where this peer is now, if it is not at `recorded`.
+    pub fn moved(&self, public_key: &str, recorded: &str) -> Option<SocketAddr> {
+        let heard = self.endpoints.iter().find(|peer| peer.public_key == public_key)?;
+        moved(recorded.parse().ok()?, heard.endpoint.parse().ok()?)
+    }
+}
+
+/// Whether the peer has a recent handshake.
+pub fn is_heard(peer: &WireguardPeerStatus) -> bool {
+    peer.last_handshake_seconds.is_some_and(|seconds| seconds < SILENT_SECONDS)
 }
 
 /// The answer: `{"changed":N}`.
@@ -134,4 +199,25 @@ pub struct CustodyHolder {
     /// Its share is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_has_moved_only_when_its_address_has() {
+        for (recorded, heard, expect) in [
+            ("192.0.2.1:51820", "198.51.100.1:51820", Some("198.51.100.1:51820")),
+            ("192.0.2.1:51820", "198.51.100.1:40123", Some("198.51.100.1:51820")),
+            ("192.168.0.2:51820", "192.168.0.3:51820", Some("192.168.0.3:51820")),
+            ("192.0.2.1:51820", "192.0.2.1:40123", None),
+            ("192.0.2.1:51820", "[::ffff:192.0.2.1]:51820", None),
+            ("192.0.2.1:51820", "192.168.0.1:51820", None),
+            ("192.168.0.2:51820", "0.0.0.0:51820", None),
+        ] {
+            let found = moved(recorded.parse().unwrap(), heard.parse().unwrap());
+            assert_eq!(found.map(|found| found.to_string()).as_deref(), expect, "{recorded} at {heard}");
+        }
+    }
 }

@@ -13,6 +13,7 @@ pub mod room;
 mod seen;
 mod visit;
 mod whereabouts;
+mod witnesses;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -39,6 +40,7 @@ use list::OwnHost;
 use seen::{Seen, Visits};
 use visit::visit;
 use whereabouts::Whereabouts;
+use witnesses::Witnesses;
 
 /// Nodes visited at once.
 const AT_ONCE: usize = 32;
@@ -59,6 +61,7 @@ struct Memory {
     finishing: BTreeMap<String, Instant>,
     /// Some key named a guardian that was removed by force.
     missed_guardians: bool,
+    witnesses: Witnesses,
 }
 
 pub struct Membership {
@@ -161,6 +164,8 @@ impl Membership {
             let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
             while let Some((node, (outcome, status))) = visits.next().await {
                 note(book, node, &outcome);
+                let interface = status.as_ref().and_then(|status| status.wireguard.as_ref());
+                memory.witnesses.record(&node.node_id, interface);
                 let moving =
                     status.as_ref().and_then(|status| status.custody.as_ref()).is_some_and(is_moving);
                 self.learn(node, &outcome, status, cluster.revision).await?;
@@ -169,6 +174,7 @@ impl Membership {
                 }
             }
         }
+        self.follow_moves(&mut memory.witnesses, &cluster).await?;
         let misses = cluster.misses_guardians();
         if std::mem::replace(&mut memory.missed_guardians, misses) && !misses {
             // The nodes drop the last peers that are not in their lists when they get a new one.
@@ -176,6 +182,24 @@ impl Membership {
             self.changed.notify_one();
         }
         self.finish_leaves(agents, memory, &cluster).await;
+        Ok(())
+    }
+
+    /// Stores new public addresses, for the lists and for nodes that join later. An external gateway keeps what its
+    /// operator wrote down: all nodes call it, so it can always tell them where the others are.
+    async fn follow_moves(
+        self: &Arc<Self>,
+        witnesses: &mut Witnesses,
+        cluster: &Cluster,
+    ) -> Result<(), SqlError> {
+        if self.control_plane != ControlPlane::SelfHosted {
+            return Ok(());
+        }
+        for (node_id, endpoint) in witnesses.moved(&cluster.nodes) {
+            tracing::warn!(node_id, %endpoint, "the node has a new public address");
+            self.store(move |this| this.registry.set_endpoint(&node_id, endpoint)).await?;
+            self.changed.notify_one();
+        }
         Ok(())
     }
 

@@ -1,0 +1,197 @@
+//! `orama cluster reconnect`: tells nodes the new public addresses of their peers, through WireGuard and without a
+//! gateway. It needs no wallet: a node only tries these addresses for peers that it does not hear, and records one
+//! after a handshake. One reachable node suffices, as the others ask it.
+
+mod local;
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use orama_protocol::agent::WireguardPeerStatus;
+use orama_protocol::peers::{ENDPOINTS_PATH, Endpoints, PeerEndpoint, is_heard};
+use orama_protocol::states::NodePhase;
+use orama_protocol::{WIREGUARD_PORT, node_id};
+
+use super::agent::{NodeAgent, TunnelMode, failure};
+use super::file::NodeFile;
+use crate::connection::Connection;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::{suggest, text};
+
+/// WireGuard retries a handshake every 5 s.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub struct ReconnectArgs {
+    /// Each node that has moved, by id or mesh address, and its new public address: node-10.0.0.2=203.0.113.9.
+    #[arg(value_name = "NODE=HOST[:PORT]", required = true, value_parser = parse_move)]
+    moves: Vec<Move>,
+    /// A node or recovery file to reach its node with, instead of those of the environment; can be repeated.
+    #[arg(long, value_name = "FILE")]
+    at: Vec<PathBuf>,
+    /// How to reach the nodes' mesh addresses.
+    #[arg(long, value_enum, default_value_t = TunnelMode::Auto)]
+    tunnel: TunnelMode,
+    /// How long to wait until the nodes hear each other.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = text::parse_span)]
+    wait: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Move {
+    wg_ip: Ipv4Addr,
+    ip: Ipv4Addr,
+    /// None: as before.
+    port: Option<u16>,
+}
+
+/// What one node answered.
+struct Visit {
+    wg_ip: Ipv4Addr,
+    phase: NodePhase,
+    /// The moved nodes that it has a handshake with, and those that it knows and has none with.
+    heard: Vec<Ipv4Addr>,
+    unheard: Vec<Ipv4Addr>,
+}
+
+fn parse_move(text: &str) -> Result<Move, String> {
+    let (node, place) = text.split_once('=').ok_or("write it as node-10.0.0.2=203.0.113.9")?;
+    let wg_ip = node.trim().trim_start_matches("node-").parse();
+    let wg_ip = wg_ip.map_err(|_| "name the node by its id or mesh address: only a gateway knows names")?;
+    let (host, port) = place.split_once(':').map_or((place, None), |(host, port)| (host, Some(port)));
+    let port = port.map(|port| port.parse().ok().filter(|port| *port != 0).ok_or("a port is 1 to 65535"));
+    Ok(Move { wg_ip, ip: super::enroll::parse_host(host)?, port: port.transpose()? })
+}
+
+pub fn run(args: &ReconnectArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let mut named = BTreeSet::new();
+    if let Some(twice) = args.moves.iter().find(|moved| !named.insert(moved.wg_ip)) {
+        let what = format!("cannot reconnect {}: it is named twice", node_id(twice.wg_ip));
+        return Err(Failure::new(Exit::Usage, what).next("give each node one address"));
+    }
+    let local = local::Local::read(args, connection)?;
+    let (files, begun, mut said) = (local.nodes(), Instant::now(), BTreeSet::new());
+    output.progress(&format!("contacting {} nodes", files.len()));
+    let (visits, problems) = loop {
+        let (visits, failures) = visit_all(&files, args, begun);
+        refuse_strangers(&visits, &args.moves)?;
+        let problems = problems(&visits, &failures);
+        let notes = failures.iter().map(|failure| failure.what().to_owned()).chain(problems.clone());
+        notes.filter(|note| said.insert(note.clone())).for_each(|note| output.progress(&note));
+        if problems.is_empty() || begun.elapsed() + LOOK_EVERY > Duration::from_secs(args.wait) {
+            break (visits, problems);
+        }
+        std::thread::sleep(LOOK_EVERY);
+    };
+    let is_confirmed =
+        |wg_ip| visits.iter().any(|visit| visit.wg_ip == wg_ip || visit.heard.contains(&wg_ip));
+    let confirmed: Vec<Move> = args.moves.iter().copied().filter(|moved| is_confirmed(moved.wg_ip)).collect();
+    local.update(&confirmed, output)?;
+    if !problems.is_empty() {
+        let exit = if visits.is_empty() { Exit::Unreachable } else { Exit::Unfinished };
+        return Err(Failure::new(exit, format!("cannot reconnect the cluster: {}", problems.join("; ")))
+            .next(
+                "check the addresses, and that each node is up and its UDP port open; then run this again",
+            ));
+    }
+    report(&visits, &confirmed, output);
+    Ok(())
+}
+
+fn visit_all(files: &[&NodeFile], args: &ReconnectArgs, begun: Instant) -> (Vec<Visit>, Vec<Failure>) {
+    let (mut visits, mut failures) = (Vec::new(), Vec::new());
+    std::thread::scope(|scope| {
+        let threads: Vec<_> =
+            files.iter().map(|file| scope.spawn(move || visit(file, args, begun))).collect();
+        for thread in threads {
+            match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+                Ok(visit) => visits.push(visit),
+                Err(failure) => failures.push(failure),
+            }
+        }
+    });
+    (visits, failures)
+}
+
+fn visit(file: &NodeFile, args: &ReconnectArgs, begun: Instant) -> Result<Visit, Failure> {
+    let failed = |error| failure(error, &format!("cannot reach {} at {}", file.node_id, file.endpoint()));
+    let agent = NodeAgent::of(file, args.tunnel)?;
+    let status = agent.status().map_err(failed)?;
+    let peers = status.wireguard.map(|interface| interface.peers).unwrap_or_default();
+    let mut visit = Visit { wg_ip: file.wg_ip, phase: status.phase, heard: vec![], unheard: vec![] };
+    let mut endpoints = Vec::new();
+    for moved in &args.moves {
+        let address = format!("{}/32", moved.wg_ip);
+        let Some(peer) = peers.iter().find(|peer| peer.allowed_ips.contains(&address)) else { continue };
+        if is_back(peer, moved, begun.elapsed()) {
+            visit.heard.push(moved.wg_ip);
+            continue;
+        }
+        let port = moved.port.or(endpoint(peer).map(|old| old.port())).unwrap_or(WIREGUARD_PORT);
+        visit.unheard.push(moved.wg_ip);
+        endpoints.push(PeerEndpoint {
+            public_key: peer.public_key.clone(),
+            endpoint: format!("{}:{port}", moved.ip),
+        });
+    }
+    if !endpoints.is_empty() {
+        agent.put(ENDPOINTS_PATH, &Endpoints { endpoints }).map_err(failed)?;
+    }
+    Ok(visit)
+}
+
+/// A handshake from before this command may be from before the move.
+fn is_back(peer: &WireguardPeerStatus, moved: &Move, running: Duration) -> bool {
+    let is_new = peer.last_handshake_seconds.is_some_and(|age| age < running.as_secs());
+    is_heard(peer) && (is_new || endpoint(peer).is_some_and(|at| at.ip() == moved.ip))
+}
+
+fn endpoint(peer: &WireguardPeerStatus) -> Option<SocketAddr> {
+    peer.endpoint.as_deref()?.parse().ok()
+}
+
+fn refuse_strangers(visits: &[Visit], moves: &[Move]) -> Result<(), Failure> {
+    let knows = |visit: &Visit, wg_ip| {
+        visit.wg_ip == wg_ip || visit.heard.contains(&wg_ip) || visit.unheard.contains(&wg_ip)
+    };
+    let stranger = moves.iter().find(|moved| visits.iter().all(|visit| !knows(visit, moved.wg_ip)));
+    let Some(stranger) = stranger.filter(|_| !visits.is_empty()) else { return Ok(()) };
+    let what = format!("cannot reconnect {}: no node has such a peer", node_id(stranger.wg_ip));
+    Err(Failure::new(Exit::NotFound, what)
+        .next("write the mesh address first, and the new public one after `=`"))
+}
+
+/// A node that does not answer is no problem by itself: its file may be from an earlier enrollment.
+fn problems(visits: &[Visit], failures: &[Failure]) -> Vec<String> {
+    if visits.is_empty() {
+        return failures.iter().map(|failure| failure.what().to_owned()).collect();
+    }
+    let unheard: BTreeSet<Ipv4Addr> = visits.iter().flat_map(|visit| visit.unheard.clone()).collect();
+    let problem = |wg_ip: Ipv4Addr| {
+        let count = visits.iter().filter(|visit| visit.unheard.contains(&wg_ip)).count();
+        format!("{count} of {} nodes do not hear {}", visits.len(), node_id(wg_ip))
+    };
+    unheard.into_iter().map(problem).collect()
+}
+
+fn report(visits: &[Visit], moves: &[Move], output: &Output) {
+    let phase =
+        |visit: &Visit| (node_id(visit.wg_ip), serde_json::Value::from(text::printable(&visit.phase, 64)));
+    let json = serde_json::json!({
+        "status": "reconnected",
+        "moved": Vec::from_iter(moves.iter().map(|moved| node_id(moved.wg_ip))),
+        "phases": serde_json::Map::from_iter(visits.iter().map(phase)),
+    });
+    let mut said = format!("{} nodes are connected at their new addresses", moves.len());
+    if visits.iter().any(|visit| visit.phase == NodePhase::WaitingForPeers) {
+        said += "\nLocked nodes unlock once the guardians' hold on a moved node has run out, by default in 10 minutes.";
+    }
+    if visits.iter().any(|visit| visit.phase == NodePhase::WaitingForOwner) {
+        said += "\nSome nodes wait for the wallet: unlock them with `orama node unlock`.";
+    }
+    output.answer(&json, &format!("{said}\nCheck the cluster with: {}", suggest::command(&["status"])));
+}
