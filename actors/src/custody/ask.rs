@@ -21,14 +21,17 @@ const SWEPT_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Asker {
+    /// For a reshare and what belongs to it.
     client: GuardianClient,
+    /// For what is repeated soon anyway, and must not use up the turns.
+    quick: GuardianClient,
     turns: Rc<Semaphore>,
     volume: [u8; 16],
 }
 
 impl Asker {
     pub fn new(client: GuardianClient, volume: [u8; 16]) -> Self {
-        Self { client, turns: Rc::new(Semaphore::new(PARALLEL)), volume }
+        Self { client: client.patient(), quick: client, turns: Rc::new(Semaphore::new(PARALLEL)), volume }
     }
 
     /// The key from the holders of the current split, not yet tested; ends at the first moment when there are enough
@@ -64,19 +67,19 @@ impl Asker {
     /// Tells a guardian that its owner is there or goes down for a while. False when it does not know of such things.
     pub async fn show(&self, guardian: &Guardian, presence: Presence) -> Result<bool, Failure> {
         let _turn = self.turns.acquire().await;
-        self.client.show(guardian.wg_ip, presence).await
+        self.quick.show(guardian.wg_ip, presence).await
     }
 
     /// Whether the guardian still has its share of this generation.
     pub async fn keeps(&self, generation: u64, guardian: &Guardian) -> Result<bool, Failure> {
         let _turn = self.turns.acquire().await;
-        Ok(self.generations(guardian).await?.contains(&generation))
+        Ok(self.generations(&self.quick, guardian).await?.contains(&generation))
     }
 
     /// Deletes what the custody calls obsolete.
     pub async fn sweep(&self, guardian: &Guardian, custody: &Custody) -> Answer {
         let _turn = self.turns.acquire().await;
-        let mut obsolete = match self.generations(guardian).await {
+        let mut obsolete = match self.generations(&self.client, guardian).await {
             Ok(generations) => generations,
             Err(refusal) => return judged(guardian, "listing shares", Err(refusal)),
         };
@@ -94,7 +97,7 @@ impl Asker {
     /// Deletes all shares of the volume's key, the newest first.
     pub async fn delete_all(&self, guardian: &Guardian) -> Result<(), Failure> {
         let _turn = self.turns.acquire().await;
-        let mut generations = self.generations(guardian).await?;
+        let mut generations = self.generations(&self.client, guardian).await?;
         generations.sort_unstable();
         for generation in generations.into_iter().rev() {
             self.client.delete(guardian.wg_ip, &secret_name(self.volume, generation)).await?;
@@ -108,10 +111,10 @@ impl Asker {
     }
 
     /// Generations of this volume's key that the guardian has shares of.
-    async fn generations(&self, guardian: &Guardian) -> Result<Vec<u64>, Failure> {
+    async fn generations(&self, client: &GuardianClient, guardian: &Guardian) -> Result<Vec<u64>, Failure> {
         let prefix = secret_name(self.volume, 0);
         let prefix = prefix.trim_end_matches('0');
-        let names = self.client.list(guardian.wg_ip).await?;
+        let names = client.list(guardian.wg_ip).await?;
         Ok(names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok()).collect())
     }
 }

@@ -12,20 +12,21 @@ use futures_util::future::{LocalBoxFuture, Shared, join_all};
 use orama_keyshare::collector::Failure;
 use orama_keyshare::lifecycle::Guardian;
 use orama_keyshare::secret_name;
+use orama_protocol::peers::{LEAVE_RECORD_LIMIT, LEAVE_SHARES_LIMIT};
 
 use super::ask::Asker;
 use super::{CustodyActor, Open};
 use crate::ports::Console;
 
 /// How long the record may take to be read on a node that leaves as soon as it runs.
-pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(3);
+pub(crate) const OPEN_LIMIT: Duration = LEAVE_RECORD_LIMIT;
 /// How long a share that is on its way to a guardian may take to arrive before it is deleted there.
 const UNDER_WAY: Duration = Duration::from_secs(2);
 /// How long a guardian that does not answer is asked again: the others move their shares away from this node at the same
 /// time, and keep it busy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = WITHDRAW_LIMIT.saturating_sub(UNDER_WAY).saturating_sub(Duration::from_secs(1));
 /// When the answer comes at the latest, whatever the guardians do.
-pub(crate) const WITHDRAW_LIMIT: Duration = Duration::from_secs(33);
+pub(crate) const WITHDRAW_LIMIT: Duration = LEAVE_SHARES_LIMIT;
 
 pub(crate) const MAY_BE_LEFT: &str =
     "this node's shares may be left at its guardians: overwrite this whole disk before it leaves your hands";

@@ -30,6 +30,9 @@ pub const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest it may take to store or delete a share after that: another node writes its disk's header, behind those who came
 /// before.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same two limits for a reshare. Nobody waits for it, and on a saturated machine a request that is given up and
+/// repeated only adds load. Their sum stays below the pause before a sweep, which waits for late shares.
+const PATIENT_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(40));
 /// Largest answer that is read, bytes. A share envelope has under 300; a guardian that sends more lies.
 const ANSWER_LIMIT_BYTES: usize = 16 * 1024;
 /// Largest list that is read, bytes: 1000 secrets with the longest names.
@@ -45,16 +48,24 @@ pub struct GuardianClient {
     /// Lowercase hex SHA-256 of the base64 text of the node's WireGuard private key.
     identity: String,
     port: u16,
+    timeout: Duration,
+    store_timeout: Duration,
 }
 
 impl GuardianClient {
     pub fn new(identity: String, port: u16) -> Self {
-        Self { identity, port }
+        Self { identity, port, timeout: GUARDIAN_TIMEOUT, store_timeout: STORE_TIMEOUT }
+    }
+
+    /// A client that waits for slow guardians.
+    pub(crate) fn patient(&self) -> Self {
+        let (timeout, store_timeout) = PATIENT_TIMEOUTS;
+        Self { timeout, store_timeout, ..self.clone() }
     }
 
     /// The secret of this name.
     pub async fn get(&self, guardian: Ipv4Addr, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        in_time(async {
+        self.in_time(async {
             let (client, session) = self.session(guardian).await?;
             let request = client.get(self.url(guardian, &format!("secrets/{name}")));
             let response = send(request.insert_header((SESSION_HEADER, session))).await?;
@@ -78,12 +89,13 @@ impl GuardianClient {
         version: u64,
         secret: &[u8],
     ) -> Result<(), Failure> {
-        let (client, session) = in_time(self.session(guardian)).await?;
-        let request = client.put(self.url(guardian, &format!("secrets/{name}"))).timeout(STORE_TIMEOUT);
+        let (client, session) = self.in_time(self.session(guardian)).await?;
+        let request = client.put(self.url(guardian, &format!("secrets/{name}"))).timeout(self.store_timeout);
         let body = PutSecret { share: Redacted::new(STANDARD.encode(secret)), version };
         let request = request.insert_header((SESSION_HEADER, session));
         let store = async { answer::<Stored>(send_json(request, &body).await?).await };
-        let stored = tokio::time::timeout(STORE_TIMEOUT, store).await.unwrap_or(Err(Failure::TimedOut))?;
+        let stored =
+            tokio::time::timeout(self.store_timeout, store).await.unwrap_or(Err(Failure::TimedOut))?;
         if stored.status == "stored" && stored.name == name && stored.version == version {
             Ok(())
         } else {
@@ -94,7 +106,7 @@ impl GuardianClient {
 
     /// Names of all secrets that the guardian keeps for this node.
     pub async fn list(&self, guardian: Ipv4Addr) -> Result<Vec<String>, Failure> {
-        in_time(async {
+        self.in_time(async {
             let (client, session) = self.session(guardian).await?;
             let request = client.get(self.url(guardian, "secrets"));
             let response = send(request.insert_header((SESSION_HEADER, session))).await?;
@@ -106,8 +118,9 @@ impl GuardianClient {
 
     /// Deletes a secret; one that is not there is success.
     pub async fn delete(&self, guardian: Ipv4Addr, name: &str) -> Result<(), Failure> {
-        let (client, session) = in_time(self.session(guardian)).await?;
-        let request = client.delete(self.url(guardian, &format!("secrets/{name}"))).timeout(STORE_TIMEOUT);
+        let (client, session) = self.in_time(self.session(guardian)).await?;
+        let request =
+            client.delete(self.url(guardian, &format!("secrets/{name}"))).timeout(self.store_timeout);
         let delete = async {
             let mut response = send(request.insert_header((SESSION_HEADER, session))).await?;
             match response.status() {
@@ -115,12 +128,12 @@ impl GuardianClient {
                 _ => Err(refused(&mut response).await),
             }
         };
-        tokio::time::timeout(STORE_TIMEOUT, delete).await.unwrap_or(Err(Failure::TimedOut))
+        tokio::time::timeout(self.store_timeout, delete).await.unwrap_or(Err(Failure::TimedOut))
     }
 
     /// Tells the guardian that the node is there or goes down for a while. False when it does not know of such things.
     pub async fn show(&self, guardian: Ipv4Addr, presence: Presence) -> Result<bool, Failure> {
-        in_time(async {
+        self.in_time(async {
             let (client, session) = self.session(guardian).await?;
             let request = client.put(self.url(guardian, "presence"));
             let mut response = send_json(request.insert_header((SESSION_HEADER, session)), &presence).await?;
@@ -135,7 +148,7 @@ impl GuardianClient {
 
     /// A session, and a client that has the connection for the next request.
     async fn session(&self, guardian: Ipv4Addr) -> Result<(awc::Client, String), Failure> {
-        let client = connections::client((guardian, self.port).into(), REQUESTS);
+        let client = connections::client((guardian, self.port).into(), REQUESTS, self.timeout);
         let ask = ChallengeRequest { identity: self.identity.clone() };
         let request = client.post(self.url(guardian, "auth/challenge"));
         let challenge: Challenge = answer(send_json(request, &ask).await?).await?;
@@ -157,6 +170,10 @@ impl GuardianClient {
         }
     }
 
+    async fn in_time<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        tokio::time::timeout(self.timeout, work).await.unwrap_or(Err(Failure::TimedOut))
+    }
+
     fn url(&self, guardian: Ipv4Addr, path: &str) -> String {
         format!("http://{guardian}:{}/v2/vault/{path}", self.port)
     }
@@ -175,10 +192,6 @@ pub(crate) fn ask_all(client: &GuardianClient, name: &str, collector: &Collector
             async move { (index, client.get(guardian, &name).await) }.boxed_local()
         })
         .collect()
-}
-
-async fn in_time<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::time::timeout(GUARDIAN_TIMEOUT, work).await.unwrap_or(Err(Failure::TimedOut))
 }
 
 type Response = ClientResponse;

@@ -7,14 +7,13 @@ use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use actix_service::fn_service;
 use actix_tls::connect::{ConnectError, ConnectInfo, Connection};
 use awc::http::Uri;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-
-use super::client::GUARDIAN_TIMEOUT;
 
 struct Line {
     guardian: SocketAddr,
@@ -34,7 +33,7 @@ impl Drop for Ahead {
 
 /// A client for this many requests to one guardian, one after the other; more work too, only slower. The first
 /// connection is begun at once.
-pub(super) fn client(guardian: SocketAddr, requests: u8) -> awc::Client {
+pub(super) fn client(guardian: SocketAddr, requests: u8, timeout: Duration) -> awc::Client {
     let mut line = Line { guardian, left: requests, next: None };
     line.begin();
     let line = Rc::new(RefCell::new(line));
@@ -55,8 +54,8 @@ pub(super) fn client(guardian: SocketAddr, requests: u8) -> awc::Client {
         }
     });
     // Redirects are off: an answer that sends us elsewhere is not the guardian's protocol.
-    let builder = awc::Client::builder().timeout(GUARDIAN_TIMEOUT).disable_redirects();
-    builder.connector(awc::Connector::new().connector(connector)).finish()
+    let builder = awc::Client::builder().timeout(timeout).disable_redirects();
+    builder.connector(awc::Connector::new().timeout(timeout).connector(connector)).finish()
 }
 
 impl Line {
@@ -85,8 +84,6 @@ async fn connect(guardian: SocketAddr) -> io::Result<TcpStream> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -109,7 +106,7 @@ mod tests {
             }
             listener
         });
-        let client = client(guardian, 3);
+        let client = client(guardian, 3, Duration::from_secs(5));
         for path in 0..3 {
             let get = client.get(format!("http://{guardian}/{path}")).force_close().send();
             let answer = tokio::time::timeout(Duration::from_secs(5), get).await.expect("no hang");

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::support::enrolled::{enrolled, setup};
@@ -13,6 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use orama_actors::boot::event::BootEvent;
 use orama_actors::boot::machine::{Event, Phase};
 use orama_actors::custody::{PeersProblem, SetPeers};
+use orama_actors::unlock::GUARDIAN_TIMEOUT;
 use orama_keyshare::VolumeKey;
 use orama_keyshare::lifecycle::Custody;
 use orama_mesh::PrivateKey;
@@ -292,4 +294,43 @@ async fn an_actor_made_anew_goes_on_from_the_disk() {
     node.wait_for(Phase::Running, SOON).await;
     let custody = wait_custody(&node, |custody| custody.generation == 3).await;
     assert_eq!((custody.begun, node.registry.restarts.read()["custody"].count), (3, 1));
+}
+
+/// Forwards to the guardians from another port, and delays each request for a share while `slow` is set.
+async fn slow_network(guardians: &Guardians, slow: &Arc<AtomicBool>) -> u16 {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::{TcpListener, TcpStream};
+    let port = crate::support::free_address(guardians::ip(0)).port();
+    for ip in (0..guardians::COUNT.into()).map(guardians::ip) {
+        let (listener, guardian) = (TcpListener::bind((ip, port)).await.unwrap(), (ip, guardians.port));
+        let slow = Arc::clone(slow);
+        actix_rt::spawn(async move {
+            while let Ok((mut node, _)) = listener.accept().await {
+                let slow = slow.load(Ordering::Relaxed);
+                actix_rt::spawn(async move {
+                    let mut head = [0; 22];
+                    tokio::io::AsyncReadExt::read_exact(&mut node, &mut head).await?;
+                    if slow && head == *b"GET /v2/vault/secrets/" {
+                        tokio::time::sleep(GUARDIAN_TIMEOUT + Duration::from_millis(500)).await;
+                    }
+                    let mut guardian = TcpStream::connect(guardian).await?;
+                    guardian.write_all(&head).await?;
+                    tokio::io::copy_bidirectional(&mut node, &mut guardian).await
+                });
+            }
+        });
+    }
+    port
+}
+
+#[actix::test]
+async fn slow_guardians_cost_a_reshare_time_and_no_second_attempt() {
+    let (guardians, slow) = (Guardians::start(), Arc::new(AtomicBool::new(false)));
+    let (base, port) = (enrolled(&guardians).await, slow_network(&guardians, &slow).await);
+    let node = crate::support::power_on(base.path(), Options::without_gateway(port));
+    node.wait_for(Phase::Running, SOON).await;
+    slow.store(true, Ordering::Relaxed);
+    node.start_custody(port);
+    wait_custody(&node, |custody| custody.begun == 2).await;
+    assert_eq!(wait_custody(&node, |custody| custody.generation > 1).await.generation, 2);
 }

@@ -114,7 +114,7 @@ impl Lifecycle {
         let Some(set) = sound else {
             return self.fail(Failure::Deal, now, actions);
         };
-        let round = Round::new(guardians.clone(), now);
+        let round = Round::new(guardians.clone(), self.failures, now);
         let put = |guardian: &Guardian| Action::Put { generation, guardian: guardian.clone() };
         actions.extend(guardians.iter().map(put));
         self.phase = Phase::Storing { set, round };
@@ -139,7 +139,8 @@ impl Lifecycle {
                 let guardians = guardians_of(set);
                 let get = |guardian: &Guardian| Action::Get { generation, guardian: guardian.clone() };
                 actions.extend(guardians.iter().map(get));
-                self.phase = Phase::ReadingBack { set: set.clone(), round: Round::new(guardians, now) };
+                self.phase =
+                    Phase::ReadingBack { set: set.clone(), round: Round::new(guardians, self.failures, now) };
             }
         }
     }

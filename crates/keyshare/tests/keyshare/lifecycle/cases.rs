@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use orama_keyshare::lifecycle::{Action, Answer, Custody, Event, Guardian, Lifecycle, Presence};
+use orama_keyshare::lifecycle::{Action, Answer, Custody, Event, Guardian, Lifecycle, Presence, ROUND_LIMIT};
 
 use crate::lifecycle::model::set_of;
 use crate::lifecycle::world::guardian;
@@ -110,4 +110,41 @@ fn a_guardian_that_waits_for_its_own_key_is_tried_again_in_minutes() {
     life.refuses = guardian(9);
     life.pass(Duration::from_secs(300));
     assert_eq!((life.machine.state(), life.machine.custody().guardians().len()), ("settled", 4));
+}
+
+#[test]
+fn guardians_that_were_too_slow_get_more_time() {
+    let mut life = Life::new();
+    // Long enough for the pause after a failure.
+    let (pause, storing) = (Duration::from_secs(10), ROUND_LIMIT + Duration::from_secs(30));
+    let members = (1..=5).map(|last| (guardian(last), Presence::Alive)).collect();
+    let (mut events, mut attempts) = (VecDeque::from([Event::Members(members)]), 0);
+    while life.machine.custody().generation() == 1 {
+        let event = events.pop_front().unwrap_or_else(|| {
+            life.now += pause;
+            Event::Clock
+        });
+        let actions;
+        (life.machine, actions) = life.machine.step(event, life.now);
+        if actions.iter().any(|action| matches!(action, Action::Put { .. })) {
+            life.now += storing;
+        }
+        let answer = Answer::Good;
+        events.extend(actions.into_iter().filter_map(|action| match action {
+            Action::Gather => {
+                attempts += 1;
+                Some(Event::Gathered(true))
+            }
+            Action::WriteRecord(_) => Some(Event::Recorded(true)),
+            Action::Deal { generation, guardians } => {
+                Some(Event::Dealt { generation, set: Some(set_of(generation, &guardians)) })
+            }
+            Action::Put { generation, guardian } => Some(Event::Put { generation, guardian, answer }),
+            Action::Get { generation, guardian } => Some(Event::Got { generation, guardian, answer }),
+            Action::Compare { generation } => Some(Event::Compared { generation, same: true }),
+            Action::Sweep { .. } | Action::ReadRecord | Action::Forget | Action::Tell(_) => None,
+        }));
+        assert!(attempts <= 2, "the second attempt failed too");
+    }
+    assert_eq!(attempts, 2);
 }
