@@ -250,7 +250,7 @@ impl OwnReplica {
         tracing::warn!("{name} enters epoch {}, with the data of {}", epoch.number, epoch.source);
         let voters = epoch.voters.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         // Once for the cluster, and not for each node that hears of it later, or is given the source's id.
-        let reports = epoch.source == own && (seat.has_joined() || self.record()?.epoch.is_some());
+        let reports = epoch.source == own && (!seat.is_joining() || self.record()?.epoch.is_some());
         self.switch_to(&Record::entering(&name, epoch, removed), restart).await?;
         self.alarm("quorum", None);
         if reports {

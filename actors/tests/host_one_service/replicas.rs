@@ -208,8 +208,10 @@ async fn a_damaged_replica_is_rebuilt_also_if_it_leads_or_cannot_start() {
         (current == 2).then_some(())
     };
     cluster.wait("a damaged leader", is_leader).await;
+    ready(&cluster, 1).await;
     agents[1].accept(1, &rebuild(&cluster, 2)).await;
     agents[1].is_done_with::<Rebuild>().await;
+    assert!(!agents[1].has_alarm("cannot rebuild"), "{:?}", agents[1].facts.node().alarms);
     ready(&cluster, 2).await;
     assert_eq!(Node(&cluster, 2).value("SELECT sum(length(content)) FROM kept").await, 100_000);
 
@@ -239,9 +241,14 @@ async fn a_database_that_has_filled_its_disk_accepts_a_delete_and_then_writes_ag
     node.execute(TABLE).await;
     node.execute(&insert(80, 100_000)).await;
     node.snapshot().await.unwrap();
+    // What a real volume reserves for the agent, which writes the service's private files.
+    let for_root = cluster.volume(1).join("for-root");
+    fs::write(&for_root, [0; 64 << 10]).unwrap();
     disk.fill(256 << 10);
     assert_eq!(node.send("/db/execute", &insert(10, 100_000)).await, None, "it cannot be applied");
     cluster.cut(1);
+    fs::remove_file(for_root).unwrap();
+    disk.sync();
 
     node.start(&[]).await;
     assert_eq!(node.value(ROWS).await, 90);

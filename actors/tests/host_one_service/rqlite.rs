@@ -201,9 +201,10 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     );
     assert!(two.node().alarms.is_empty());
 
-    // A new one joins what is left.
+    // A new one joins what is left, with the certificate of the epoch that its agent learns.
     cluster.set_members(&[3, 4]);
-    cluster.start(4, JOINS, &[]);
+    cluster.start(4, Seat::of("rqlite", &cluster.volume(4)).joins(|| JOINS).unwrap(), &[]);
+    agent(&cluster, 4, Duration::from_secs(3)).set_members(vec![member(&cluster, 3)], Default::default());
     cluster.wait("a newcomer that is ready", async || is_ready(&cluster, 4).await).await;
     rows(&cluster, 4, 4).await;
 

@@ -32,6 +32,7 @@ async fn rate(cluster: &Cluster, (nodes, clients): (u8, u32), span: Duration) ->
     let acknowledged: u32 = futures_util::future::join_all((0..clients).map(client)).await.into_iter().sum();
     let rate = f64::from(acknowledged) / begun.elapsed().as_secs_f64();
     assert_eq!(Node(cluster, 1).value(ROWS).await, acknowledged);
+    (1..=nodes).for_each(|node| cluster.cut(node));
     rate
 }
 
@@ -39,10 +40,11 @@ async fn rate(cluster: &Cluster, (nodes, clients): (u8, u32), span: Duration) ->
 async fn every_acknowledged_write_is_counted() {
     let size = (u8::try_from(setting("ORAMA_NODES", 1)).unwrap(), setting("ORAMA_CLIENTS", 4));
     let span = Duration::from_secs(setting("ORAMA_SECONDS", 1).into());
-    let patched = rate(&rqlite::cluster(59), size, span).await;
+    let ours = rqlite::cluster(59);
     let other = match std::env::var_os("ORAMA_UNPATCHED_RQLITED") {
         Some(program) => Cluster::new("rqlite", PathBuf::from(program), 59),
         None => rqlite::cluster(59),
     };
+    let patched = rate(&ours, size, span).await;
     println!("patched {patched:.1} unpatched {:.1}", rate(&other, size, span).await);
 }
