@@ -90,6 +90,11 @@ fn apply(args: &ApplyArgs, connection: &Connection, output: &Output) -> Result<(
     };
     let file =
         bounded::read_secret_or_stdin(&args.file, FILE_LIMIT_BYTES).map_err(|error| invalid(&error))?;
+    // What a failed `get > FILE` leaves.
+    if file.trim().is_empty() {
+        return Err(Failure::new(Exit::Usage, format!("cannot apply {}: it is empty", args.file.display()))
+            .next("to remove all settings, apply a file that has only a comment"));
+    }
     // A mistake is reported without a gateway, unless the file needs its secrets.
     match Document::parse(&file, &Document::default()) {
         Ok(_) | Err(SettingsError::NoSecret(_)) => {}
