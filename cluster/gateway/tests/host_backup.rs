@@ -44,7 +44,7 @@ fn content(word: &str) -> String {
 }
 
 fn pin(cluster: &Cluster, cid: &str, options: &str) {
-    cluster.post(2, &format!("9094/pins/{cid}?{options}")).unwrap();
+    cluster.post(2, &format!("9094/pins/ipfs/{cid}?{options}")).unwrap();
     until("a pin", || {
         cluster.http(2, &format!("9094/pins/{cid}"), &[]).filter(|it| it.contains("\"pinned\""))
     });
@@ -120,7 +120,7 @@ async fn a_new_cluster_gets_every_row_and_file_and_a_damaged_backup_changes_noth
     assert_eq!(new.gateway.registry().nodes().unwrap()[0].wg_ip, new.ip(2));
 
     // As a power cut or a failing disk leaves a block: kubo answers 200, and reports the error in a trailer.
-    let blocks = fs::read_dir(new.path("2/ipfs/blocks"))
+    let blocks = fs::read_dir(new.volumes.path().join("2/ipfs/blocks"))
         .unwrap()
         .flat_map(|shard| fs::read_dir(shard.unwrap().path()));
     let is_last = |path: &std::path::PathBuf| fs::read(path).unwrap().ends_with(b"local 59999\n");

@@ -17,6 +17,7 @@ use orama_wallet::{Keystore, SecretKey};
 use serde_json::{Value, json};
 
 use super::harness::member::Member;
+use super::harness::node::AGENT_TOKEN;
 use super::harness::{Gateway, Setting, public_key};
 use super::program;
 
@@ -80,6 +81,8 @@ pub struct Cluster {
     pub agents: Vec<Member>,
     secret: Redacted,
     pub gateway: Gateway,
+    /// The services' data, which a profile cannot have below /tmp.
+    pub volumes: tempfile::TempDir,
 }
 
 impl Cluster {
@@ -88,7 +91,8 @@ impl Cluster {
         let mut gateway = Gateway::start_with(Setting { guardians: 0, ..Setting::default() }).await;
         gateway.stop().await;
         let secret = gateway.registry().cluster_secret().unwrap();
-        let mut cluster = Self { services: vec![], process: None, agents: vec![], secret, gateway };
+        let volumes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let mut cluster = Self { services: vec![], process: None, agents: vec![], secret, gateway, volumes };
         let owner = SecretKey::from_bytes(&OWNER).unwrap();
         for (name, key) in [("owner", &owner), ("stranger", &SecretKey::generate().unwrap())] {
             fs::write(cluster.path(name), Keystore::write(key, b"password", Cost::Cheap).unwrap()).unwrap();
@@ -112,7 +116,7 @@ impl Cluster {
             if services.contains(&"ipfs-cluster") {
                 let metrics = || cluster.http(node, "9094/monitor/metrics/freespace", &[]);
                 until("ipfs-cluster", || {
-                    (metrics()?.matches("\"valid\":true").count() == nodes.into()).then_some(())
+                    (metrics()?.matches("\"valid\":true").count() == usize::from(nodes)).then_some(())
                 });
             }
         }
@@ -135,7 +139,7 @@ impl Cluster {
             public_key: public_key(node),
             public_ip: Ipv4Addr::new(192, 0, 2, node),
             wg_port: 51820,
-            agent_token: Some(Redacted::new("ab".repeat(32))),
+            agent_token: Some(Redacted::new(AGENT_TOKEN.into())),
             confirmed_at: None,
             guardian: false,
             role: Role::Agent,
@@ -147,7 +151,8 @@ impl Cluster {
     /// Returns its status, as an agent reports it.
     fn start_service(&mut self, name: &str, node: u8, nodes: u8) -> Value {
         let text = fs::read_to_string(root().join(format!("policies/{name}.toml"))).unwrap();
-        let text = text.replace("/opt/orama/.orama/data", self.path(&node.to_string()).to_str().unwrap());
+        let text = text
+            .replace("/opt/orama/.orama/data", self.volumes.path().join(node.to_string()).to_str().unwrap());
         let policy = Policy::parse(name, &text, &Sets::builtin()).unwrap();
         let variables =
             Variables { node_id: self.node(node).node_id, wg_ip: self.ip(node).into(), joins: None };
@@ -168,7 +173,8 @@ impl Cluster {
             until("the first rqlite", || self.http(2, "4001/readyz", &[]));
             command.args(["-raft-non-voter", "-join", &format!("{}:4002", self.ip(2))]);
         }
-        let log = format!("{}/backup-{name}-{}.log", env!("CARGO_TARGET_TMPDIR"), self.ip(node));
+        let log =
+            format!("{}/backup-{name}-{}-{node}.log", env!("CARGO_TARGET_TMPDIR"), self.ip(node).octets()[2]);
         let log = File::create(log).unwrap();
         command.args(policy.expand_args(&variables)).env_clear().envs(policy.expand_env(&variables));
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
@@ -222,7 +228,8 @@ impl Cluster {
 
     pub fn apply(&self, section: &str) {
         fs::write(self.path("settings.toml"), format!("[backup]\n{section}")).unwrap();
-        self.orama("config apply settings.toml --yes");
+        // Played agents take no statements.
+        self.fails("config apply settings.toml --yes", "the settings are stored");
     }
 
     pub fn login(&self) -> String {

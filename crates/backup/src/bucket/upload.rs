@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::io::{Error, Read, Result};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rusty_s3::actions::CreateMultipartUpload;
-
 use super::{Bucket, PIECE_BYTES, With, not_s3, refusal};
 use crate::{Sink, Source, context};
 
@@ -112,8 +110,10 @@ impl Bucket {
             return self.call(self.bucket.put_object(credentials, object), With::Body(&first)).map(drop);
         }
         let created = self.call(self.bucket.create_multipart_upload(credentials, object), With::Body(&[]))?;
-        let created = CreateMultipartUpload::parse_response(&String::from_utf8_lossy(&created.body));
-        let upload = created.map_err(not_s3)?.upload_id().to_owned();
+        // Servers differ in the name and namespace of the root element, which rusty-s3's parser insists on.
+        let created = String::from_utf8_lossy(&created.body);
+        let upload = created.split_once("<UploadId>").and_then(|(_, rest)| rest.split_once('<'));
+        let upload = upload.ok_or_else(|| not_s3(()))?.0.replace("&#43;", "+").replace("&amp;", "&");
         self.send_all(object, &upload, first, content).inspect_err(|_| {
             // If this fails too, the bucket's lifecycle rule removes the parts.
             let _ =

@@ -162,6 +162,8 @@ impl Peer {
         ];
         options.extend(pin.expire_at.clone().map(|at| ("expire-at".into(), at)));
         options.extend(pin.metadata.iter().map(|(key, value)| (format!("meta-{key}"), value.clone())));
+        // The route for a CID makes every pin recursive; the one for a path obeys the mode.
+        let path = if pin.direct { format!("/pins/ipfs/{}", pin.cid) } else { path };
         self.cluster.call("POST", &url(&path, options))?.text().map(drop)
     }
 
