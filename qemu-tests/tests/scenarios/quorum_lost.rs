@@ -60,8 +60,9 @@ fn recover(six: &Six) {
     let lost = json!(LOST.map(|machine| &six.ids[machine]));
     let plan: Value = six.owned.wait("a plan", || six.owned.orama(&["cluster", "recover", "--dry-run"]));
     assert_eq!(plan["removed"], lost, "{plan}");
-    let registry = plan["services"].as_array().or_fail().iter().find(|group| group["service"] == "registry");
-    assert_eq!(registry.or_fail()["may_lose_writes"], true, "{plan}");
+    let registry =
+        plan["services"].as_array().expect("services").iter().find(|group| group["service"] == "registry");
+    assert_eq!(registry.expect("a plan for the registry")["may_lose_writes"], true, "{plan}");
 
     let keep = ["cluster", "recover", "--dry-run", "--keep", &six.ids[LOST[0]]];
     let refused = six.owned.orama::<Value>(&keep).expect_err("three of five voters are not lost");
