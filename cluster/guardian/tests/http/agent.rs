@@ -43,9 +43,11 @@ pub fn play_with(folder: &Path, may: Arc<Mutex<Option<bool>>>) -> (PathBuf, Take
                     let facts = STANDARD.encode(format!("orama guardian facts 1\n{owner}\n"));
                     StoreResponse::Facts { facts: Redacted::new(facts) }
                 }
-                StoreRequest::MayForget { wg_ip } => match *may.lock().unwrap() {
+                StoreRequest::MayForget { .. } => StoreResponse::MayForget { may: false },
+                StoreRequest::MayForgetIdentity { identity: asked, wg_ip } => match *may.lock().unwrap() {
                     Some(may) => {
-                        StoreResponse::MayForget { may: may && wg_ip == Some([127, 0, 0, 1].into()) }
+                        let is_known = asked == identity('a') && wg_ip == Some([127, 0, 0, 1].into());
+                        StoreResponse::MayForget { may: may && is_known }
                     }
                     None => StoreResponse::Error { error: "the volume is not open".into() },
                 },
