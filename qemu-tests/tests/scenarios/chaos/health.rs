@@ -25,7 +25,7 @@ impl Cluster {
     }
 
     /// False: not yet, and there is still time.
-    fn report_is_true(&self, began: Instant) -> bool {
+    fn report_is_true(&mut self, began: Instant) -> bool {
         let asked = Instant::now();
         let report = match self.owned.report() {
             Ok(report) => report,
