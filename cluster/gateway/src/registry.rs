@@ -71,6 +71,11 @@ impl Registry {
         self.sql.set_spare_hosts(hosts);
     }
 
+    /// Keeps the next call from going straight to a host that may be dead.
+    pub(crate) fn distrust_host(&self, host: std::net::Ipv4Addr) {
+        self.sql.distrust_host(host);
+    }
+
     fn execute(&self, sql: &'static str, values: Vec<Value>) -> Result<usize, SqlError> {
         let changed = self.sql.execute(&[Statement { sql, values }])?;
         Ok(changed.into_iter().sum())

@@ -51,6 +51,8 @@ pub trait Sql: Send + Sync {
     }
     /// Other hosts with a replica, to ask when the configured ones do not answer.
     fn set_spare_hosts(&self, _hosts: &[Ipv4Addr]) {}
+    /// This host may be dead: the next call asks the others who leads, even if it led last.
+    fn distrust_host(&self, _host: Ipv4Addr) {}
 }
 
 impl<T: Sql + ?Sized> Sql for Arc<T> {
@@ -72,6 +74,10 @@ impl<T: Sql + ?Sized> Sql for Arc<T> {
 
     fn set_spare_hosts(&self, hosts: &[Ipv4Addr]) {
         T::set_spare_hosts(self, hosts);
+    }
+
+    fn distrust_host(&self, host: Ipv4Addr) {
+        T::distrust_host(self, host);
     }
 }
 

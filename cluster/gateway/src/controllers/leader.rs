@@ -93,6 +93,8 @@ impl Election {
     /// Keeps `role` current until this gateway holds the lease, which it takes only while `may_lead`.
     pub async fn acquire(&self, role: &watch::Sender<Role>, may_lead: impl Fn() -> bool) {
         let (own, mut seen) = (*self.own.ip(), Seen::default());
+        // Its holder was found dead, so a second attempt to take it needs no probe.
+        let mut abandoned = None;
         let follow = |address| {
             if role.send_replace(Role::Following(address)).leader() != Some(address) {
                 tracing::info!(%address, "another node's gateway holds the leader lease");
@@ -107,6 +109,7 @@ impl Election {
                     if let Some((_, since)) = &mut seen.0 {
                         *since = Instant::now().checked_sub(SUSPECT_AFTER).unwrap_or(*since);
                     }
+                    abandoned = None;
                     self.guess(role).await;
                     sleep(LOOK_EVERY).await;
                     continue;
@@ -114,13 +117,14 @@ impl Election {
             };
             match seen.judge(own, lease, Instant::now()) {
                 Next::Forward(address) => follow(address),
-                Next::Probe(address) if self.is_alive(address).await => {
+                Next::Probe(address) if abandoned != lease && self.is_alive(address).await => {
                     follow(address);
                     sleep(LOOK_EVERY).await;
                 }
                 Next::Probe(_) | Next::Take if !may_lead() => role.send_modify(|role| *role = Role::Alone),
                 next @ (Next::Probe(_) | Next::Take) => {
                     if next != Next::Take {
+                        abandoned = lease;
                         role.send_replace(Role::Alone);
                     }
                     match self.registry.store(move |registry| registry.take_leader_lease(own, lease)).await {
@@ -140,17 +144,9 @@ impl Election {
     }
 
     async fn is_alive(&self, address: Ipv4Addr) -> bool {
-        // The registry's leader may have died with it. Finding the new one meanwhile saves seconds.
-        let find_registry = async {
-            sleep(LOOK_EVERY).await;
-            let _only_the_way_matters = self.registry.store(Registry::first_key).await;
-            std::future::pending().await
-        };
-        let gateway = SocketAddrV4::new(address, self.own.port());
-        tokio::select! {
-            is_alive = forward::answers(*self.own.ip(), gateway, PROBE_LIMIT) => is_alive,
-            never = find_registry => never,
-        }
+        // The registry's leader may have died with it, and a write sent there would hang for seconds.
+        self.registry.distrust_host(address);
+        forward::answers(*self.own.ip(), SocketAddrV4::new(address, self.own.port()), PROBE_LIMIT).await
     }
 
     /// Renews the lease. Returns when it is or may be lost, with the cause.

@@ -235,8 +235,8 @@ impl Cluster {
 #[actix_web::test]
 async fn the_api_outlives_its_leader_and_the_registrys_quorum() {
     let mut cluster = Cluster::start().await;
-    a_stalled_registry_changes_no_leader(&cluster).await;
     let (reader, withdrawn) = keys_reach_every_copy(&cluster).await;
+    a_stalled_registry_changes_no_leader(&cluster).await;
     the_leader_hangs_and_comes_back(&mut cluster).await;
     quorum_is_lost(&mut cluster, &reader, &withdrawn).await;
     quorum_returns(&mut cluster).await;
@@ -283,8 +283,7 @@ async fn the_leader_hangs_and_comes_back(cluster: &mut Cluster) {
     [&gateway.0, &registry.process].into_iter().for_each(|process| signal(process, Signal::SIGSTOP));
     cluster.is_served(1).await;
     eprintln!("the API was back {:?} after its leader stopped", began.elapsed());
-    // Beyond this, only the limit for a leader that is alive would have replaced it.
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 
     [&gateway.0, &registry.process].into_iter().for_each(|process| signal(process, Signal::SIGCONT));
     cluster.is_served(0).await;

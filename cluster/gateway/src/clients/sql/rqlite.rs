@@ -180,6 +180,10 @@ impl Sql for Rqlite {
         part.map_or_else(|| self.query(statement), rows)
     }
 
+    fn distrust_host(&self, host: Ipv4Addr) {
+        lock(&self.nodes).last.take_if(|last| *last.ip() == host);
+    }
+
     fn set_spare_hosts(&self, hosts: &[Ipv4Addr]) {
         let mut nodes = lock(&self.nodes);
         let port = nodes.configured.first().map(SocketAddrV4::port);
