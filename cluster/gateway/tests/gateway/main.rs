@@ -20,6 +20,7 @@ mod operators;
 mod previous;
 mod program;
 mod public_name;
+mod replicas;
 mod requests;
 mod statements;
 mod strangers;
