@@ -11,10 +11,12 @@ mod s3;
 mod speed;
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use actix_web::{App, HttpServer, web};
+use orama_backup::{Bucket, Sink as _};
 use orama_protocol::backup::{
     BackupStatus, Part, RESTORE_BEGIN_PATH, RESTORE_PART_PATH, RESTORE_SWITCH_PATH, Restore,
 };
@@ -32,6 +34,13 @@ fn bucket() -> (tempfile::TempDir, S3) {
 fn on_demand(cluster: &Cluster, server: &S3) {
     cluster.orama("backup init");
     cluster.apply(&format!("{}interval_minutes = 0", server.settings()));
+}
+
+/// Replaces the object that is this file, as anyone with write access can.
+fn overwrite(server: &S3, file: &Path, mut bytes: &[u8]) {
+    let settings = toml::from_str(&server.settings()).unwrap();
+    let bucket = Bucket::new(&settings, ureq::tls::RootCerts::WebPki, None).unwrap();
+    bucket.put(file.strip_prefix(server.file("")).unwrap().to_str().unwrap(), &mut bytes).unwrap();
 }
 
 fn text(value: &Value) -> &str {
@@ -67,14 +76,24 @@ async fn a_new_cluster_gets_every_row_and_file_and_a_damaged_backup_changes_noth
     let objects = || server.files(&format!("content/{}", text(&first["cluster_id"])));
     let before = Vec::from_iter(objects().into_iter().map(|file| (fs::read(&file).unwrap(), file)));
     old.add_rows(1, 1);
-    let second = old.orama("backup create");
+    old.orama("backup create");
     assert!(before.len() == 3 && before.iter().all(|(bytes, file)| fs::read(file).unwrap() == *bytes));
+    overwrite(&server, &before[0].1, b"overwritten");
+    old.fails("backup verify", "the content of");
+    let second = old.orama("backup create --full");
     assert_eq!(old.orama("backup verify")["id"], second["id"]);
-    assert_eq!(old.orama("backup list")["backups"].as_array().unwrap().len(), 2);
+    old.orama("cluster backup --output registry.backup");
+    assert_eq!(old.orama("backup list")["backups"].as_array().unwrap().len(), 3);
 
     let new = Cluster::start(1, ALL).await;
-    fs::copy(old.path("settings.toml"), new.path("settings.toml")).unwrap();
+    for name in ["settings.toml", "registry.backup"] {
+        fs::copy(old.path(name), new.path(name)).unwrap();
+    }
     drop(old);
+    for flags in ["--yes", "--replace --yes"] {
+        new.fails(&format!("cluster restore registry.backup {flags}"), "--new-cluster");
+    }
+    new.orama("cluster restore registry.backup --new-cluster --yes");
     new.add_rows(7, 1);
     new.fails("backup restore --settings settings.toml --yes", "--from-cluster");
     new.fails(
@@ -91,10 +110,10 @@ async fn a_new_cluster_gets_every_row_and_file_and_a_damaged_backup_changes_noth
     let last_object = before.iter().max_by_key(|(bytes, _)| bytes.len()).unwrap().1.clone();
     for file in [part("rqlite.age"), last_object, part("manifest.json")] {
         let whole = fs::read(&file).unwrap();
-        fs::write(&file, &whole[..whole.len() - 20]).unwrap();
+        overwrite(&server, &file, &whole[..whole.len() - 20]);
         new.fails(&restore, "truncated");
         new.fails("backup verify --settings settings.toml", "truncated");
-        fs::write(&file, whole).unwrap();
+        overwrite(&server, &file, &whole);
         assert!(new.rows(2) == 7 && !new.has_staged_table(), "{file:?}");
         assert_eq!(new.post(2, "5001/api/v0/pin/ls?stream=true").unwrap(), "", "{file:?}");
     }
@@ -178,6 +197,18 @@ async fn a_file_restores_every_replica_and_opens_with_tar_and_age() {
         cluster.fails("cluster restore registry.backup --yes", "--replace");
         cluster.orama(restore);
         assert_eq!(cluster.gateway.registry().nodes().unwrap().len(), 2, "{restore}");
+    }
+    let reboot = format!("/v1/node/command?node_id=node-{}", cluster.ip(2));
+    let owner = SecretKey::from_bytes(&OWNER).unwrap().public_key().to_string();
+    let adopt = json!({
+        "node_id": format!("node-{}", cluster.ip(9)), "wg_ip": cluster.ip(9), "endpoint": "192.0.2.9:51820",
+        "network": format!("{}/24", cluster.ip(0)), "public_key": harness::public_key(9),
+        "agent_token": "ab".repeat(32), "owner_public_key": owner, "operator_address": cluster.ip(254),
+    });
+    let adopt = adopt.to_string();
+    for (path, body) in [("/v1/node/adopt", &*adopt), (&reboot, r#"{"action":"reboot"}"#)] {
+        let answer = cluster.api("POST", path, body);
+        assert!(answer.contains("409") && answer.contains("restored"), "{path}: {answer}");
     }
 }
 
@@ -274,6 +305,10 @@ async fn backups_are_scheduled_and_pruned_and_their_absence_is_an_alarm() {
     assert!(!alarms(&cluster).contains("backup"), "{status}");
     let newest = cluster.orama("backup create");
     assert_eq!(cluster.orama("backup list")["backups"].as_array().unwrap().len(), 1, "{newest}");
+    cluster.apply(&settings.replace("keep_last = 1", "keep_last = 2"));
+    cluster.orama("backup create");
+    fs::write(cluster.path("strict.toml"), format!("\u{feff}[backup]\r\n{settings}")).unwrap();
+    assert_eq!(cluster.orama("backup prune --settings strict.toml --yes")["backups"], json!([newest["id"]]));
 
     let shown = ["backup status", "config get", "audit log", "monitor report"]
         .map(|line| cluster.run(line).stdout)

@@ -149,11 +149,12 @@ fn an_upload_survives_a_broken_connection_and_an_outage_leaves_no_backup() {
 fn listings_of_several_pages_are_read_to_the_end() {
     let (_folder, server) = start();
     let (cluster, bucket) = (Cluster::new(1, 1), bucket(&server.settings()));
-    cluster.back_up(&bucket, 0, b"old", &["kept", "dropped"]).unwrap();
+    std::fs::create_dir_all(server.file(&format!("content/{}", cluster.id))).unwrap();
     // These sort before the real ones, and fill two pages.
     for number in 0..2100 {
         std::fs::write(server.file(&format!("content/{}/0000-{number}", cluster.id)), "").unwrap();
     }
+    cluster.back_up(&bucket, 0, b"old", &["kept", "dropped"]).unwrap();
     let contents = || {
         let mut files = server.files(&format!("content/{}", cluster.id));
         files.retain(|file| file.extension().is_some());

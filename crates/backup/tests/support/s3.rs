@@ -20,7 +20,7 @@ pub fn rclone() -> PathBuf {
 pub struct S3 {
     process: Child,
     pub address: SocketAddr,
-    /// The bucket, in which each object is a file.
+    /// The bucket, in which each object is a file. The server caches a folder once it has listed it.
     pub folder: PathBuf,
 }
 
@@ -34,15 +34,7 @@ impl S3 {
         let folder = root.join(BUCKET);
         std::fs::create_dir_all(&folder).unwrap();
         command.args(["serve", "s3", "--config", "", "--addr", &format!("{host}:0")]);
-        // Tests change the files behind its back.
-        command.args([
-            "--dir-cache-time",
-            "0s",
-            "--etag-hash",
-            "",
-            "--auth-key",
-            &format!("{KEY_ID},{SECRET}"),
-        ]);
+        command.args(["--etag-hash", "", "--auth-key", &format!("{KEY_ID},{SECRET}")]);
         let started = command.arg(root).stdin(Stdio::null()).stderr(Stdio::piped()).spawn();
         let mut process = started.expect("rclone 1.65 or later: run `cargo xtask setup`");
         let mut log = BufReader::new(process.stderr.take().unwrap()).lines().map_while(Result::ok);
