@@ -33,7 +33,8 @@ fn cluster(name: &str) -> OwnedCluster {
 }
 
 fn post(owned: &OwnedCluster, to: (Ipv4Addr, u16), path: &str, body: &str) -> Answer {
-    let headers = [("Content-Type", "multipart/form-data; boundary=edge")];
+    let headers =
+        [("Content-Type", if body.is_empty() { "text/plain" } else { "multipart/form-data; boundary=edge" })];
     let request = Request { method: "POST", path, headers: &headers, body: body.as_bytes() };
     let answer = send(owned.fleet.network(), SocketAddr::from(to), &request, PATIENCE).or_fail();
     assert_eq!(answer.status, 200, "{path}: {}", answer.text());
