@@ -74,10 +74,10 @@ ORAMA_BOOT_LOADER_DL_DIR = $(OUT)
 skeleton:
 	rm -rf $(OUT)
 	install -D -t $(TARGET_DIR)/usr/sbin /usr/sbin/cryptsetup
-	install -D -t $(TARGET_DIR)/sbin /usr/sbin/mke2fs /bin/sh
+	install -D -t $(TARGET_DIR)/sbin /usr/sbin/mke2fs /usr/sbin/e2fsck /bin/sh
 	install -D -t $(TARGET_DIR)/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt
 	install -D -t $(TARGET_DIR)/lib /lib64/ld-linux-x86-64.so.2 /lib/x86_64-linux-gnu/libgcc_s.so.1
-	install -D -t $(TARGET_DIR)/usr/lib $$(ldd /usr/sbin/cryptsetup /usr/sbin/mke2fs | awk '/=>/ { print $$3 }' | sort -u)
+	install -D -t $(TARGET_DIR)/usr/lib $$(ldd /usr/sbin/cryptsetup /usr/sbin/mke2fs /usr/sbin/e2fsck | awk '/=>/ { print $$3 }' | sort -u)
 	install -D $(KERNEL) $(BINARIES_DIR)/bzImage
 	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
 	cd $(OUT) && tar -cJf data.tar.xz -C $(BOOT_LOADER) --transform 's,^,usr/lib/systemd/boot/efi/,' systemd-bootx64.efi linuxx64.efi.stub && \

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// Path below /proc/sys, value, and why.
-const SETTINGS: [(&str, &str, &str); 21] = [
+const SETTINGS: [(&str, &str, &str); 24] = [
     ("kernel/modules_disabled", "1", "every module was loaded by the initramfs; nothing may add code later"),
     ("kernel/kexec_load_disabled", "1", "a new kernel comes through a verified boot only"),
     ("kernel/sysrq", "0", "the console must not be a way around the agent"),
@@ -18,6 +18,13 @@ const SETTINGS: [(&str, &str, &str); 21] = [
     ("kernel/core_pattern", "/dev/null", "a core dump could hold a key"),
     ("fs/suid_dumpable", "0", "same"),
     ("kernel/panic_on_oops", "1", "a damaged kernel must reboot, not limp"),
+    (
+        "kernel/watchdog_thresh",
+        "30",
+        "a soft lockup is twice this many seconds; a busy hypervisor takes fewer",
+    ),
+    ("kernel/softlockup_panic", "1", "a processor that is stuck in the kernel must reboot the node"),
+    ("kernel/hardlockup_panic", "1", "so must one that takes no interrupts"),
     ("user/max_user_namespaces", "0", "no service gains capabilities in a namespace of its own"),
     ("net/ipv4/conf/all/rp_filter", "1", "a mesh address must arrive through the mesh"),
     (
@@ -91,6 +98,7 @@ mod tests {
         assert_eq!(fs::read_to_string(root.join("net/ipv4/conf/eth0/accept_redirects")).unwrap(), "0");
         assert!(!missed.iter().any(|line| line.contains("mptcp")), "{missed:?}");
         assert_eq!(fs::read_to_string(root.join("kernel/sysrq")).unwrap(), "0");
+        assert_eq!(fs::read_to_string(root.join("kernel/softlockup_panic")).unwrap(), "1");
         assert!(missed.iter().any(|line| line.contains("user/max_user_namespaces")), "{missed:?}");
         fs::remove_dir_all(&root).unwrap();
     }

@@ -42,6 +42,7 @@ pub const PROGRAMS: &[&str] = &[
     "opt/orama/bin/vault-guardian",
     "sbin/orama-agent",
     "usr/sbin/cryptsetup",
+    "usr/sbin/e2fsck",
     "usr/sbin/mkfs.ext4",
 ];
 
@@ -59,7 +60,7 @@ pub const FILES: &[&str] = &[
     "etc/ssl/certs/ca-certificates.crt",
 ];
 
-/// Libraries of cryptsetup and mkfs.ext4, all 0644. libgcc_s is loaded by name when Argon2 starts threads.
+/// Libraries of cryptsetup and e2fsprogs, all 0644. libgcc_s is loaded by name when Argon2 starts threads.
 pub const LIBRARIES: &[&str] = &[
     "libargon2.so.1",
     "libblkid.so.1",

@@ -24,8 +24,8 @@ const BLOCK_BYTES: u64 = 4096;
 const STORED: [&str; 5] = ["-noI", "-noD", "-noF", "-noX", "-no-fragments"];
 
 /// Programs of the system root that an image carries, and where.
-pub(super) const SYSTEM_PROGRAMS: [(&str, &str); 2] =
-    [("cryptsetup", "usr/sbin/cryptsetup"), ("mke2fs", "usr/sbin/mkfs.ext4")];
+pub(super) const SYSTEM_PROGRAMS: [(&str, &str); 3] =
+    [("cryptsetup", "usr/sbin/cryptsetup"), ("mke2fs", "usr/sbin/mkfs.ext4"), ("e2fsck", "usr/sbin/e2fsck")];
 
 /// Loaded by name at run time, so no program lists it as needed.
 const LOADED_BY_NAME: [&str; 1] = ["libgcc_s.so.1"];
@@ -85,6 +85,7 @@ pub struct Verified {
 /// The text of /etc/os-release and of the UKI's .osrel section. systemd-boot sorts by IMAGE_VERSION.
 pub fn os_release(options: &ImageOptions) -> String {
     OS_RELEASE.replace("@VERSION@", &options.version).replace("@DATE@", &source_date(options).to_string())
+        + &options.track()
 }
 
 /// No node sets its clock before this, so a date in the future is not taken.
@@ -123,8 +124,11 @@ pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<Verified, RootfsE
 fn try_formatting(root: &Path, volume: &Path) -> Result<(), RootfsError> {
     let failed = |source| RootfsError::Write { path: volume.into(), source };
     let luks = "luksFormat -q --disable-locks --pbkdf=pbkdf2 --pbkdf-force-iterations=1000 --key-file=/dev/zero --keyfile-size=32";
-    for ((_, program), arguments) in SYSTEM_PROGRAMS.into_iter().zip([luks, "-q -t ext4 -O quota"]) {
-        fs::File::create(volume).and_then(|file| file.set_len(32 << 20)).map_err(failed)?;
+    for ((_, program), arguments) in SYSTEM_PROGRAMS.into_iter().zip([luks, "-q -t ext4 -O quota", "-f -p"]) {
+        // e2fsck checks what mkfs.ext4 has made.
+        if !program.ends_with("e2fsck") {
+            fs::File::create(volume).and_then(|file| file.set_len(32 << 20)).map_err(failed)?;
+        }
         let mut loader = tool(root.join(LOADER));
         loader.arg("--library-path").args([LIBRARY_FOLDER, program].map(|path| root.join(path)));
         loader

@@ -56,8 +56,11 @@ fn an_image_is_the_same_on_every_build_and_holds_nothing_but_a_node() {
     }
 
     let agent = folder.path().join("agent.toml");
-    fs::write(&agent, "[gateway]\nurl = \"https://other.example.com\"\nfingerprint = \"sha256:00\"\n")
-        .unwrap();
+    fs::write(
+        &agent,
+        format!("[gateway]\nurl = \"https://other.example.com\"\nfingerprint = \"sha256:{:064}\"\n", 0),
+    )
+    .unwrap();
     let other = image(&folder.path().join("other"), &["--agent-toml", agent.to_str().unwrap()]);
     assert!(
         other["rootfs.squashfs"] != first["rootfs.squashfs"],
@@ -103,6 +106,7 @@ fn lists_nothing_unexpected(rootfs: &Path) {
             "/opt/orama/bin/vault-guardian",
             "/sbin/orama-agent",
             "/usr/sbin/cryptsetup",
+            "/usr/sbin/e2fsck",
             "/usr/sbin/mkfs.ext4",
         ]
     );

@@ -1,7 +1,7 @@
 //! Loads the kernel modules named in /modules.list, in that order; the image build has resolved what
 //! depends on what. Nothing is loaded by name or alias later on.
 
-use std::ffi::CStr;
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -39,11 +39,12 @@ pub fn load_listed() -> Result<(), ModulesError> {
     let text = fs::read_to_string(LIST).map_err(ModulesError::List)?;
     let mut watched = start_watchdog();
     let devices = devices();
+    let command_line = fs::read_to_string("/proc/cmdline").unwrap_or_default();
     for listed in parse(&text)? {
         if listed.device.is_some_and(|pattern| !devices.iter().any(|alias| fits(pattern, alias))) {
             continue;
         }
-        match load(listed.path) {
+        match load(listed.path, &parameters(&command_line, listed.path)) {
             Ok(()) => watched = watched || start_watchdog(),
             Err(_) if listed.optional => {}
             Err(source) => return Err(ModulesError::Load { path: listed.path.into(), source }),
@@ -87,13 +88,20 @@ fn parse(text: &str) -> Result<Vec<Listed<'_>>, ModulesError> {
     if lines.len() > MODULES_LIMIT { Err(ModulesError::TooMany) } else { Ok(lines) }
 }
 
-fn load(path: &Path) -> io::Result<()> {
+/// The kernel applies `MODULE.name=value` of its command line only to what is built in.
+fn parameters(command_line: &str, path: &Path) -> String {
+    let prefix = format!("{}.", path.file_stem().unwrap_or_default().to_string_lossy().replace('-', "_"));
+    let own = command_line.split_whitespace().filter_map(|word| word.strip_prefix(&prefix));
+    own.collect::<Vec<_>>().join(" ")
+}
+
+fn load(path: &Path, parameters: &str) -> io::Result<()> {
     let module = File::open(path)?;
-    let no_parameters: &CStr = c"";
+    let parameters = CString::new(parameters)?;
     // SAFETY: finit_module reads the open file behind a descriptor that `module` keeps valid during the
-    // call, and a NUL-terminated string that lives for ever. It writes no memory of ours.
+    // call, and a NUL-terminated string that outlives it. It writes no memory of ours.
     let result = unsafe {
-        libc::syscall(libc::SYS_finit_module, module.as_raw_fd(), no_parameters.as_ptr(), 0 as libc::c_int)
+        libc::syscall(libc::SYS_finit_module, module.as_raw_fd(), parameters.as_ptr(), 0 as libc::c_int)
     };
     match io::Error::last_os_error() {
         _ if result == 0 => Ok(()),
@@ -120,6 +128,12 @@ mod tests {
         assert!(fits(pattern, "pci:v00008086d000010D3sv00008086sd00000000bc02sc00i00\n"));
         assert!(!fits(pattern, "pci:v00008086d00002922sv00001AF4sd00001100bc01sc06i01\n"));
         assert!(!fits(pattern, "pci:v00001AF4d00001000sv00008086sd00000001bc02sc00i00\n"));
+    }
+
+    #[test]
+    fn a_module_gets_its_words_of_the_command_line() {
+        let of = |path| parameters("panic=10 nvme_core.io_timeout=9 nvme_core.x=1\n", Path::new(path));
+        assert_eq!((of("/lib/nvme-core.ko"), of("/lib/nvme.ko")), ("io_timeout=9 x=1".into(), String::new()));
     }
 
     #[test]

@@ -4,7 +4,11 @@
 use std::io;
 use std::path::Path;
 
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MntFlags, umount2};
+
+mod check;
+
+pub use check::{Condition, condition, mount_checked};
 
 /// What is mounted on top at a path: the device number (`major:minor`) and the source.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,12 +43,9 @@ fn unescape(field: &str) -> String {
     field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }
 
-/// Mounts an ext4. `nosuid,nodev`: nothing on the volume may grant a privilege. `noatime`: reading must not write.
-/// `errors=remount-ro`: a broken filesystem must not get worse. `usrquota`: limits hold, and are not only counted.
+/// `usrquota`: limits hold, and are not only counted.
 pub(crate) fn mount_ext4(device: &Path, root: &Path) -> io::Result<()> {
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOATIME;
-    mount(Some(device), root, Some("ext4"), flags, Some("errors=remount-ro,usrquota"))?;
-    Ok(())
+    mount_checked(device, root, "usrquota")
 }
 
 /// Never lazily: a volume that is still in use must not be closed under its users.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{Flavour, KernelError};
 
 /// Loaded first, so that a driver that stands still is reset.
-const WATCHDOGS: &[&str] = &["softdog", "i6300esb"];
+const WATCHDOGS: &[&str] = &["softdog", "i6300esb", "wdat_wdt"];
 
 /// Modules that every node needs. Their dependencies come from modules.dep.
 const REQUIRED: &[&str] = &[
@@ -46,9 +46,9 @@ const CLOUD: &[Drivers] = &[
     ("pci:*bc01sc08", &["nvme"]),
     ("pci:v00001AF4d00001004", &["virtio_scsi", "sd_mod"]),
     ("pci:v00001AF4d00001048", &["virtio_scsi", "sd_mod"]),
-    ("pci:v00001D0F*bc02", &["ena"]),                     // AWS
-    ("pci:v00005853", &["xen-blkfront", "xen-netfront"]), // Xen
-    ("pci:v00001AE0*bc02", &["gve"]),                     // Google
+    ("pci:v00001D0F*bc02", &["ena"]),                                // AWS
+    ("pci:v00005853", &["xen-blkfront", "xen-netfront", "xen_wdt"]), // Xen
+    ("pci:v00001AE0*bc02", &["gve"]),                                // Google
     ("acpi*:VMBUS:", HYPER_V),
     ("acpi*:MSFT1000:", HYPER_V),
     ("pci:v000015AD*bc01", &["vmw_pvscsi", "sd_mod"]), // VMware
@@ -66,6 +66,8 @@ const METAL: &[Drivers] = &[
     ("pci:v000014E4*bc02", &["tg3", "bnxt_en"]),                    // Broadcom
     ("pci:v000010EC*bc02", &["realtek", "r8169"]),                  // Realtek
     ("pci:v000015B3*bc02", &["mlx5_core"]),                         // Mellanox
+    ("pci:v00008086*bc06sc01", &["lpc_ich", "i2c-i801", "iTCO_wdt"]), // Intel's watchdog
+    ("pci:v00001022*bc0Csc05", &["sp5100_tco"]),                    // AMD's
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
