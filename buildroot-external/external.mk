@@ -10,6 +10,9 @@ orama-commit = $(or \
 
 orama-install-service = $(INSTALL) -D -m 0755 -t $(TARGET_DIR)/opt/orama/bin $(1)
 
+# Applies the patches of the Go module in the folder $(1) to its vendored sources.
+orama-patch-vendored = for file in $(1)/*.patch; do patch -d $(1) -p1 --force --fuzz=0 -i $$file || exit 1; done
+
 # Without a proxy in the environment, Buildroot clones each module.
 ORAMA_GO_ENV = $(if $(GOPROXY),GOPROXY="$(GOPROXY)")
 

@@ -41,8 +41,5 @@ dmaps:
     name: kvstore
     config:
       tableSize: 524288    # bytes; default 1 MiB for each of the partitions that are in use
-  maxInuse: 67108864       # bytes of values that a node owns; it keeps as many for others, and the profile's memory
-                           # limit leaves room for the collector
+  # No maxInuse, which counts each DMap separately: a node evicts when all of them together take half of GOMEMLIMIT.
   triggerCompactionInterval: 10s    # default 10m: until then, what was overwritten or evicted still takes memory
-  evictionPolicy: LRU
-  lruSamples: 10

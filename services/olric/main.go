@@ -52,6 +52,7 @@ func main() {
 	if db, err = olric.New(c); err != nil {
 		log.Fatalf("[ERROR] Cannot set up Olric: %v", err)
 	}
+	serveReadiness(c)
 
 	stopped := make(chan error, 1)
 	go func() {

@@ -1,10 +1,16 @@
-//! One swarm and one set of pins: what is pinned at one node is kept by all.
+//! One swarm and one set of pins: what is pinned at one node is kept by three, or by all.
 
+use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
-use super::cluster::{Cluster, TEMPORARY};
+use orama_policy::Common;
+use serde_json::Value;
+
+use super::cluster::{Cluster, SECRET, TEMPORARY};
+use super::disk::{Disk, Keeps};
 use super::program;
 
 fn cluster(service: &'static str, module: &str, package: &str, tags: &str, network: u8) -> Cluster {
@@ -39,29 +45,129 @@ pub async fn join([files, pins]: [&Cluster; 2], node: u8, members: &[u8]) {
     for cluster in [files, pins] {
         cluster.set_members(members);
     }
-    files.start(node, None, &[]);
-    files.wait("ipfs", async || post(files.ip(node), "5001/api/v0/id", None).await).await;
+    start_files(files, node).await;
     pins.start(node, None, &[]);
 }
 
+/// Shortens what is counted in pings.
+const QUICK: [(&str, &str); 1] = [("CLUSTER_MONITORPINGINTERVAL", "300ms")];
+
+async fn start_files(files: &Cluster, node: u8) {
+    files.start(node, None, &[]);
+    let answers = async || {
+        assert!(!files.has_exited(node), "ipfs does not start");
+        post(files.ip(node), "5001/api/v0/id", None).await
+    };
+    files.wait("ipfs", answers).await;
+}
+
+async fn add(files: &Cluster, node: u8, content: &str) -> String {
+    let part = format!(
+        "--part\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{content}\r\n--part--\r\n"
+    );
+    let added = post(files.ip(node), "5001/api/v0/add?cid-version=1&pin=false", Some(&part)).await.unwrap();
+    serde_json::from_str::<Value>(&added).unwrap()["Hash"].as_str().unwrap().to_owned()
+}
+
+async fn pin(pins: &Cluster, node: u8, name: &str, options: &str) -> Value {
+    let call = format!("9094/pins/{name}?{options}");
+    serde_json::from_str(&pins.wait("a pin", async || post(pins.ip(node), &call, None).await).await).unwrap()
+}
+
+async fn allocation(pins: &Cluster, node: u8, name: &str) -> Option<Value> {
+    let url = format!("http://{}:9094/allocations/{name}", pins.ip(node));
+    awc::Client::default().get(url).send().await.ok()?.json().await.ok()
+}
+
+async fn is_pinned(files: &Cluster, node: u8, name: &str) -> Option<String> {
+    post(files.ip(node), &format!("5001/api/v0/pin/ls?arg={name}&type=recursive"), None).await
+}
+
 #[actix_rt::test]
-async fn a_pin_at_one_node_is_kept_by_all_and_by_who_comes_later() {
+async fn a_pin_grows_to_three_copies_and_gets_a_new_one_for_a_node_that_stays_away() {
     let [files, pins] = clusters(3);
-    let join = async |node: u8, members: &[u8]| join([&files, &pins], node, members).await;
-    join(1, &[1]).await;
-    join(2, &[1, 2]).await;
-    let part = "--part\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\nkept by all\r\n--part--\r\n";
-    let add = async || post(files.ip(1), "5001/api/v0/add?cid-version=1&pin=false", Some(part)).await;
-    let added: serde_json::Value = serde_json::from_str(&files.wait("a file", add).await).unwrap();
-    let name = added["Hash"].as_str().unwrap();
-    pins.wait("a pin", async || post(pins.ip(1), &format!("9094/pins/{name}"), None).await).await;
-    // The last one knows the others, and they do not know him.
-    join(3, &[1, 2, 3]).await;
+    let join = async |node: u8| {
+        [&files, &pins].iter().for_each(|cluster| cluster.set_members(&(1..=node).collect::<Vec<_>>()));
+        start_files(&files, node).await;
+        pins.start(node, None, &QUICK);
+    };
+    join(1).await;
+    let name = add(&files, 1, "kept by three").await;
+    assert_eq!(pin(&pins, 1, &name, "").await["replication_factor_max"], 3);
+    // Each knows the earlier ones, and they do not know it.
     for node in [2, 3] {
-        let pinned = format!("5001/api/v0/pin/ls?arg={name}&type=recursive");
-        files.wait("a pin at another node", async || post(files.ip(node), &pinned, None).await).await;
+        join(node).await;
+        files.wait("a copy at a new node", async || is_pinned(&files, node, &name).await).await;
     }
+    join(4).await;
+    let known = async || allocation(&pins, 4, &name).await.filter(|pin| pin["allocations"][2].is_string());
+    assert_eq!(pins.wait("the pin at the fourth node", known).await["allocations"][3], Value::Null);
+
     files.cut(1);
-    let read = post(files.ip(3), &format!("5001/api/v0/cat?arg={name}"), None).await;
-    assert_eq!(read.as_deref(), Some("kept by all"));
+    pins.cut(1);
+    files.wait("a copy in place of the lost one", async || is_pinned(&files, 4, &name).await).await;
+    let read = post(files.ip(4), &format!("5001/api/v0/cat?offline=true&arg={name}"), None).await;
+    assert_eq!(read.as_deref(), Some("kept by three"));
+}
+
+#[actix_rt::test]
+async fn a_cluster_that_pins_everywhere_stays_so_and_converges_after_a_concurrent_unpin() {
+    let [files, pins] = clusters(73);
+    for node in [1, 2] {
+        join([&files, &pins], node, &[1, 2]).await;
+    }
+    let name = add(&files, 1, "unpinned and pinned").await;
+    // As earlier releases pinned by default.
+    pin(&pins, 1, &name, "replication=-1").await;
+    files.wait("a copy", async || is_pinned(&files, 2, &name).await).await;
+
+    pins.stop(2);
+    for _ in 0..3 {
+        assert_eq!(pin(&pins, 1, &name, "name=removed").await["replication_factor_max"], -1);
+    }
+    let unpin = awc::Client::default().delete(format!("http://{}:9094/pins/{name}", pins.ip(1))).send().await;
+    assert!(unpin.unwrap().status().is_success());
+    files.wait("an unpin", async || is_pinned(&files, 1, &name).await.xor(Some(String::new()))).await;
+    pins.stop(1);
+    pins.start(2, None, &[]);
+    pin(&pins, 2, &name, "name=kept").await;
+    pins.start(1, None, &[]);
+    for node in [1, 2] {
+        let kept = async || allocation(&pins, node, &name).await.filter(|pin| pin["name"] == "kept");
+        pins.wait("the surviving pin", kept).await;
+        files.wait("its content", async || is_pinned(&files, node, &name).await).await;
+    }
+    assert_eq!(pin(&pins, 2, &add(&files, 2, "new").await, "").await["replication_factor_max"], -1);
+}
+
+#[actix_rt::test]
+async fn ipfs_starts_after_a_power_cut_in_its_first_start_and_from_an_unfinished_init() {
+    let [files, _] = clusters(35);
+    let disk = Disk::new(&files, 1);
+    // As far as the `init` of earlier releases got.
+    let data = files.policy(1).data_dir().unwrap().clone();
+    fs::create_dir_all(&data).unwrap();
+    fs::write(data.join("config"), "").unwrap();
+    for created in ["blocks/.temp", "datastore/CURRENT", "api"] {
+        files.start(1, None, &[]);
+        files.wait(created, async || data.join(created).exists().then_some(())).await;
+        disk.cut_power(Keeps::Metadata);
+    }
+    start_files(&files, 1).await;
+    add(&files, 1, "it works").await;
+}
+
+/// Otherwise the profile would relabel a repository of another format, or one that another release cannot open.
+#[test]
+fn the_ipfs_profile_writes_what_init_writes() {
+    let [files, _] = clusters(37);
+    let (policy, variables) = (files.policy(1), files.variables(1, None));
+    let mut init = Command::new(files.program());
+    init.args(["init", "--empty-repo", "--profile=test,announce-off"]).envs(policy.expand_env(&variables));
+    assert!(init.output().unwrap().status.success());
+    let common = Common::new(SECRET, Vec::new());
+    let written: Vec<_> = policy.expand_files(&variables, &common).take(4).collect();
+    for (path, text) in written {
+        assert_eq!(fs::read_to_string(&path).unwrap(), *text, "{}", path.display());
+    }
 }

@@ -21,14 +21,18 @@ fn ask(cluster: &Cluster, node: u8, command: &str) -> Option<String> {
 }
 
 fn start(cluster: &Cluster, node: u8) {
+    start_with(cluster, node, &[]);
+}
+
+fn start_with(cluster: &Cluster, node: u8, more: &[(&str, &str)]) {
     // As on a node, but at an address instead of an interface.
     let ip = format!("bindAddr: {}", cluster.ip(node));
     let image = Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/olric/olric.yaml");
     let text = fs::read_to_string(image).unwrap().replace("bindAddr: 0.0.0.0", &ip);
     let text: Vec<&str> = text.lines().filter(|line| !line.contains("interface: orama0")).collect();
-    let config = format!("{TEMPORARY}/olric-{node}.yaml");
+    let config = format!("{TEMPORARY}/olric-{}.yaml", cluster.ip(node));
     fs::write(&config, text.join("\n")).unwrap();
-    cluster.start(node, None, &[("OLRIC_SERVER_CONFIG", &config)]);
+    cluster.start(node, None, &[more, &[("OLRIC_SERVER_CONFIG", &config)]].concat());
 }
 
 pub fn cluster(network: u8) -> Cluster {
@@ -82,4 +86,50 @@ async fn one_cache_keeps_each_value_twice_and_heals_by_itself() {
         let value = format!("value{number}");
         cluster.wait(&value, async || got(3, number).filter(|answer| *answer == value)).await;
     }
+}
+
+async fn alone(network: u8, more: &[(&str, &str)]) -> Cluster {
+    let cluster = cluster(network);
+    cluster.set_members(&[1]);
+    start_with(&cluster, 1, more);
+    cluster
+        .wait("a first put", async || ask(&cluster, 1, "DM.PUT first key value").filter(|it| it == "+OK"))
+        .await;
+    cluster
+}
+
+#[actix_rt::test]
+async fn a_conditional_put_keeps_its_expiry_and_a_malformed_one_ends_nothing() {
+    let cluster = alone(70, &[]).await;
+    let ask = |command: &str| ask(&cluster, 1, command).expect(command);
+    assert!(ask("DM.PUT locks key value NX EX").starts_with("-ERR"));
+    assert_eq!(ask("DM.PUT locks c value"), "+OK");
+    for options in ["a value NX EX 0.2", "b value PX 200 NX", "c value XX PX 200"] {
+        assert_eq!(ask(&format!("DM.PUT locks {options}")), "+OK");
+        let get = format!("DM.GET locks {}", &options[..1]);
+        cluster.wait("an expiry", async || ask(&get).starts_with("-KEYNOTFOUND").then_some(())).await;
+    }
+}
+
+#[actix_rt::test]
+async fn a_deleted_key_does_not_return_with_an_older_value() {
+    let cluster = alone(71, &[]).await;
+    let ask = |command: &str| ask(&cluster, 1, command).expect("an answer");
+    // The second does not fit into the table of the first.
+    for letter in ["a", "b"] {
+        assert_eq!(ask(&format!("DM.PUT test key {}", letter.repeat(300_000))), "+OK");
+    }
+    assert_eq!(ask("DM.DEL test key"), ":1");
+    assert!(ask("DM.GET test key").starts_with("-KEYNOTFOUND"));
+}
+
+#[actix_rt::test]
+async fn the_memory_bound_is_for_all_dmaps_together() {
+    let cluster = alone(72, &[("GOMEMLIMIT", "32MiB")]).await;
+    let ask = |command: &str| ask(&cluster, 1, command).expect("an answer");
+    let (value, keys) = ("v".repeat(50_000), || (0..1000).map(|key| format!("dmap-{} {key}", key % 10)));
+    keys().for_each(|key| assert_eq!(ask(&format!("DM.PUT {key} {value}")), "+OK"));
+    let kept = keys().filter(|key| ask(&format!("DM.GET {key}")) == value).count() * value.len();
+    assert!((8 << 20..18 << 20).contains(&kept), "{kept} bytes");
+    assert_eq!(ask("DM.GET first key"), "value");
 }

@@ -16,6 +16,11 @@ ORAMA_IPFS_GO_ENV = $(ORAMA_GO_ENV) CGO_ENABLED=0
 ORAMA_IPFS_TAGS = osusergo netgo nofuse
 ORAMA_IPFS_LDFLAGS = -s -w -buildid=
 
+define ORAMA_IPFS_PATCH_VENDORED
+	$(call orama-patch-vendored,$(@D)/$(ORAMA_IPFS_SUBDIR))
+endef
+ORAMA_IPFS_POST_PATCH_HOOKS += ORAMA_IPFS_PATCH_VENDORED
+
 define ORAMA_IPFS_INSTALL_TARGET_CMDS
 	$(call orama-install-service,$(@D)/bin/ipfs)
 endef

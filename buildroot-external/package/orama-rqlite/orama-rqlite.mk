@@ -17,9 +17,7 @@ ORAMA_RQLITE_TAGS = osusergo netgo sqlite_omit_load_extension
 ORAMA_RQLITE_LDFLAGS = -s -w -buildid= -X $(ORAMA_RQLITE_GOMOD)/cmd.Version=v8.36.0 -extldflags -static
 
 define ORAMA_RQLITE_PATCH_VENDORED
-	for file in $(@D)/$(ORAMA_RQLITE_SUBDIR)/*.patch; do \
-		patch -d $(@D)/$(ORAMA_RQLITE_SUBDIR) -p1 --force --fuzz=0 -i $$file || exit 1; \
-	done
+	$(call orama-patch-vendored,$(@D)/$(ORAMA_RQLITE_SUBDIR))
 endef
 ORAMA_RQLITE_POST_PATCH_HOOKS += ORAMA_RQLITE_PATCH_VENDORED
 

@@ -5,7 +5,6 @@
 mod source;
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,8 +18,6 @@ struct Service {
     module: &'static str,
     binary: &'static str,
     package: &'static str,
-    /// Files of the module beside go.mod and go.sum.
-    sources: &'static [&'static str],
     cgo: bool,
     tags: &'static str,
     ldflags: &'static str,
@@ -38,7 +35,6 @@ const SERVICES: [Service; 5] = [
         module: "rqlite",
         binary: "rqlited",
         package: "github.com/rqlite/rqlite/v8/cmd/rqlited",
-        sources: &["durability.patch", "fail-stop.patch", "vendor.patch"],
         cgo: true,
         tags: "osusergo,netgo,sqlite_omit_load_extension",
         ldflags: "-s -w -buildid= -X github.com/rqlite/rqlite/v8/cmd.Version=v8.36.0 -extldflags -static",
@@ -48,7 +44,6 @@ const SERVICES: [Service; 5] = [
         binary: "olric-server",
         // The server is Olric's; that the nodes of a cluster find each other is ours.
         package: ".",
-        sources: &["main.go"],
         cgo: false,
         tags: "osusergo,netgo",
         ldflags: LDFLAGS,
@@ -57,7 +52,6 @@ const SERVICES: [Service; 5] = [
         module: "ipfs",
         binary: "ipfs",
         package: "github.com/ipfs/kubo/cmd/ipfs",
-        sources: &[],
         cgo: false,
         // It never mounts anything on a node.
         tags: "osusergo,netgo,nofuse",
@@ -67,7 +61,6 @@ const SERVICES: [Service; 5] = [
         module: "ipfs-cluster",
         binary: "ipfs-cluster-service",
         package: "github.com/ipfs-cluster/ipfs-cluster/cmd/ipfs-cluster-service",
-        sources: &[],
         cgo: false,
         tags: "osusergo,netgo",
         ldflags: LDFLAGS,
@@ -77,7 +70,6 @@ const SERVICES: [Service; 5] = [
         binary: "coredns",
         // Its list of plugins is ours.
         package: ".",
-        sources: &["main.go"],
         cgo: false,
         tags: "osusergo,netgo",
         ldflags: LDFLAGS,
@@ -119,20 +111,25 @@ fn build_one(service: &Service, workspace: &Path, folder: &Path) -> Result<PathB
         return Ok(binary);
     }
     eprintln!("image: compiling {} from source", service.binary);
-    compile(service, &module, &binary, &[])?;
+    compile(service, &patched(service, &module, &binary.with_extension("source"))?, &binary)?;
     fs::write(&stamp_file, stamp).map_err(|source| ServicesError::Write { path: stamp_file, source })?;
     Ok(binary)
 }
 
-fn compile(service: &Service, module: &Path, binary: &Path, more: &[&OsStr]) -> Result<(), ServicesError> {
-    let failed = |source| ServicesError::Patch { binary: service.binary, source };
-    let (module, mode) = source::prepared(module, &binary.with_extension("source")).map_err(failed)?;
+/// Where to build, and Go's flag for it.
+type Source = (PathBuf, &'static str);
+
+fn patched(service: &Service, module: &Path, scratch: &Path) -> Result<Source, ServicesError> {
+    source::prepared(module, scratch)
+        .map_err(|source| ServicesError::Patch { binary: service.binary, source })
+}
+
+fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<(), ServicesError> {
     let mut go = tool("go");
     go.current_dir(module)
         .env("CGO_ENABLED", if service.cgo { "1" } else { "0" })
         .env_remove("GOFLAGS")
-        .args(["build", mode])
-        .args(more);
+        .args(["build", mode]);
     go.args(["-trimpath", "-buildvcs=false", "-tags", service.tags, "-ldflags", service.ldflags, "-o"]);
     go.arg(binary).arg(service.package);
     run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary, source })
@@ -141,38 +138,18 @@ fn compile(service: &Service, module: &Path, binary: &Path, more: &[&OsStr]) -> 
 /// The largest service from a copy of its source, before and after a fix of three lines in the middle of it: for who measures
 /// what such a fix costs a node.
 pub fn before_and_after_a_fix(workspace: &Path, cache: &Path) -> Result<[PathBuf; 2], ServicesError> {
-    const MODULE: &str = "github.com/ipfs/kubo";
     const FIX: &str =
         "\nfunc init() {\n\tif len(logging.GetSubsystems()) > 1<<20 {\n\t\tpanic(\"too many\")\n\t}\n}\n";
     let service = &SERVICES[IPFS];
-    let module = workspace.join("services").join(service.module);
     let folder = cache.join("fixed");
-    fs::create_dir_all(&folder).map_err(|source| ServicesError::Write { path: folder.clone(), source })?;
-    let mut list = tool("go");
-    list.current_dir(&module).args(["list", "-mod=readonly", "-m", "-f", "{{.Dir}}", MODULE]);
-    let source = run(&mut list).map_err(ServicesError::Toolchain)?;
-    let copy = folder.join("source");
-    let _ = fs::remove_dir_all(&copy);
-    run(tool("cp").args(["--recursive", "--no-preserve=mode", source.trim()]).arg(&copy))
-        .map_err(ServicesError::Toolchain)?;
-    let read = |path: PathBuf| match fs::read_to_string(&path) {
-        Ok(text) => Ok(text),
-        Err(source) => Err(ServicesError::Read { path, source }),
-    };
-    let write = |path: PathBuf, text: String| match fs::write(&path, text) {
-        Ok(()) => Ok(path),
-        Err(source) => Err(ServicesError::Write { path, source }),
-    };
-    let replaced = format!("\nreplace {MODULE} => {}\n", copy.display());
-    let modfile = write(folder.join("go.mod"), read(module.join("go.mod"))? + &replaced)?;
-    write(folder.join("go.sum"), read(module.join("go.sum"))?)?;
-    let mut flag = std::ffi::OsString::from("-modfile=");
-    flag.push(modfile);
+    let source = patched(service, &workspace.join("services").join(service.module), &folder.join("source"))?;
     let [before, after] = ["before", "after"].map(|state| folder.join(state).join(service.binary));
-    compile(service, &module, &before, &[&flag])?;
-    let fixed = copy.join("core/core.go");
-    write(fixed.clone(), read(fixed)? + FIX)?;
-    compile(service, &module, &after, &[&flag])?;
+    compile(service, &source, &before)?;
+    let path = source.0.join("vendor/github.com/ipfs/kubo/core/core.go");
+    let text =
+        fs::read_to_string(&path).map_err(|source| ServicesError::Read { path: path.clone(), source })?;
+    fs::write(&path, text + FIX).map_err(|source| ServicesError::Write { path, source })?;
+    compile(service, &source, &after)?;
     Ok([before, after])
 }
 
@@ -184,10 +161,11 @@ fn stamp(service: &Service, module: &Path) -> Result<String, ServicesError> {
         hash.update(text);
         hash.update([0]);
     }
-    // The module of an earlier commit lacks the patches that came later.
-    let sources = service.sources.iter().filter(|name| module.join(name).exists());
-    for name in ["go.mod", "go.sum"].iter().chain(sources) {
-        let path = module.join(name);
+    let read = |source| ServicesError::Read { path: module.into(), source };
+    let entries = fs::read_dir(module).map_err(read)?.map(|entry| entry.map(|entry| entry.path()));
+    for path in
+        entries.collect::<io::Result<BTreeSet<_>>>().map_err(read)?.into_iter().filter(|path| path.is_file())
+    {
         let bytes = fs::read(&path).map_err(|source| ServicesError::Read { path, source })?;
         hash.update((bytes.len() as u64).to_le_bytes());
         hash.update(bytes);

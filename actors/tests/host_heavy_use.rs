@@ -1,0 +1,50 @@
+//! Each shipped service in its sandbox, with the limits of a 2 GiB machine, under much data and 500 clients.
+//! `ORAMA_TEST_MEGABYTES` is the amount of data, 1000 by default. Many hosts have no cgroup controllers, so memory and threads are
+//! measured against the profile's limits instead of being enforced.
+
+#[path = "host_heavy_use/coredns.rs"]
+mod coredns;
+#[path = "host_heavy_use/http.rs"]
+mod http;
+#[path = "host_heavy_use/ipfs.rs"]
+mod ipfs;
+#[path = "host_heavy_use/olric.rs"]
+mod olric;
+#[path = "../../services/program.rs"]
+mod program;
+#[path = "host_heavy_use/rqlite.rs"]
+mod rqlite;
+#[path = "host_heavy_use/service.rs"]
+mod service;
+
+use std::sync::{Barrier, Mutex, MutexGuard, PoisonError};
+
+const CLIENTS: usize = 500;
+
+fn megabytes() -> u64 {
+    std::env::var("ORAMA_TEST_MEGABYTES").map_or(1000, |text| text.parse().expect("ORAMA_TEST_MEGABYTES"))
+}
+
+/// One test at a time, as each loads the whole machine.
+fn alone() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// All clients at the same moment. Each says whether it was served, and panics unless it otherwise got a proper error.
+fn all_at_once(what: &str, client: impl Fn(usize) -> bool + Sync) -> usize {
+    let (start, client) = (&Barrier::new(CLIENTS), &client);
+    let served = std::thread::scope(|scope| {
+        let run = |number| {
+            scope.spawn(move || {
+                start.wait();
+                client(number)
+            })
+        };
+        let threads: Vec<_> = (0..CLIENTS).map(run).collect();
+        threads.into_iter().map(|thread| usize::from(thread.join().unwrap())).sum()
+    });
+    println!("{what}: {served} of {CLIENTS} served");
+    assert!(served > 0, "{what}: nobody was served");
+    served
+}
