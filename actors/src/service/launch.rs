@@ -2,9 +2,11 @@
 //! thread lives as long as the agent. Where the children's output goes is `service/output.rs`'s matter.
 
 use std::os::fd::OwnedFd;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use nix::fcntl::OFlag;
 use tokio::net::unix::pipe;
@@ -16,6 +18,8 @@ use crate::ports::{Child, LaunchFailure, Launcher};
 
 /// Orders that may wait: every service has at most one spawn under way, and an image has a dozen services.
 const QUEUE: usize = 64;
+/// How soon changed quotas and a damaged file system are noticed.
+const TEND_EVERY: Duration = Duration::from_secs(5);
 
 type Launched = Result<Option<Box<dyn Child>>, LaunchFailure>;
 
@@ -45,9 +49,22 @@ impl LaunchThread {
     pub fn start_with(launcher: Arc<dyn Launcher>, logs: Logs) -> std::io::Result<Self> {
         let (orders, waiting) = mpsc::sync_channel::<Order>(QUEUE);
         std::thread::Builder::new().name("launch".into()).spawn(move || {
-            for order in waiting {
+            let mut next_tending = Instant::now();
+            loop {
+                if Instant::now() >= next_tending {
+                    if std::panic::catch_unwind(AssertUnwindSafe(|| launcher.tend())).is_err() {
+                        tracing::error!("cannot update the services' limits: the launcher panicked");
+                    }
+                    next_tending = Instant::now() + TEND_EVERY;
+                }
+                let order = match waiting.recv_timeout(next_tending.saturating_duration_since(Instant::now()))
+                {
+                    Ok(order) => order,
+                    Err(mpsc::RecvTimeoutError::Timeout) => continue,
+                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                };
                 let Order { service, step, stdout, stderr, answer } = order;
-                let launch = std::panic::AssertUnwindSafe(|| match step {
+                let launch = AssertUnwindSafe(|| match step {
                     Some(step) => launcher.prepare(&service, step, stdout, stderr),
                     None => launcher.spawn(&service, stdout, stderr).map(Some),
                 });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use orama_policy::{Liveness, Mode, Policy, Probe, Readiness, Variables};
+use orama_protocol::backup::Declared;
 
 use super::machine::Rules;
 use super::probe::Target;
@@ -31,12 +32,15 @@ pub struct ServicePlan {
     pub liveness: Option<LivenessPlan>,
     /// `audit` or `enforce`.
     pub seccomp: String,
+    pub backup: Option<Declared>,
 }
 
 #[derive(Clone)]
 pub enum ReadinessPlan {
     None,
     Probe(ProbePlan),
+    /// As `Probe`, but after this long it keeps running as unhealthy.
+    Wait(ProbePlan, Duration),
     /// It says `READY=1` on its notify socket.
     Notify,
 }
@@ -69,6 +73,9 @@ impl ServicePlan {
         let (readiness, ready_within) = match &policy.readiness {
             Readiness::None => (ReadinessPlan::None, None),
             Readiness::Notify { timeout } => (ReadinessPlan::Notify, Some(*timeout)),
+            Readiness::Probe { probe, timeout } if policy.start_waits => {
+                (ReadinessPlan::Wait(plan_probe(policy, probe), *timeout), None)
+            }
             Readiness::Probe { probe, timeout } => {
                 (ReadinessPlan::Probe(plan_probe(policy, probe)), Some(*timeout))
             }
@@ -96,9 +103,20 @@ impl ServicePlan {
             stop_signal: policy.stop.signal.number(),
             reload_signal: policy.reload.map(|signal| signal.number()),
             uid: policy.uid,
-            limits: Limits { memory_bytes: policy.cgroup.memory_bytes, pids: policy.cgroup.pids },
+            limits: Limits {
+                // One that follows the machine is known only at the start.
+                memory_bytes: policy.cgroup.memory_bytes.filter(|_| policy.scaling.memory_percent.is_none()),
+                pids: policy.cgroup.pids,
+            },
             readiness,
             liveness,
+            backup: policy.backup.as_ref().map(|backup| Declared {
+                format: backup.format.name().into(),
+                port: backup.port,
+                content_port: backup.content_port,
+                export: backup.export.clone(),
+                import: backup.import.clone(),
+            }),
             seccomp: match policy.seccomp.mode {
                 Mode::Audit => "audit".into(),
                 Mode::Enforce => "enforce".into(),

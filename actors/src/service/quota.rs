@@ -14,11 +14,24 @@ use nix::sys::statvfs::statvfs;
 const UNIT_BYTES: u64 = 1024;
 /// ext4 has an inode for every 16 KiB; twice as many for its share, so that empty files cannot use up everybody's.
 const BYTES_PER_INODE: u64 = 8192;
-/// Of the whole file system, in percent, for a service whose profile names no limit: one that runs wild shall not
-/// fill the volume for all others.
-const SHARE_PERCENT: u64 = 80;
 /// Room for the folders of a service with a small limit.
 const INODES_MIN: u64 = 1024;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amounts {
+    pub bytes: u64,
+    pub inodes: u64,
+}
+
+impl Amounts {
+    /// A limit as the kernel stores it. Never 0, which would be none.
+    pub fn for_bytes(bytes: u64) -> Self {
+        Self {
+            bytes: (bytes / UNIT_BYTES).max(1) * UNIT_BYTES,
+            inodes: (bytes / BYTES_PER_INODE).max(INODES_MIN),
+        }
+    }
+}
 
 /// One uid on one file system.
 pub struct Account {
@@ -26,6 +39,7 @@ pub struct Account {
     uid: i32,
     /// All blocks of the file system.
     size_bytes: u64,
+    available: Amounts,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -60,34 +74,46 @@ impl Account {
         let uid = i32::try_from(uid).map_err(|error| failed(io::Error::other(error)))?;
         let size = statvfs(path).map_err(|errno| failed(errno.into()))?;
         let size_bytes = size.blocks().saturating_mul(size.fragment_size());
-        Ok(Self { device: device.into(), uid, size_bytes })
+        let bytes = size.blocks_available().saturating_mul(size.fragment_size());
+        let available = Amounts { bytes, inodes: size.files_available() };
+        Ok(Self { device: device.into(), uid, size_bytes, available })
     }
 
-    /// Sets the limit of the profile, and never more than [`SHARE_PERCENT`] of the file system: on a small machine the others
-    /// need room, too.
-    pub fn limit(&self, bytes: Option<u64>) -> Result<(), QuotaError> {
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    /// What was free for services when the account was found.
+    pub fn available(&self) -> Amounts {
+        self.available
+    }
+
+    pub fn limit(&self, limit: Amounts) -> Result<(), QuotaError> {
         let mut record = Dqblk::default();
-        let share = self.size_bytes / 100 * SHARE_PERCENT;
-        let most = bytes.map_or(share, |bytes| bytes.min(share));
-        // 0 would be no limit.
-        record.set_blocks_hard_limit((most / UNIT_BYTES).max(1));
-        record.set_inodes_hard_limit((most / BYTES_PER_INODE).max(INODES_MIN));
+        record.set_blocks_hard_limit(limit.bytes / UNIT_BYTES);
+        record.set_inodes_hard_limit(limit.inodes);
         let fields = QuotaValidFlags::QIF_LIMITS;
         match quotactl_set(QuotaType::USRQUOTA, &self.device, self.uid, &record, fields) {
             Ok(()) => Ok(()),
             // No quotas, or none in this kernel.
-            Err(Errno::ESRCH | Errno::ENOSYS | Errno::ENOTBLK) => match bytes {
-                None => Ok(()),
-                Some(_) => Err(QuotaError::NoQuotas { device: self.device.clone() }),
-            },
+            Err(Errno::ESRCH | Errno::ENOSYS | Errno::ENOTBLK) => {
+                Err(QuotaError::NoQuotas { device: self.device.clone() })
+            }
             Err(source) => Err(QuotaError::Set { uid: self.uid, device: self.device.clone(), source }),
         }
     }
 
-    /// Bytes that the uid owns and may own, when they are counted.
-    pub fn used(&self) -> Option<(u64, u64)> {
+    /// What the uid owns and may own, when that is counted. The file system keeps the limit across boots.
+    pub fn read(&self) -> Option<(Amounts, Amounts)> {
         let record = quotactl_get(QuotaType::USRQUOTA, &self.device, self.uid).ok()?;
-        Some((record.occupied_space()?, record.blocks_hard_limit()?.saturating_mul(UNIT_BYTES)))
+        let used = Amounts { bytes: record.occupied_space()?, inodes: record.allocated_inodes()? };
+        let bytes = record.blocks_hard_limit()?.saturating_mul(UNIT_BYTES);
+        Some((used, Amounts { bytes, inodes: record.inodes_hard_limit()? }))
+    }
+
+    /// The same in bytes.
+    pub fn used(&self) -> Option<(u64, u64)> {
+        self.read().map(|(used, limit)| (used.bytes, limit.bytes))
     }
 }
 
@@ -117,7 +143,7 @@ mod tests {
     fn a_file_system_without_quotas_is_said_so() {
         // A folder of the build machine: no quota is on there, whatever it is.
         let account = Account::find(Path::new("/proc"), 4711).unwrap();
-        assert!(account.limit(Some(1 << 20)).is_err());
+        assert!(account.limit(Amounts::for_bytes(1 << 20)).is_err());
         assert_eq!(account.used(), None);
     }
 }

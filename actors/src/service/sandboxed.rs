@@ -2,26 +2,33 @@
 //! variables (node id, mesh address) exist only after enrollment and the data folders only after the mount. Its
 //! watcher answers refused calls for as long as the launcher lives, which is as long as the agent.
 
+mod division;
+mod filesystem;
+mod limits;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use orama_policy::{Common, Consequence, OtherNode, Policy};
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Watcher};
 use orama_volume::vault::Vault;
 
+use self::limits::Limits;
 use super::quota::Account;
 use super::seat::{self, Seat};
 use crate::facts::Facts;
 use crate::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
+use crate::supervise::lock;
 
 pub struct SandboxLauncher {
     policies: BTreeMap<String, Arc<Policy>>,
     facts: Facts,
     watcher: Watcher,
+    limits: Mutex<Limits>,
     /// Of the volume. In the agent's folder there it remembers which service is one with the same on other nodes.
     volume_root: PathBuf,
 }
@@ -32,6 +39,8 @@ impl SandboxLauncher {
         facts: Facts,
         volume_root: PathBuf,
     ) -> std::io::Result<Self> {
+        let policies: Vec<_> = policies.into_iter().collect();
+        let limits = Mutex::new(Limits::new(policies.clone(), facts.clone(), volume_root.clone()));
         let policies = policies.into_iter().map(|policy| (policy.name.clone(), policy)).collect();
         let refusals = facts.refusals().clone();
         let watcher = Watcher::start(move |refusal| {
@@ -42,7 +51,7 @@ impl SandboxLauncher {
             };
             refusals.record(&refusal.service, refusal.call, consequence);
         })?;
-        Ok(Self { policies, facts, watcher, volume_root })
+        Ok(Self { policies, facts, watcher, limits, volume_root })
     }
 
     fn ready(&self, service: &str) -> Result<(&Policy, Ready), LaunchFailure> {
@@ -59,12 +68,17 @@ impl SandboxLauncher {
         }
         // Who begins is marked as well: from then on nobody needs to be asked.
         let joins = Some(seat).filter(|seat| !policy.cluster.join.is_empty() && !seat.has_joined());
-        let common = if policy.files.is_empty() { None } else { Some(self.common()?) };
-        let mut preparation = Preparation::new(policy, &variables);
+        let replica =
+            super::replicas::Record::load(service, &self.volume_root).map_err(|error| chain(&error))?;
+        let common = if policy.files.is_empty() { None } else { Some(replica.certify(self.common()?)) };
+        let fitted = lock(&self.limits).fitted(policy);
+        let mut preparation = Preparation::new(&fitted, &variables);
         if let Some(common) = &common {
             preparation = preparation.common(common);
         }
         let prepared = preparation.prepare().map_err(|error| chain(&error))?;
+        replica.hand_over(policy, &variables.node_id).map_err(|error| chain(&error))?;
+        lock(&self.limits).limit_disk(policy).map_err(|error| chain(&error))?;
         Ok((policy, Ready { prepared, joins }))
     }
 
@@ -98,13 +112,6 @@ struct Ready {
     joins: Option<Seat>,
 }
 
-/// Before the first byte is written; a service without data writes to no disk.
-fn limit_disk(policy: &Policy) -> Result<(), LaunchFailure> {
-    let Some(path) = policy.data_dir() else { return Ok(()) };
-    let account = Account::find(path, policy.uid).map_err(|error| chain(&error))?;
-    account.limit(policy.filesystem.disk_bytes).map_err(|error| chain(&error))
-}
-
 impl Launcher for SandboxLauncher {
     fn spawn(
         &self,
@@ -113,7 +120,6 @@ impl Launcher for SandboxLauncher {
         stderr: OwnedFd,
     ) -> Result<Box<dyn Child>, LaunchFailure> {
         let (policy, ready) = self.ready(service)?;
-        limit_disk(policy)?;
         let running = ready.prepared.spawn(stdout, stderr).map_err(|error| chain(&error))?;
         self.watched(policy, ready, running)
     }
@@ -131,9 +137,15 @@ impl Launcher for SandboxLauncher {
         if !step.is_due().map_err(|error| chain(&error))? {
             return Ok(None);
         }
-        limit_disk(policy)?;
         let running = prepared.spawn_step(step, stdout, stderr).map_err(|error| chain(&error))?;
         self.watched(policy, Ready { joins: None, ..ready }, running).map(Some)
+    }
+
+    fn tend(&self) {
+        if self.facts.node().volume_ready {
+            filesystem::report(&self.facts, &self.volume_root);
+            lock(&self.limits).tend();
+        }
     }
 }
 

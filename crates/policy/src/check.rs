@@ -14,7 +14,7 @@ use crate::fields::{MAX_ENTRIES, bounded, number, one_of, seconds, service_name,
 use crate::names::{self, Capability, Signal};
 use crate::spec::{CgroupLimits, Namespaces, Restart, Rlimit, Spec, Stop};
 use crate::template::Template;
-use crate::{SCHEMA_VERSION, Sets, raw};
+use crate::{SCHEMA_VERSION, Scaling, Sets, raw};
 
 /// Open files unless the policy says otherwise: enough for a busy server, and few against [`crate::LOCAL_PORTS`].
 const DEFAULT_NOFILE: u64 = 8192;
@@ -59,6 +59,8 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         cluster: running::cluster(report, &raw.cluster, &filesystem),
         prepare: running::prepare(report, &raw.prepare, &filesystem),
         readiness: running::readiness(report, &raw.readiness, has_data),
+        start_waits: running::start_waits(report, &raw.readiness),
+        backup: raw.backup,
         liveness: running::liveness(report, &raw.liveness, has_data),
         restart: restart(report, &raw.restart),
         stop: stop(report, &raw.stop),
@@ -67,6 +69,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         capabilities: capabilities(report, &raw.capabilities.ambient),
         limits: rlimits(report, &raw.rlimits),
         cgroup: cgroup(report, &raw.cgroup),
+        scaling: Scaling::check(report, &raw.cgroup, &raw.filesystem),
         firewall: filesystem::firewall(report, &raw.firewall),
         landlock: filesystem::landlock(report, &raw.landlock),
         seccomp: seccomp::seccomp(report, &raw.seccomp, sets),

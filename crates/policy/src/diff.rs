@@ -64,6 +64,8 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
         files: private_files,
         prepare,
         readiness,
+        start_waits,
+        backup,
         liveness,
         restart,
         stop,
@@ -73,6 +75,7 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
         capabilities,
         limits,
         cgroup,
+        scaling,
         landlock,
         firewall,
         seccomp,
@@ -90,6 +93,12 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
     changes.changed("arguments", &words(&was.args), &words(args));
     environment(&mut changes, &was.env, env);
     changes.changed("host name", &was.hostname, hostname);
+    let on_timeout = |waits: bool| if waits { "wait" } else { "restart" }.to_owned();
+    changes.changed("when not ready in time", &on_timeout(was.start_waits), &on_timeout(*start_waits));
+    let declared =
+        |backup: &Option<crate::Backup>| backup.as_ref().map_or("none".to_owned(), ToString::to_string);
+    changes.changed("backup", &declared(&was.backup), &declared(backup));
+    changes.changed("scaling", &was.scaling.to_string(), &scaling.to_string());
 
     // What belongs to a user or group is open to whoever runs as it, whatever its number.
     changes.subject = "rights";

@@ -170,10 +170,13 @@ fn limits(spec: &Spec) -> Vec<String> {
         None => cpu,
     });
     if let Some(weight) = group.io_weight {
-        lines.push(format!("I/O weight {weight} under contention (default 100)"));
+        lines.push(format!("I/O weight {weight}, which has no effect on a node"));
     }
     if let Some(bytes) = spec.filesystem.disk_bytes {
         lines.push(format!("{} on the data volume", size(bytes)));
+    }
+    if spec.scaling != crate::Scaling::default() {
+        lines.push(spec.scaling.to_string());
     }
     lines.extend(spec.limits.iter().map(|limit| match *limit {
         Rlimit::Nofile(files) => format!("{files} open files"),

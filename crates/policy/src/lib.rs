@@ -5,6 +5,7 @@
 //! files: whether a binary exists or a kernel can do it is the sandbox's business.
 #![forbid(unsafe_code)]
 
+mod backup;
 mod call;
 mod check;
 mod cluster_secret;
@@ -21,6 +22,7 @@ mod patch;
 mod phrase;
 mod raw;
 mod rules;
+mod scaling;
 mod schema;
 mod score;
 mod sets;
@@ -32,6 +34,7 @@ mod verdict;
 
 use std::ops::Deref;
 
+pub use backup::{Backup, BackupFormat};
 pub use call::{Call, Shape, address_argument, path_arguments};
 pub use cluster_secret::{Common, OtherNode};
 pub use diff::{Change, Direction, diff};
@@ -42,6 +45,7 @@ pub use load::{Loaded, Refused, load_dir, read_bounded};
 pub use names::{Capability, Device, Signal};
 pub use patch::{Observed, patch};
 pub use rules::{Action, Comparison, Condition, Denial, Mode, Origin, Rule, Seccomp, Sysno};
+pub use scaling::{Allowance, Scaling};
 pub use schema::schema;
 pub use score::{Check, Score, score};
 pub use sets::Sets;

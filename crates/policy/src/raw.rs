@@ -74,6 +74,8 @@ pub(crate) struct File {
     /// How it is one with the same service on other nodes.
     #[serde(default)]
     pub cluster: Cluster,
+    /// How the gateway backs it up and restores it; without this section it does not.
+    pub backup: Option<crate::Backup>,
     /// How it is told to read its configuration again; without this section it cannot.
     pub reload: Option<Reload>,
     /// What it sees of the file system.
@@ -129,7 +131,7 @@ pub(crate) struct Prepare {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PrivateFile {
-    /// Below a writable path, such as ${data}/secret; its folder must exist.
+    /// Below a writable path, such as ${data}/secret; missing folders are created.
     pub path: Text,
     /// Its content. ${secret}, ${libp2p_id} and ${libp2p_key} are known here as well.
     #[serde(default)]
@@ -185,6 +187,9 @@ pub(crate) struct Readiness {
     /// Not ready by then is a failed start. Default 60.
     #[schemars(range(min = 1, max = 86_400))]
     pub timeout_seconds: Option<Spanned<i64>>,
+    /// "wait": after the timeout it keeps running as unhealthy, and services that come after it start. Default "restart".
+    #[schemars(regex(pattern = "^(restart|wait)$"))]
+    pub on_timeout: Option<Text>,
 }
 
 /// Exactly one of tcp and http.
@@ -297,6 +302,11 @@ pub(crate) struct Filesystem {
     /// Most that its user may own on the data volume, in bytes; without this field 80 % of it.
     #[schemars(range(min = 65_536, max = 1_125_899_906_842_624_u64))]
     pub disk_bytes: Option<Spanned<i64>>,
+    /// Services with a weight divide the data volume in proportion to it, each up to its disk_bytes.
+    #[schemars(range(min = 1, max = 10_000))]
+    pub disk_weight: Option<Spanned<i64>>,
+    /// No other service can take the space of its quota. Default false.
+    pub disk_reserved: Option<Spanned<bool>>,
     /// Nodes in /dev; without this field all five.
     #[serde(default)]
     #[schemars(schema_with = "schema::devices")]
@@ -356,6 +366,9 @@ pub(crate) struct Cgroup {
     /// Memory in bytes, without swap; beyond that the service as a whole is killed.
     #[schemars(range(min = 1_048_576, max = 1_125_899_906_842_624_u64))]
     pub memory_bytes: Option<Spanned<i64>>,
+    /// Raises memory_bytes to this share of the machine's memory.
+    #[schemars(range(min = 1, max = 90))]
+    pub memory_percent: Option<Spanned<i64>>,
     /// Processes and threads.
     #[schemars(range(min = 1, max = 4_194_304))]
     pub pids: Option<Spanned<i64>>,
@@ -365,7 +378,7 @@ pub(crate) struct Cgroup {
     /// Percent of one CPU: 150 is one and a half.
     #[schemars(range(min = 1, max = 100_000))]
     pub cpu_quota_percent: Option<Spanned<i64>>,
-    /// Share when the disk is contended; the kernel's default is 100.
+    /// Written to io.weight. No effect on a node, which does not enable the kernel's I/O cost model.
     #[schemars(range(min = 1, max = 10_000))]
     pub io_weight: Option<Spanned<i64>>,
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::backup::Backup;
 use crate::names::{Capability, Device, Signal};
 use crate::rules::Seccomp;
+use crate::scaling::Scaling;
 use crate::template::{JoinAs, Template, Variable, Variables};
 
 /// The fields of a [`crate::Policy`]. docs/reference/profiles.md describes each of them for authors.
@@ -31,6 +33,9 @@ pub struct Spec {
     /// Run one after the other before each start, with the same binary in the same sandbox.
     pub prepare: Vec<Prepare>,
     pub readiness: Readiness,
+    /// Not ready in time, it keeps running as unhealthy instead of being restarted.
+    pub start_waits: bool,
+    pub backup: Option<Backup>,
     pub liveness: Option<Liveness>,
     pub restart: Restart,
     pub stop: Stop,
@@ -42,6 +47,7 @@ pub struct Spec {
     pub capabilities: Vec<Capability>,
     pub limits: Vec<Rlimit>,
     pub cgroup: CgroupLimits,
+    pub scaling: Scaling,
     pub landlock: Landlock,
     pub firewall: Firewall,
     pub seccomp: Seccomp,
@@ -76,7 +82,13 @@ impl Spec {
     }
 
     pub(crate) fn value<'a>(&'a self, variable: Variable, variables: &'a Variables) -> Cow<'a, str> {
-        variables.value(variable, &self.name, self.data_dir())
+        match variable {
+            Variable::MemoryBytes => self.memory_limit_bytes().to_string().into(),
+            Variable::HeapBytes => self.heap_limit_bytes().to_string().into(),
+            Variable::DiskBytes => self.disk_limit_bytes().to_string().into(),
+            Variable::Copies => self.scaling.copies.to_string().into(),
+            _ => variables.value(variable, &self.name, self.data_dir()),
+        }
     }
 }
 
@@ -222,7 +234,7 @@ pub struct CgroupLimits {
     pub cpu_weight: Option<u64>,
     /// Percent of one CPU: 150 = one and a half.
     pub cpu_quota_percent: Option<u64>,
-    /// 1 to 10000, the kernel's default is 100.
+    /// 1 to 10000, the kernel's default is 100. No effect on a node, which does not enable `io.cost.qos`.
     pub io_weight: Option<u64>,
 }
 

@@ -27,10 +27,18 @@ pub enum Variable {
     TlsCertificate,
     /// `${tls_key}`
     TlsKey,
+    /// `${memory_bytes}`: the service's memory limit on this node.
+    MemoryBytes,
+    /// `${heap_bytes}`: two thirds of that, as the target of a garbage collector.
+    HeapBytes,
+    /// `${disk_bytes}`: its disk quota on this node.
+    DiskBytes,
+    /// `${copies}`: on how many nodes the cluster's settings want its data.
+    Copies,
 }
 
 impl Variable {
-    pub const ALL: [(&'static str, Variable); 9] = [
+    pub const ALL: [(&'static str, Variable); 13] = [
         ("node_id", Variable::NodeId),
         ("wg_ip", Variable::WgIp),
         ("name", Variable::Name),
@@ -40,12 +48,17 @@ impl Variable {
         ("libp2p_key", Variable::Libp2pKey),
         ("tls_certificate", Variable::TlsCertificate),
         ("tls_key", Variable::TlsKey),
+        ("memory_bytes", Variable::MemoryBytes),
+        ("heap_bytes", Variable::HeapBytes),
+        ("disk_bytes", Variable::DiskBytes),
+        ("copies", Variable::Copies),
     ];
 
     /// Known in private files only.
     pub(crate) fn is_private(self) -> bool {
         match self {
             Variable::NodeId | Variable::WgIp | Variable::Name | Variable::Data => false,
+            Variable::MemoryBytes | Variable::HeapBytes | Variable::DiskBytes | Variable::Copies => false,
             Variable::Secret
             | Variable::Libp2pId
             | Variable::Libp2pKey

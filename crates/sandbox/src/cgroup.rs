@@ -15,6 +15,7 @@ use crate::error::PrepareError;
 
 /// cpu.max period in microseconds (the kernel's default).
 const CPU_PERIOD_US: u64 = 100_000;
+const PAGE_BYTES: u64 = 4096;
 /// Between looks at a cgroup that is being emptied.
 const POLL: Duration = Duration::from_millis(5);
 
@@ -127,6 +128,17 @@ impl Cgroup {
         fs::read_to_string(self.path.join("memory.current")).ok()?.trim().parse().ok()
     }
 
+    /// Never lowers it, which could kill what runs. Does nothing where the cgroup or its limit does not exist.
+    pub fn raise_memory_limit(&self, bytes: u64) -> io::Result<()> {
+        let path = self.path.join("memory.max");
+        let now = fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
+        // The kernel rounds down to pages.
+        if now.is_some_and(|now| now < bytes / PAGE_BYTES * PAGE_BYTES) {
+            fs::write(path, bytes.to_string())?;
+        }
+        Ok(())
+    }
+
     /// Kills what is in it and waits until it is empty, at most `patience`. One that is empty is not killed,
     /// for the reason of [`Cgroup::renew`].
     pub fn empty(&self, patience: Duration) -> io::Result<()> {
@@ -222,6 +234,19 @@ fn enable(base: &Path, controller: &'static str, field: &'static str) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_memory_limit_is_raised_and_never_lowered() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (cgroup, file) = (Cgroup::existing(folder.path().into()), folder.path().join("memory.max"));
+        cgroup.raise_memory_limit(8192).expect("nothing to do");
+        assert!(!file.exists());
+        for (before, after) in [("4096", "8192"), ("16384", "16384"), ("max", "max")] {
+            fs::write(&file, before).expect("written");
+            cgroup.raise_memory_limit(8192).expect("raised");
+            assert_eq!(fs::read_to_string(&file).expect("read"), after);
+        }
+    }
 
     #[test]
     fn limits_become_control_file_contents() {

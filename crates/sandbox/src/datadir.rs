@@ -22,13 +22,16 @@ const WAY_MODE: u32 = 0o755;
 
 /// Makes `path` if it is missing and sees that it belongs to the user.
 pub(crate) fn ensure(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
-    let here = open(path, true)?;
+    hand_over(&open(path, true)?, uid, gid)
+}
+
+fn hand_over(here: &OwnedFd, uid: u32, gid: u32) -> io::Result<()> {
     let status = fstat(here.as_fd())?;
     if (status.st_uid, status.st_gid) == (uid, gid) {
         return Ok(());
     }
     // Root's and empty is what we have made ourselves, now or before a power cut. Anything else is not ours to give.
-    if status.st_uid != 0 || !is_empty(&here)? {
+    if status.st_uid != 0 || !is_empty(here)? {
         return Err(io::Error::other(format!(
             "it belongs to uid {} gid {}, not to uid {uid} gid {gid}",
             status.st_uid, status.st_gid
@@ -40,11 +43,12 @@ pub(crate) fn ensure(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
 }
 
 /// Puts a file into a directory of a service. Only its user may read it; a crash leaves the old one or the new one.
+/// Folders that are missing inside the service's own are made.
 pub fn write_private(path: &Path, (uid, gid): (u32, u32), content: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::from_raw_os_error(libc::EINVAL));
     };
-    let folder = open(folder, false)?;
+    let folder = open_inside(folder, uid, gid)?;
     let mut draft = OsString::from(".");
     draft.push(name);
     draft.push(".new");
@@ -59,6 +63,26 @@ pub fn write_private(path: &Path, (uid, gid): (u32, u32), content: &[u8]) -> io:
     file.sync_all()?;
     renameat(&folder, draft.as_os_str(), &folder, name)?;
     File::from(folder).sync_all()
+}
+
+/// Opens a directory, and makes what is missing of it below one that belongs to the user.
+fn open_inside(path: &Path, uid: u32, gid: u32) -> io::Result<OwnedFd> {
+    let found = open(path, false);
+    // Root's: a power cut came between making it and handing it over.
+    let is_done = match &found {
+        Ok(folder) => fstat(folder.as_fd())?.st_uid != 0 || uid == 0,
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    };
+    let (false, Some(parent), Some(name)) = (is_done, path.parent(), path.file_name()) else { return found };
+    let parent = open_inside(parent, uid, gid)?;
+    if fstat(parent.as_fd())?.st_uid != uid {
+        return found;
+    }
+    make(parent.as_fd(), Path::new(name))?;
+    let folder = sys::open_dir_at(parent.as_fd(), Path::new(name))?;
+    hand_over(&folder, uid, gid)?;
+    File::from(parent).sync_all()?;
+    Ok(folder)
 }
 
 /// Opens a directory step by step, and makes what is missing if that is wanted.
@@ -126,6 +150,10 @@ mod tests {
 
         symlink(&root, root.join("way")).expect("a link");
         assert!(write_private(&root.join("way/secret"), own, b"three").is_err());
-        assert!(write_private(&root.join("missing/secret"), own, b"three").is_err());
+        assert!(write_private(&root.join("way/missing/secret"), own, b"three").is_err());
+        assert!(write_private(&root.join("missing/secret"), (own.0 + 1, own.1), b"three").is_err());
+        assert!(!root.join("missing").exists());
+        write_private(&root.join("two/deep/secret"), own, b"four").expect("written");
+        assert_eq!(std::fs::read(root.join("two/deep/secret")).expect("read"), b"four");
     }
 }

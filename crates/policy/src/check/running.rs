@@ -92,7 +92,8 @@ fn below_writable(
     let below = |root: &str| written.strip_prefix(root).is_some_and(|rest| rest.starts_with('/'));
     let inside = below("${data}") || filesystem.writable.iter().any(|root| root.to_str().is_some_and(below));
     let plain = !written.split('/').skip(1).any(|part| matches!(part, "" | "." | ".."));
-    let foreign = [Variable::NodeId, Variable::WgIp].iter().any(|variable| parsed.uses(*variable));
+    let foreign =
+        parsed.variables().any(|it| !matches!(it, Variable::Data | Variable::Name) && !it.is_private());
     if !inside || !plain || foreign {
         report.add_with(
             text.span(),
@@ -166,6 +167,16 @@ pub(super) fn readiness(
         Some(probe) => Readiness::Probe { probe, timeout },
         None => Readiness::None,
     }
+}
+
+pub(super) fn start_waits(report: &mut Report<'_>, table: &Option<Spanned<raw::Readiness>>) -> bool {
+    let Some(raw) = table.as_ref().map(Spanned::get_ref) else { return false };
+    let Some(word) = &raw.on_timeout else { return false };
+    let waits = one_of(report, "on_timeout", &[("restart", false), ("wait", true)], word) == Some(true);
+    if waits && raw.notify.is_some() {
+        report.add(word.span(), "`on_timeout = \"wait\"` needs `tcp` or `http`");
+    }
+    waits
 }
 
 pub(super) fn liveness(

@@ -122,7 +122,10 @@ fn limits(spec: &Spec) -> Vec<Check> {
     let (pids, pids_state) = unlimited(spec.cgroup.pids.map(|pids| pids.to_string()));
     let (disk, disk_state) = match spec.filesystem.writable.is_empty() {
         true => (0, "nothing to write to".to_owned()),
-        false => unlimited(spec.filesystem.disk_bytes.map(size)),
+        false => {
+            let share = spec.scaling.disk_weight.map(|weight| format!("weight {weight}"));
+            unlimited(spec.filesystem.disk_bytes.map(size).or(share))
+        }
     };
     let (cpu, cpu_state) = match (spec.cgroup.cpu_quota_percent, spec.cgroup.cpu_weight) {
         (Some(percent), _) => (0, format!("{percent} %")),

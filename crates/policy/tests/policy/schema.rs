@@ -147,6 +147,8 @@ fn with(section: &str, field: &str, number: i64) -> String {
         ("readiness" | "liveness", _) => "tcp = \"127.0.0.1:1\"\n",
         ("restart", "initial_ms") => "maximum_ms = 3600000\n",
         ("restart", "maximum_ms") => "initial_ms = 10\n",
+        ("backup", "port") => "format = \"rqlite\"\n",
+        ("backup", "content_port") => "format = \"ipfs-cluster\"\nport = 1\n",
         ("user", "gid") => "uid = 2001\n",
         ("cluster", "raft_port") => {
             "members = \"http://127.0.0.1:1/\"\nremove = \"http://127.0.0.1:1/\"\nraft_peers = \"/data/probe/x\"\n"

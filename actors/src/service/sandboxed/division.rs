@@ -1,0 +1,138 @@
+//! Divides a node's data volume and memory among its services. Pure: `limits.rs` measures, and applies the result.
+//!
+//! ```text
+//! | agent | reserved services | quotas from settings, fixed `disk_bytes` | the rest, by `disk_weight` |
+//! ```
+
+use orama_config::settings::quotas::Quota;
+use orama_policy::Policy;
+
+/// For the agent's logs, keys and the pieces of two releases; a quarter of a small volume.
+const AGENT_BYTES: u64 = 1 << 30;
+/// Of the volume: ext4 keeps 1 % for root, and some blocks for its own trees.
+const UNUSABLE_PERCENT: u64 = 2;
+/// Of the volume, the most for a service whose profile names no weight.
+const UNWEIGHTED_PERCENT: u64 = 80;
+/// A database holds its data three times during a full snapshot, and once while it restarts.
+const WORKING_FACTOR: u64 = 3;
+/// What a service gets above data that exceeds a configured quota, to start and to delete.
+const HEADROOM_BYTES: u64 = 64 << 20;
+
+/// One service on the volume.
+pub struct Claim<'a> {
+    pub policy: &'a Policy,
+    pub setting: Quota,
+    pub used_bytes: u64,
+    /// The quota that the file system remembers; 0 if there is none.
+    pub previous_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// What profile and settings give it.
+    pub quota_bytes: u64,
+    /// Higher where that would lock the service out of the data that it has.
+    pub limit_bytes: u64,
+}
+
+/// What no service may take.
+pub fn agent_bytes(volume_bytes: u64) -> u64 {
+    AGENT_BYTES.min(volume_bytes / 4)
+}
+
+pub fn unweighted_bytes(volume_bytes: u64) -> u64 {
+    volume_bytes / 100 * UNWEIGHTED_PERCENT
+}
+
+/// In the order of the claims. They can add up to more than the volume; [`ceiling`] then protects the reservations.
+pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
+    let pool = volume_bytes - agent_bytes(volume_bytes) - volume_bytes / 100 * UNUSABLE_PERCENT;
+    let asked = |claim: &Claim<'_>| claim.setting.disk.map(|amount| amount.bytes_of(volume_bytes));
+    let fixed = |claim: &Claim<'_>| {
+        claim.policy.filesystem.disk_bytes.unwrap_or(u64::MAX).min(unweighted_bytes(volume_bytes))
+    };
+    let is_reserved = |claim: &Claim<'_>| claim.policy.scaling.disk_reserved;
+    let mut quotas = vec![None::<u64>; claims.len()];
+
+    // No setting lowers a reservation: without the registry, none could raise it again.
+    let mut reservable = pool / 2;
+    for (index, weighted) in by_weight(pool, claims, &quotas).into_iter().enumerate() {
+        let claim = &claims[index];
+        if is_reserved(claim) {
+            let own = weighted.unwrap_or_else(|| fixed(claim)).min(reservable);
+            (quotas[index], reservable) = (Some(own), reservable - own);
+        }
+    }
+    for (quota, claim) in quotas.iter_mut().zip(claims) {
+        if let (Some(granted), Some(asked)) = (quota, asked(claim)) {
+            let more = asked.saturating_sub(*granted).min(reservable);
+            (*granted, reservable) = (*granted + more, reservable - more);
+        }
+    }
+    let open = pool - quotas.iter().flatten().sum::<u64>();
+
+    let mut rest = open;
+    for (quota, claim) in quotas.iter_mut().zip(claims).filter(|(_, claim)| !is_reserved(claim)) {
+        let unweighted = claim.policy.scaling.disk_weight.is_none().then(|| fixed(claim));
+        if let Some(bytes) = asked(claim).or(unweighted) {
+            *quota = Some(bytes.min(open));
+            // One that names no size is not expected to use it.
+            if asked(claim).or(claim.policy.filesystem.disk_bytes).is_some() {
+                rest = rest.saturating_sub(bytes);
+            }
+        }
+    }
+    let weighted = by_weight(rest.max(open / 4), claims, &quotas);
+    let share = |((claim, quota), weighted): ((&Claim<'_>, Option<u64>), Option<u64>)| {
+        let quota_bytes = quota.or(weighted).unwrap_or(0);
+        Share { quota_bytes, limit_bytes: quota_bytes.max(needed(claim, quota_bytes)) }
+    };
+    claims.iter().zip(quotas).zip(weighted).map(share).collect()
+}
+
+/// Never above its previous quota, so that a service cannot grow by restarts.
+fn needed(claim: &Claim<'_>, quota_bytes: u64) -> u64 {
+    let wanted = match (claim.setting.disk, claim.policy.scaling.disk_weight) {
+        (None, Some(_)) => claim.used_bytes.saturating_mul(WORKING_FACTOR),
+        _ if claim.used_bytes > quota_bytes => claim.used_bytes.saturating_add(HEADROOM_BYTES),
+        _ => 0,
+    };
+    wanted.min(claim.previous_bytes)
+}
+
+/// For the weighted claims that are not settled. What one cannot take for its `disk_bytes` goes to the others.
+fn by_weight(mut bytes: u64, claims: &[Claim<'_>], settled: &[Option<u64>]) -> Vec<Option<u64>> {
+    let open = claims.iter().enumerate().filter(|(index, _)| settled[*index].is_none());
+    let mut open: Vec<(usize, u64, u64)> = open
+        .filter_map(|(index, Claim { policy, .. })| {
+            Some((index, policy.scaling.disk_weight?, policy.filesystem.disk_bytes.unwrap_or(u64::MAX)))
+        })
+        .collect();
+    open.sort_by_key(|(_, weight, most)| most / weight);
+    let mut weights: u64 = open.iter().map(|(_, weight, _)| weight).sum();
+    let mut shares = vec![None; claims.len()];
+    for (index, weight, most) in open {
+        let share = (bytes / weights * weight).min(most);
+        shares[index] = Some(share);
+        (bytes, weights) = (bytes - share, weights - weight);
+    }
+    shares
+}
+
+/// How far a service without a reservation may grow now, in bytes or in inodes: not into what others still have reserved.
+pub fn ceiling(limit: u64, used: u64, available: u64, still_reserved: u64) -> u64 {
+    limit.min(used.saturating_add(available.saturating_sub(still_reserved)))
+}
+
+pub fn memory(machine_bytes: u64, policy: &Policy, setting: Quota) -> Option<u64> {
+    let least = policy.cgroup.memory_bytes;
+    match setting.memory {
+        // A slip of the unit must not stop the services through which it would be corrected.
+        Some(amount) => Some(amount.bytes_of(machine_bytes).max(least.unwrap_or(0) / 2)),
+        None => least.max(policy.scaling.memory_percent.map(|percent| machine_bytes / 100 * percent)),
+    }
+}
+
+#[cfg(test)]
+#[path = "division_tests.rs"]
+mod tests;

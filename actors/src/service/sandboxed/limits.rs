@@ -1,0 +1,183 @@
+//! Gives each service its share of this machine, and keeps the kernel's limits current while settings and free space change.
+//! The arithmetic is in `division.rs`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use orama_config::settings::quotas::{Copies, Quota, Quotas};
+use orama_policy::{Allowance, Policy};
+use orama_sandbox::{CGROUP_BASE, Cgroup};
+
+use super::division::{self, Claim, Share};
+use crate::facts::Facts;
+use crate::service::quota::{Account, Amounts, QuotaError};
+
+const ALARM: &str = "quotas";
+/// Files that the agent and the reserved services can still create when the others have used up theirs.
+const RESERVED_INODES: u64 = 2048;
+
+pub struct Limits {
+    policies: Vec<Arc<Policy>>,
+    facts: Facts,
+    volume_root: PathBuf,
+    memory_bytes: u64,
+    /// False where the kernel has no memory controller.
+    limits_memory: bool,
+    /// Made at the first start and when the settings change. Not in between: a service that restarts uses less for a moment.
+    divided: Option<(Quotas, BTreeMap<String, Share>)>,
+}
+
+impl Limits {
+    pub fn new(policies: Vec<Arc<Policy>>, facts: Facts, volume_root: PathBuf) -> Self {
+        let controllers =
+            std::fs::read_to_string(Path::new(CGROUP_BASE).with_file_name("cgroup.controllers"));
+        Self {
+            policies,
+            facts,
+            volume_root,
+            memory_bytes: nix::sys::sysinfo::sysinfo().map_or(0, |machine| machine.ram_total()),
+            limits_memory: controllers.is_ok_and(|list| list.split_whitespace().any(|name| name == "memory")),
+            divided: None,
+        }
+    }
+
+    /// The profile with its limits on this node.
+    pub fn fitted(&mut self, policy: &Policy) -> Policy {
+        self.divide();
+        let setting = self.setting(policy);
+        policy.with_allowance(Allowance {
+            memory_bytes: division::memory(self.memory_bytes, policy, setting),
+            disk_bytes: self.share(policy).map(|share| share.limit_bytes).or(policy.filesystem.disk_bytes),
+            copies: match setting.copies {
+                None => 0,
+                Some(Copies::All) => -1,
+                Some(Copies::Nodes(nodes)) => nodes.into(),
+            },
+        })
+    }
+
+    /// Before the first byte is written. `policy` is the profile as written, and its data directory exists.
+    pub fn limit_disk(&self, policy: &Policy) -> Result<(), QuotaError> {
+        let Some(path) = policy.data_dir() else { return Ok(()) };
+        let account = Account::find(path, policy.uid)?;
+        let limit = match self.share(policy) {
+            Some(share) => self.current(policy, &account, share, self.still_reserved_bytes()),
+            // Its data is not on the volume.
+            None => Amounts::for_bytes(
+                policy
+                    .filesystem
+                    .disk_bytes
+                    .unwrap_or(u64::MAX)
+                    .min(division::unweighted_bytes(account.size_bytes())),
+            ),
+        };
+        match account.limit(limit) {
+            Err(QuotaError::NoQuotas { .. }) if policy.filesystem.disk_bytes.is_none() => Ok(()),
+            done => done,
+        }
+    }
+
+    /// While the volume is open.
+    pub fn tend(&mut self) {
+        self.divide();
+        let still_reserved = self.still_reserved_bytes();
+        let mut problems = Vec::new();
+        for policy in &self.policies {
+            let name = &policy.name;
+            if let Some(bytes) = division::memory(self.memory_bytes, policy, self.setting(policy))
+                && let Err(error) =
+                    Cgroup::existing(Path::new(CGROUP_BASE).join(name)).raise_memory_limit(bytes)
+            {
+                problems.push(format!("cannot raise the memory limit of {name}: {error}"));
+            }
+            let (Some(share), Some(account)) = (self.share(policy), self.account(policy)) else { continue };
+            let Some((used, limit)) = account.read() else { continue };
+            let wanted = self.current(policy, &account, share, still_reserved);
+            if wanted != limit
+                && let Err(error) = account.limit(wanted)
+            {
+                problems.push(crate::describe(&error));
+            }
+            if used.bytes > share.quota_bytes {
+                let (used, quota) = (used.bytes >> 20, share.quota_bytes >> 20);
+                problems.push(format!("{name} keeps {used} MiB, above its quota of {quota} MiB"));
+            }
+        }
+        let settings = self.facts.settings();
+        let unknown =
+            settings.quotas.0.keys().filter(|name| self.policies.iter().all(|it| it.name != **name));
+        problems.extend(
+            unknown.map(|name| format!("the settings name {name}, which is no service of this node")),
+        );
+        match problems.is_empty() {
+            true => self.facts.clear_alarm(ALARM),
+            false => {
+                let text = format!("{}; change [quotas] with `orama config apply`", problems.join("; "));
+                self.facts.set_alarm(ALARM, &text);
+            }
+        }
+    }
+
+    fn setting(&self, policy: &Policy) -> Quota {
+        let setting = self.facts.settings().quotas.0.get(&policy.name).copied().unwrap_or_default();
+        Quota { memory: setting.memory.filter(|_| self.limits_memory), ..setting }
+    }
+
+    fn share(&self, policy: &Policy) -> Option<Share> {
+        self.divided.as_ref()?.1.get(&policy.name).copied()
+    }
+
+    fn account(&self, policy: &Policy) -> Option<Account> {
+        policy.data_dir().filter(|path| path.starts_with(&self.volume_root))?;
+        Account::find(&self.volume_root, policy.uid).ok()
+    }
+
+    fn divide(&mut self) {
+        if !self.facts.node().volume_ready {
+            self.divided = None;
+            return;
+        }
+        let quotas = self.facts.settings().quotas.clone();
+        if self.divided.as_ref().is_some_and(|(known, _)| *known == quotas) {
+            return;
+        }
+        let (mut volume_bytes, mut claims) = (0, Vec::new());
+        for policy in &self.policies {
+            let Some(account) = self.account(policy) else { continue };
+            let (used, previous) = account.read().unwrap_or_default();
+            let setting = quotas.0.get(&policy.name).copied().unwrap_or_default();
+            claims.push(Claim { policy, setting, used_bytes: used.bytes, previous_bytes: previous.bytes });
+            volume_bytes = account.size_bytes();
+        }
+        let names = claims.iter().map(|claim| claim.policy.name.clone());
+        self.divided = Some((quotas, names.zip(division::disk(volume_bytes, &claims)).collect()));
+    }
+
+    fn still_reserved_bytes(&self) -> u64 {
+        let Ok(root) = Account::find(&self.volume_root, 0) else { return 0 };
+        let unused =
+            |bytes: u64, account: &Account| bytes.saturating_sub(account.used().map_or(0, |(used, _)| used));
+        let reserved = self.policies.iter().filter(|policy| policy.scaling.disk_reserved);
+        let services = reserved
+            .filter_map(|policy| Some(unused(self.share(policy)?.limit_bytes, &self.account(policy)?)));
+        unused(division::agent_bytes(root.size_bytes()), &root) + services.sum::<u64>()
+    }
+
+    fn current(
+        &self,
+        policy: &Policy,
+        account: &Account,
+        share: Share,
+        still_reserved_bytes: u64,
+    ) -> Amounts {
+        let limit = Amounts::for_bytes(share.limit_bytes);
+        let Some((used, _)) = account.read().filter(|_| !policy.scaling.disk_reserved) else { return limit };
+        let available = account.available();
+        let bytes = division::ceiling(limit.bytes, used.bytes, available.bytes, still_reserved_bytes);
+        Amounts {
+            bytes: Amounts::for_bytes(bytes).bytes,
+            inodes: division::ceiling(limit.inodes, used.inodes, available.inodes, RESERVED_INODES).max(1),
+        }
+    }
+}
