@@ -27,7 +27,7 @@ fn every_configuration_example_is_accepted() {
     let mut kinds = BTreeSet::new();
     for page in pages().iter().filter(|page| !page.ends_with("profiles.md")) {
         for text in prose_and_blocks(&read(page)).1.iter().filter_map(|block| block.strip_prefix("toml\n")) {
-            let file = text.lines().next().unwrap().trim_start_matches("# ");
+            let file = text.lines().next().unwrap().trim_start().trim_start_matches("# ");
             parse(file, text).unwrap_or_else(|error| panic!("{}: {error}\n{text}", page.display()));
             kinds.insert(file.to_owned());
         }
