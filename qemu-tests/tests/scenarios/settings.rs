@@ -25,7 +25,7 @@ fn settings_survive_power_cuts_and_an_update_which_the_owner_then_finalizes() {
     scenario.wait_enrollment_mode().or_fail();
     let id = scenario.enroll().or_fail().node_id;
     scenario.operator.wait_release(&id, "0.1.0", PROVISION_LIMIT).or_fail();
-    assert!(report(&scenario, &id).release.is_some_and(|release| release.finalized), "a new cluster");
+    until(|| report(&scenario, &id).release.is_some_and(|release| release.finalized));
 
     let updates = format!("[update]\nwindow = '{WINDOW}'\n");
     apply(&scenario, &format!("{updates}[node.'{id}'.network.mode.static]\naddress = '198.18.0.9/30'\n"));
