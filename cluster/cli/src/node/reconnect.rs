@@ -191,7 +191,7 @@ fn report(visits: &[Visit], moves: &[Move], output: &Output) {
         said += "\nLocked nodes unlock once the guardians' hold on a moved node has run out, by default in 10 minutes.";
     }
     if visits.iter().any(|visit| visit.phase == NodePhase::WaitingForOwner) {
-        said += "\nSome nodes wait for the wallet: unlock them with `orama node unlock`.";
+        said += "\nSome nodes wait for the wallet: unlock each with `orama node unlock --recovery FILE --node-ip IP`.";
     }
     output.answer(&json, &format!("{said}\nCheck the cluster with: {}", suggest::command(&["status"])));
 }

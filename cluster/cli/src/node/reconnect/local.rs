@@ -39,7 +39,7 @@ impl Local {
                 Exit::NotFound,
                 "cannot reconnect the cluster: its environment has no node or recovery file",
             )
-            .next("give one with --at FILE; `orama unpack` gets them from a backup"));
+            .next("give one with --at FILE; `orama unpack FILE --into DIR` gets them from a backup"));
         }
         Ok(Self { environment, files })
     }
