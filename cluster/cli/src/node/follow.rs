@@ -9,7 +9,6 @@ use orama_protocol::states::NodePhase;
 
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
-use crate::monitor;
 use crate::output::Output;
 use crate::text;
 
@@ -72,7 +71,7 @@ pub fn until_running(
 }
 
 fn look(node_id: &str, gateway: &Gateway) -> Result<Sight, CallError> {
-    let (_, report) = monitor::fetch(gateway)?;
+    let report = super::several::current_report(gateway)?;
     Ok(sight(report.nodes.into_iter().find(|node| node.node_id == node_id)))
 }
 

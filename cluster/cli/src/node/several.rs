@@ -10,9 +10,9 @@ use orama_protocol::gateway::{FleetReport, NodeReport};
 use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
 use crate::fleet;
-use crate::gateway::Gateway;
+use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
-use crate::{monitor, suggest};
+use crate::{monitor, suggest, text};
 
 /// Which nodes.
 #[derive(Args)]
@@ -132,6 +132,13 @@ pub fn resume(failure: Failure, words: &[&str], remaining: &[&str]) -> Failure {
     let command = suggest::command(&[words, remaining].concat());
     let first = failure.to_json()["next"].as_str().map(|next| format!("{next}; then ")).unwrap_or_default();
     failure.next(format!("{first}resume with `{command}`"))
+}
+
+/// For following a change: a degraded report may lack a node or the rollout, so it counts as a failure that passes.
+pub fn current_report(gateway: &Gateway) -> Result<FleetReport, CallError> {
+    let (_, report) = monitor::fetch(gateway)?;
+    let Some(why) = &report.degraded else { return Ok(report) };
+    Err(CallError::Status { url: gateway.cluster().into(), status: 503, error: text::printable(why, 200) })
 }
 
 fn list(gateway: &Gateway) -> Result<FleetReport, Failure> {

@@ -51,6 +51,15 @@ fn a_node_is_enrolled_and_followed_until_it_runs() {
 }
 
 #[test]
+fn a_degraded_report_without_the_node_is_no_failed_enrollment() {
+    let port = node().address.port().to_string();
+    let mut sightings = vec![ok(r#"{"at":"","nodes":[],"degraded":"the registry has no leader"}"#); 3];
+    sightings.push(sighting("running", true, ""));
+    let ran = Orama::new().at(&gateway(sightings), &enroll(&port, &["--token", TOKEN]));
+    assert!(ran.code == 0 && ran.err.contains("the registry has no leader"), "{ran:?}");
+}
+
+#[test]
 fn the_token_may_come_from_a_file_or_stdin_and_the_code_from_the_console() {
     let gateway = gateway(vec![]);
     let orama = Orama::new();
