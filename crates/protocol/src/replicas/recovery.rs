@@ -50,7 +50,11 @@ impl Group {
         }
         let voters = self.voters();
         if voters.is_empty() {
-            return Err(NoRecovery::NoCopy);
+            // As when the leader is lost during a rebuild: what a survivor has set aside is all that is left.
+            let (gone, kept): (Vec<_>, Vec<_>) =
+                self.replicas.keys().partition(|node_id| self.is_lost(node_id, lost));
+            let is_all = !gone.is_empty() && kept.iter().all(|node_id| self.state(node_id).is_some());
+            return if is_all { Ok(()) } else { Err(NoRecovery::NoCopy) };
         }
         let (running, stopped): (BTreeSet<_>, BTreeSet<_>) =
             voters.iter().cloned().partition(|node_id| self.state(node_id).is_some());

@@ -75,6 +75,14 @@ fn a_recovery_whose_source_is_lost_continues_from_what_the_others_set_aside() {
 }
 
 #[test]
+fn a_rebuild_whose_leader_is_lost_continues_from_what_was_set_aside() {
+    let mut group = group("ab", &[("b", 7)]);
+    state(&mut group, "b").voters = ids("");
+    assert_eq!(group.recovery(&ids(""), 0), Err(NoRecovery::NoCopy));
+    assert_eq!(group.recovery(&ids("a"), 0).unwrap().source, "b");
+}
+
+#[test]
 fn the_leader_of_a_former_epoch_is_no_quorum() {
     let mut group = group("ab", &[("a", 7), ("z", 99)]);
     group.epoch = Some(Epoch { number: 5, source: "a".into(), voters: ids("ab"), replicas: ids("z") });

@@ -66,9 +66,8 @@ impl Entry {
         };
         through_gateway().map_err(|why: Failure| {
             let what = format!("cannot recover: no unlocked node answers directly, and {}", why.what());
-            Failure::new(Exit::Unreachable, what).next(
-                "unlock a survivor with `orama node unlock`, and give its node or recovery file with --at",
-            )
+            Failure::new(Exit::Unreachable, what)
+                .next("unlock a survivor, and give its node or recovery file with --at")
         })
     }
 

@@ -69,11 +69,10 @@ impl<'a> Plan<'a> {
                 "{node_id} answers this machine, but not {}, so the network is split",
                 survey.node_id
             );
-            let reconnect = suggest::command(&["cluster", "reconnect"]);
             return Err(refuse(
                 Exit::Failed,
                 &why,
-                format!("repair it or run `{reconnect}`; to give the node up, add --lost {node_id}"),
+                format!("repair the network; to give the node up, add --lost {node_id}"),
             ));
         }
         Ok(plan)
