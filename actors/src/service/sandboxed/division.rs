@@ -13,6 +13,8 @@ const AGENT_BYTES: u64 = 1 << 30;
 const UNUSABLE_PERCENT: u64 = 2;
 /// Of the volume, the most for a service whose profile names no weight.
 const UNWEIGHTED_PERCENT: u64 = 80;
+/// Each weighted service gets this first, so that a low weight is enough on a very small volume.
+const BASE_BYTES: u64 = 16 << 20;
 /// A database holds its data three times during a full snapshot, and once while it restarts.
 const WORKING_FACTOR: u64 = 3;
 /// What a service gets above data that exceeds a configured quota, to start and to delete.
@@ -55,13 +57,15 @@ pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
     let mut quotas = vec![None::<u64>; claims.len()];
 
     // No setting lowers a reservation: without the registry, none could raise it again.
-    let mut reservable = pool / 2;
     for (index, weighted) in by_weight(pool, claims, &quotas).into_iter().enumerate() {
         let claim = &claims[index];
-        if is_reserved(claim) {
-            let own = weighted.unwrap_or_else(|| fixed(claim)).min(reservable);
-            (quotas[index], reservable) = (Some(own), reservable - own);
-        }
+        quotas[index] = is_reserved(claim).then(|| weighted.unwrap_or_else(|| fixed(claim)));
+    }
+    let wanted = u128::from(quotas.iter().flatten().sum::<u64>());
+    let mut reservable = pool / 2;
+    for quota in quotas.iter_mut().flatten() {
+        *quota = (*quota).min((u128::from(*quota) * u128::from(pool / 2) / wanted.max(1)) as u64);
+        reservable -= *quota;
     }
     for (quota, claim) in quotas.iter_mut().zip(claims) {
         if let (Some(granted), Some(asked)) = (quota, asked(claim)) {
@@ -110,11 +114,13 @@ fn by_weight(mut bytes: u64, claims: &[Claim<'_>], settled: &[Option<u64>]) -> V
         .collect();
     open.sort_by_key(|(_, weight, most)| most / weight);
     let mut weights: u64 = open.iter().map(|(_, weight, _)| weight).sum();
+    let base = BASE_BYTES.min(bytes / 2 / open.len().max(1) as u64);
+    bytes -= base * open.len() as u64;
     let mut shares = vec![None; claims.len()];
     for (index, weight, most) in open {
-        let share = (bytes / weights * weight).min(most);
+        let share = (base + bytes / weights * weight).min(most);
         shares[index] = Some(share);
-        (bytes, weights) = (bytes - share, weights - weight);
+        (bytes, weights) = (bytes + base - share, weights - weight);
     }
     shares
 }

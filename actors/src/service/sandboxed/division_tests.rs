@@ -47,9 +47,17 @@ fn quotas_fit_every_volume_and_leave_none_of_it_unusable() {
         let total = shares.values().map(|share| share.limit_bytes).sum::<u64>() + agent_bytes(volume);
         assert!((volume / 100 * 97..=volume / 100 * 99).contains(&total), "{total} of {volume}");
         assert!(shares["registry"].limit_bytes >= (volume / 20).min(2 * GIB));
-        assert!(shares["ipfs"].limit_bytes > volume / 4 && shares["rqlite"].limit_bytes > volume / 4);
+        assert!(shares["ipfs"].limit_bytes > volume / 5 && shares["rqlite"].limit_bytes > volume / 5);
         assert_eq!(shares["olric"].limit_bytes, MIB);
     }
+}
+
+#[test]
+fn reservations_that_exceed_half_of_the_volume_shrink_together() {
+    let mut policies = shipped();
+    policies.retain(|policy| policy.scaling.disk_reserved);
+    let shares = divide(220 * MIB, &policies, "", EMPTY);
+    assert!(shares["registry"].limit_bytes > 48 * MIB && shares["gateway"].limit_bytes > 16 * MIB);
 }
 
 #[test]

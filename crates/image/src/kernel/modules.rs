@@ -7,6 +7,9 @@ use super::{Flavour, KernelError};
 /// Loaded first, so that a driver that stands still is reset.
 const WATCHDOGS: &[&str] = &["softdog", "i6300esb", "wdat_wdt"];
 
+/// Listed with their devices below. A kernel may lack them.
+const WATCHDOG_DRIVERS: &[&str] = &["xen_wdt", "lpc_ich", "i2c-i801", "iTCO_wdt", "sp5100_tco"];
+
 /// Modules that every node needs. Their dependencies come from modules.dep.
 const REQUIRED: &[&str] = &[
     "virtio_pci",
@@ -103,7 +106,8 @@ fn resolve(modules_dep: &str, builtin: &str, lists: &[(&[&str], Need)]) -> Resul
             .filter_map(|line| line.split_once(':'))
             .find(|(path, _)| is_module(path, name))
         else {
-            if need == Need::Optional || builtin.lines().any(|path| is_module(path, name)) {
+            let is_optional = need == Need::Optional || WATCHDOG_DRIVERS.contains(&name);
+            if is_optional || builtin.lines().any(|path| is_module(path, name)) {
                 continue;
             }
             return Err(KernelError::NoModule { name: name.into() });
