@@ -25,7 +25,7 @@ const LATEST: &str = "latest";
 
 #[derive(Args)]
 pub struct SourceArgs {
-    /// Read a file of `orama backup create --output` instead of the cluster's bucket.
+    /// Read a file of `orama backup create --output FILE` instead of the cluster's bucket.
     #[arg(long, value_name = "FILE", conflicts_with = "settings")]
     file: Option<PathBuf>,
     /// Read the bucket in the [backup] section of this settings file, `-` for stdin. This needs no cluster.

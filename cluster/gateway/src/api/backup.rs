@@ -38,7 +38,7 @@ pub async fn restore(
     let dump: Dump = request::json(&request::body_of_at_most(BODY_LIMIT_BYTES, payload).await?)?;
     backups.blocking(move |backups| backups.restore(&dump)).await.map_err(|error| match error {
         RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why)) => {
-            ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, format!("cannot restore: {why}"))
+            ApiError::new(StatusCode::CONFLICT, format!("cannot restore: {why}"))
         }
         RestoreError::Store(error) => ApiError::of_store(&error),
         RestoreError::InUse | RestoreError::Foreign => ApiError::new(StatusCode::CONFLICT, error.to_string()),

@@ -324,11 +324,14 @@ impl BackupJobs {
         }
         let (mut history, mut interval) = (History::default(), 0);
         if let Some(settings) = &settings {
-            let stored = self.registry.record::<History>(schedule::RECORD).ok().flatten();
-            if !stored.is_some_and(|stored| stored.is_for(&settings.url())) {
-                self.registry.set_record(schedule::RECORD, &target::history(&self.registry, settings))?;
+            // A registry that does not answer must not look like one without a history.
+            let stored = self.registry.record_text(schedule::RECORD)?;
+            let stored = stored.and_then(|text| serde_json::from_str::<History>(&text).ok());
+            let is_known = stored.as_ref().is_some_and(|stored| stored.is_for(&settings.url()));
+            (history, interval) = (History::of(stored, &settings.url(), now()), target::interval(settings));
+            if !is_known {
+                self.registry.set_record(schedule::RECORD, &history)?;
             }
-            (history, interval) = (target::history(&self.registry, settings), target::interval(settings));
         }
         alarm("backup-overdue", history.overdue(interval, now()));
         // Not an attempt, so that the first backup follows the key at once.
@@ -345,7 +348,9 @@ impl BackupJobs {
         let (mut clean_up_at, mut failures) = (Instant::now(), 0);
         loop {
             let is_idle = |it: &mut Arc<Restoring>| {
-                it.session.try_lock().is_ok_and(|session| session.1.elapsed() > IDLE_LIMIT)
+                // Only if no request holds it, as taking the lock could make that request fail.
+                Arc::strong_count(it) == 1
+                    && it.session.try_lock().is_ok_and(|session| session.1.elapsed() > IDLE_LIMIT)
             };
             if lock(&self.restoring).take_if(is_idle).is_some() {
                 tracing::warn!("cancelled a restore whose CLI stopped sending");

@@ -38,7 +38,8 @@ pub fn history(registry: &Registry, settings: &Settings) -> History {
 
 fn settings(registry: &Registry) -> Result<Settings> {
     let settings = registry.settings().map_err(Error::other)?.backup;
-    settings.ok_or_else(|| missing("the settings name no bucket; add [backup] with `orama config apply`"))
+    settings
+        .ok_or_else(|| missing("the settings name no bucket; add [backup] with `orama config apply FILE`"))
 }
 
 fn bucket(settings: &Settings) -> Result<Bucket> {
