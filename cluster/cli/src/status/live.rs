@@ -40,7 +40,7 @@ enum Wish {
 }
 
 enum News {
-    Report(Result<FleetReport, String>),
+    Report(Result<Box<FleetReport>, String>),
     Page(String, String),
 }
 
@@ -73,7 +73,7 @@ fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
         let report = monitor::fetch(gateway).map(|(_, report)| report);
         let report = report.map_err(|error| error.into_failure("cannot refresh").what().to_owned());
-        if tells.send(News::Report(report)).is_err() {
+        if tells.send(News::Report(report.map(Box::new))).is_err() {
             return;
         }
         while let Ok(wish) = asked.recv_timeout(FETCH_EVERY) {
@@ -152,7 +152,7 @@ impl View {
                 if self.table.selected().is_none() {
                     self.table.select(Some(0));
                 }
-                (self.report, self.problem) = (Some((report, Instant::now())), None);
+                (self.report, self.problem) = (Some((*report, Instant::now())), None);
             }
             News::Report(Err(why)) => self.problem = Some(why),
             News::Page(title, text) => self.page = Some((title, text, 0)),
@@ -261,7 +261,7 @@ mod tests {
     fn a_key_opens_the_selected_node_and_news_replace_what_is_old() {
         let mut view = View { route: "devnet".into(), ..View::default() };
         assert!(screen(&mut view, 90).contains("connecting to the gateway"));
-        view.hear(News::Report(Ok(report(3, 1, 4))));
+        view.hear(News::Report(Ok(report(3, 1, 4).into())));
         let shown = screen(&mut view, 90);
         assert!(shown.contains("cluster devnet"), "{shown}");
         assert!(shown.contains("2 of 3 nodes healthy") && shown.contains("UNREACHABLE"), "{shown}");
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn a_tiny_terminal_is_no_reason_to_fall_over() {
         let mut view = View::default();
-        view.hear(News::Report(Ok(report(250, 250, 0))));
+        view.hear(News::Report(Ok(report(250, 250, 0).into())));
         for width in [1, 2, 7, 40] {
             screen(&mut view, width);
         }
