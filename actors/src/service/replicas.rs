@@ -204,7 +204,7 @@ impl OwnReplica {
             let before = self.report.as_ref().and_then(Report::state);
             self.changed |= before.is_some_and(|before| before.voters != state.voters);
             let full = format!(
-                "{name} has no room on this node, which as leader accepts only DELETE, DROP and VACUUM; \
+                "{name} has no room on this node, and accepts only DELETE, DROP and VACUUM unless most voters have; \
                  delete data or raise its quota"
             );
             self.alarm("space", state.low_space.then_some(full));
