@@ -35,6 +35,11 @@ pub fn check(disk: &BootDisk, slot: Slot, root: &VerityRoot, mut say: impl FnMut
     if boots.split_last().is_some_and(|(_, earlier)| !is_suspect(earlier)) {
         return Verdict::Boot;
     }
+    // A release on trial is left to its boot counter.
+    let rollback = Rollback::open(disk, slot.standby(), root, |_, _| true);
+    if rollback.and_then(|rollback| rollback.is_automatic()).unwrap_or(false) {
+        return Verdict::Boot;
+    }
     say(CHECKING);
     let partition = File::open(disk.rootfs(slot)).map_err(|error| DamageError::from(HoldsError::Read(error)));
     let Err(damage) = partition.and_then(|partition| verity::verify(&partition, root)) else {
@@ -142,6 +147,14 @@ mod tests {
             assert_eq!(machine.boot("").0, Verdict::RolledBack("1.1".into()));
             assert_eq!(machine.entries(), ["new+0-0.efi", "old+3.efi"]);
         }
+    }
+
+    #[test]
+    fn a_trial_spends_no_boot_on_the_check() {
+        let mut machine = Machine::new(true);
+        let (old, new) = (Release::new(1, 5), Release::new(2, 200));
+        partition(&machine.disk.esp, &[("new+0-3.efi", &new.uki), ("old.efi", &old.uki)]);
+        assert_eq!([PANIC; 3].map(|end| machine.boot(end).1), [false; 3]);
     }
 
     #[test]

@@ -77,6 +77,12 @@ impl<D: Device> Rollback<D> {
         Ok(!self.entries(&Esp::open(&self.esp)?)?.older.is_empty())
     }
 
+    /// Whether the boot loader will roll back by itself if the running release keeps failing.
+    pub(crate) fn is_automatic(&self) -> Result<bool, RollbackError> {
+        let entries = self.entries(&Esp::open(&self.esp)?)?;
+        Ok(!entries.ours.iter().any(BootEntry::is_good) && entries.target().is_ok())
+    }
+
     /// The version that a rollback would boot, after reading every block of it.
     pub fn verify(&self) -> Result<String, RollbackError> {
         // The ESP is not held while the slot is read.

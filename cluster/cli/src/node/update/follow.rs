@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{Fleet, tell, words};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
-use crate::monitor;
+use crate::node::several::current_report;
 use crate::output::Output;
 use crate::{suggest, text};
 
@@ -87,8 +87,8 @@ impl Follow {
     pub fn run(mut self, wait: Duration, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
         let (end, all) = (Instant::now() + wait, self.nodes.len());
         loop {
-            match monitor::fetch(gateway) {
-                Ok((_, report)) => self.step(report, gateway, output)?,
+            match current_report(gateway) {
+                Ok(report) => self.step(report, gateway, output)?,
                 // The gateway may be restarting.
                 Err(error) if error.is_transient() => {
                     self.say(

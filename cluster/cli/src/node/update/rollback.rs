@@ -262,7 +262,7 @@ impl Target<'_> {
         let (id, before) = (&self.id, &self.status);
         if before.custody.as_ref().is_some_and(|custody| custody.keeper == Keeper::Wallet) {
             output.progress(&format!(
-                "{id} needs `orama node unlock` after its reboot: run it in another terminal"
+                "{id} must be unlocked after its reboot: run `orama node unlock --genesis --node-ip IP` in another terminal"
             ));
         }
         until(args, output, || {
