@@ -84,10 +84,7 @@ impl BootActor {
         let mut facts = self.registry.facts.watch();
         let up = async move {
             if tokio::time::timeout(NETWORK_LIMIT, facts.wait_for(|node| node.network_up)).await.is_err() {
-                tracing::warn!(
-                    "no network after {} s; starting WireGuard anyway",
-                    NETWORK_LIMIT.as_secs()
-                );
+                tracing::warn!("no network after {} s; starting WireGuard anyway", NETWORK_LIMIT.as_secs());
             }
             loop {
                 let config = match mesh_state::wg_config(&enrolled.state) {
