@@ -52,11 +52,9 @@ fn the_slot_is_found_by_what_it_holds() {
         fs::copy(&disk.rootfs_a, &disk.rootfs_b).unwrap();
         assert_eq!(find_slot(&disk, &other).unwrap(), Slot::A, "{blocks}");
         let error = find_slot(&disk, &one).unwrap_err().to_string();
-        assert!(
-            error.ends_with(
-                "slot a: the hash tree has a different root hash, slot b: the hash tree has a different root hash"
-            )
-        );
+        assert!(error.ends_with(
+            "slot a: the hash tree has a different root hash, slot b: the hash tree has a different root hash"
+        ));
     }
 }
 
