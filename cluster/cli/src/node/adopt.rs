@@ -97,7 +97,7 @@ fn by_itself(
     connection: &Connection,
     output: &Output,
 ) -> Result<(), Failure> {
-    let (mut file, agent) = running(args, output)?;
+    let (mut file, agent, _) = running(args, output)?;
     let environment = match named.or_else(|| Environment::holding(&args.file)) {
         Some(environment) => environment,
         None => Environment::unused(&format!("cluster-{}", file.node_ip), None)?,
@@ -123,7 +123,8 @@ fn by_itself(
     Ok(())
 }
 
-fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent), Failure> {
+/// The last value is the revision of the node's peer list, 0 before its adoption.
+fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent, u64), Failure> {
     let file = file::read_path(&args.file)?;
     let node_id = &file.node_id;
     let agent = NodeAgent::of(&file, args.tunnel)?;
@@ -143,7 +144,7 @@ fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent), F
                 ])
             )));
     }
-    Ok((file, agent))
+    Ok((file, agent, status.peers_revision))
 }
 
 fn by_gateway(
@@ -151,18 +152,17 @@ fn by_gateway(
     (gateway, target): (&Gateway, &Target),
     output: &Output,
 ) -> Result<(), Failure> {
-    let (file, agent) = running(args, output)?;
+    let (file, agent, listed) = running(args, output)?;
     let node_id = &file.node_id;
-    let opened = OnceCell::new();
-    let wallet = || Wallet::find_once(&args.wallet, &opened);
-    let node = Direct { agent: &agent, file: &file, wallet: &wallet };
-    let common = common_of(&node, output)?;
-    let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
-    // A self-hosted cluster is identified by the key of its genesis node.
-    let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
-    let owner =
-        cluster.flatten().or_else(begins).map(|cluster| Owner::new(&file, wallet()?, cluster, output));
-    let revision = take_in(&node, secret, (args.force, owner.transpose()?.as_ref()), gateway, output)?;
+    let is_external = !gateway.is_of_nodes();
+    let revision = if listed > 0 && is_external && !Wallet::is_there(&args.wallet) && knows(gateway, node_id)
+    {
+        // The gateway has the cluster secret already, and sends the list itself.
+        output.progress("updating the node at the gateway");
+        tell_gateway(&request(&file, None, args.force)?, gateway)?.list.revision
+    } else {
+        introduce(args, (&file, &agent), gateway, output)?
+    };
     if let Err(failure) = SealingKey::register_stored(&file.owner, gateway) {
         output.warning(&format!("{}; until that works, its backups cannot be opened", failure.what()));
     }
@@ -176,6 +176,30 @@ fn by_gateway(
     });
     output.answer(&json, &format!("{node_id} now belongs to {}", gateway.cluster()));
     Ok(())
+}
+
+/// 502: it has the node and does not reach it, as after a change of address.
+fn knows(gateway: &Gateway, node_id: &str) -> bool {
+    let status = gateway.get(&format!("/v1/node/status?node_id={node_id}"));
+    matches!(status, Ok(_) | Err(CallError::Status { status: 502, .. }))
+}
+
+fn introduce(
+    args: &AdoptArgs,
+    (file, agent): (&NodeFile, &NodeAgent),
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<u64, Failure> {
+    let opened = OnceCell::new();
+    let wallet = || Wallet::find_once(&args.wallet, &opened);
+    let node = Direct { agent, file, wallet: &wallet };
+    let common = common_of(&node, output)?;
+    let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
+    // A self-hosted cluster is identified by the key of its genesis node.
+    let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
+    let owner = cluster.flatten().or_else(begins).map(|cluster| Owner::new(file, wallet()?, cluster, output));
+    let owner = owner.transpose()?;
+    take_in(&node, secret, (args.force, owner.as_ref()), gateway, output)
 }
 
 /// Gives the environment that genesis created its gateway, if it has none yet.
