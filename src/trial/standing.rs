@@ -79,7 +79,7 @@ fn has_neighbour(table: &str) -> bool {
 }
 
 impl Evidence {
-    /// Also says why, unless the node is well. One that was never enrolled has only its code to show.
+    /// Also says why, unless the node is healthy. One that was never enrolled has only its code to show.
     pub fn judge(&self) -> (Standing, String) {
         let phase = format!("phase {}: {}", self.phase.name(), self.reason);
         let waits = match self.phase {

@@ -1,4 +1,4 @@
-//! Returns to the release in the other slot, or removes its boot entry for good. Only names on the ESP change.
+//! Returns to the release in the other slot, or removes its boot entry permanently. Only names on the ESP change.
 //!
 //! A rollback first gives the target three tries, then takes all tries from the running release. Erasing the running
 //! release's old name is the one write that changes what boots. If the target uses up its tries, no entry has any, and

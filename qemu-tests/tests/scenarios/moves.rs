@@ -1,5 +1,5 @@
 //! The machines of a self-hosted cluster get each other's public addresses during power cuts. First two of three move,
-//! and find each other while locked; then all do, and one command with one node's file reconnects them for good.
+//! and find each other while locked; then all do, and one command with one node's file reconnects them permanently.
 
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::BOOT_LIMIT;

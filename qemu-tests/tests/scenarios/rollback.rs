@@ -1,5 +1,5 @@
 //! A node that only its owner can unlock. A release that gets no network rolls back by itself; on a working network the
-//! wait for the owner costs no boot attempt; and after its trial the owner rolls the release back for good.
+//! wait for the owner costs no boot attempt; and after its trial the owner rolls the release back permanently.
 
 use std::time::Duration;
 
