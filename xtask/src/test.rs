@@ -42,7 +42,7 @@ pub enum Tier {
     Process,
     /// Real images in QEMU.
     Vm,
-    /// rustfmt, clippy, and all of the above.
+    /// rustfmt, clippy, gofmt, go vet, and all of the above.
     All,
 }
 

@@ -57,8 +57,8 @@ impl Expected {
         })
     }
 
-    pub fn of_clippy() -> Self {
-        TABLE["style"]["clippy"].clone()
+    pub fn of_style(name: &str) -> Self {
+        TABLE["style"][name].clone()
     }
 
     /// How much of a processor it takes on average, per cent.

@@ -36,6 +36,7 @@ pub enum Work {
 pub struct Selection {
     pub rustfmt: bool,
     pub clippy: bool,
+    pub go_vet: bool,
     /// Unit tests with this in their name.
     pub unit: Option<String>,
     pub rows: Vec<Planned>,
@@ -53,7 +54,8 @@ impl Selection {
         let mut rows = all_rows(workspace)?;
         rows.retain(|row| tier == row.tier || tier == Tier::All);
         let wants = |name: &str| tier == Tier::All && name.contains(only.unwrap_or(""));
-        let mut selection = Self { rustfmt: wants("rustfmt"), clippy: wants("clippy"), ..Self::default() };
+        let [rustfmt, clippy, go_vet] = ["rustfmt", "clippy", "go_vet"].map(wants);
+        let mut selection = Self { rustfmt, clippy, go_vet, ..Self::default() };
         match only {
             Some(only) => {
                 let is_whole_name = rows.iter().any(|row| row.name == only);
@@ -144,7 +146,7 @@ mod tests {
     #[test]
     fn the_gate_names_all_that_it_leaves_to_a_full_run() {
         let [gate, full] = [false, true].map(|full| selected(Tier::All, None, full));
-        assert!(gate.rustfmt && gate.clippy && gate.unit.is_some());
+        assert!(gate.rustfmt && gate.clippy && gate.go_vet && gate.unit.is_some());
         assert_eq!(full.left, []);
         assert_eq!(gate.rows.len() + gate.left.len(), full.rows.len());
         assert!(names(&gate.rows).contains(&"demo_cluster") && names(&gate.left).contains(&"host_image"));

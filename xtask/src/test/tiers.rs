@@ -26,6 +26,8 @@ const LIMIT_FACTOR: u32 = 6;
 const IMAGE_TEST: (&str, Duration) = ("host_image", Duration::from_secs(60 * 60));
 /// Tells host tests which Go services are compiled already: their paths, joined as in `PATH`.
 const SERVICES: &str = "ORAMA_TEST_SERVICES";
+/// The modules that have Go source of ours outside a patch.
+const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The tests of this package run programs of others, and cargo builds a package's programs only for its own tests.
 const DEV: (&str, [&str; 3]) = ("orama-dev", ["orama", "orama-gateway", "vault-guardian"]);
 
@@ -41,8 +43,12 @@ pub fn run(workspace: &Workspace, selection: &Selection, wanted: &Wanted, report
         jobs.push(Job { name: row.name.clone(), expected, work });
     }
     if selection.clippy {
-        let expected = Expected::of_clippy();
+        let expected = Expected::of_style("clippy");
         jobs.push(Job { name: "clippy".into(), expected, work: Box::new(|| clippy(workspace)) });
+    }
+    if selection.go_vet {
+        let expected = Expected::of_style("go_vet");
+        jobs.push(Job { name: "go_vet".into(), expected, work: Box::new(|| go_vet(workspace)) });
     }
     side_by_side::run(jobs, processors(), |row| report.add(row));
 }
@@ -183,6 +189,18 @@ fn clippy(workspace: &Workspace) -> Row {
         ]))
     });
     step("style", "clippy", commands, CLIPPY_LIMIT)
+}
+
+/// gofmt and `go vet`, with the flags of the image's build, so that no dependency is compiled again.
+fn go_vet(workspace: &Workspace) -> Row {
+    let commands = GO_MODULES.into_iter().flat_map(|module| {
+        let [mut format, mut vet] = ["gofmt", "go"].map(Command::new);
+        format.args(["-d", "."]);
+        vet.args(["vet", "-mod=readonly", "-trimpath", "-tags", "osusergo,netgo", "."]);
+        vet.env("CGO_ENABLED", "0").env_remove("GOFLAGS");
+        [format, vet].map(|mut command| patient(command.current_dir(workspace.root.join(module))))
+    });
+    step("style", "go_vet", commands, CLIPPY_LIMIT)
 }
 
 /// Runs commands that together count as one test.
