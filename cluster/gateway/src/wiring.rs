@@ -73,7 +73,7 @@ impl Wiring {
         let journal = standby.as_ref().map(|standby| standby.journal.clone());
         let audit = Arc::new(AuditLog::new(store()).with_journal(journal));
         let last_seen = Arc::new(LastSeen::new(store()));
-        let budget = Arc::new(Budget::new(store()));
+        let budget = Arc::new(Budget::new(store(), plane));
         let statements = Arc::new(Statements::new(store(), plane, config.owner));
         let backups = Arc::new(Backups::new(store(), config.clone(), identity.clone(), changed.clone()));
         let backup_jobs = BackupJobs::new(store(), config.clone(), backups.clone(), named_alarms.clone());

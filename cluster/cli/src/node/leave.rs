@@ -196,7 +196,7 @@ fn say(output: &Output, last: &mut String, step: String) {
     }
 }
 
-/// Explains a refusal by the safety check. `forced` is what `--force` would do to other nodes.
+/// Explains a refusal by the disruption budget. `forced` is what `--force` would do to other nodes.
 pub fn refused(error: CallError, doing: &str, forced: &str) -> Failure {
     let guarded = matches!(error, CallError::Status { status: 409, .. });
     let failure = error.into_failure(doing);

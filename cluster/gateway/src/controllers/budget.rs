@@ -1,5 +1,5 @@
 //! The disruption budget. Whatever takes a node or one of its services down first takes a lease here, which is refused if a
-//! Raft group would lose quorum or a key would be left with too few guardians.
+//! Raft group would lose quorum, a key would be left with too few guardians, or no gateway would be left.
 //!
 //! The leases are one record of the registry, so they survive a change of leader. It is read before the nodes are polled
 //! and replaced only if unchanged, so of two concurrent requests the second always decides knowing of the first.
@@ -20,6 +20,7 @@ use orama_protocol::gateway::OVER_BUDGET;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::SqlError;
 use crate::clients::status;
+use crate::config::ControlPlane;
 use crate::registry::{Blocking as _, Node, Registry, Role};
 pub use lease::{Disruption, Lease};
 use member::Look;
@@ -42,11 +43,12 @@ pub enum BudgetError {
 
 pub struct Budget {
     registry: Arc<Registry>,
+    is_self_hosted: bool,
 }
 
 impl Budget {
-    pub fn new(registry: Arc<Registry>) -> Self {
-        Self { registry }
+    pub fn new(registry: Arc<Registry>, control_plane: ControlPlane) -> Self {
+        Self { registry, is_self_hosted: control_plane == ControlPlane::SelfHosted }
     }
 
     /// Takes a lease, which ends by itself when the node is seen back. `force` skips the check but not the lease.
@@ -110,6 +112,7 @@ impl Budget {
 
     async fn poll(&self, agents: &Agents, only: Option<&Node>) -> Result<Survey, SqlError> {
         let mut survey = self.registry.store(Survey::read).await?;
+        survey.is_self_hosted = self.is_self_hosted;
         let asked = survey.nodes().filter(|node| only.is_none_or(|only| only.node_id == node.node_id));
         let looks = asked.map(|node| async move {
             let look = match node.role {
@@ -125,6 +128,12 @@ impl Budget {
 
     /// Whether only services go down that no other node depends on.
     async fn is_free(&self, agents: &Agents, node: &Node, disruption: &Disruption) -> Result<bool, SqlError> {
+        if self.is_self_hosted
+            && matches!(disruption, Disruption::Stop(_))
+            && disruption.affects(survey::GATEWAY)
+        {
+            return Ok(false);
+        }
         let (Disruption::Stop(Some(service)) | Disruption::Restart(service)) = disruption else {
             return Ok(matches!(disruption, Disruption::Stop(None)) && self.is_alone(node).await?);
         };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
-use orama_protocol::agent::Status;
+use orama_protocol::agent::{ServiceState, Status};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::Keeper;
 
@@ -18,6 +18,8 @@ use crate::registry::{Node, Registry};
 
 /// The service by which a node keeps shares.
 pub const GUARDIAN: &str = "vault-guardian";
+/// The service by which a self-hosted cluster is operated.
+pub const GATEWAY: &str = "gateway";
 /// Keys named in one refusal; the rest are counted.
 const NAMED: usize = 3;
 
@@ -30,6 +32,8 @@ pub struct Survey {
     keys: BTreeMap<String, SplitKey>,
     /// Whether the nodes' services replicate; in the oldest clusters each node keeps its own data.
     is_replicated: bool,
+    /// Whether the nodes' gateways are the only ones.
+    pub(super) is_self_hosted: bool,
     restored: Option<String>,
     now: i64,
 }
@@ -57,7 +61,7 @@ impl Survey {
         };
         let members = nodes.into_iter().map(|node| (node.node_id.clone(), member(node))).collect();
         let (is_replicated, restored) = (registry.begins()?.is_some(), registry.restored()?);
-        Ok(Self { stored, leases, members, keys, is_replicated, restored, now: 0 })
+        Ok(Self { stored, leases, members, keys, is_replicated, is_self_hosted: false, restored, now: 0 })
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -117,16 +121,41 @@ impl Survey {
                 "the restored registry may be out of date: {why}; run `orama cluster resume` first, or force it"
             ));
         }
+        let node_id = &member.node.node_id;
+        if self.has_the_last_gateway(member, disruption) {
+            return Err(format!(
+                "without {node_id}, no healthy gateway would be left to start a service again; start the gateway of \
+                 another node first, or force it"
+            ));
+        }
         let quorum = voters::check(&self.members, self.is_replicated, member, disruption).err();
         let reasons: Vec<String> = quorum.into_iter().chain(self.keys_at_risk(member, disruption)).collect();
         if reasons.is_empty() {
             return Ok(());
         }
-        let node_id = &member.node.node_id;
         Err(format!(
             "without {node_id}, {}; wait until the other nodes are back, or force it",
             reasons.join("; ")
         ))
+    }
+
+    /// Whether nodes would stay up that no command can reach any more.
+    fn has_the_last_gateway(&self, member: &Member, disruption: &Disruption) -> bool {
+        let gateway = |it: &Member| it.status()?.services.get(GATEWAY).map(|it| (it.state, it.healthy));
+        let is_stopped = |it: &Member| matches!(gateway(it), Some((ServiceState::Stopped, _)));
+        let stays = |it: &Member| {
+            matches!(gateway(it), Some((_, true))) && !it.is_leaving && it.going(GATEWAY).is_none()
+        };
+        let others = || self.members.values().filter(|other| other.node.node_id != member.node.node_id);
+        let stays_down = match disruption {
+            Disruption::Reboot | Disruption::Restart(_) => false,
+            Disruption::Stop(_) => disruption.affects(GATEWAY),
+            // A whole cluster may be shut down or dissolved.
+            Disruption::PowerOff | Disruption::Leave => others().any(is_stopped),
+        };
+        // A node that is slow to answer may run one.
+        let may_serve = member.status().is_none() || (gateway(member).is_some() && !is_stopped(member));
+        self.is_self_hosted && stays_down && may_serve && !others().any(stays)
     }
 
     fn keys_at_risk(&self, member: &Member, disruption: &Disruption) -> Vec<String> {

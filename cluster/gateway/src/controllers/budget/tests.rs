@@ -17,6 +17,7 @@ struct Cluster {
     /// Of the nodes that answer.
     statuses: BTreeMap<u8, Value>,
     now: i64,
+    is_self_hosted: bool,
 }
 
 fn id(number: u8) -> String {
@@ -42,7 +43,17 @@ impl Cluster {
         for number in 1..=nodes {
             enroll_for_test(&registry, &id(number), Ipv4Addr::new(10, 0, 0, number));
         }
-        Self { registry, statuses: (1..=nodes).map(|number| (number, status.clone())).collect(), now: 10_000 }
+        let statuses = (1..=nodes).map(|number| (number, status.clone())).collect();
+        Self { registry, statuses, now: 10_000, is_self_hosted: false }
+    }
+
+    /// Every node runs a gateway, and only the first votes.
+    fn self_hosted(nodes: u8) -> Self {
+        let mut cluster = Self { is_self_hosted: true, ..Self::new(nodes, 1) };
+        for status in cluster.statuses.values_mut() {
+            status["services"]["gateway"] = status["services"]["vault-guardian"].clone();
+        }
+        cluster
     }
 
     fn node(&self, number: u8) -> Node {
@@ -52,6 +63,7 @@ impl Cluster {
     /// Nothing but the registry carries over from one survey to the next, as after a change of leader.
     fn survey(&self) -> Survey {
         let mut survey = Survey::read(&self.registry).unwrap();
+        survey.is_self_hosted = self.is_self_hosted;
         let look = |node: &Node| match self.statuses.get(&node.wg_ip.octets()[3]) {
             Some(status) => Look::Node(serde_json::from_value(status.clone()).unwrap()),
             None => Look::Unreachable,
@@ -240,6 +252,31 @@ fn stopping_a_guardian_counts_like_rebooting_its_node() {
     cluster.allows(3, Restart(guardian()));
     cluster.refuses(9, Reboot, "the key of node-10.0.0.9");
     cluster.allows(9, Stop(None));
+}
+
+#[test]
+fn the_last_gateway_stays_unless_it_comes_back_by_itself() {
+    let (gateway, last) = (|| "gateway".to_owned(), "no healthy gateway would be left");
+    let mut cluster = Cluster::self_hosted(3);
+    cluster.take(1, Stop(Some(gateway()))).unwrap();
+    cluster.take(2, Stop(None)).unwrap();
+    cluster.refuses(3, Stop(Some(gateway())), last);
+    (1..=2).for_each(|number| cluster.service(number, "gateway", "stopped", false));
+    for disruption in [Stop(Some(gateway())), Stop(None), PowerOff, Leave] {
+        cluster.refuses(3, disruption, last);
+    }
+    for disruption in [Reboot, Restart(gateway()), Stop(rqlite())] {
+        cluster.allows(3, disruption);
+    }
+    cluster.service(1, "gateway", "running", true);
+    cluster.allows(3, Stop(None));
+
+    let mut alone = Cluster::self_hosted(1);
+    alone.refuses(1, Stop(None), last);
+    alone.allows(1, PowerOff);
+    alone.survey().take(&alone.registry, &alone.node(1), &Stop(None), true).unwrap();
+    alone.is_self_hosted = false;
+    alone.allows(1, Stop(None));
 }
 
 #[test]
