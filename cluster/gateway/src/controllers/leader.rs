@@ -130,7 +130,11 @@ impl Election {
                     match self.registry.store(move |registry| registry.take_leader_lease(own, lease)).await {
                         Ok(true) => return tracing::info!("this gateway holds the leader lease"),
                         Ok(false) => {}
-                        Err(error) => tracing::warn!(%error, "cannot take the leader lease"),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot take the leader lease");
+                            // Nobody leads, and a full registry can still be read.
+                            role.send_replace(Role::Alone);
+                        }
                     }
                 }
             }
@@ -185,6 +189,24 @@ impl Election {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::sql::Sql;
+    use crate::clients::sql::sqlite::Sqlite;
+    use crate::registry::Fence;
+
+    #[actix_web::test]
+    async fn a_gateway_follows_nobody_while_the_free_lease_cannot_be_written() {
+        let (sql, former): (Arc<dyn Sql>, _) = (Arc::new(Sqlite::in_memory()), Ipv4Addr::new(10, 0, 0, 2));
+        Registry::new(Box::new(Arc::clone(&sql))).unwrap();
+        let read_only = Registry::migrated(Box::new(Fence::new(sql, former)));
+        let own = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0);
+        let election = Election { registry: Arc::new(read_only), own };
+        let (role, mut watched) = watch::channel(Role::Following(former));
+        tokio::select! {
+            () = election.acquire(&role, || true) => panic!("it took the lease"),
+            changed = timeout(Duration::from_secs(60), watched.changed()) => changed.unwrap().unwrap(),
+        }
+        assert_eq!(*role.borrow(), Role::Alone);
+    }
 
     #[test]
     fn missed_heartbeats_lead_to_a_probe_and_only_much_later_to_a_takeover() {
