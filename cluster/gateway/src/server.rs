@@ -58,12 +58,15 @@ pub enum StartError {
 }
 
 impl StartError {
+    fn of_registry(&self) -> Option<&SqlError> {
+        match self {
+            Self::Store(error) | Self::AdminKey(AdminKeyError::Store(error)) => Some(error),
+            _ => None,
+        }
+    }
+
     fn is_outage(&self) -> bool {
-        matches!(
-            self,
-            Self::Store(SqlError::Unavailable { .. })
-                | Self::AdminKey(AdminKeyError::Store(SqlError::Unavailable { .. }))
-        )
+        matches!(self.of_registry(), Some(SqlError::Unavailable { .. }))
     }
 }
 

@@ -34,6 +34,8 @@ use crate::wiring::Wiring;
 const FORWARDED_MAX: usize = 256;
 /// After a failure, and between two looks at something that is about to end.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Between two attempts to prepare the registry. One that is full or damaged refuses at once.
+const PREPARE_PAUSE: Duration = Duration::from_millis(500);
 
 pub struct Roles {
     pub site: Site,
@@ -66,7 +68,7 @@ struct Term {
 }
 
 impl Roles {
-    /// The task ends on `stop` or a signal, or when the registry cannot be used by this program at all.
+    /// The task ends on `stop` or a signal, or when the registry is unusable and there is no copy to serve from.
     pub async fn start(self, stop: Arc<Notify>) -> Result<JoinHandle<Result<(), StartError>>, StartError> {
         let front = self.front().await.map_err(StartError::Serve)?;
         let mut terminated = signal(SignalKind::terminate()).map_err(StartError::Serve)?;
@@ -146,13 +148,21 @@ impl Roles {
     }
 
     async fn prepare(&self) -> Result<(), StartError> {
+        let mut logged = String::new();
         loop {
             let sql = Arc::clone(&self.sql);
-            match self.site.config.blocking(move |config| prepare(config, sql)).await {
-                Err(error) if error.is_outage() => tracing::warn!(%error, "waiting for the registry"),
-                prepared => return prepared.map(drop),
+            let prepared = self.site.config.blocking(move |config| prepare(config, sql)).await;
+            let Err(error) = prepared else { return Ok(()) };
+            // The operator needs status and logs also when the registry is damaged.
+            let can_wait = error.is_outage() || (error.of_registry().is_some() && self.standby.is_usable());
+            if !can_wait {
+                return Err(error);
             }
-            sleep(PAUSE).await;
+            if logged != error.to_string() {
+                tracing::warn!(%error, "waiting for the registry");
+                logged = error.to_string();
+            }
+            sleep(PREPARE_PAUSE).await;
         }
     }
 

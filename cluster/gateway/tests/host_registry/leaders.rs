@@ -1,5 +1,5 @@
 //! The gateways of a self-hosted cluster as programs, each beside its own RQLite: through the leader's death, a stalled
-//! registry, the loss of quorum, and a restart without it.
+//! registry, the loss of quorum, a restart and a power cut without it, and a registry that they cannot use.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -20,11 +20,13 @@ use serde_json::{Value, json};
 use super::harness::member::Member;
 use super::harness::node::AGENT_TOKEN;
 use super::harness::{FakeMesh, public_key, read, trusting};
-use super::{PATIENCE, Rqlited, TEMPORARY, ip, node};
+use super::{PATIENCE, Rqlited, TEMPORARY, ip, node, rqlite, run};
 
 const NODES: [u8; 3] = [51, 52, 53];
 const KEY: &str = "abababababababababababababababababababababababababababababababab";
 const REPORT: &str = "/v1/fleet/report";
+/// The index of the gateway whose folder is an ext4 disk, which can lose its power. The others' can run full.
+const ON_DISK: usize = 2;
 
 struct Program(Child);
 
@@ -59,6 +61,17 @@ struct Answer {
 
 fn signal(process: &Child, signal: Signal) {
     kill(Pid::from_raw(process.id() as i32), signal).unwrap();
+}
+
+fn succeeds(command: &mut Command) {
+    assert!(command.status().unwrap().success(), "{command:?}");
+}
+
+/// Without periodic commits, so that only what is synced reaches the image.
+fn mount_image(folder: &Path) {
+    succeeds(
+        Command::new("mount").args(["-o", "loop,commit=600"]).arg(folder.with_extension("img")).arg(folder),
+    );
 }
 
 fn log(number: u8) -> PathBuf {
@@ -108,18 +121,26 @@ impl Cluster {
         for number in NODES {
             let (own, address) = (folder.path().join(format!("node-{number}")), ip(number));
             std::fs::create_dir(&own).unwrap();
-            mount(Some("small"), &own, Some("tmpfs"), MsFlags::empty(), Some("size=1m")).unwrap();
+            if number == NODES[ON_DISK] {
+                File::create(own.with_extension("img")).unwrap().set_len(8 << 20).unwrap();
+                succeeds(Command::new("/sbin/mkfs.ext4").arg("-q").arg(own.with_extension("img")));
+                mount_image(&own);
+            } else {
+                mount(Some("small"), &own, Some("tmpfs"), MsFlags::empty(), Some("size=1m")).unwrap();
+            }
             let config = format!(
                 "[public]\nlisten = '{address}:{port}'\ncertificate = '{root}/crt'\nkey = '{root}/key'\n\
                  first_key_file = '{root}/first'\n\
                  [store]\npath = '{root}/node-{number}/gateway.db'\nrqlite = ['http://{address}:4001']\n\
                  [overlay]\nnetwork = '{}/24'\naddress = '{address}'\n[agent]\nport = {agent_port}\n\
-                 [mesh]\ncontrol = '{root}/node-{number}/mesh.sock'\n",
+                 [mesh]\ncontrol = '{root}/node-{number}.mesh/mesh.sock'\n",
                 ip(0)
             );
             std::fs::write(own.join("gateway.toml"), config).unwrap();
+            nix::unistd::syncfs(File::open(&own).unwrap()).unwrap();
             File::create(log(number)).unwrap();
-            let mesh = FakeMesh::new(&own);
+            std::fs::create_dir(own.with_extension("mesh")).unwrap();
+            let mesh = FakeMesh::new(&own.with_extension("mesh"));
             mesh.listen();
             let registry =
                 Rqlited::start(folder.path(), number, Some(NODES[0]).filter(|first| *first != number));
@@ -170,6 +191,17 @@ impl Cluster {
         command.args(["serve", "--config"]).arg(self.config(index));
         command.stderr(File::options().append(true).open(log(NODES[index])).unwrap());
         self.machines[index].gateway = Some(Program(command.spawn().unwrap()));
+    }
+
+    /// Kills the gateway, and starts it on a copy of what has reached its disk.
+    fn cut_power(&mut self) {
+        self.machines[ON_DISK].gateway = None;
+        let own = self.folder.path().join(format!("node-{}", NODES[ON_DISK]));
+        std::fs::copy(own.with_extension("img"), own.with_extension("cut")).unwrap();
+        umount2(&own, MntFlags::MNT_DETACH).unwrap();
+        std::fs::rename(own.with_extension("cut"), own.with_extension("img")).unwrap();
+        mount_image(&own);
+        self.start_gateway(ON_DISK);
     }
 
     fn start_registry(&mut self, index: usize) {
@@ -236,10 +268,23 @@ impl Cluster {
 async fn the_api_outlives_its_leader_and_the_registrys_quorum() {
     let mut cluster = Cluster::start().await;
     let (reader, withdrawn) = keys_reach_every_copy(&cluster).await;
+    the_last_gateway_is_not_stopped(&cluster).await;
     a_stalled_registry_changes_no_leader(&cluster).await;
     the_leader_hangs_and_comes_back(&mut cluster).await;
     quorum_is_lost(&mut cluster, &reader, &withdrawn).await;
+    the_copy_and_the_journal_survive_power_cuts(&mut cluster, &reader, &withdrawn).await;
     quorum_returns(&mut cluster).await;
+    an_unusable_registry_leaves_a_degraded_gateway(&mut cluster).await;
+}
+
+/// Only this agent reports a gateway.
+async fn the_last_gateway_is_not_stopped(cluster: &Cluster) {
+    let gateway = json!({ "state": "running", "healthy": true, "pid": 1, "restarts": 0, "uptime_seconds": 1,
+        "reason": "", "seccomp": "enforce" });
+    cluster.machines[1].agent.reports(json!({ "services": { "gateway": gateway } }));
+    let answer = cluster.command(0, KEY, json!({ "action": "stop", "service": "gateway" })).await;
+    assert!(answer.status == 409 && answer.body.to_string().contains("no healthy gateway"), "{answer:?}");
+    cluster.machines[1].agent.reports(json!({}));
 }
 
 /// As on slow machines: no heartbeat gets through for longer than it takes to replace a dead leader.
@@ -339,24 +384,51 @@ async fn quorum_is_lost(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
     cluster.start_gateway(0);
 }
 
+/// [`quorum_returns`] finds the command in the audit log.
+async fn the_copy_and_the_journal_survive_power_cuts(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
+    cluster.cut_power();
+    cluster.degraded_report(ON_DISK).await;
+    for (key, expected) in [(reader, 200), (withdrawn, 401)] {
+        assert_eq!(cluster.ask(ON_DISK, key, REPORT, None).await.unwrap().status, expected);
+    }
+    let restart = json!({ "action": "restart", "service": "registry", "force": true });
+    assert_eq!(cluster.command(ON_DISK, KEY, restart).await.status, 200);
+    cluster.cut_power();
+}
+
 /// The first node's registry stays down: its gateway finds the others'.
 async fn quorum_returns(cluster: &mut Cluster) {
     cluster.start_registry(1);
     cluster.is_served(0).await;
     let log = async || cluster.ask(0, KEY, "/v1/audit", None).await.map(|it| it.body["entries"].clone());
-    let is_start =
-        |entry: &&Value| entry["who"] == "first" && entry["what"].to_string().contains("[degraded]");
+    let is = |entry: &Value, action: &str| {
+        let what = entry["what"].as_str().unwrap();
+        entry["who"] == "first" && what.contains("[degraded]") && what.contains(&format!("action={action:?}"))
+    };
     let has_outcome = |log: &Option<Value>| {
         let entries = log.iter().flat_map(|log| log.as_array()).flatten();
-        let start = entries.clone().find(is_start);
-        start.is_some_and(|start| {
+        let start = entries.clone().find(|it| is(it, "start"));
+        let is_answered = start.is_some_and(|start| {
             entries.clone().any(|it| it["answers"] == start["number"] && it["what"] == "200 OK")
-        })
+        });
+        is_answered && entries.clone().any(|it| is(it, "restart"))
     };
-    until("the command in the audit log", log, has_outcome).await;
+    until("the commands in the audit log", log, has_outcome).await;
     let report = async || cluster.ask(2, KEY, REPORT, None).await;
     let report =
         until("a normal report", report, |it| it.as_ref().is_some_and(|it| !it.is_degraded)).await.unwrap();
     assert!(report.body["degraded"].is_null() && report.body["nodes"][0]["healthy"] == true, "{report:?}");
+    cluster.no_gateway_has_exited();
+}
+
+async fn an_unusable_registry_leaves_a_degraded_gateway(cluster: &mut Cluster) {
+    let sql = rqlite(&NODES[1..]);
+    run(&sql, "INSERT INTO schema_version VALUES (99)").unwrap();
+    cluster.start_gateway(1);
+    let has_failed = async || std::fs::read_to_string(log(NODES[1])).unwrap().contains("schema version 99");
+    until("the cause in the log", has_failed, |has| *has).await;
+    cluster.degraded_report(1).await;
+    run(&sql, "DELETE FROM schema_version WHERE version = 99").unwrap();
+    cluster.is_served(1).await;
     cluster.no_gateway_has_exited();
 }
