@@ -24,6 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Connections;
+use crate::connections::Admission;
 
 /// Connections that may wait to be accepted, which takes no longer than their handshakes. The standard library's 128 are full
 /// after one burst, and whoever comes then waits a second or more for the next attempt.
@@ -94,16 +95,7 @@ where
         let connection = fn_service(move |io: TcpStream| open(io, tls.clone())).and_then(http.map_err(drop));
         let connections = Arc::clone(&connections);
         apply_fn_factory(connection, move |io: TcpStream, service| {
-            let peer = io.peer_addr().ok();
-            let admission = peer.and_then(|peer| connections.admit(peer, Instant::now()));
-            let served = admission.map(|admission| (admission, service.call(io)));
-            async move {
-                let Some((mut admission, served)) = served else { return Ok(()) };
-                match select(pin!(admission.evicted()), pin!(served)).await {
-                    Either::Left(((), _)) => Ok(()),
-                    Either::Right((served, _)) => served,
-                }
-            }
+            while_admitted(admit(&connections, &io), service.call(io))
         })
     })?;
     Ok(builder.run())
@@ -141,14 +133,29 @@ where
     let http = Rc::new(http.map_err(|()| std::io::Error::other("the application did not start"))?);
     let tls = acceptor(tls);
     Ok(Rc::new(move |io: TcpStream| {
-        let admission = io.peer_addr().ok().and_then(|peer| connections.admit(peer, Instant::now()));
+        let admission = admit(&connections, &io);
         let (http, tls) = (Rc::clone(&http), tls.clone());
         Box::pin(async move {
-            let Some(mut admission) = admission else { return };
             let served = async { http.call(open(io, Some(tls)).await?).await.map_err(drop) };
-            select(pin!(admission.evicted()), pin!(served)).await;
+            let _the_clients_failure = while_admitted(admission, served).await;
         })
     }))
+}
+
+fn admit(connections: &Arc<Connections>, io: &TcpStream) -> Option<Admission> {
+    connections.admit(io.peer_addr().ok()?, Instant::now())
+}
+
+/// Without a place, `served` is dropped before it reads a byte.
+async fn while_admitted(
+    admission: Option<Admission>,
+    served: impl Future<Output = Result<(), ()>>,
+) -> Result<(), ()> {
+    let Some(mut admission) = admission else { return Ok(()) };
+    match select(pin!(admission.evicted()), pin!(served)).await {
+        Either::Left(((), _)) => Ok(()),
+        Either::Right((served, _)) => served,
+    }
 }
 
 fn acceptor(mut config: ServerConfig) -> TlsAcceptor {
