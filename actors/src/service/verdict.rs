@@ -9,7 +9,7 @@ const UNREADY_EVERY: Duration = Duration::from_secs(1);
 /// Longest readiness probe.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long readiness may fail unreported: longer than a Raft election or a change of the leading gateway. With the
-/// values above, a service that hangs is unhealthy after at most 25 s.
+/// values above, a service is unhealthy within 26 s: a pause, a probe, this time, and one more short pause and probe.
 const UNREADY_AFTER: Duration = Duration::from_secs(10);
 /// A service that may only be slow gets this many times the failures that its profile allows.
 const SLOW_FACTOR: u32 = 8;
