@@ -61,6 +61,19 @@ struct Progress {
     finalized: Option<String>,
 }
 
+impl Progress {
+    /// The default if the file is missing or damaged.
+    fn read(file: &Path) -> Self {
+        let bytes = read_bounded(file, FILE_LIMIT_BYTES).ok();
+        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+}
+
+/// Whether this node has ever finalized a release. Until then its other slot may hold one from before finalizing existed.
+pub(crate) fn has_finalized_any(volume_root: &Path) -> bool {
+    Progress::read(&volume_root.join(AGENT_DIRECTORY).join(FILE)).finalized.is_some()
+}
+
 /// A handle. Every call blocks.
 #[derive(Clone, Default)]
 pub struct Finalizer(Arc<OnceLock<Node>>);
@@ -159,10 +172,7 @@ impl Finalizer {
 impl Node {
     /// A damaged file starts the soak period again, which is the safe side.
     fn load(&self, facts: &Facts) {
-        let stored: Option<Progress> = self.file.exists().then(|| {
-            let bytes = read_bounded(&self.file, FILE_LIMIT_BYTES).ok();
-            bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
-        });
+        let stored = self.file.exists().then(|| Progress::read(&self.file));
         let version = self.version.clone();
         let progress = match stored.clone() {
             Some(stored) if stored.version == version => stored,

@@ -74,6 +74,24 @@ impl Record {
         Ok(Self { service: service.to_owned(), ..record })
     }
 
+    /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the
+    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again.
+    pub fn bars_rollback(volume_root: &Path) -> Option<String> {
+        if crate::finalize::has_finalized_any(volume_root) {
+            return None;
+        }
+        std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
+            let name = entry.ok()?.file_name();
+            let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
+            let epoch = Self::load(service, volume_root).ok()?.epoch;
+            epoch.map(|_| {
+                format!(
+                    "{service} was recovered from quorum loss, and the previous release could not rejoin it"
+                )
+            })
+        })
+    }
+
     pub(super) fn entering(service: &str, epoch: Epoch, removed: bool) -> Self {
         Self { service: service.to_owned(), epoch: Some(epoch), removed, ..Self::default() }
     }
@@ -130,4 +148,27 @@ fn peers(epoch: &Epoch, port: u16) -> Value {
         Some(json!({ "id": node_id, "address": address, "non_voter": !epoch.voters.contains(node_id) }))
     };
     epoch.voters.union(&epoch.replicas).filter_map(peer).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_bars_a_rollback_until_a_release_that_knows_epochs_is_finalized() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = volume.path();
+        std::fs::create_dir(root.join(AGENT_DIRECTORY)).unwrap();
+        Record { rebuilt: 1, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
+        assert_eq!(Record::bars_rollback(root), None, "a rebuild keeps the certificate");
+
+        let source = "node-10.0.0.1".to_owned();
+        let epoch = Epoch { number: 1, voters: [source.clone()].into(), source, replicas: [].into() };
+        Record::entering("registry", epoch, false).store(root).unwrap();
+        assert!(Record::bars_rollback(root).unwrap().starts_with("registry was recovered"));
+
+        let progress = r#"{"version":"3","finalized":"2"}"#;
+        std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
+        assert_eq!(Record::bars_rollback(root), None);
+    }
 }
