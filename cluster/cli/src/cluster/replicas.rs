@@ -86,13 +86,34 @@ pub(super) fn describe(replica: &Replica) -> &'static str {
     }
 }
 
-/// Whether all running replicas have finished a comparison that began after `before`.
+/// The index of the last comparison that the leader had finished: while one is running, it starts no other.
+fn last_compared(before: &Survey, service: &str) -> Option<u64> {
+    let was = before.groups.iter().find(|was| was.service == service)?;
+    let leaders = was.running().filter(|(node_id, _)| was.leader().is_none_or(|leader| leader == *node_id));
+    leaders.filter_map(|(_, state)| Some(state.checks.last()?.index)).max()
+}
+
+/// Whether all replicas that the leader reaches have finished a comparison since `before`.
 fn is_compared(group: &Group, before: &Survey) -> bool {
-    let was = before.groups.iter().filter(|was| was.service == group.service).flat_map(Group::running);
-    let start = was.filter_map(|(_, state)| Some(state.checks.last()?.index)).max();
-    let mut latest = group.running().map(|(_, state)| state.checks.last().map(|check| check.index));
+    let reached =
+        group.running().filter(|(_, state)| state.leader.is_some() && state.epoch == group.epoch_number());
+    let mut latest = reached.map(|(_, state)| state.checks.last().map(|check| check.index));
     let first = latest.next().flatten();
-    group.leader().is_none() || first > start && latest.all(|index| index == first)
+    group.leader().is_none()
+        || first > last_compared(before, &group.service) && latest.all(|index| index == first)
+}
+
+/// An old digest says nothing about the data as it is now, whereas damage stays.
+fn without_old_digests(mut now: Survey, before: &Survey) -> Survey {
+    for group in &mut now.groups {
+        let start = last_compared(before, &group.service);
+        for replica in group.replicas.values_mut() {
+            if let Replica::Running(state) = replica {
+                state.checks.retain(|check| Some(check.index) > start || check.digest.is_none());
+            }
+        }
+    }
+    now
 }
 
 /// Has the replicas compared now. False if some had not finished at `end`.
@@ -118,7 +139,9 @@ fn compared(
 
 pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let end = Instant::now() + Duration::from_secs(args.wait);
-    let (survey, is_complete) = compared(gateway, &any_survey(gateway, &[])?, end, output)?;
+    let before = any_survey(gateway, &[])?;
+    let (now, is_complete) = compared(gateway, &before, end, output)?;
+    let survey = without_old_digests(now, &before);
     let (mut rows, mut objects, mut worst) = (Vec::new(), Vec::new(), None);
     for group in &survey.groups {
         for (node_id, replica) in group.replicas.iter().filter(|(_, replica)| **replica != Replica::Removed) {
@@ -188,11 +211,10 @@ pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result
     let path = format!("{NODE_REPLICAS_PATH}?{}", args.node.query());
     let before: Survey = gateway.read(&path, &format!("cannot ask {} for the replicas", args.node))?;
     group_of(&before, service)?;
-    // An old result says nothing about the copy that is about to be used.
     let (now, _) = compared(gateway, &before, end, output)?;
     let node_id = now.node_id.clone();
     let doing = format!("cannot rebuild {service} on {node_id}");
-    group_of(&now, service)?
+    group_of(&without_old_digests(now.clone(), &before), service)?
         .may_rebuild(&node_id, args.trust_leader)
         .map_err(|why| refusal(&doing, &why, service))?;
     args.consent
