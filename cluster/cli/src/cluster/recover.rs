@@ -27,6 +27,8 @@ use crate::{suggest, text};
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_secs(2);
+/// A group that has no leader this long after its recovery was planned is having another outage.
+const RECENT_SECONDS: u64 = 24 * 3600;
 
 #[derive(Args)]
 pub struct RecoverArgs {
@@ -62,20 +64,17 @@ fn parse_node(text: &str) -> Result<String, String> {
 pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let entry = Entry::find(&args.at, &args.lost, connection, output)?;
     let survey = entry.survey()?;
-    let plan = Plan::new(&survey, &args.keep, &args.lost, entry.answering())?;
+    let begun = entry.latest_recovery().filter(|recovery| has_begun(recovery, &survey));
+    let is_named = |node_id: &String| begun.as_ref().is_some_and(|begun| begun.remove.contains_key(node_id));
+    // A repeated command names nodes that the survivors have dropped since.
+    let mut lost = args.lost.clone();
+    lost.retain(|node_id| plan::is_known(&survey, node_id) || !is_named(node_id));
+    let plan = Plan::new(&survey, &args.keep, &lost, entry.answering())?;
     let end = || Instant::now() + Duration::from_secs(args.wait);
     if let Some(refusal) = plan.refusal() {
-        let begun = entry.latest_recovery().filter(|recovery| !args.dry_run && has_begun(recovery, &survey));
-        let begun = begun.map(|mut recovery| {
-            // A node that is a member again is another machine with the same id.
-            let is_member = |node_id: &String| {
-                let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
-                replicas.any(|replica| *replica != Replica::Removed)
-            };
-            recovery.remove.retain(|node_id, _| !is_member(node_id));
-            recovery
-        });
-        let Some(recovery) = begun.filter(|recovery| is_unfinished(recovery, &survey, connection)) else {
+        let may_continue = !args.dry_run && args.lost.iter().all(is_named);
+        let rest = begun.filter(|_| may_continue).map(|begun| rest_of(begun, &survey, &entry)).transpose()?;
+        let Some(recovery) = rest.filter(|rest| is_unfinished(rest, &survey, connection)) else {
             return Err(refusal);
         };
         output.progress("continuing the recovery that has already begun");
@@ -93,13 +92,20 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
 }
 
 /// For `node leave --at`: if the nodes that were dismissed have made quorum impossible, starts the recovery without the agents' own
-/// wait, and also with survivors that are off. Otherwise it does nothing.
+/// wait, and also if a minority of the survivors is off. Otherwise it does nothing.
 pub fn after_dismissals(at: &[PathBuf], wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
     // Older agents have no survey, and recover by themselves.
     let Some(entry) = Entry::of_files(at, &[], output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
     let Ok(plan) = Plan::without_removing(&survey) else { return Ok(()) };
     if plan.refusal().is_some() {
+        return Ok(());
+    }
+    if let Some(node_id) = plan.needed_survivor() {
+        let (node_id, recover) = (text::printable(node_id, 64), suggest::command(&["cluster", "recover"]));
+        output.warning(&format!(
+            "the recovery waits for {node_id}, which may have the latest writes; start or unlock it, or run `{recover}`"
+        ));
         return Ok(());
     }
     crate::output::stderr_line(&plan.to_string());
@@ -113,12 +119,29 @@ fn has_begun(recovery: &Recovery, survey: &Survey) -> bool {
         .any(|group| group.epoch.is_some() && group.epoch.as_ref() == recovery.restart.get(&group.service))
 }
 
+/// Without the ids that other machines have by now. A lost node is itself still a member until the survivor has dropped it, and
+/// again if an external gateway has listed it since.
+fn rest_of(mut recovery: Recovery, survey: &Survey, entry: &Entry) -> Result<Recovery, Failure> {
+    let keys = entry.peer_keys()?;
+    let is_member = |node_id: &String| {
+        let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
+        replicas.any(|replica| *replica != Replica::Removed)
+    };
+    recovery.remove.retain(|node_id, key| !is_member(node_id) || keys.get(node_id) == Some(&*key));
+    Ok(recovery)
+}
+
 fn is_unfinished(recovery: &Recovery, survey: &Survey, connection: &Connection) -> bool {
-    let lacks_leader = survey.groups.iter().any(|group| group.epoch.is_some() && group.leader().is_none());
-    lacks_leader
-        || connection.with_key().is_ok_and(|gateway| {
-            recovery.remove.iter().any(|(node_id, key)| !matches!(listed(&gateway, node_id, key), Ok(None)))
-        })
+    // The number of an epoch is the time of its plan.
+    let is_recent =
+        recovery.restart.values().any(|epoch| survey.now.saturating_sub(epoch.number) < RECENT_SECONDS);
+    if survey.groups.iter().any(|group| group.epoch.is_some() && group.leader().is_none()) {
+        return is_recent;
+    }
+    connection.with_key().is_ok_and(|gateway| {
+        let mut listings = recovery.remove.iter().map(|(node_id, key)| listed(&gateway, node_id, key));
+        listings.any(|listing| listing.map_or(is_recent, |listing| listing.is_some()))
+    })
 }
 
 fn finish(
@@ -184,12 +207,15 @@ fn awaited(recovery: &Recovery, entry: &Entry) -> Result<Option<String>, Failure
         let is_synced = |node_id: &String| {
             group.state(node_id).is_some_and(|state| state.synced && state.epoch == group.epoch_number())
         };
-        let synced = epoch.voters.iter().filter(|node_id| is_synced(node_id)).count();
+        let voters = group.voters();
+        let synced = voters.iter().filter(|node_id| is_synced(node_id)).count();
         let step = match group.epoch_number() < epoch.number && group.leader().is_none() {
             true => format!("waiting for the voters of {} to accept the plan", group.service),
             false => format!("copying {} from {}", group.service, epoch.source),
         };
-        (synced <= epoch.voters.len() / 2).then(|| text::printable(&step, 200))
+        let stopped = epoch.voters.iter().find(|node_id| group.state(node_id).is_none());
+        let stopped = stopped.map(|node_id| format!("; it is not running on {node_id}")).unwrap_or_default();
+        (synced <= voters.len() / 2).then(|| text::printable(&format!("{step}{stopped}"), 200))
     }))
 }
 

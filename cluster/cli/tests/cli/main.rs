@@ -19,6 +19,7 @@ mod reconnect;
 mod recovery;
 mod release;
 mod release_checks;
+mod replicas;
 mod scripting;
 mod sealing;
 mod support;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey};
+use orama_protocol::peers::VOTERS;
+use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey, Verdict};
 use serde_json::{Value, json};
 
 use crate::cluster::replicas::{describe, role};
@@ -26,6 +27,15 @@ fn refuse(exit: Exit, why: &str, next: impl Into<String>) -> Failure {
     Failure::new(exit, format!("cannot recover: {}", text::printable(why, 1000))).next(next)
 }
 
+pub fn is_known(survey: &Survey, node_id: &str) -> bool {
+    survey.groups.iter().any(|group| group.replicas.contains_key(node_id))
+}
+
+/// By its last comparison. All other survivors replace their copies with it.
+fn has_suspect_source(group: &Group, epoch: &Epoch) -> bool {
+    group.verdict(&epoch.source).is_some_and(|verdict| verdict != Verdict::Good)
+}
+
 /// The nodes that are in this state in every group that lists them.
 fn all_that_are(survey: &Survey, state: &Replica) -> BTreeSet<String> {
     let replicas = || survey.groups.iter().flat_map(|group| &group.replicas);
@@ -42,9 +52,7 @@ impl<'a> Plan<'a> {
         lost: &[String],
         answering: &BTreeSet<String>,
     ) -> Result<Self, Failure> {
-        let is_known =
-            |node_id: &String| survey.groups.iter().any(|group| group.replicas.contains_key(node_id));
-        if let Some(node_id) = keep.iter().chain(lost).find(|node_id| !is_known(node_id)) {
+        if let Some(node_id) = keep.iter().chain(lost).find(|node_id| !is_known(survey, node_id)) {
             return Err(refuse(
                 Exit::NotFound,
                 &format!("{node_id} is not a node of this cluster"),
@@ -108,6 +116,19 @@ impl<'a> Plan<'a> {
         self.groups.iter().filter_map(|(group, plan)| Some((*group, plan.as_ref().ok()?)))
     }
 
+    fn may_lose_writes(&self, group: &Group, epoch: &Epoch) -> bool {
+        !group.keeps_every_write(&self.lost) || has_suspect_source(group, epoch)
+    }
+
+    /// A survivor that is off and may have acknowledged writes, if too few others run to go on without the owner's consent.
+    pub fn needed_survivor(&self) -> Option<&String> {
+        self.epochs().find_map(|(group, epoch)| {
+            let survivors = (epoch.voters.len() + epoch.replicas.len()).min(VOTERS);
+            let are_enough = group.keeps_every_write(&self.lost) || 2 * epoch.voters.len() > survivors;
+            epoch.replicas.first().filter(|_| !are_enough)
+        })
+    }
+
     /// If no service needs a recovery.
     pub fn refusal(&self) -> Option<Failure> {
         let reason = |(group, plan): &(&Group, Result<Epoch, NoRecovery>)| {
@@ -138,14 +159,21 @@ impl<'a> Plan<'a> {
     }
 
     pub fn consequence(&self) -> String {
-        let may_lose = self.epochs().any(|(group, _)| !group.keeps_every_write(&self.lost));
+        let may_lose = self.epochs().any(|(group, epoch)| self.may_lose_writes(group, epoch));
         let loss = if may_lose { ", and the last writes may be lost" } else { "" };
         text::printable(&format!("{} will be removed permanently{loss}", listed(&self.lost)), 5000)
     }
 
     fn loss(&self, group: &Group, epoch: &Epoch) -> String {
-        if group.keeps_every_write(&self.lost) {
+        if !self.may_lose_writes(group, epoch) {
             return "No acknowledged write is lost.".to_owned();
+        }
+        if has_suspect_source(group, epoch) {
+            return format!(
+                "MAY BE LOST: any data. The copy on {0} is damaged or differs from another, and replaces the others. \
+                 To start from another survivor, add --lost {0}.",
+                epoch.source
+            );
         }
         let source = group.state(&epoch.source);
         let index = source.map_or(0, |state| state.position.index);
@@ -182,7 +210,7 @@ impl<'a> Plan<'a> {
                 "source": epoch.source,
                 "voters": epoch.voters,
                 "replicas": epoch.replicas,
-                "may_lose_writes": !group.keeps_every_write(&self.lost),
+                "may_lose_writes": self.may_lose_writes(group, epoch),
                 "last_index": group.state(&epoch.source).map(|state| state.position.index),
                 "last_entry_at": group.state(&epoch.source).and_then(|state| state.last_entry_at),
             })
@@ -222,7 +250,7 @@ impl fmt::Display for Plan<'_> {
 
 #[cfg(test)]
 mod tests {
-    use orama_protocol::replicas::{Position, ReplicaState};
+    use orama_protocol::replicas::{Check, Position, ReplicaState};
 
     use super::*;
 
@@ -277,6 +305,26 @@ mod tests {
         );
         let signed = orama_config::statement::draft("cluster", 1, &recovery).unwrap();
         assert_eq!(orama_config::statement::body::<Recovery>(&signed).unwrap(), recovery);
+    }
+
+    #[test]
+    fn the_plan_warns_if_the_most_advanced_copy_is_damaged() {
+        let mut survey = survey();
+        let Some(Replica::Running(source)) = survey.groups[0].replicas.get_mut(&id(2)) else { panic!() };
+        source.checks = vec![Check { index: 30, damage: Some("malformed".into()), ..Check::default() }];
+        let shown = Plan::new(&survey, &[], &[], &BTreeSet::new()).unwrap().to_string();
+        assert!(shown.contains("The copy on node-10.0.0.2 is damaged"), "{shown}");
+        let other = Plan::new(&survey, &[], &[id(2)], &BTreeSet::new()).unwrap();
+        assert_eq!(other.statement(&BTreeMap::new()).restart["rqlite"].source, id(1));
+    }
+
+    #[test]
+    fn removals_alone_do_not_discard_the_writes_of_most_survivors() {
+        let mut survey = survey();
+        survey.groups[0].replicas.extend((3..=5).map(|last| (id(last), Replica::Removed)));
+        assert_eq!(Plan::without_removing(&survey).unwrap().needed_survivor(), None, "two of three run");
+        survey.groups[0].replicas.insert(id(2), Replica::Down);
+        assert_eq!(Plan::without_removing(&survey).unwrap().needed_survivor(), Some(&id(2)));
     }
 
     #[test]
