@@ -1,6 +1,7 @@
 //! `orama node update`: shows the state of OS updates and sends update commands.
 //! `update/follow.rs` waits for nodes to finish; `update/words.rs` renders the text.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -22,6 +23,7 @@ use crate::text;
 use crate::wallet::WalletArgs;
 use follow::Follow;
 
+mod direct;
 mod follow;
 pub mod rollback;
 pub mod words;
@@ -40,10 +42,15 @@ pub struct UpdateArgs {
     /// Reboot even if that exceeds the disruption budget, or the release is stopped or unhealthy on other nodes.
     #[arg(long, requires = "now")]
     force: bool,
+    /// When no gateway works: reboot the node of this node or recovery file into the release that it has ready. Needs --now
+    /// and --force.
+    #[arg(long, value_name = "FILE", requires = "force")]
+    #[arg(conflicts_with_all = ["Nodes", "to", "check", "watch", "pause", "resume", "stop", "allow"])]
+    at: Option<PathBuf>,
     /// How long to wait with --watch and --now.
     #[arg(long, value_name = "TIME", default_value = "2h", value_parser = text::parse_span)]
     wait: u64,
-    /// If the image names an owner, the owner's wallet must sign --to.
+    /// If the image names an owner, the owner's wallet must sign --to and --at.
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -80,6 +87,9 @@ fn version(text: &str) -> Result<String, String> {
 
 pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let Order { check, watch, pause, resume, ref stop, ref allow, now } = args.order;
+    if let Some(path) = &args.at {
+        return direct::apply(path, &args.wallet, output);
+    }
     if let Some(version) = stop {
         return rollout(UpdateOrder::Pause, Some(version), gateway, output);
     }

@@ -256,7 +256,7 @@ fn a_node_that_must_wait_is_in_nobodys_way() {
 }
 
 /// Nodes 4 (healthy) and 5 (unhealthy) run 1.1.0, and 6 was never updated. Node 4 answers its first command with `first`.
-fn rolling_back(first: fn() -> Answer) -> FakeGateway {
+fn rolling_back(phase: &'static str, first: fn() -> Answer) -> FakeGateway {
     let state = std::sync::Mutex::new((false, vec![]));
     FakeGateway::start(move |request, _| {
         let (asked, back) = &mut *state.lock().unwrap();
@@ -269,7 +269,8 @@ fn rolling_back(first: fn() -> Answer) -> FakeGateway {
             return ok(r#"{"status":"1.0.0"}"#);
         }
         let is_back = back.contains(&last);
-        let status = serde_json::json!({ "node_id": "n", "phase": "running", "reason": "", "uptime_seconds": 1, "slot": "a",
+        let status = serde_json::json!({ "node_id": "n", "reason": "", "uptime_seconds": 1, "slot": "a",
+            "phase": if last == 4 && !is_back { phase } else { "running" },
             "version": if is_back || last == 6 { "1.0.0" } else { "1.1.0" }, "healthy": is_back || last != 5,
             "boot_id": format!("boot-{last}-{is_back}"), "alarms": [], "services": {}, "update": "",
             "os_update": { "state": "idle", "rolled_back": is_back.then(|| serde_json::json!({
@@ -293,8 +294,9 @@ fn posts(gateway: &FakeGateway) -> Vec<String> {
 
 #[test]
 fn a_rollback_is_signed_once_and_waits_for_the_budget() {
-    let gateway =
-        rolling_back(|| error(409, &format!("{}: no quorum", orama_protocol::gateway::OVER_BUDGET)));
+    let gateway = rolling_back("running", || {
+        error(409, &format!("{}: no quorum", orama_protocol::gateway::OVER_BUDGET))
+    });
     let orama = Orama::new();
     for wrong in [
         &[][..],
@@ -324,11 +326,42 @@ fn a_rollback_is_signed_once_and_waits_for_the_budget() {
 
 #[test]
 fn a_node_that_refuses_its_rollback_fails_the_command() {
-    let gateway = rolling_back(|| error(409, "the other slot holds no previous release"));
+    let gateway = rolling_back("running", || error(409, "the other slot holds no previous release"));
     let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);
     assert!(
         ran.code == 1 && ran.err.contains("node-10.0.0.4") && ran.err.contains("no previous release"),
         "{ran:?}"
     );
     assert_eq!(posts(&gateway).len(), 3, "a refusal is not retried");
+}
+
+#[test]
+fn a_locked_node_is_not_waited_for_in_a_rollback() {
+    for (phase, code, commands) in [("waiting-for-peers", 1, 2), ("running", 0, 3)] {
+        let gateway = rolling_back(phase, || error(503, "the volume is not open"));
+        let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);
+        assert_eq!((ran.code, posts(&gateway).len() - 1), (code, commands), "{phase}: {ran:?}");
+    }
+}
+
+#[test]
+fn an_update_without_a_gateway_must_be_forced_and_takes_no_other_command() {
+    let gateway = FakeGateway::start(|_, _| error(500, "not to be asked"));
+    let orama = Orama::new();
+    let run =
+        |flags: &[&str]| orama.at(&gateway, &[&["node", "update", "--at", "no-such-file"], flags].concat());
+    for wrong in [
+        &[][..],
+        &["--now"],
+        &["--force"],
+        &["--force", "--check"],
+        &["--now", "--force", "--all"],
+        &["--now", "--force", "--to", "1.1.0"],
+    ] {
+        let ran = run(wrong);
+        assert!(ran.code == 2 && ran.err.contains("--at"), "{wrong:?}: {ran:?}");
+    }
+    let ran = run(&["--now", "--force"]);
+    assert!(ran.code != 0 && ran.err.contains("no-such-file"), "{ran:?}");
+    assert_eq!(gateway.requests().len(), 0);
 }

@@ -229,6 +229,12 @@ impl Target<'_> {
         let (id, request) = (&self.id, RollbackRequest { force: args.force });
         let doing = format!("cannot roll back {id}");
         output.progress(&format!("{id} verifies its other slot"));
+        // Said first: if the node takes the gateway with it, the command waits here until it is unlocked.
+        if self.status.custody.as_ref().is_some_and(|custody| custody.keeper == Keeper::Wallet) {
+            output.progress(&format!(
+                "{id} must be unlocked after its reboot: run `orama node unlock --genesis --node-ip IP` in another terminal"
+            ));
+        }
         let was_lost = std::cell::Cell::new(false);
         until(args, output, || {
             // The command may have arrived although its answer did not.
@@ -241,17 +247,25 @@ impl Target<'_> {
                 Route::Direct(agent) => agent.post(AGENT_ROLLBACK_PATH, &request),
                 Route::Gateway(gateway) => gateway.post(&format!("{ROLLBACK_PATH}?node_id={id}"), &request),
             };
+            let refusal = |error: CallError| {
+                let next = format!("see `{}`", suggest::command(&["node", "update", id]));
+                Ok(Err(error.with_next(&doing, Exit::Failed, &next)))
+            };
+            let is_locked = |now: Status| now.is_locked() && now.version == self.status.version;
             Ok(match answer {
                 // It may reboot, and take the gateway with it, before the answer arrives.
                 Ok(_) | Err(CallError::Timeout(_) | CallError::Status { status: 502, .. }) => Ok(Ok(())),
+                // Waiting for it would keep the other nodes on the release.
+                Err(error @ CallError::Status { status: 503, .. })
+                    if self.route.status(id).is_ok_and(is_locked) =>
+                {
+                    refusal(error)
+                }
                 Err(error) if error.is_over_budget() || error.is_transient() => {
                     was_lost.set(was_lost.get() || error.is_transient());
                     Err(self.route.failure(error, &format!("{doing} yet")).what().to_owned())
                 }
-                Err(error @ CallError::Status { status: 403 | 409 | 501, .. }) => {
-                    let next = format!("see `{}`", suggest::command(&["node", "update", id]));
-                    Ok(Err(error.with_next(&doing, Exit::Failed, &next)))
-                }
+                Err(error @ CallError::Status { status: 403 | 409 | 501, .. }) => refusal(error),
                 Err(error) => return Err(self.route.failure(error, &doing)),
             })
         })
@@ -260,11 +274,6 @@ impl Target<'_> {
     /// The version that it then runs. A node that was healthy must be healthy again.
     fn until_back(&self, args: &RollbackArgs, output: &Output) -> Result<String, Failure> {
         let (id, before) = (&self.id, &self.status);
-        if before.custody.as_ref().is_some_and(|custody| custody.keeper == Keeper::Wallet) {
-            output.progress(&format!(
-                "{id} must be unlocked after its reboot: run `orama node unlock --genesis --node-ip IP` in another terminal"
-            ));
-        }
         until(args, output, || {
             let Ok(now) = self.route.status(id) else {
                 return Ok(Err(format!("waiting for {id} to answer")));
