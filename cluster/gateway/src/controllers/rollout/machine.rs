@@ -29,6 +29,9 @@ const FRESH: i64 = 60;
 /// A node that was to be well long ago has failed when it is seen so for this time, seconds: the gateway, or everybody, may
 /// just have come up.
 const UNWELL: i64 = 5 * 60;
+/// A reshare or sweep that still waits for guardians this long after a boot may never end, seconds. It is longer than the
+/// node's own wait for unreachable holders.
+const SETTLE: i64 = 15 * 60;
 /// Nodes named in the reason of a stop.
 const NAMED: usize = 4;
 
@@ -87,6 +90,14 @@ impl Sight {
     fn is_like(&self, other: &Self) -> bool {
         let key = |sight: &Self| (sight.healthy, sight.update.state);
         key(self) == key(other) && self.version == other.version
+    }
+
+    fn is_resharing(&self) -> bool {
+        use CustodyState::{Settled, Sweeping, Waiting};
+        self.custody.as_ref().is_some_and(|(_, state)| {
+            let is_stuck = matches!(state, Sweeping | Waiting) && self.uptime >= SETTLE;
+            *state != Settled && !is_stuck
+        })
     }
 
     pub fn ready(&self) -> Option<&Release> {
@@ -390,8 +401,7 @@ impl View<'_> {
         if sight.at + FRESH < self.now {
             return Some("the node is unreachable".into());
         }
-        // The agent would refuse.
-        if sight.custody.as_ref().is_some_and(|(_, state)| *state != CustodyState::Settled) {
+        if sight.is_resharing() {
             return Some("its key is being reshared".into());
         }
         let stayed = lease.filter(|lease| lease.outcome == Some(Outcome::Stayed));

@@ -66,6 +66,27 @@ fn a_nodes_image_may_narrow_the_window() {
     }
 }
 
+/// The running release may be why no reshare succeeds.
+#[test]
+fn a_key_that_never_settles_does_not_keep_a_release_from_its_node() {
+    let update = format!(r#"{{"state":"ready","target":{}}}"#, serde_json::to_string(&release()).unwrap());
+    let nodes = BTreeSet::from(["n".to_owned()]);
+    let (rollout, rules) = (Default::default(), UpdatesForm::default().check().unwrap());
+    for (state, uptime, goes) in [
+        ("settled", 60, true),
+        ("waiting", 60, false),
+        ("sweeping", 60, false),
+        ("waiting", 900, true),
+        ("sweeping", 900, true),
+        ("storing", 9000, false),
+    ] {
+        let (mut sights, custody) = (Sights::default(), Some(("guardians".into(), state.into())));
+        sights.see("n", None, Some(Sight { custody, uptime, ..sight(START, "1", &update) }), START);
+        let view = View { now: START, nodes: &nodes, sights: &sights, rollout: &rollout, rules: &rules };
+        assert_eq!(view.plan().candidates.len(), usize::from(goes), "{state} after {uptime} s");
+    }
+}
+
 #[test]
 fn the_node_with_which_new_data_begins_is_asked_first() {
     let plan = planned(10, 0, 0, "", START + 700).0;
