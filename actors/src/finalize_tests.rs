@@ -128,6 +128,32 @@ fn the_gateway_cannot_shorten_the_soak_period_or_skip_the_disarming() {
     assert!(boot.1.finalized() && machine.boot("2", false).1.finalized());
 }
 
+#[test]
+fn a_power_cut_at_any_step_of_finalizing_leaves_it_to_be_repeated() {
+    let machine = Machine::new(true);
+    let [file, temporary] =
+        ["finalize.json", ".finalize.json.new"].map(|name| machine.0.path().join(AGENT_DIRECTORY).join(name));
+    let boot = machine.boot("2", false);
+    boot.0.count(WEEK).unwrap();
+    boot.obey("2", FinalizeStep::Disarm).unwrap();
+    let disarmed = std::fs::read(&file).unwrap();
+    boot.obey("2", FinalizeStep::Commit).unwrap();
+    let committed = std::fs::read(&file).unwrap();
+    // Until the rename, the old file stands beside any part of the new one.
+    for written in [0, committed.len() / 2, committed.len()] {
+        std::fs::write(&file, &disarmed).unwrap();
+        std::fs::write(&temporary, &committed[..written]).unwrap();
+        let boot = machine.boot("2", false);
+        assert!(!boot.1.finalized() && boot.is_due(), "{written} bytes");
+        boot.obey("2", FinalizeStep::Commit).unwrap();
+        assert!(machine.boot("2", false).1.finalized(), "{written} bytes");
+    }
+    // A damaged file is not taken for that of a new cluster.
+    std::fs::write(&file, &committed[..committed.len() / 2]).unwrap();
+    let boot = machine.boot("2", true);
+    assert!(!boot.1.finalized() && !boot.is_due());
+}
+
 #[tokio::test]
 async fn the_owner_ends_the_soak_period_of_one_release_but_not_its_trial() {
     let machine = Machine::new(true);
