@@ -33,6 +33,8 @@ pub enum Image {
     Cluster,
     /// What comes after that.
     ClusterNext,
+    /// And after that, for when it was rolled back.
+    ClusterFixed,
     /// Guardian, gateway, registry and rqlite, without a host and with Raft's own timeouts: too much for six emulated machines.
     Database,
     /// What comes after that.
@@ -47,6 +49,8 @@ pub enum Image {
     Abuse,
     /// No services, drivers for real servers, and signed for Secure Boot.
     Metal,
+    /// What comes after that, without a signature for Secure Boot.
+    UnsignedNext,
     /// What comes after that, signed with the same key.
     SignedNext,
     /// No services, for a disk with sectors of 4096 bytes.
@@ -70,7 +74,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 18] = [
+    pub const ALL: [Image; 20] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -79,6 +83,7 @@ impl Image {
         Image::Storage,
         Image::Cluster,
         Image::ClusterNext,
+        Image::ClusterFixed,
         Image::Database,
         Image::DatabaseNext,
         Image::BadPolicy,
@@ -86,6 +91,7 @@ impl Image {
         Image::Broken,
         Image::Abuse,
         Image::Metal,
+        Image::UnsignedNext,
         Image::SignedNext,
         Image::LargeSectors,
         Image::Previous,
@@ -105,10 +111,12 @@ impl Image {
             | Image::Broken => 320,
             Image::Cluster
             | Image::ClusterNext
+            | Image::ClusterFixed
             | Image::Database
             | Image::DatabaseNext
             | Image::Abuse
             | Image::Metal
+            | Image::UnsignedNext
             | Image::SignedNext
             | Image::LargeSectors => 512,
         }
@@ -143,6 +151,7 @@ impl Artifacts {
             Image::Storage => "storage.img",
             Image::Cluster => "cluster.img",
             Image::ClusterNext => "cluster-next.img",
+            Image::ClusterFixed => "cluster-fixed.img",
             Image::Database => "database.img",
             Image::DatabaseNext => "database-next.img",
             Image::BadPolicy => "bad-policy.img",
@@ -150,6 +159,7 @@ impl Artifacts {
             Image::Broken => "broken.img",
             Image::Abuse => "abuse.img",
             Image::Metal => "metal.img",
+            Image::UnsignedNext => "unsigned-next.img",
             Image::SignedNext => "signed-next.img",
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",

@@ -38,6 +38,7 @@ const NO_INTERNET: &str = "\n[time]\nservers = []\n";
 /// Versions of the images that others are updated to.
 const NEXT: &str = "0.2.0";
 const BROKEN: &str = "0.3.0";
+const FIXED: &str = "0.3.0";
 const SIGNED_NEXT: &str = "0.5.0";
 const UNWELL: &str = "0.4.0";
 
@@ -198,6 +199,7 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::Storage
         | Kind::Cluster
         | Kind::ClusterNext
+        | Kind::ClusterFixed
         | Kind::Database
         | Kind::DatabaseNext
         | Kind::BadPolicy
@@ -207,6 +209,7 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
+        | Kind::UnsignedNext
         | Kind::SignedNext => Purpose::Test,
     }
 }
@@ -221,8 +224,8 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Node | Kind::Twins => None,
         Kind::Keeper => Some(&KEEPER[..]),
         Kind::Storage => Some(&STORAGE[..]),
-        Kind::Metal | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
-        Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
+        Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
+        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => Some(&CLUSTER[..]),
         Kind::Database | Kind::DatabaseNext => Some(&DATABASE[..]),
         Kind::Small
         | Kind::Previous
@@ -235,7 +238,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     copy_profiles(&from, &policies, services)?;
     match kind {
         Kind::Twins => add_twins(&from, &policies)?,
-        Kind::Cluster | Kind::ClusterNext => {
+        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
         }
@@ -254,23 +257,32 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
+        | Kind::UnsignedNext
         | Kind::SignedNext => {}
     }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
-        Kind::Small | Kind::Previous | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::SignedNext => {
-            &[AGENT_TOML, TEST_OWNER]
-        }
+        Kind::Small
+        | Kind::Previous
+        | Kind::Shipped
+        | Kind::Keeper
+        | Kind::Metal
+        | Kind::UnsignedNext
+        | Kind::SignedNext => &[AGENT_TOML, TEST_OWNER],
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
-        Kind::Cluster | Kind::ClusterNext | Kind::Database | Kind::DatabaseNext | Kind::Storage => {
-            &[TEST_OWNER]
-        }
+        Kind::Cluster
+        | Kind::ClusterNext
+        | Kind::ClusterFixed
+        | Kind::Database
+        | Kind::DatabaseNext
+        | Kind::Storage => &[TEST_OWNER],
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
         Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
     };
     write(&agent_toml, &(parts.concat() + NO_INTERNET))?;
-    let is_metal = matches!(kind, Kind::Metal | Kind::SignedNext);
+    let is_metal = matches!(kind, Kind::Metal | Kind::UnsignedNext | Kind::SignedNext);
+    let is_signed = is_metal && kind != Kind::UnsignedNext;
     let standard = ImageOptions::new(&workspace.root, &workspace.target);
     let options = ImageOptions {
         agent_toml: Some(agent_toml),
@@ -279,11 +291,12 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         out: Some(out),
         purpose: purpose_of(kind),
         flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
-        secure_boot: is_metal.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
+        secure_boot: is_signed.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
         agent_fails: matches!(kind, Kind::Broken | Kind::BadPolicy),
         version: match kind {
-            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext => NEXT.into(),
+            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext | Kind::UnsignedNext => NEXT.into(),
+            Kind::ClusterFixed => FIXED.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),

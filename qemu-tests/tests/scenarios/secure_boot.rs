@@ -24,7 +24,7 @@ fn only_what_the_owner_signed_is_installed_and_started() {
     let mut scenario = Scenario::prepare("secure-boot", Image::Metal).or_fail();
     let folder = artifacts.folder().join("runs/secure-boot");
     let publisher = Publisher::start(scenario.network(), &artifacts, &folder).or_fail();
-    publisher.publish(Image::Next).or_fail();
+    publisher.publish(Image::UnsignedNext).or_fail();
     scenario.machine.set_devices(Devices {
         processor: "max",
         controller: None,
@@ -64,7 +64,7 @@ fn only_what_the_owner_signed_is_installed_and_started() {
     edited[at + 13] = b'0';
     std::fs::write(folder.join("edited"), edited).or_fail();
     does_not_start(&mut scenario.machine, &folder.join("edited"), "::EFI/Linux");
-    does_not_start(&mut scenario.machine, &uki(Image::Next, "oramaos-0.2.0.efi"), "::EFI/BOOT");
+    does_not_start(&mut scenario.machine, &uki(Image::UnsignedNext, "oramaos-0.2.0.efi"), "::EFI/BOOT");
 }
 
 /// Firmware that would start any kernel, a machine without a TPM, and one with another; to which the owner then moves it.

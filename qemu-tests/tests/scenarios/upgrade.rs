@@ -49,8 +49,8 @@ fn rolls_back(scenario: &mut Scenario, node: &Enrolled) {
     scenario.machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
     scenario.machine.wait_for("orama: settings: imported from slot a, verified", UPDATE_LIMIT).or_fail();
     for _ in 0..3 {
-        let told = scenario.machine.wait_for("is on trial and unhealthy", UPDATE_LIMIT).or_fail();
-        assert!(told.contains("rqlite not healthy"), "{told}");
+        let told = scenario.machine.wait_for("orama: rebooting: image", UPDATE_LIMIT).or_fail();
+        assert!(told.contains("is on trial and unhealthy") && told.contains("rqlite not healthy"), "{told}");
     }
     let told = scenario.machine.wait_for("release 0.4.0 failed in 3 boots", UPDATE_LIMIT).or_fail();
     assert!(told.contains("the last time in phase running"), "{told}");
