@@ -314,7 +314,9 @@ impl UpdateActor {
 
     fn check(&mut self, look: Look, context: &mut Context<Self>) {
         let job = self.job();
-        let Some(memory) = self.open.as_ref().map(|open| open.machine.memory.clone()) else { return };
+        let Some(open) = &mut self.open else { return };
+        open.machine.follow(&self.links.facts.settings().update.channel(&self.track.channel));
+        let memory = open.machine.memory.clone();
         let asked = async move { job.check(&memory, &look).await };
         let handle = context.spawn(asked.into_actor(self).map(|outcome, actor, context| {
             let Some(open) = &mut actor.open else { return };
@@ -390,6 +392,12 @@ fn is_steady(service: &ServiceStatus) -> bool {
     service.uptime_seconds.is_some_and(|seconds| seconds >= STEADY_SECONDS)
 }
 
+/// Not while a reshare or a sweep only waits for guardians: that can last for ever, even because of the running release.
+fn is_resharing(facts: &Facts) -> bool {
+    use CustodyState::{Settled, Sweeping, Waiting};
+    facts.custody().is_some_and(|(custody, _)| !matches!(custody.state, Settled | Sweeping | Waiting))
+}
+
 fn source_of(facts: &Facts) -> (Option<String>, String) {
     let update = &facts.settings().update;
     (update.url(None), update.channel(""))
@@ -412,19 +420,14 @@ impl Handler<Order> for UpdateActor {
         if self.settings.trust.is_none() {
             return Err(OrderRefused::NoSigner);
         }
-        let (custody, phase) = (self.links.facts.custody(), self.links.facts.node().phase);
+        let phase = self.links.facts.node().phase;
         let Some(open) = &mut self.open else { return Err(OrderRefused::NotOpen) };
         // It must be known which services are well without the new release.
         if order == UpdateOrder::Apply && phase != Phase::Running {
             return Err(OrderRefused::NotNow(format!("the node is {}", phase.name())));
         }
-        if order == UpdateOrder::Apply
-            && let Some((custody, _)) = custody.filter(|(custody, _)| custody.state != CustodyState::Settled)
-        {
-            return Err(OrderRefused::NotNow(format!(
-                "the volume key is being reshared ({})",
-                custody.state
-            )));
+        if order == UpdateOrder::Apply && is_resharing(&self.links.facts) {
+            return Err(OrderRefused::NotNow("the volume key is being reshared".into()));
         }
         let actions = open.machine.order(order, version).map_err(OrderRefused::Denied)?;
         if actions.contains(&Action::Arm)

@@ -19,7 +19,7 @@ use orama_wallet::SecretKey;
 use super::*;
 use crate::boot::BootActor;
 use crate::boot::machine::Phase;
-use crate::facts::Identity;
+use crate::facts::{CustodyFact, Identity};
 use crate::ports::{Console, Mesh, MeshFailure, SlotFailure, StandbySlot};
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 
@@ -456,6 +456,24 @@ async fn what_is_ready_stays_until_the_volume_is_closed() {
     assert_eq!(node.link.ask(GetUpdate).await.unwrap().state, UpdateState::Ready);
     node.facts.set_phase(Phase::Rebooting, "");
     node.wait(|status| status.why.as_deref() == Some("the volume is not open yet")).await;
+}
+
+/// The running release may be why no reshare succeeds, and fetching its fix has overwritten the rollback target.
+#[actix::test]
+async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
+    for (own, waits) in addresses(18, 2).into_iter().zip(["waiting", "sweeping"]) {
+        let node = Node::with_release(own).await;
+        let apply_in = async |state: &str| {
+            let status = serde_json::json!({
+                "keeper": "guardians", "generation": 1, "begun": 2, "k": 3, "n": 5, "holders": [], "state": state, "stale": 3
+            });
+            let status = serde_json::from_value(status).unwrap();
+            node.facts.set_custody(Some(CustodyFact { status, next_try: None, peers_revision: 0 }));
+            node.link.ask(Order { order: UpdateOrder::Apply, version: None }).await.unwrap()
+        };
+        assert!(matches!(apply_in("storing").await, Err(OrderRefused::NotNow(_))));
+        assert_eq!(apply_in(waits).await, Ok(()));
+    }
 }
 
 #[actix::test]

@@ -71,16 +71,20 @@ impl Job {
         let ask = async |version: Option<&str>| {
             join_all(sources.iter().map(|source| source.offer(&client, &settings.arch, version))).await
         };
+        let answers = ask(look.version.as_deref()).await;
+        // The running release may have been renewed, which gives it a higher number.
+        let mut manifests = answers.iter().flatten().flatten().flat_map(|offer| select::accept(&here, offer));
+        let is_behind = manifests.any(|manifest| select::needs_another(memory, &manifest));
         let (mut memory, mut running) = (memory.clone(), None);
-        if memory.floor == 0 {
+        if memory.floor == 0 || is_behind {
             running = select::sequence_of(
                 &here,
                 ask(Some(&settings.version)).await.into_iter().flatten().flatten(),
             );
-            memory.floor = running.unwrap_or(0);
+            memory.floor = memory.floor.max(running.unwrap_or(0));
         }
         let (mut offers, mut server, mut unreachable) = (vec![], None, None);
-        for (source, answer) in sources.iter().zip(ask(look.version.as_deref()).await) {
+        for (source, answer) in sources.iter().zip(answers) {
             match (&answer, source) {
                 (_, Source::Server { url }) => {
                     server = Some(verdict(url, &answer, &here, look));

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use orama_protocol::update::{FailedBoot, Release, RolledBack, ServerStatus, UpdateOrder, UpdateState};
+use orama_release::DEFAULT_CHANNEL;
 
 use super::memory::{Installed, Memory};
 
@@ -188,6 +189,15 @@ impl Machine {
     pub fn hurry(&mut self) {
         if let Some(checked) = self.checked.filter(|_| self.failures == 0) {
             self.look_by(checked + UNHEALTHY_EVERY);
+        }
+    }
+
+    /// At the start of a check. Each channel has its own sequence numbers, and a release of another one is not ready.
+    pub fn follow(&mut self, channel: &str) {
+        if self.memory.channel.as_deref().unwrap_or(DEFAULT_CHANNEL) != channel {
+            self.memory.channel = Some(channel.to_owned());
+            (self.memory.floor, self.memory.clock, self.memory.clock_sequence) = (0, 0, 0);
+            (self.sealed, self.target) = (false, None);
         }
     }
 

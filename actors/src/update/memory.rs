@@ -18,6 +18,9 @@ pub struct Memory {
     pub paused: bool,
     /// The highest sequence that was good here. Nothing below it is installed.
     pub floor: u64,
+    /// The channel that the sequence numbers here belong to, once the node has left the default one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub channel: Option<String>,
     /// When the newest release that was fetched was signed, in Unix seconds: it is later than that, whatever the clock says.
     pub clock: u64,
     /// The number of that release. Its signer's clock may have been far ahead, so it says nothing of newer ones.

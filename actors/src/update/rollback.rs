@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use actix::{ActorFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture, fut};
-use orama_protocol::states::CustodyState;
 use orama_protocol::update::Rollback;
 
-use super::UpdateActor;
 use super::install::blocking;
 use super::machine::{Action, Denied, Machine};
+use super::{UpdateActor, is_resharing};
+use crate::service::replicas::Record;
 
 /// Answered with the version that boots next.
 #[derive(Debug, Message)]
@@ -51,10 +51,10 @@ impl UpdateActor {
         if named != settings.version {
             return Err(RollbackRefused::OtherRelease { runs: settings.version.clone(), named });
         }
-        // A reshare that waits for guardians may wait because of this very release.
-        let is_steady =
-            |state| matches!(state, CustodyState::Settled | CustodyState::Sweeping | CustodyState::Waiting);
-        if facts.custody().is_some_and(|(custody, _)| !is_steady(custody.state)) {
+        if let Some(why) = Record::bars_rollback(&settings.volume_root) {
+            return Err(RollbackRefused::NoTarget(why));
+        }
+        if is_resharing(facts) {
             return Err(RollbackRefused::Resharing);
         }
         let actions = open.machine.begin_rollback().map_err(RollbackRefused::Denied)?;

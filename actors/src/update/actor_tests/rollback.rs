@@ -54,6 +54,12 @@ async fn a_refused_rollback_changes_nothing() {
     let (folder, own) = (tempfile::tempdir().unwrap(), addresses(15, 1)[0]);
     let node = node(own, folder.path()).await;
     authorize(&node, 1, "1.0.0", own, "boot").await;
+    let recovered = node.volume.path().join("agent/replica-rqlite.json");
+    std::fs::write(&recovered, r#"{"epoch":{"number":1,"source":"a","voters":[],"replicas":[]}}"#).unwrap();
+    let refused = node.link.ask(RollBack).await.unwrap().unwrap_err();
+    assert!(refused.to_string().contains("recovered from quorum loss"), "{refused}");
+    std::fs::remove_file(recovered).unwrap();
+
     let previous = node.disk.previous.lock().unwrap().take();
     assert!(matches!(node.link.ask(RollBack).await.unwrap(), Err(RollbackRefused::NoTarget(_))));
     node.facts.set_finalized(true);

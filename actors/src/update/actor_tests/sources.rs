@@ -141,3 +141,38 @@ async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
         [Serving::Ready, Serving::Unready, Serving::Down, Serving::Unready, Serving::Down]
     );
 }
+
+#[actix::test]
+async fn a_release_may_name_the_renewed_number_of_the_running_one_as_its_minimum() {
+    let folder = tempfile::tempdir().unwrap();
+    publish(folder.path(), "1.0.0", &[0; 8192]);
+    let node = Node::start(addresses(16, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
+    checked(&node).await;
+    assert_eq!(Memory::load(node.volume.path()).unwrap().floor, 1);
+
+    let releases = Folder::new(folder.path());
+    let signed = releases.latest().unwrap().manifest;
+    let (latest, renewed) = orama_release::make::renew(&releases, signed.published, signed.expires).unwrap();
+    releases.sign("1.0.0", wallet().sign(&latest.sha256.to_string()).to_string()).unwrap();
+    publish_for(folder.path(), "1.1.0", &[1; 8192], renewed.sequence);
+    let status = checked(&node).await;
+    assert_eq!(status.state, UpdateState::Ready, "{status:?}");
+}
+
+#[actix::test]
+async fn a_node_that_changes_its_channel_leaves_the_numbers_and_the_release_of_the_old_one() {
+    let folder = tempfile::tempdir().unwrap();
+    publish_foreign(folder.path(), "channel", "beta");
+    let node = Node::start(addresses(17, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
+    Memory { floor: 1000, ..Memory::default() }.store(node.volume.path()).unwrap();
+    let follow = |channel: &str| {
+        let text = format!("[update]\nchannel = '{channel}'");
+        node.facts.set_settings(orama_config::settings::Settings::parse(&text).unwrap());
+    };
+    follow("beta");
+    let status = checked(&node).await;
+    assert_eq!(status.state, UpdateState::Ready, "{status:?}");
+    follow("stable");
+    let status = checked(&node).await;
+    assert_eq!((status.state, status.target), (UpdateState::Idle, None));
+}
