@@ -1,7 +1,7 @@
 //! Retention: deletes one cluster's expired backups, then the content that none of its other backups needs.
 //! Only verified manifests count as backups, so a forged one cannot displace a real one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
 use orama_wallet::Address;
@@ -53,7 +53,9 @@ pub fn prune(
         Ok(())
     })?;
     let mut needed = |name| _ = unused.remove(&name);
-    let (mut pruned, mut newer, mut newer_complete, mut doubt) = (Pruned::default(), 0, 0, None);
+    let (mut pruned, mut newer, mut doubt) = (Pruned::default(), 0, None);
+    // By part: a backup counts as complete without a service that no node declares, as after a rollback.
+    let mut complete = BTreeMap::<String, u32>::new();
     for (id, files) in catalog.folders.iter().rev() {
         let Some(age) = began(id, cluster_id).map(|began| now - began) else { continue };
         if files.contains(MANIFEST) {
@@ -66,9 +68,15 @@ pub fn prune(
                 }
                 Err(error) => return Err(error),
             };
-            let complete = backup.manifest.gaps.is_empty();
-            let rank = if complete { newer_complete } else { newer };
-            (newer, newer_complete) = (newer + 1, newer_complete + u32::from(complete));
+            let mut rank = newer;
+            newer += 1;
+            if backup.manifest.gaps.is_empty() {
+                for part in &backup.manifest.parts {
+                    let count = complete.entry(part.name.clone()).or_default();
+                    rank = rank.min(*count);
+                    *count += 1;
+                }
+            }
             if rank < retention.keep_last || age < i64::from(retention.keep_days) * DAY_SECONDS {
                 doubt = backup.for_each_reference(source, &mut needed).err().or(doubt);
                 continue;

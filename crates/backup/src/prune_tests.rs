@@ -46,6 +46,20 @@ fn neither_incomplete_nor_forged_backups_displace_the_last_complete_one() {
 }
 
 #[test]
+fn backups_without_a_service_do_not_displace_the_last_one_that_has_it() {
+    let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
+    let [old, last] =
+        [60, 50].map(|days| cluster.back_up(&store, days_ago(days), b"rows", &["a"]).unwrap().id);
+    let [earlier, _] = [3, 2].map(|days| {
+        let mut writer = cluster.writer(&store, days_ago(days));
+        writer.part("rqlite", "rqlite", &b"rows"[..]).unwrap();
+        writer.finish().unwrap().id
+    });
+    assert_eq!(run(&store, &cluster, ONE).unwrap().backups, [earlier, old]);
+    assert_eq!(cluster.read(&store, &last).unwrap().1, ["a"]);
+}
+
+#[test]
 fn an_emptied_list_of_references_deletes_no_content() {
     let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
     let id = cluster.back_up(&store, days_ago(1), b"rows", &["a"]).unwrap().id;
