@@ -77,7 +77,12 @@ impl Export<'_> {
 
     fn pins(&mut self, name: &str, peers: &[Peer]) -> Put {
         let mut content = self.writer.begin_pins();
-        let mut list = self.gather(peers, &mut content).map_err(PutError::Source)?;
+        let (mut list, failed) = self.gather(peers, &mut content).map_err(PutError::Source)?;
+        // Any kubo may have pins that no other knows of.
+        let unlisted = failed + self.services.unreachable + self.services.by_name[name].differing;
+        if unlisted > 0 {
+            self.writer.gap(format!("{name}: the local pins of {unlisted} nodes that could not be asked"));
+        }
         self.writer.claim(name, &mut content, !self.full).map_err(PutError::Sink)?;
         // Content that every node was asked for and none has is not in the cluster either, so that is no gap.
         let mut in_doubt = self.services.nodes > peers.len();
@@ -102,13 +107,14 @@ impl Export<'_> {
     }
 
     /// The cluster's pins first, as they have the options, then those that clients made on single nodes.
-    fn gather(&mut self, peers: &[Peer], content: &mut Content) -> Result<Spool> {
+    /// Also returns how many nodes did not list theirs.
+    fn gather(&mut self, peers: &[Peer], content: &mut Content) -> Result<(Spool, usize)> {
         let (job, mut list, mut fatal) = (self.job, Spool::new(self.job)?, None);
         let mut add = |pin: Pin| {
             let added = job.check().and_then(|()| if content.add(&pin)? { list.push(&pin) } else { Ok(()) });
             added.map_err(|error| Error::from(fatal.insert(error).kind()))
         };
-        let (mut pinsets, mut last) = (0, Ok(()));
+        let (mut pinsets, mut last, mut failed) = (0, Ok(()), 0);
         for peer in peers {
             if pinsets < PINSETS {
                 last = peer.cluster_pins(&mut add);
@@ -119,9 +125,10 @@ impl Export<'_> {
             if let Err(error) = peer.local_pins(&mut |pin| if pin.name == STAGED { Ok(()) } else { add(pin) })
             {
                 self.report(&format!("cannot list the pins that only {} has: {error}", peer.kubo.address));
+                failed += 1;
             }
         }
-        fatal.or(last.err().filter(|_| pinsets == 0)).map_or(Ok(list), Err)
+        fatal.or(last.err().filter(|_| pinsets == 0)).map_or(Ok((list, failed)), Err)
     }
 
     /// Stores what this node has pinned and the backup lacks. Goes on after a pin that fails.
