@@ -30,6 +30,21 @@ struct ClusterPin {
     allocations: Option<Vec<String>>,
 }
 
+impl From<ClusterPin> for Pin {
+    fn from(pin: ClusterPin) -> Self {
+        Self {
+            cid: pin.cid,
+            direct: pin.mode == "direct",
+            name: pin.name,
+            replication_min: pin.replication_factor_min,
+            replication_max: pin.replication_factor_max,
+            expire_at: Some(pin.expire_at).filter(|at| !at.starts_with("0001-") && !at.starts_with("1970-")),
+            metadata: pin.metadata.unwrap_or_default(),
+            object: None,
+        }
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct LocalPin {
@@ -68,17 +83,7 @@ impl Peer {
     pub fn cluster_pins(&self, each: &mut dyn FnMut(Pin) -> Result<()>) -> Result<()> {
         let mut lines = Lines::new(self.cluster.call("GET", "/allocations?filter=pin")?.body()?);
         while let Some(pin) = lines.read::<ClusterPin>()? {
-            each(Pin {
-                cid: pin.cid,
-                direct: pin.mode == "direct",
-                name: pin.name,
-                replication_min: pin.replication_factor_min,
-                replication_max: pin.replication_factor_max,
-                expire_at: Some(pin.expire_at)
-                    .filter(|at| !at.starts_with("0001-") && !at.starts_with("1970-")),
-                metadata: pin.metadata.unwrap_or_default(),
-                object: None,
-            })?;
+            each(pin.into())?;
         }
         Ok(())
     }
@@ -103,8 +108,12 @@ impl Peer {
 
     /// The peers that should hold the pin, none meaning all. None if the cluster has no such pin.
     pub fn allocations(&self, pin: &Pin) -> Result<Option<Vec<String>>> {
-        match self.cluster.call("GET", &format!("/allocations/{}", cid_of(pin)?))?.json::<ClusterPin>() {
-            Ok(found) => Ok(Some(found.allocations.unwrap_or_default())),
+        Ok(self.cluster_pin(pin)?.map(|found| found.allocations.unwrap_or_default()))
+    }
+
+    fn cluster_pin(&self, pin: &Pin) -> Result<Option<ClusterPin>> {
+        match self.cluster.call("GET", &format!("/allocations/{}", cid_of(pin)?))?.json() {
+            Ok(found) => Ok(Some(found)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -149,8 +158,14 @@ impl Peer {
     /// Pins staged content in the cluster, with the peer `holder` among its holders. An existing pin keeps its options.
     pub fn pin(&self, pin: &Pin, holder: &str, peers: usize) -> Result<()> {
         let path = format!("/pins/{}", cid_of(pin)?);
-        if self.allocations(pin)?.is_some() {
-            return self.cluster.call("POST", &format!("{path}/recover?local=true"))?.text().map(drop);
+        let mut pin = pin.clone();
+        if let Some(mut existing) = self.cluster_pin(&pin)? {
+            let (holders, existing) = (existing.allocations.take().unwrap_or_default(), Pin::from(existing));
+            if holders.is_empty() || holders.iter().any(|id| id == holder) || existing.direct != pin.direct {
+                return self.cluster.call("POST", &format!("{path}/recover?local=true"))?.text().map(drop);
+            }
+            // None of its holders answers, and ipfs-cluster replaces them only when it is pinned again.
+            pin = Pin { cid: pin.cid, ..existing };
         }
         let mut options = vec![
             ("name".to_owned(), pin.name.clone()),
