@@ -26,6 +26,7 @@ use crate::{statement, suggest, text};
 pub const REPLACES_REGISTRY: &str =
     "the gateway will not know nodes that joined after this backup, and keys withdrawn after it work again";
 pub const TAKES_OVER: &str = "the alarm targets and stopped releases of the backup are added";
+const ON_HOLD: &str = "on hold until the nodes agree with it";
 const DOING: &str = "cannot restore";
 
 #[derive(Args)]
@@ -108,8 +109,11 @@ fn carry_out(
     for part in &order.parts {
         output.progress(&format!("staging {} ({})", part.name, text::size(part.bytes)));
         if let Err(stop) = stage(&mut stager, part) {
-            // Otherwise the gateway cancels it when it has been idle for some minutes.
-            let _best_effort = gateway.post(RESTORE_CANCEL_PATH, &json!({}));
+            // Otherwise the gateway cancels it when it has been idle for some minutes. With none running, this
+            // request would clear the alarm of an earlier, interrupted restore.
+            if status(gateway).is_ok_and(|status| status.running.as_deref() == Some("restore")) {
+                let _best_effort = gateway.post(RESTORE_CANCEL_PATH, &json!({}));
+            }
             let doing = format!("{DOING} {backup}, so the cluster's data is unchanged");
             return Err(match stop {
                 Stop::Backup(error) => unreadable(&doing)(error),
@@ -129,6 +133,9 @@ pub fn registry(
     from_other_cluster: bool,
     output: &Output,
 ) -> Result<String, Failure> {
+    if !from_other_cluster && status(gateway)?.owner.is_none() && restore_unsigned(gateway, dump)? {
+        return Ok(ON_HOLD.into());
+    }
     let mut digest = Digest::new(dump);
     io::copy(&mut digest, &mut io::sink()).map_err(unreadable(DOING))?;
     let order = ("a registry backup", from_other_cluster, vec![digest.part(REGISTRY_PART, REGISTRY_PART)]);
@@ -178,15 +185,9 @@ fn consequence(part: &Part, from_other_cluster: bool) -> String {
     }
 }
 
-/// A registry that has lost everything knows no owner to check a signature, and takes its own dump without one.
-fn fill_empty_registry(
-    gateway: &Gateway,
-    chosen: &Chosen,
-    identity: &Identity,
-    part: &Part,
-) -> Result<bool, Failure> {
-    let text = chosen.read(identity, part).map_err(unreadable(DOING))?;
-    let Ok(dump) = serde_json::from_slice::<Dump>(&text) else { return Ok(false) };
+/// A registry that has lost its nodes or its owner takes its own dump without a signature. False: it needs one.
+fn restore_unsigned(gateway: &Gateway, dump: &[u8]) -> Result<bool, Failure> {
+    let Ok(dump) = serde_json::from_slice::<Dump>(dump) else { return Ok(false) };
     match gateway.post(RESTORE_PATH, &dump) {
         Err(CallError::Status { status: 409, .. }) => Ok(false),
         sent => sent.map(|_| true).map_err(refused(DOING)),
@@ -221,8 +222,10 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         .iter()
         .for_each(|gap| output.warning(&format!("the backup lacks {}", text::printable(gap, 200))));
 
-    let restored = if own_registry && fill_empty_registry(&gateway, &chosen, &identity, &parts[0])? {
-        Restored::from([(REGISTRY_PART.into(), "on hold until the nodes agree with it".into())])
+    let dump =
+        own_registry.then(|| chosen.read(&identity, &parts[0])).transpose().map_err(unreadable(DOING))?;
+    let restored = if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {
+        Restored::from([(REGISTRY_PART.into(), ON_HOLD.into())])
     } else {
         let stage = |stager: &mut Stager<'_>, part: &Part| stager.part(&chosen, &identity, part);
         carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, parts), output, stage)?

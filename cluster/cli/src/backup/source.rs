@@ -161,15 +161,19 @@ impl ChoiceArgs {
         let wallet = super::wallet(&self.wallet, connection)?;
         let owner = wallet.public_key()?.address();
         let id = if self.is_latest() {
+            let list = list(&*source, &owner)?;
             let wanted = match (&self.from_cluster, own) {
                 (Some(wanted), _) => Some(wanted.clone()),
                 (None, _) if self.source.file.is_some() => None,
                 (None, None) if self.source.is_the_clusters() => {
                     Some(status(&connection.with_key()?)?.cluster_id)
                 }
-                (None, own) => own.map(str::to_owned),
+                // A registry that was lost has a new id, which no backup has.
+                (None, own) => {
+                    own.filter(|own| list.backups.iter().any(|it| it.cluster_id == *own)).map(str::to_owned)
+                }
             };
-            newest(&list(&*source, &owner)?, wanted.as_deref())?.id.clone()
+            newest(&list, wanted.as_deref())?.id.clone()
         } else if self.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             self.id.clone()
         } else {

@@ -96,10 +96,14 @@ impl Backups {
         keep(&self.config.data_folder().join(BEFORE_UPDATE), &backup.archive)
     }
 
-    /// Fills an empty registry from a dump that a gateway with the same certificate made. Blocks.
+    /// Fills an empty registry from a dump that a gateway with the same certificate made. One that has lost its owner
+    /// counts as empty, as it cannot verify the signature that [`Self::replace`] needs. Blocks.
     pub fn restore(&self, dump: &Dump) -> Result<(), RestoreError> {
         self.registry.check_own(dump, &self.certificate())?;
-        self.registry.restore(dump)?;
+        match self.registry.restore(dump) {
+            Err(RestoreError::InUse) if self.registry.has_lost_owner(dump)? => self.registry.replace(dump)?,
+            restored => restored?,
+        }
         self.membership_changed.notify_one();
         Ok(())
     }

@@ -137,6 +137,21 @@ impl Registry {
         if dump.certificate == certificate || same_id { Ok(()) } else { Err(RestoreError::Foreign) }
     }
 
+    /// Whether the rows by which the owner's statements are verified are gone or unreadable.
+    pub(crate) fn has_lost_owner(&self, dump: &Dump) -> Result<bool, SqlError> {
+        if self.setting("cluster")?.is_none() {
+            // An external gateway does without this row.
+            let had_one = rows(dump, "settings").any(|row| row.first() == Some(&Value::from("cluster")));
+            return Ok(self.seal.is_some() && had_one);
+        }
+        // Tells a store that fails from a row that does not open.
+        self.setting("owner_public_key")?;
+        match self.owner(None) {
+            Err(SqlError::Failed(_)) => Ok(true),
+            owner => Ok(owner?.is_none()),
+        }
+    }
+
     /// Fails if the dump could not be restored into any registry.
     pub(crate) fn rehearse(dump: &Dump) -> Result<(), RestoreError> {
         Ok(upgrade::to_current(dump).map(drop)?)
@@ -310,6 +325,27 @@ mod tests {
             [Some(2), Some(1), None]
         );
         assert!(registry.restored().unwrap().is_some());
+    }
+
+    #[test]
+    fn a_lost_owner_is_noticed_and_comes_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let registry = sealed(&folder, 1);
+        let (node, owner) = (super::super::Node::example(2), orama_wallet::SecretKey::generate().unwrap());
+        registry.adopt(&node, &owner.public_key().to_string(), [10, 0, 0, 254].into(), None, 1).unwrap();
+        assert!(!registry.has_lost_owner(&registry.dump("own".into()).unwrap()).unwrap());
+        registry.execute("INSERT INTO settings VALUES ('cluster', 'first')", vec![]).unwrap();
+        let dump = registry.dump("own".into()).unwrap();
+        for damage in [
+            "DELETE FROM settings WHERE name = 'owner_public_key'",
+            "UPDATE settings SET value = 'garbled' WHERE name = 'owner_public_key'",
+            "DELETE FROM settings WHERE name = 'cluster'",
+        ] {
+            registry.execute(damage, vec![]).unwrap();
+            assert!(registry.has_lost_owner(&dump).unwrap(), "{damage}");
+            registry.replace(&dump).unwrap();
+            assert!(!registry.has_lost_owner(&dump).unwrap(), "{damage}");
+        }
     }
 
     #[test]

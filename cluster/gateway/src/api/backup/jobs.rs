@@ -10,6 +10,7 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::StreamExt as _;
 use orama_backup::frames::Frame;
 use orama_backup::pins::Pin;
+use orama_config::statement::Authority;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::backup::{BackupStatus, RestoreRequest, SwitchRequest};
 use schemars::JsonSchema;
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::api::{ApiError, request};
 use crate::clients::agents::Agents;
+use crate::clients::sql::SqlError;
 use crate::controllers::backup::{BackupJobs, IDLE_LIMIT};
 use crate::controllers::statements::Statements;
 use crate::registry::Blocking as _;
@@ -67,8 +69,12 @@ pub async fn status(
     jobs: Data<BackupJobs>,
     statements: Data<Statements>,
 ) -> Result<HttpResponse, ApiError> {
-    let (status, authority) =
-        (jobs.store(BackupJobs::status).await?, statements.store(Statements::authority).await?);
+    let status = jobs.store(BackupJobs::status).await?;
+    let authority = match statements.store(Statements::authority).await {
+        // The restore that repairs an unreadable owner begins here.
+        Err(SqlError::Failed(_)) => Authority::Nobody,
+        authority => authority?,
+    };
     let statement_cluster = authority.cluster().unwrap_or("external").into();
     let owner = authority.wallet().map(|owner| owner.to_string());
     Ok(HttpResponse::Ok().json(BackupStatus { statement_cluster, owner, ..status }))
