@@ -275,9 +275,10 @@ impl BackupJobs {
         Ok(frames)
     }
 
-    /// Ends the running job, forgets an interrupted switch, and removes staged data.
+    /// Ends the running job, and removes staged data. With no job to end, it forgets an interrupted switch.
     pub async fn cancel(self: &Arc<Self>, agents: &Agents) -> Result<()> {
         let began = Instant::now();
+        let was_idle = matches!(*lock(&self.running), None | Some((CLEAN_UP, _)));
         self.stop();
         while lock(&self.running).is_some() {
             if began.elapsed() > CANCEL_LIMIT {
@@ -287,8 +288,11 @@ impl BackupJobs {
             }
             tokio::time::sleep(POLL_EVERY).await;
         }
-        self.store(|this| this.note(|unfinished| unfinished.switching = None)).await.map_err(Error::other)?;
-        self.alarms.clear("restore-interrupted");
+        if was_idle {
+            let forgotten = self.store(|this| this.note(|unfinished| unfinished.switching = None));
+            forgotten.await.map_err(Error::other)?;
+            self.alarms.clear("restore-interrupted");
+        }
         // The loop tries again.
         let _later = tokio::time::timeout(CANCEL_LIMIT / 2, self.clean_up(agents)).await;
         Ok(())
