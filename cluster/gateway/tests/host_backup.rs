@@ -150,6 +150,60 @@ async fn a_new_cluster_gets_every_row_and_file_and_a_damaged_backup_changes_noth
 }
 
 #[actix_rt::test]
+async fn a_lost_kubo_makes_a_backup_incomplete_and_its_pins_are_restored_elsewhere() {
+    let mut cluster = Cluster::start(2, &["ipfs", "ipfs-cluster"]).await;
+    let peer: Value = serde_json::from_str(&cluster.http(3, "9094/id", &[]).unwrap()).unwrap();
+    let files =
+        [("shared", false), ("local", true)].map(|(word, pin)| (cluster.add_file(3, word, pin), word));
+    let options =
+        format!("name=kept&replication-min=1&replication-max=1&user-allocations={}", text(&peer["id"]));
+    pin(&cluster, &files[0].0, &options);
+    cluster.orama("backup init");
+    assert_eq!(cluster.orama("backup create --output all.tar")["pins"], 2);
+
+    cluster.services.retain(|(name, _)| !name.ends_with(" 3"));
+    cluster.fails("backup create --output stopped.tar", "the local pins of 1 nodes");
+    cluster.agents[1].hides_status();
+    cluster.fails("backup create --output unreachable.tar", "the local pins of 1 nodes");
+
+    until("the cluster misses the node", || {
+        let metrics = cluster.http(2, "9094/monitor/metrics/freespace", &[])?;
+        (metrics.matches("\"valid\":true").count() == 1).then_some(())
+    });
+    cluster.orama("backup restore --file all.tar --yes");
+    for (cid, word) in &files {
+        assert_eq!(cluster.post(2, &format!("5001/api/v0/cat?offline=true&arg={cid}")).unwrap(), *word);
+    }
+    let moved = cluster.http(2, &format!("9094/allocations/{}", files[0].0), &[]).unwrap();
+    assert!(moved.contains("\"kept\"") && !moved.contains(text(&peer["id"])), "{moved}");
+}
+
+#[actix_rt::test]
+async fn a_registry_that_has_lost_its_owner_or_its_id_is_restored() {
+    let ((_folder, server), cluster) = (bucket(), Cluster::start(1, &[]).await);
+    on_demand(&cluster, &server);
+    let store = rusqlite::Connection::open(cluster.path("data/gateway.db")).unwrap();
+    store.execute("INSERT INTO settings VALUES ('cluster', ?)", [harness::public_key(2)]).unwrap();
+    cluster.orama("cluster backup --output registry.backup");
+    store.execute_batch("DELETE FROM settings WHERE name = 'owner_public_key'").unwrap();
+    cluster.orama("cluster restore registry.backup --replace --yes");
+    assert!(cluster.gateway.registry().owner(None).unwrap().is_some());
+    store.execute_batch("DELETE FROM settings WHERE name = 'restored'").unwrap();
+    cluster.fails("cluster restore registry.backup --yes", "--replace");
+
+    store.execute_batch("DELETE FROM settings WHERE name = 'cluster'").unwrap();
+    let id = cluster.orama("backup create")["cluster_id"].clone();
+    store
+        .execute_batch(
+            "DELETE FROM wireguard_peers; UPDATE settings SET value = 'new' WHERE name = 'cluster_id'",
+        )
+        .unwrap();
+    cluster.orama("backup restore --only registry --settings settings.toml --yes");
+    assert_eq!(cluster.orama("backup status")["cluster_id"], id);
+    assert_eq!(cluster.gateway.registry().nodes().unwrap().len(), 1);
+}
+
+#[actix_rt::test]
 async fn a_file_restores_every_replica_and_opens_with_tar_and_age() {
     let cluster = Cluster::start(2, &["rqlite"]).await;
     cluster.add_rows(100, 1000);
@@ -339,10 +393,19 @@ async fn a_service_with_its_own_export_is_restored_and_a_failed_switch_is_an_ala
     cluster.agents[0].reports(json!({ "services": { "notes": rig::status(declared) } }));
 
     cluster.orama("backup init");
-    cluster.orama("backup create --output all.tar");
+    let id = cluster.orama("backup create --output all.tar")["id"].clone();
+    fs::copy(cluster.path("all.tar"), cluster.path("cut.tar")).unwrap();
     cluster.fails("backup restore --file all.tar --yes", "its export is not the backup");
     cluster.serve();
     until("the alarm", || alarms(&cluster).contains("restore-interrupted").then_some(()));
+    let part = format!("backups/{}/notes.age", text(&id));
+    let removed = Command::new("tar")
+        .args(["--delete", "--file", "cut.tar", &part])
+        .current_dir(cluster.path(""))
+        .status();
+    assert!(removed.unwrap().success());
+    cluster.fails("backup restore --file cut.tar --yes", "the cluster's data is unchanged");
+    assert_eq!(cluster.orama("backup status")["interrupted_restore"], id, "a failed retry repairs nothing");
     *limit.lock().unwrap() = usize::MAX;
     cluster.orama("backup restore --file all.tar --yes");
     assert_eq!(*data.lock().unwrap(), b"all the data");
