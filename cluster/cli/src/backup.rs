@@ -73,7 +73,11 @@ pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<
     let path = archive::new_path(args.output.as_ref(), "backup")?;
     let wallet = (!args.registry_only).then(|| Wallet::find(&args.wallet)).transpose()?;
     let key = wallet.as_ref().map(|wallet| SealingKey::prove(wallet, None, output)).transpose()?;
-    key.iter().try_for_each(|key| key.register(gateway))?;
+    match key.iter().try_for_each(|key| key.register(gateway)) {
+        // A backup needs only the role `operate`. The gateway keeps its key then, and the archive is opened below.
+        Err(failure) if failure.exit == Exit::Unauthorized => {}
+        other => other?,
+    }
     let answer = gateway.post(BACKUP_PATH, &BackupRequest { before_update: args.before_update });
     let answer = answer.and_then(|body| gateway::decode(BACKUP_PATH, &body));
     let Backup { at, archive: mut sealed } =

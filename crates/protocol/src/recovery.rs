@@ -39,6 +39,9 @@ pub struct SealingKeyChoice {
     /// The text of a passphrase-protected key that the owner's wallet has certified; null for the wallet itself.
     #[serde(deserialize_with = "Option::deserialize")]
     pub key: Option<String>,
+    /// Address of the wallet that was shown to decrypt. The request is refused if that is not the owner's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wallet: Option<String>,
 }
 
 /// What the node gives to the operator. Travels sealed between their two WireGuard keys: the gateway sees none of it.

@@ -53,19 +53,20 @@ impl SealingKey {
     /// Has the gateway seal its backups to this key.
     pub fn register(&self, gateway: &Gateway) -> Result<(), Failure> {
         match &self.0 {
-            Recipient::Wallet(_) => Self::send(None, gateway),
-            Recipient::Passphrase(key) => Self::send(Some(key.to_text()), gateway),
+            Recipient::Wallet(_) => Self::send(None, &self.owner(), gateway),
+            Recipient::Passphrase(key) => Self::send(Some(key.to_text()), &self.owner(), gateway),
         }
     }
 
     /// The same without a wallet, if genesis has left a passphrase key of this owner on this machine.
     pub fn register_stored(owner: &Address, gateway: &Gateway) -> Result<(), Failure> {
-        keyring::of(owner).map_or(Ok(()), |key| Self::send(Some(key.to_text()), gateway))
+        keyring::of(owner).map_or(Ok(()), |key| Self::send(Some(key.to_text()), owner, gateway))
     }
 
-    fn send(key: Option<String>, gateway: &Gateway) -> Result<(), Failure> {
+    fn send(key: Option<String>, wallet: &Address, gateway: &Gateway) -> Result<(), Failure> {
         let doing = "cannot give the gateway the sealing key for its backups";
-        match gateway.post(SEALING_KEY_PATH, &SealingKeyChoice { key: key.clone() }) {
+        let choice = SealingKeyChoice { key: key.clone(), wallet: Some(wallet.to_string()) };
+        match gateway.post(SEALING_KEY_PATH, &choice) {
             Ok(_) => Ok(()),
             // An older gateway always seals to the wallet.
             Err(CallError::Status { status: 404 | 405, .. }) if key.is_none() => Ok(()),

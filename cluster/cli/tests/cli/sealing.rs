@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use orama_mesh::PrivateKey;
+use orama_protocol::backup::{BACKUP_PATH, DUMP_FILE};
 use orama_protocol::genesis::GenesisRequest;
 use orama_wallet::keystore::Cost;
 use orama_wallet::sealing::{PassphraseKey, Recipient, named_in};
@@ -123,4 +124,20 @@ fn an_archive_opens_with_nothing_but_the_passphrase() {
     orama.file("y.backup", &archive::seal(&key.public_key(), &files).unwrap());
     let ran = run(&orama, "unpack y.backup --into again", PASSPHRASE);
     assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
+fn a_key_that_may_not_choose_the_sealing_key_still_makes_a_backup() {
+    let dump = r#"{"schema":1,"certificate":"","tables":{}}"#.to_owned();
+    let files = archive::Files::from([(DUMP_FILE.to_owned(), dump.into())]);
+    let backup =
+        serde_json::json!({ "at": "", "archive": archive::seal(&owner().public_key(), &files).unwrap() });
+    let gateway = FakeGateway::start(move |request, _| match request.line.strip_prefix("POST ") {
+        Some(BACKUP_PATH) => ok(&backup.to_string()),
+        _ => error(403, "this needs the role own"),
+    });
+    let ran = machine("").at(&gateway, &["cluster", "backup", "--output", "x.backup", "--rw", fake_rw()]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let choice: serde_json::Value = serde_json::from_str(&gateway.requests()[0].body).unwrap();
+    assert_eq!(choice["wallet"], owner().public_key().address().to_string());
 }

@@ -7,8 +7,11 @@ use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
 use orama_protocol::finalize::{AGENT_FINALIZE_PATH, Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
+use orama_protocol::recovery::SEALING_KEY_PATH;
 use orama_protocol::statement::*;
 use orama_wallet::SecretKey;
+use orama_wallet::keystore::Cost;
+use orama_wallet::sealing::{PassphraseKey, Recipient};
 use serde_json::{Value, json};
 
 use crate::harness::node::AGENT_TOKEN;
@@ -156,4 +159,25 @@ async fn without_an_owner_the_operators_key_finalizes_the_release() {
     })
     .await;
     assert!(nodes.iter().all(|node| node.lock().unwrap().1.finalized));
+}
+
+#[actix_web::test]
+async fn another_wallet_does_not_replace_the_owners_sealing_key() {
+    let mut gateway = Gateway::start().await;
+    gateway.stop().await;
+    gateway.config.owner = Some(wallet(1).public_key());
+    gateway.run().await;
+    let (inner, [owner, other]) = (wallet(3), [1, 2].map(|number| wallet(number).public_key().address()));
+    let signature = wallet(1).sign(&PassphraseKey::certificate(&owner, &inner.public_key()));
+    let key = PassphraseKey::write(&inner, (b"phrase", Cost::Cheap), (&owner, &signature)).unwrap();
+    for (choice, status, has_passphrase) in [
+        (json!({ "key": key }), 200, true),
+        (json!({ "key": null, "wallet": other.to_string() }), 403, true),
+        (json!({ "key": null, "wallet": "0x12" }), 400, true),
+        (json!({ "key": null, "wallet": owner.to_string() }), 200, false),
+    ] {
+        assert_eq!(gateway.post(SEALING_KEY_PATH, choice.clone()).await.0, status, "{choice}");
+        let recipient = gateway.registry().recipient(gateway.config.owner).unwrap();
+        assert_eq!(matches!(recipient, Some(Recipient::Passphrase(_))), has_passphrase, "{choice}");
+    }
 }
