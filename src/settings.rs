@@ -63,7 +63,7 @@ impl Keeper {
             read_esp(esp).inspect_err(|why| console.line(&format!("settings: {why}"))).ok().flatten()
         });
         let imported = || {
-            import(disk?, running, config, console).unwrap_or_else(|why| {
+            import(disk?, running, console).unwrap_or_else(|why| {
                 let next = "check `orama config status`, and set what differs with `orama config apply`";
                 let text = format!("cannot import the previous release's settings: {why}; {next}");
                 facts.set_alarm_for("settings-import", &text, Duration::from_secs(24 * 3600));
@@ -88,6 +88,8 @@ impl Keeper {
             console.line(&format!("settings: {source}, {}", describe_network(&running)));
         }
         config.network = running.clone();
+        // The channel decides which signed releases count, so it never comes from the boot partition.
+        kept.update_channel.clone_from(&image.update_channel);
         facts.set_settings(Settings { update: kept.update(), ..Settings::default() });
         Self { esp, image, running, is_trying, kept, on_esp, in_volume: None, problems: Vec::new() }
     }
@@ -187,20 +189,14 @@ impl Keeper {
 
 /// The first boot after a release that kept nothing: its values are only in its own `agent.toml`.
 /// Nothing that grants trust is imported.
-fn import(
-    disk: &BootDisk,
-    running: (Slot, &str),
-    config: &Config,
-    console: &dyn Console,
-) -> Result<Option<Kept>, String> {
+fn import(disk: &BootDisk, running: (Slot, &str), console: &dyn Console) -> Result<Option<Kept>, String> {
     let file = orama_slots::previous::read_file(disk, running, orama_config::PATH);
     let Some(bytes) = file.map_err(|error| describe(&error))? else { return Ok(None) };
     let text = String::from_utf8(bytes).map_err(|error| describe(&error))?;
     let previous =
         orama_config::parse(Path::new(orama_config::PATH), &text).map_err(|error| describe(&error))?;
     console.line(&format!("settings: imported from slot {}, verified", running.0.standby()));
-    // It had no channel, and installed this release.
-    Ok(Some(Kept { update_channel: Some(config.update.channel.clone()), ..Kept::of_image(&previous) }))
+    Ok(Some(Kept::of_image(&previous)))
 }
 
 async fn revert_unless_unlocked(registry: Registry) {

@@ -203,3 +203,15 @@ fn the_volume_corrects_an_edited_or_damaged_boot_partition() {
         assert_eq!(machine.boot(OTHER_UPDATES).unlock().network, "203.0.113.7/24");
     }
 }
+
+#[test]
+fn the_boot_partition_cannot_choose_the_channel_before_the_volume_has_a_copy() {
+    let machine = Machine::new();
+    let device = File::options().read(true).write(true).open(&machine.disk.esp).unwrap();
+    orama_slots::kept::write(&device, br#"{"network":{},"update_channel":"devnet"}"#).unwrap();
+    for image in ["[update]\nchannel = 'mainnet'\n", "[update]\nchannel = 'beta'\n"] {
+        let booted = machine.boot(image);
+        assert_ne!(booted.facts.settings().update.channel("mainnet"), "devnet");
+        assert_eq!(booted.unlock().facts.settings_in_use().update_channel, "mainnet");
+    }
+}
