@@ -56,6 +56,8 @@ struct Visit {
     /// The moved nodes that it has a handshake with, and those that it knows and has none with.
     heard: Vec<Ipv4Addr>,
     unheard: Vec<Ipv4Addr>,
+    /// It has moved itself, has peers to call, and hears none of them.
+    is_cut_off: bool,
 }
 
 fn parse_move(text: &str) -> Result<Move, String> {
@@ -122,7 +124,13 @@ fn visit(file: &NodeFile, args: &ReconnectArgs, begun: Instant) -> Result<Visit,
     let agent = NodeAgent::of(file, args.tunnel)?;
     let status = agent.status().map_err(failed)?;
     let peers = status.wireguard.map(|interface| interface.peers).unwrap_or_default();
-    let mut visit = Visit { wg_ip: file.wg_ip, phase: status.phase, heard: vec![], unheard: vec![] };
+    let own_tunnel = format!("{}/32", file.operator_address()?.addr());
+    let called =
+        || peers.iter().filter(|peer| peer.endpoint.is_some() && !peer.allowed_ips.contains(&own_tunnel));
+    let has_moved = args.moves.iter().any(|moved| moved.wg_ip == file.wg_ip);
+    let is_cut_off = has_moved && called().next().is_some() && !called().any(is_heard);
+    let mut visit =
+        Visit { wg_ip: file.wg_ip, phase: status.phase, heard: vec![], unheard: vec![], is_cut_off };
     let mut endpoints = Vec::new();
     for moved in &args.moves {
         let address = format!("{}/32", moved.wg_ip);
@@ -175,7 +183,10 @@ fn problems(visits: &[Visit], failures: &[Failure]) -> Vec<String> {
         let count = visits.iter().filter(|visit| visit.unheard.contains(&wg_ip)).count();
         format!("{count} of {} nodes do not hear {}", visits.len(), node_id(wg_ip))
     };
-    unheard.into_iter().map(problem).collect()
+    let cut_off = visits.iter().filter(|visit| visit.is_cut_off && visit.unheard.is_empty());
+    let cut_off = cut_off
+        .map(|visit| format!("{} hears none of its peers, which may have moved too", node_id(visit.wg_ip)));
+    unheard.into_iter().map(problem).chain(cut_off).collect()
 }
 
 fn report(visits: &[Visit], moves: &[Move], output: &Output) {

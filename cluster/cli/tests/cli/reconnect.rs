@@ -111,3 +111,18 @@ fn a_wrong_address_or_node_is_reported_and_not_saved() {
     );
     assert_eq!(saved(&orama, "recovery/node.toml")["node_ip"].as_str(), Some("192.0.2.1"));
 }
+
+#[test]
+fn nothing_is_called_reconnected_while_no_node_hears_another() {
+    let address = node_address(23);
+    locked_node(address);
+    let (orama, moves) = (operator(address), format!("{address}=203.0.113.1 --wait 1s"));
+    let ran = reconnect(&orama, &moves);
+    assert!(ran.code == 6 && ran.err.contains("hears none of its peers"), "{ran:?}");
+
+    let mut unfinished = saved(&orama, "recovery/node.toml");
+    unfinished.remove("agent_token").unwrap();
+    orama.file(".config/orama/recovery/node.toml", &unfinished.to_string());
+    let ran = reconnect(&orama, &moves);
+    assert!(ran.code == 5 && ran.err.contains("no node or recovery file"), "{ran:?}");
+}

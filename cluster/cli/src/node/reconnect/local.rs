@@ -34,10 +34,11 @@ impl Local {
         let mut files = args.at.iter().cloned().map(read).collect::<Result<Vec<_>, Failure>>()?;
         let found = folders.flat_map(|folder| file::list(&folder)).map(read);
         files.extend(found.filter_map(|entry| entry.map_err(|failure| crate::warn(failure.what())).ok()));
-        if files.is_empty() {
+        // A file without a token is left from an enrollment that never completed.
+        if files.iter().all(|entry| entry.file.agent_token.is_none()) {
             return Err(Failure::new(
                 Exit::NotFound,
-                "cannot reconnect the cluster: its environment has no node or recovery file",
+                "cannot reconnect the cluster: there is no node or recovery file of an enrolled node",
             )
             .next("give one with --at FILE; `orama unpack FILE --into DIR` gets them from a backup"));
         }
