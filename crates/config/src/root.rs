@@ -82,7 +82,7 @@ fn has_authorities(path: &Path) -> bool {
 }
 
 /// A node appends `/v1/latest?arch=…` to it.
-fn is_release_directory(url: &str) -> bool {
+pub(crate) fn is_release_directory(url: &str) -> bool {
     let rest = url.split_once("://").map_or("", |(_, rest)| rest).trim_end_matches('/');
     !rest.is_empty()
         && !rest.starts_with(['/', ':'])

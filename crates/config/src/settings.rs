@@ -16,6 +16,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use crate::network::{Mode, UplinkConfig};
+use crate::root::is_release_directory;
 
 const URL_LIMIT_BYTES: usize = 512;
 /// IFNAMSIZ without the terminating zero.
@@ -130,13 +131,15 @@ fn url<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> 
     let check = |url: &String| {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         let host = rest.and_then(|rest| rest.split('/').next()).unwrap_or_default();
-        let plain = url.len() <= URL_LIMIT_BYTES && url.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_directory = url.len() <= URL_LIMIT_BYTES && !host.is_empty() && is_release_directory(url);
         if host.contains('@') {
             Err("the update URL takes no password: releases are not secret".into())
-        } else if url.is_empty() || (plain && !host.is_empty() && !url.contains(['?', '#'])) {
+        } else if url.is_empty() || is_directory {
             Ok(())
         } else {
-            Err(format!("expected http(s)://HOST/PATH in at most {URL_LIMIT_BYTES} characters, or \"\""))
+            Err(format!(
+                "expected a release directory, http(s)://HOST/PATH without /v1/latest, in at most {URL_LIMIT_BYTES} characters, or \"\""
+            ))
         }
     };
     checked(input, check).map(Some)

@@ -30,6 +30,7 @@ fn mistakes_are_named_without_quoting_a_secret() {
         ("[updates]".into(), "unknown field `updates`"),
         ("[update]\nsigners = []".into(), "unknown field `signers`"),
         ("[update]\nurl = 'https://'".into(), "in `update.url`"),
+        ("[update]\nurl = 'https://host/v1/latest'".into(), "a release directory"),
         ("[update]\nurl = 'https://me:hunter2@host'".into(), "no password"),
         ("[update]\nwindow = 'noon'".into(), "not a reboot window"),
         ("[finalize]\nsoak_hours = -1".into(), "in `finalize.soak_hours`"),
