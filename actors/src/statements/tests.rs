@@ -101,6 +101,21 @@ async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
 }
 
 #[tokio::test]
+async fn a_write_that_a_power_cut_interrupted_is_ignored_and_does_not_block_the_next() {
+    let volume = volume("secret");
+    boot(volume.path()).accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
+    let next = store::Stored { statement: signed(CLUSTER, 2, "1.1", None), done: true };
+    let (text, temporary) =
+        (serde_json::to_vec(&next).unwrap(), volume.path().join("agent/statements/.finalize.json.new"));
+    for written in [0, text.len() / 2, text.len()] {
+        fs::write(&temporary, &text[..written]).unwrap();
+        assert_eq!(held(&boot(volume.path())), Some((1, false)));
+    }
+    boot(volume.path()).accept(next.statement).await.unwrap();
+    assert_eq!(held(&boot(volume.path())), Some((2, false)));
+}
+
+#[tokio::test]
 async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_cluster() {
     let (first, second, stranger) = (volume("secret"), volume("secret"), volume("other"));
     boot(first.path()).accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();

@@ -2,6 +2,7 @@
 //! boot, and whoever is not the owner, or repeats what the owner said, opens nothing.
 
 mod owner;
+mod signs_only;
 
 use std::time::Duration;
 

@@ -63,12 +63,25 @@ impl Genesis {
     }
 
     fn orama(&self, verb: &[&str], keystore: &str) -> Ran {
-        let mut command = self.network.command(&self.program);
-        command.arg("--json").args(verb).args(["--node-ip", &self.machine.public_address().to_string()]);
-        command.arg("--keystore").arg(self.folder.join(keystore));
-        command.arg("--password-file").arg(self.folder.join("password"));
+        self.at_node(
+            &[verb, &["--keystore", &self.path(keystore), "--password-file", &self.path("password")]]
+                .concat(),
+        )
+    }
+
+    pub fn path(&self, name: &str) -> String {
+        self.folder.join(name).display().to_string()
+    }
+
+    pub fn at_node(&self, arguments: &[&str]) -> Ran {
+        let address = self.machine.public_address().to_string();
         // The namespace is all of the owner's machine that there is: no interface of WireGuard in it.
-        command.args(["--tunnel", "always", "--wait", "4m"]);
+        self.run(&[arguments, &["--node-ip", &address, "--tunnel", "always", "--wait", "4m"]].concat())
+    }
+
+    pub fn run(&self, arguments: &[&str]) -> Ran {
+        let mut command = self.network.command(&self.program);
+        command.arg("--json").args(arguments);
         command.env_clear().env("XDG_CONFIG_HOME", &self.folder).stdin(Stdio::null());
         let output = command.output().or_fail();
         Ran {
