@@ -66,5 +66,6 @@ func reloadOnChange(path string) {
 
 func main() {
 	reloadOnChange("/etc/resolv.conf")
+	serveReadiness(os.Getenv("ORAMA_ADDRESS"), os.Getenv("ORAMA_READY_PORT"))
 	coremain.Run()
 }

@@ -1,12 +1,14 @@
 //! One swarm and one set of pins: what is pinned at one node is kept by three, or by all.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::io::Write as _;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use orama_policy::Common;
+use orama_actors::service::probe::{self, Target};
+use orama_policy::{Common, Probe, Readiness};
 use serde_json::Value;
 
 use super::cluster::{Cluster, SECRET, TEMPORARY};
@@ -155,6 +157,45 @@ async fn ipfs_starts_after_a_power_cut_in_its_first_start_and_from_an_unfinished
     }
     start_files(&files, 1).await;
     add(&files, 1, "it works").await;
+}
+
+/// Waits until the readiness probe of the profile passes, or fails with these words.
+async fn probe_says(cluster: &Cluster, failure: Option<&str>) {
+    let policy = cluster.policy(1);
+    let Readiness::Probe { probe: Probe::Http(url), .. } = &policy.readiness else { panic!("no HTTP probe") };
+    let target = Target::Http(policy.expand(url, &cluster.variables(1, None)));
+    let says = async || match (probe::check(&target, Duration::from_secs(5)).await, failure) {
+        (Ok(()), None) => Some(()),
+        (Err(error), Some(words)) => error.to_string().contains(words).then_some(()),
+        (Ok(()), Some(_)) | (Err(_), None) => None,
+    };
+    cluster.wait(failure.unwrap_or("readiness"), says).await;
+}
+
+#[actix_rt::test]
+async fn ipfs_and_its_cluster_are_not_ready_while_they_cannot_serve() {
+    let [files, pins] = clusters(79);
+    for (cluster, port, path) in [(&files, 5001, "/api/v0/add"), (&pins, 9094, "/add")] {
+        cluster.set_members(&[1]);
+        // For two uploads at once.
+        cluster.start(1, None, &[("GOMEMLIMIT", "64MiB")]);
+        probe_says(cluster, None).await;
+        let stall = |_| {
+            let mut stream = TcpStream::connect((cluster.ip(1), port)).unwrap();
+            let kind = "Content-Type: multipart/form-data; boundary=part";
+            let head = format!("POST {path} HTTP/1.1\r\nHost: {}:{port}\r\n{kind}\r\n", cluster.ip(1));
+            write!(stream, "{head}Content-Length: 1000\r\n\r\n").unwrap();
+            stream
+        };
+        let stalled = [(); 3].map(stall);
+        probe_says(cluster, Some("keep all others out")).await;
+        drop(stalled);
+        probe_says(cluster, None).await;
+    }
+    files.stop(1);
+    probe_says(&pins, Some("cannot ask ipfs")).await;
+    files.start(1, None, &[]);
+    probe_says(&pins, None).await;
 }
 
 /// Otherwise the profile would relabel a repository of another format, or one that another release cannot open.
