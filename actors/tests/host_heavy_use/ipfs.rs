@@ -79,7 +79,7 @@ fn ipfs_is_filled_overloaded_exported_collected_and_imported() {
     let mut car = tempfile::tempfile_in(TEMPORARY).unwrap();
     let export = format!("/api/v0/dag/export?arg={name}&offline=true");
     files.step("backup", || assert_eq!(call(RPC, &export).try_send(&mut car).unwrap(), 200));
-    drop(pins);
+    pins.kill();
     files.step("garbage collection", || {
         call(RPC, &format!("/api/v0/pin/rm?arg={name}")).expect();
         call(RPC, "/api/v0/repo/gc").expect();

@@ -32,6 +32,8 @@ pub struct Service {
     watcher: Watcher,
     refusals: Arc<Mutex<Vec<String>>>,
     peaks: Arc<Peaks>,
+    /// Steps that went above a limit. They fail the test only at its end, so that one long run shows them all.
+    excesses: Mutex<Vec<String>>,
     _folder: tempfile::TempDir,
 }
 
@@ -129,6 +131,7 @@ impl Service {
             watcher,
             refusals,
             peaks,
+            excesses: Mutex::default(),
             _folder: folder,
         };
         service.spawn();
@@ -181,8 +184,12 @@ impl Service {
         let [memory, threads] =
             [&self.peaks.memory_bytes, &self.peaks.threads].map(|it| it.swap(0, Ordering::Relaxed));
         let (name, limits) = (&self.policy.name, self.policy.cgroup);
-        println!("{name}: {what}: {:.1?}, {} MiB, {threads} threads", begun.elapsed(), memory >> 20);
-        assert!(Some(memory) < limits.memory_bytes && Some(threads) < limits.pids, "above {limits:?}");
+        let line =
+            format!("{name}: {what}: {:.1?}, {} MiB, {threads} threads", begun.elapsed(), memory >> 20);
+        println!("{line}");
+        if Some(memory) >= limits.memory_bytes || Some(threads) >= limits.pids {
+            self.excesses.lock().unwrap().push(line);
+        }
         result
     }
 
@@ -193,7 +200,7 @@ impl Service {
         self.step("after a restart", || ());
     }
 
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(running) = self.running.take() {
             let _ended_already = running.kill_all();
             let _status = running.wait_blocking();
@@ -209,5 +216,8 @@ impl Drop for Service {
         }
         self.kill();
         let _in_use = self.prepared.cgroup().remove().and_then(|()| fs::remove_dir(cgroup_base()));
+        if !std::thread::panicking() {
+            assert_eq!(*self.excesses.lock().unwrap(), [""; 0], "above {:?}", self.policy.cgroup);
+        }
     }
 }
