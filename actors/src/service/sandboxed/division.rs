@@ -19,6 +19,8 @@ const BASE_BYTES: u64 = 16 << 20;
 const WORKING_FACTOR: u64 = 3;
 /// What a service gets above data that exceeds a configured quota, to start and to delete.
 const HEADROOM_BYTES: u64 = 64 << 20;
+/// As for the bytes of a quota.
+const INODES_ALARM_PERCENT: u64 = 75;
 
 /// One service on the volume.
 pub struct Claim<'a> {
@@ -128,6 +130,11 @@ fn by_weight(mut bytes: u64, claims: &[Claim<'_>], settled: &[Option<u64>]) -> V
 /// How far a service without a reservation may grow now, in bytes or in inodes: not into what others still have reserved.
 pub fn ceiling(limit: u64, used: u64, available: u64, still_reserved: u64) -> u64 {
     limit.min(used.saturating_add(available.saturating_sub(still_reserved)))
+}
+
+/// Small files can use up the inodes of a quota at half of its bytes, long before the alarm about those.
+pub fn is_short_of_inodes(used: u64, limit: u64) -> bool {
+    used.saturating_mul(100) >= limit.saturating_mul(INODES_ALARM_PERCENT)
 }
 
 pub fn memory(machine_bytes: u64, policy: &Policy, setting: Quota) -> Option<u64> {

@@ -130,3 +130,11 @@ fn memory_limits_fit_the_machine_and_grow_with_it() {
     assert_eq!(with("registry.memory = '1GiB'"), Some(GIB));
     assert_eq!(with("registry.memory = '1MiB'"), Some(96 * MIB));
 }
+
+#[test]
+fn small_files_are_reported_before_they_use_up_a_quota() {
+    let limit = crate::service::quota::Amounts::for_bytes(GIB).inodes;
+    let is_reported = |bytes: u64, each: u64| is_short_of_inodes(bytes / each, limit);
+    assert!(is_reported(400 * MIB, 4096) && 400 * MIB / 4096 < limit);
+    assert!(!is_reported(300 * MIB, 4096) && !is_reported(GIB, 256 << 10));
+}

@@ -99,6 +99,9 @@ impl Limits {
             {
                 problems.push(crate::describe(&error));
             }
+            if division::is_short_of_inodes(used.inodes, wanted.inodes) {
+                problems.push(format!("{name} has nearly as many files as its quota and the volume allow"));
+            }
             if used.bytes > share.quota_bytes {
                 let (used, quota) = (used.bytes >> 20, share.quota_bytes >> 20);
                 problems.push(format!("{name} keeps {used} MiB, above its quota of {quota} MiB"));
