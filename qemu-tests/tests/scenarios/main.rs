@@ -4,6 +4,7 @@
 mod bad_policy;
 mod chaos;
 mod clock;
+mod disk_full;
 mod disks;
 mod early_guardian;
 mod enroll_and_reboot;

@@ -63,7 +63,7 @@ fn report(scenario: &Scenario, id: &str) -> NodeStatements {
     state.nodes.remove(id).unwrap_or_else(|| panic!("{id} does not answer: {body}"))
 }
 
-fn apply(scenario: &Scenario, text: &str) {
+pub fn apply(scenario: &Scenario, text: &str) {
     let file = scenario.cluster.folder().join("settings.toml");
     std::fs::write(&file, text).or_fail();
     as_owner(scenario, &["config", "apply", file.to_str().expect("text")]);
@@ -79,7 +79,7 @@ fn as_owner(scenario: &Scenario, arguments: &[&str]) {
 }
 
 #[track_caller]
-fn until(holds: impl Fn() -> bool) {
+pub fn until(holds: impl Fn() -> bool) {
     let end = Instant::now() + BOOT_LIMIT;
     while !holds() {
         assert!(Instant::now() < end, "timed out");
