@@ -98,6 +98,9 @@ fn apply(args: &ApplyArgs, connection: &Connection, output: &Output) -> Result<(
     // A mistake is reported without a gateway, unless the file needs its secrets.
     match Document::parse(&file, &Document::default()) {
         Ok(_) | Err(SettingsError::NoSecret(_)) => {}
+        Err(error @ SettingsError::Syntax { line, .. }) if has_odd_space(&file, line) => {
+            return Err(invalid(&error).next("that line has a no-break space; replace it with a plain one"));
+        }
         Err(error) => return Err(invalid(&error)),
     }
     let gateway = connection.with_key()?;
@@ -129,6 +132,12 @@ fn apply(args: &ApplyArgs, connection: &Connection, output: &Output) -> Result<(
         );
     }
     report(&changes, Some(delivery), "applied", output)
+}
+
+/// Text that was copied from a web page often has one, and no editor shows it. `line` counts from 1.
+fn has_odd_space(file: &str, line: usize) -> bool {
+    let text = file.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+    text.contains(|c: char| c.is_whitespace() && !c.is_ascii())
 }
 
 /// Whether a node has settings that the gateway's cannot replace. A new revision does.

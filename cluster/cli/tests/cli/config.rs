@@ -83,6 +83,7 @@ fn a_wrong_file_or_wallet_sends_nothing() {
     for (text, why) in [
         ("[update]\nurl = 'releases.example'", "update.url"),
         ("\n", "it is empty"),
+        ("[update]\nurl =\u{a0}''", "no-break space"),
         ("[backup]\nsecret_access_key = hunter2", "line 2"),
         (&format!("#{}", "x".repeat(1 << 20)), "larger than the limit"),
     ] {
