@@ -1,6 +1,8 @@
 //! `orama backup` from end to end: CLI, gateway, rqlited, kubo, ipfs-cluster and an S3 server, all real and on loopback.
 
 mod harness;
+#[path = "host_backup/leave.rs"]
+mod leave;
 #[path = "../../../services/program.rs"]
 mod program;
 #[path = "host_backup/rig.rs"]

@@ -34,6 +34,14 @@ pub async fn order(
         super::backup::refuse_while_behind(&registry).await?;
     }
     let begun = membership.leaving(&node).await?.is_some();
+    if !asked.force
+        && !begun
+        && let Some(why) = membership.last_copy(&agents, &node).await?
+    {
+        let next =
+            "wait until another node has a copy, pin it on more nodes, or force it and lose the content";
+        return Err(ApiError::new(StatusCode::CONFLICT, format!("{} {why}; {next}", node.node_id)));
+    }
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);
     let lease = match !begun && node.role == Role::Agent {
@@ -53,11 +61,14 @@ pub async fn order(
     }
     tracing::info!(node_id = node.node_id, ?how, wait, "node is leaving");
     if !wait {
-        membership.finish_leave(&agents, &node).await.map_err(|error| match error {
-            FinishError::Mesh(error) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-            FinishError::Store(error) => ApiError::of_store(&error),
-        })?;
-        return Ok(removed(&node));
+        match membership.finish_leave(&agents, &node).await {
+            Ok(()) => return Ok(removed(&node)),
+            Err(FinishError::LastCopy(_)) => {}
+            Err(FinishError::Mesh(error)) => {
+                return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
+            }
+            Err(FinishError::Store(error)) => return Err(ApiError::of_store(&error)),
+        }
     }
     membership.wake();
     let deadline = Instant::now() + ORDER_WAIT;

@@ -4,6 +4,7 @@
 pub mod adopt;
 mod book;
 mod cluster;
+mod copies;
 pub mod dismissal;
 mod interface;
 pub mod leave;
@@ -79,6 +80,8 @@ pub struct Membership {
     visits: Visits,
     /// Held while a member is removed.
     finishing: tokio::sync::Mutex<()>,
+    /// By WireGuard key: why a leaving node stayed for the sake of a pin, at its last check.
+    held_back: tokio::sync::Mutex<BTreeMap<String, String>>,
 }
 
 impl Membership {
@@ -102,6 +105,7 @@ impl Membership {
             recheck_guardians,
             visits: Visits::default(),
             finishing: tokio::sync::Mutex::default(),
+            held_back: tokio::sync::Mutex::default(),
         }
     }
 

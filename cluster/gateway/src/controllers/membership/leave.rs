@@ -30,6 +30,8 @@ pub const FINISH_PAUSE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
 pub enum FinishError {
+    #[error("it {0}")]
+    LastCopy(String),
     #[error(transparent)]
     Mesh(#[from] MeshError),
     #[error(transparent)]
@@ -109,12 +111,15 @@ impl Membership {
         leaving: Option<Leaving>,
     ) -> Result<LeaveProgress, SqlError> {
         let cluster = self.store(Self::cluster).await?;
+        let mut waiting_for = waiting(node, &cluster, &self.visits.all());
+        let why = self.held_back.lock().await.get(&node.public_key).cloned();
+        waiting_for.extend(why.map(|why| LeaveWait { node_id: node.node_id.clone(), why }));
         Ok(LeaveProgress {
             status: if leaving.is_some() { "leaving" } else { "staying" }.into(),
             node_id: node.node_id.clone(),
             wg_ip: node.wg_ip.to_string(),
             since: leaving.map(|leaving| rfc3339(leaving.since)),
-            waiting_for: waiting(node, &cluster, &self.visits.all()),
+            waiting_for,
         })
     }
 
@@ -131,6 +136,12 @@ impl Membership {
 
     /// Lets the node erase itself, and removes peer and row; nothing when somebody else did so already.
     pub async fn finish_leave(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<(), FinishError> {
+        // Again, as the reshare takes time. Outside the lock, so that it never delays a forced leave.
+        if let Some(why) = self.last_copy(agents, node).await? {
+            self.held_back.lock().await.insert(node.public_key.clone(), why.clone());
+            return Err(FinishError::LastCopy(why));
+        }
+        self.held_back.lock().await.remove(&node.public_key);
         let _one_at_a_time = self.finishing.lock().await;
         let id = node.node_id.clone();
         match self.store(move |this| this.registry.leaving()).await?.get(&id) {

@@ -1,0 +1,152 @@
+//! Whether a node that leaves would take the last copy of a cluster pin with it. It asks kubo on each node, since an
+//! allocation is no proof of a copy. Making new copies is left to ipfs-cluster.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, Error};
+use std::net::SocketAddrV4;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use orama_backup::pins::{FORMAT, Pin};
+
+use super::Membership;
+use crate::clients::agents::Agents;
+use crate::clients::backup::ipfs::Peer;
+use crate::clients::backup::{Endpoint, first_of};
+use crate::clients::sql::SqlError;
+use crate::clients::status;
+use crate::registry::{Blocking as _, Leave, Leaving, Node, Role};
+
+/// A node that is silent for longer counts as having no copies.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Of one listing. Each takes about 20 bytes of memory.
+const PINS_MAX: usize = 2_000_000;
+
+impl Membership {
+    /// Why the node must stay for now. Nothing holds back a forced leave, or the last node.
+    pub async fn last_copy(
+        self: &Arc<Self>,
+        agents: &Agents,
+        node: &Node,
+    ) -> Result<Option<String>, SqlError> {
+        let (mut nodes, leaving) =
+            self.store(|this| Ok((this.registry.nodes()?, this.registry.leaving()?))).await?;
+        nodes.retain(|other| other.role == Role::Agent && other.confirmed_at.is_some());
+        let is_forced = leaving.get(&node.node_id).is_some_and(|it| it.how != Leave::Orderly);
+        if is_forced || nodes.len() < 2 || nodes.iter().all(|other| other.node_id != node.node_id) {
+            return Ok(None);
+        }
+        let statuses = join_all(nodes.iter().map(|other| status::agent(agents, other, PATIENCE))).await;
+        let services = statuses.iter().flatten().flat_map(|status| status.services.values());
+        let mut declared = services.filter_map(|service| service.backup.as_ref());
+        let Some((port, content_port)) =
+            declared.find_map(|it| Some((it.port, it.content_port.filter(|_| it.format == FORMAT)?)))
+        else {
+            return Ok(None);
+        };
+
+        let (mut own, mut others) = (None, Vec::new());
+        for (other, _) in nodes.iter().zip(&statuses).filter(|(_, status)| status.is_ok()) {
+            let at = |port| {
+                Endpoint::new(self.overlay.address, SocketAddrV4::new(other.wg_ip, port))
+                    .with_patience(PATIENCE)
+            };
+            let peer = Peer { cluster: at(port), kubo: at(content_port) };
+            if other.node_id == node.node_id {
+                own = Some(peer);
+            } else if outlasts(&other.node_id, &node.node_id, &leaving) {
+                others.push(peer);
+            }
+        }
+        self.store(move |_| {
+            Ok(stranded(own.as_ref(), &others).unwrap_or_else(|error| {
+                Some(format!("may have the only copy of a pin: cannot list the pins: {error}"))
+            }))
+        })
+        .await
+    }
+}
+
+/// Of two nodes that leave, the earlier may rely on the later, so that they neither both go nor wait for each other.
+fn outlasts(other: &str, node: &str, leaving: &BTreeMap<String, Leaving>) -> bool {
+    match (leaving.get(other), leaving.get(node)) {
+        (None, _) => true,
+        (Some(_), None) => false,
+        (Some(its), Some(own)) => its.how == Leave::Orderly && (its.revision, other) > (own.revision, node),
+    }
+}
+
+/// Names a pin that none of `others` has. `own` is the node that leaves, if it answers. Blocks.
+fn stranded(own: Option<&Peer>, others: &[Peer]) -> io::Result<Option<String>> {
+    let hasher = RandomState::new();
+    let key = |cid: &str, direct: bool| hasher.hash_one((cid, direct));
+    let (source, mut missing) = first_of(own.into_iter().chain(others), |peer| {
+        let mut all = HashSet::new();
+        peer.cluster_pins(&mut bounded(|pin| {
+            all.insert(key(&pin.cid, pin.direct));
+        }))?;
+        Ok((peer, all))
+    })?;
+    for peer in others {
+        if missing.is_empty() {
+            break;
+        }
+        let listed = peer.local_pins(&mut bounded(|pin| {
+            // A recursive pin also keeps the block of a direct one.
+            missing.remove(&key(&pin.cid, true));
+            missing.remove(&key(&pin.cid, pin.direct));
+        }));
+        if let Err(error) = listed {
+            tracing::debug!(%error, "cannot list the pins of a node");
+        }
+    }
+    let (count, mut found) = (missing.len(), None);
+    if count > 0 {
+        source.cluster_pins(&mut bounded(|pin| {
+            let is_stranded = found.is_none()
+                && missing.contains(&key(&pin.cid, pin.direct))
+                && own.is_none_or(|own| may_have(own, &pin));
+            if is_stranded {
+                found = Some(pin.cid);
+            }
+        }))?;
+    }
+    Ok(found
+        .map(|cid| format!("may have the only copy of {cid:.100} (pins that no other node has: {count})")))
+}
+
+/// A pin whose content no node ever had must not hold up every leave.
+fn may_have(peer: &Peer, pin: &Pin) -> bool {
+    let root = Pin { cid: pin.cid.clone(), direct: true, ..Pin::default() };
+    !peer.export(&root).is_err_and(|error| error.to_string().contains("not found locally"))
+}
+
+fn bounded(mut each: impl FnMut(Pin)) -> impl FnMut(Pin) -> io::Result<()> {
+    let mut left = PINS_MAX;
+    move |pin| {
+        left = left.checked_sub(1).ok_or_else(|| Error::other(format!("there are over {PINS_MAX}")))?;
+        each(pin);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_nodes_that_leave_only_one_relies_on_the_other() {
+        let leaving = [("a", 8, Leave::Orderly), ("b", 7, Leave::Orderly), ("forced", 9, Leave::Forced)]
+            .map(|(id, revision, how)| (id.to_owned(), Leaving { since: 0, revision, how }));
+        let leaving = BTreeMap::from(leaving);
+        let relied_on = |node| {
+            let others = ["a", "b", "forced", "stays"].into_iter();
+            Vec::from_iter(others.filter(|other| outlasts(other, node, &leaving)))
+        };
+        assert_eq!(relied_on("b"), ["a", "stays"]);
+        assert_eq!(relied_on("a"), ["stays"]);
+        assert_eq!(relied_on("new"), ["stays"]);
+    }
+}
