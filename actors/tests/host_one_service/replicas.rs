@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::rc::Rc;
+use std::time::Duration;
 
+use orama_policy::JoinAs;
 use orama_protocol::replicas::{Group, Rebuild, Verdict};
 use serde_json::Value;
 
@@ -95,6 +97,33 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
     assert_ne!(digests(&cluster, &[1]).await[0], equal[0], "a value of another type is another content");
 }
 
+#[actix_rt::test]
+async fn a_replica_that_starts_is_ready_only_when_it_has_applied_the_log() {
+    const WRITES: u32 = 12;
+    let cluster = rqlite::cluster(60);
+    let (leader, replica) = (Node(&cluster, 1), Node(&cluster, 2));
+    cluster.set_members(&[1, 2]);
+    leader.start(&[]).await;
+    replica.start(&[]).await;
+    leader.execute(TABLE).await;
+    // Meanwhile the leader backs off, so its heartbeats reach the replica long before its entries.
+    cluster.stop(2);
+    let slow = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 1000000) \
+                INSERT INTO kept SELECT max(i) FROM n";
+    for _ in 0..WRITES {
+        leader.execute(slow).await;
+    }
+    cluster.start(2, Some(JoinAs::Replica), &[]);
+    // One request that is still waiting when the first entries arrive.
+    let url = format!("http://{}:4001/readyz?sync&timeout=60s", cluster.ip(2));
+    let is_ready = async || {
+        let answer = rqlite::client().get(&url).timeout(Duration::from_secs(70)).send().await;
+        answer.ok()?.status().is_success().then_some(())
+    };
+    cluster.wait("a replica that is ready", is_ready).await;
+    assert_eq!(replica.value(ROWS).await, WRITES);
+}
+
 /// Changes the snapshot of a node that is stopped, as the previous release did in a power cut.
 async fn damage(cluster: &Cluster, node: u8, change: impl Fn(&mut Vec<u8>)) {
     cluster.wait("a snapshot", async || Node(cluster, node).snapshot().await).await;
@@ -141,7 +170,7 @@ async fn a_bad_replica_is_found_under_writes_and_rebuilt() {
     let writes = actix_rt::spawn(async move {
         for _ in 0..2000 {
             write(&writer, 1, "INSERT INTO kept VALUES (CURRENT_TIMESTAMP)").await;
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     });
     for _ in 0..5 {
