@@ -45,8 +45,7 @@ fn a_full_database_takes_writes_again_with_a_higher_quota_and_has_lost_none() {
     assert!(acknowledged < 34, "the quota does not hold");
     assert!(operator.show(&["node", "inspect", "disks", id]).or_fail().contains("rqlite"));
 
-    let current: serde_json::Value = operator.read(&["config", "get"]).or_fail();
-    apply(&scenario, &current["settings"].as_str().expect("text").replace("32MiB", "70%"));
+    apply(&scenario, &operator.show(&["config", "get"]).or_fail().replace("32MiB", "70%"));
     until(|| runs(ROW));
     let rows = database.query(node.address, "SELECT count(*) FROM kept").or_fail().json();
     assert!(rows["results"][0]["values"][0][0].as_u64() > Some(acknowledged), "{acknowledged}: {rows}");
