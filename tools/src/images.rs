@@ -326,10 +326,22 @@ fn add_twins(from: &Path, to: &Path) -> Result<(), ImagesError> {
         let path = entry.map_err(failed)?.path();
         if let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".toml")) {
             let text = fs::read_to_string(&path).map_err(failed)?;
+            write(&to.join(format!("{name}.toml")), &awaited_until_ready(&text))?;
             write(&to.join(format!("{name}-twin.toml")), &twin(name, &text))?;
         }
     }
     Ok(())
+}
+
+/// Its twin starts when the readiness timeout ends, and would take its ports if it were still starting then.
+fn awaited_until_ready(profile: &str) -> String {
+    let mut table = "";
+    let line = |line| {
+        table = if str::starts_with(line, '[') { line } else { table };
+        let is_timeout = table == "[readiness]" && line.starts_with("timeout_seconds");
+        if is_timeout { "timeout_seconds = 600" } else { line }
+    };
+    profile.lines().map(line).collect::<Vec<_>>().join("\n") + "\n"
 }
 
 /// The profile under another name, uid and data folder, started after the real one: a start that fails, because the
