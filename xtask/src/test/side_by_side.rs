@@ -1,5 +1,5 @@
 //! Runs rows side by side: the longest first, and no more at once than the processors carry. A virtual machine that boots
-//! takes one of them, one that waits takes none.
+//! takes one of them, one that waits takes none. A machine that is slower than the table's carries fewer.
 
 use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
@@ -9,6 +9,10 @@ use super::expected::Expected;
 
 /// How often we look who has finished.
 const GLANCE: Duration = Duration::from_millis(100);
+/// Seconds of expected processor time before the rows that have passed say anything about this machine.
+const CALIBRATION_SECONDS: u32 = 60;
+/// A larger factor would leave processors idle beside a row that can use only one.
+const SLOWEST: f64 = 2.0;
 
 /// One row that is still to be run.
 pub struct Job<'a> {
@@ -21,22 +25,51 @@ pub struct Job<'a> {
 pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, mut done: impl FnMut(Row)) {
     // The last one is the next.
     jobs.sort_by_key(|job| (job.expected.alone, job.expected.seconds));
-    let room = 100 * u32::try_from(processors).unwrap_or(u32::MAX / 100);
+    let mut pace = Pace::default();
     std::thread::scope(|scope| {
         let mut running = Vec::new();
         while !jobs.is_empty() || !running.is_empty() {
-            while let Some(next) = next(&jobs, &running, room) {
+            while let Some(next) = next(&jobs, &running, pace.room(processors)) {
                 running.push(Running::start(scope, jobs.remove(next)));
             }
             std::thread::sleep(GLANCE);
             for ended in running.extract_if(.., |row| row.thread.is_finished()) {
                 match ended.thread.join() {
-                    Ok(row) => done(row),
+                    Ok(row) => {
+                        if row.count.failed == 0 {
+                            pace.add(ended.expected.busy, row.busy);
+                        }
+                        done(row);
+                    }
                     Err(panic) => std::panic::resume_unwind(panic),
                 }
             }
         }
     });
+}
+
+/// Processor time of the rows that have passed, by the table and on this machine. On a slower one a row waits for the same
+/// timers but computes for longer, so the table's loads would starve a virtual machine until it misses its limits.
+#[derive(Default)]
+struct Pace {
+    expected_seconds: u32,
+    took: Duration,
+}
+
+impl Pace {
+    fn add(&mut self, expected_seconds: u32, took: Duration) {
+        self.expected_seconds += expected_seconds;
+        self.took += took;
+    }
+
+    /// In per cent of one of the table's processors.
+    fn room(&self, processors: usize) -> u32 {
+        let slowness = match self.expected_seconds {
+            ..CALIBRATION_SECONDS => 1.0,
+            expected => (self.took.as_secs_f64() / f64::from(expected)).clamp(1.0, SLOWEST),
+        };
+        (100.0 * processors as f64 / slowness) as u32
+    }
 }
 
 struct Running<'scope> {
@@ -103,6 +136,14 @@ mod tests {
         let place = |event: &str| events.iter().position(|found| found == event).unwrap();
         assert!(place("+waits") < place("-long"), "nobody waits for one that waits: {events:?}");
         assert!(place("-long") < place("+short"), "one processor carries one that works: {events:?}");
+    }
+
+    #[test]
+    fn a_slower_machine_carries_less_and_a_faster_one_no_more() {
+        let room =
+            |expected, took| Pace { expected_seconds: expected, took: Duration::from_secs(took) }.room(2);
+        assert_eq!([room(100, 100), room(100, 50), room(100, 160), room(100, 900)], [200, 200, 125, 100]);
+        assert_eq!(room(5, 20), 200, "too little has run");
     }
 
     #[test]
