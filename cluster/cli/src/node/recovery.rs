@@ -71,8 +71,12 @@ pub fn default_path(
     if owner.is_none() || !Wallet::is_there(args.genesis.wallet()) {
         return Ok(None);
     }
-    // The enrollment request reports a bad invite.
-    if !handout(gateway, token).is_ok_and(|handout| handout.needed || gateway.is_of_nodes()) {
+    let is_wanted = match handout(gateway, token) {
+        Ok(handout) => handout.needed || gateway.is_of_nodes(),
+        // An outage is no reason to do without the file. The enrollment request reports a bad invite.
+        Err(error) => error.is_transient(),
+    };
+    if !is_wanted {
         return Ok(None);
     }
     own_path(environment, args.node_ip, code).map(Some)

@@ -267,6 +267,23 @@ fn nothing_is_enrolled_when_the_key_could_not_be_kept() {
 }
 
 #[test]
+fn an_outage_of_the_gateway_does_not_enroll_a_node_without_its_recovery_file() {
+    let (page, orama) = (page(&PrivateKey::generate(), &owner()), Orama::new());
+    let gateway = FakeGateway::answering(error(503, "the cluster is degraded"));
+    orama.file("owner.json", &Keystore::write(&owner(), b"pass", Cost::Cheap).unwrap());
+    orama.file("password", "pass\n");
+    let command = format!(
+        "node enroll --node-ip 127.0.0.1 --node-port {} --gateway {} --token {INVITE} --keystore owner.json \
+         --password-file password",
+        page.address.port(),
+        gateway.url()
+    );
+    let ran = orama.run(&Vec::from_iter(command.split(' ')), "");
+    assert!(ran.code != 0 && ran.err.contains("the node is not enrolled"), "{ran:?}");
+    assert!(gateway.requests().iter().all(|request| request.line.starts_with("GET")), "{ran:?}");
+}
+
+#[test]
 fn a_key_that_does_not_arrive_or_is_another_nodes_is_no_success() {
     let node = PrivateKey::generate();
     let other = RecoveryAnswer { wireguard_address: "127.9.9.9/24".into(), ..answer(node_address(4)) };
