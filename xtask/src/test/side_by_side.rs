@@ -12,7 +12,7 @@ const GLANCE: Duration = Duration::from_millis(100);
 /// Seconds of expected processor time before the rows that have passed say anything about this machine.
 const CALIBRATION_SECONDS: u32 = 60;
 /// A larger factor would leave processors idle beside a row that can use only one.
-const SLOWEST: f64 = 2.0;
+const SLOWEST: f64 = 1.6;
 
 /// One row that is still to be run.
 pub struct Job<'a> {
@@ -142,7 +142,7 @@ mod tests {
     fn a_slower_machine_carries_less_and_a_faster_one_no_more() {
         let room =
             |expected, took| Pace { expected_seconds: expected, took: Duration::from_secs(took) }.room(2);
-        assert_eq!([room(100, 100), room(100, 50), room(100, 160), room(100, 900)], [200, 200, 125, 100]);
+        assert_eq!([room(100, 100), room(100, 50), room(100, 125), room(100, 900)], [200, 200, 160, 125]);
         assert_eq!(room(5, 20), 200, "too little has run");
     }
 
