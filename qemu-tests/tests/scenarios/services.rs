@@ -42,7 +42,9 @@ fn eight_enforced_services_work_restart_reload_and_stop_without_a_refusal() {
 
 impl Run {
     fn start() -> Self {
-        let (scenario, node) = Scenario::enrolled("services", Image::Twins).or_fail();
+        let mut scenario = Scenario::start("services", Image::Twins).or_fail();
+        let node = scenario.enroll().or_fail();
+        scenario.machine.wait_for("orama: all services spawned", START_LIMIT).or_fail();
         let mut run = Self { scenario, node, pids: BTreeMap::new() };
         let status = run.wait("all eight run", START_LIMIT, |services| {
             SERVICES.iter().all(|name| services.get(*name).is_some_and(|service| service.healthy))
