@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::agent::{Agent, launch, ready};
 use super::cluster::Cluster;
 use super::disk::Disk;
-use super::rqlite::{self, begin, get, leader, write};
+use super::rqlite::{self, begin, get_json, leader, write};
 use super::sql::{Node, ROWS, TABLE, insert};
 
 /// The digest of a new comparison, once each of these nodes has it.
 async fn digests(cluster: &Cluster, nodes: &[u8]) -> Vec<Value> {
     let latest = async |node: u8| {
-        let replica: Value = serde_json::from_str(&get(cluster.ip(node), "/replica").await?).unwrap();
+        let replica = get_json(cluster.ip(node), "/replica").await?;
         replica["checks"].as_array()?.last().cloned()
     };
     let before = latest(1).await.map(|check| check["index"].clone());

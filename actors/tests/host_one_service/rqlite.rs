@@ -42,6 +42,14 @@ pub async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
     answer.status().is_success().then_some(text)
 }
 
+/// Nothing also if the node exits while it answers: the connection then closes after a part of the body.
+pub async fn get_json(address: Ipv4Addr, path: &str) -> Option<serde_json::Value> {
+    match serde_json::from_str(&get(address, path).await?) {
+        Err(error) if error.is_eof() => None,
+        parsed => Some(parsed.unwrap()),
+    }
+}
+
 /// What the profile asks.
 pub async fn is_ready(cluster: &Cluster, node: u8) -> Option<()> {
     get(cluster.ip(node), "/readyz?sync&timeout=1s").await.map(drop)

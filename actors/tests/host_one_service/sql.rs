@@ -6,7 +6,7 @@ use orama_policy::JoinAs;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::rqlite::{client, get, is_ready};
+use super::rqlite::{client, get_json, is_ready};
 
 /// For the slowest request here, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -67,8 +67,7 @@ impl Node<'_> {
     }
 
     async fn applied_index(self) -> Option<u64> {
-        let status: Value = serde_json::from_str(&get(self.0.ip(self.1), "/status").await?).unwrap();
-        status["store"]["fsm_index"].as_u64()
+        get_json(self.0.ip(self.1), "/status").await?["store"]["fsm_index"].as_u64()
     }
 
     /// Until it has applied what the leader has, or has exited.

@@ -1,7 +1,7 @@
 //! A large database is loaded through a table: every replica gets all of it or none, whenever the power fails.
 
 use super::disk::{Disk, Keeps};
-use super::rqlite::{self, get};
+use super::rqlite::{self, get_json};
 use super::sql::{Node, ROWS, TABLE, backup, insert};
 
 const STAGED: &str = "SELECT count(*) FROM sqlite_master WHERE name = '_rqlite_load'";
@@ -58,7 +58,7 @@ async fn a_load_without_room_is_refused_and_a_large_one_is_staged_by_itself() {
     node.post("/db/load", file.clone()).await.unwrap();
     // The previous release would skip the load in the log. The entry after it drops the table.
     let is_in_snapshot = async || {
-        let status: serde_json::Value = serde_json::from_str(&get(cluster.ip(1), "/status").await?).unwrap();
+        let status = get_json(cluster.ip(1), "/status").await?;
         let index = |name: &str| status["store"]["raft"][name].as_u64().expect(name);
         (index("last_snapshot_index") + 1 >= index("last_log_index")).then_some(())
     };
