@@ -82,7 +82,11 @@ impl Bucket {
     pub fn delete(&self, key: &str) -> Result<()> {
         let object = self.object(key);
         let deleted = self.call(self.bucket.delete_object(Some(&self.credentials), &object), With::Nothing);
-        deleted.map(drop).map_err(context(format!("cannot delete {key}")))
+        match deleted {
+            // Amazon answers 204 for a missing object; not every other server does.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map(drop).map_err(context(format!("cannot delete {key}"))),
+        }
     }
 
     fn object(&self, key: &str) -> String {

@@ -7,6 +7,7 @@
 //! backups/ID/PART.age        the registry, a database, or a list of pins
 //! backups/ID/PART.refs       the content objects that this list needs
 //! content/CLUSTER/NAME.age   one CAR file for each pin, shared by all backups of the cluster
+//! pruning/CLUSTER/RUN.refs   the content objects that are being deleted
 //! ```
 
 #![forbid(unsafe_code)]
@@ -17,6 +18,7 @@ mod bucket;
 mod checked;
 pub mod frames;
 mod manifest;
+mod notice;
 pub mod pins;
 mod prune;
 mod store;

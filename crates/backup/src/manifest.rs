@@ -152,7 +152,8 @@ impl Backup {
     /// Calls `each` with the name of every content object that it needs. Fails afterwards if the list was changed.
     pub fn for_each_reference(&self, source: &dyn Source, each: &mut dyn FnMut(u128)) -> Result<()> {
         for (part, index) in &self.manifest.pins {
-            if read_references(source, &self.manifest.id, &format!("{part}.refs"), each)? != index.refs_sha256
+            if read_names(source, &backup_key(&self.manifest.id, &format!("{part}.refs")), each)?
+                != index.refs_sha256
             {
                 return Err(invalid(format!("{part}.refs of backup {} was changed", self.manifest.id)));
             }
@@ -162,13 +163,8 @@ impl Backup {
 }
 
 /// Returns the file's SHA-256.
-pub(crate) fn read_references(
-    source: &dyn Source,
-    id: &str,
-    file: &str,
-    each: &mut dyn FnMut(u128),
-) -> Result<String> {
-    let mut input = Digest::new(source.open(&backup_key(id, file))?.take(33 * PINS_MAX as u64));
+pub(crate) fn read_names(source: &dyn Source, key: &str, each: &mut dyn FnMut(u128)) -> Result<String> {
+    let mut input = Digest::new(source.open(key)?.take(33 * PINS_MAX as u64));
     let mut line = [0; 33];
     while crate::fill(&mut input, &mut line)? == line.len() {
         str::from_utf8(&line[..32]).ok().and_then(parse_name).into_iter().for_each(&mut *each);

@@ -6,16 +6,14 @@ use std::io::{Error, ErrorKind, Result};
 
 use orama_wallet::Address;
 
-use crate::manifest::{Backup, Catalog, read_references};
-use crate::store::{MANIFEST, Source, backup_key, content_key, content_name, content_prefix};
+use crate::manifest::{Backup, Catalog, read_names};
+use crate::store::{MANIFEST, Sink, Source, backup_key, content_key, content_name, content_prefix};
 use crate::writer::ID_TIME;
-use crate::{context, invalid};
+use crate::{context, invalid, notice};
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// A backup without a manifest may still be running for this long.
+/// A backup without a manifest, or a pruning with a notice, may still be running for this long.
 const UNFINISHED_SECONDS: i64 = 7 * DAY_SECONDS;
-/// Content objects that are deleted between two checks for a new backup.
-const BATCH: usize = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
@@ -37,9 +35,9 @@ fn began(id: &str, cluster_id: &str) -> Option<i64> {
     Some(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_second())
 }
 
-/// `delete` removes one key. It fails at the first one that it cannot remove.
+/// `delete` removes one key, and succeeds if there is none. It fails at the first one that it cannot remove.
 pub fn prune(
-    source: &dyn Source,
+    source: &(impl Source + Sink),
     delete: &mut dyn FnMut(&str) -> Result<()>,
     (owner, cluster_id): (&Address, &str),
     retention: Retention,
@@ -86,7 +84,7 @@ pub fn prune(
             pruned.backups.push(id.clone());
         } else if age < UNFINISHED_SECONDS {
             for file in files.iter().filter(|file| file.ends_with(".refs")) {
-                read_references(source, id, file, &mut needed)?;
+                read_names(source, &backup_key(id, file), &mut needed)?;
             }
             continue;
         }
@@ -97,14 +95,27 @@ pub fn prune(
             "cannot tell which content is needed: {error}; delete that backup's folder"
         )));
     }
-    for (index, name) in unused.iter().enumerate() {
-        if index % BATCH == 0 && has_changed(&catalog, &Catalog::read(source)?, cluster_id) {
+    for (key, _) in notice::list(source, cluster_id)?
+        .iter()
+        .filter(|(_, at)| now.saturating_sub(*at) >= UNFINISHED_SECONDS)
+    {
+        delete(key)?;
+    }
+    if unused.is_empty() {
+        return Ok(pruned);
+    }
+    let key = notice::new_key(cluster_id, now)?;
+    // A key that may not delete must leave no notice behind.
+    delete(&key)?;
+    notice::put(source, &key, &unused)?;
+    let deleted = Catalog::read(source).and_then(|now| {
+        if has_changed(&catalog, &now, cluster_id) {
             return Err(Error::other("a backup is running; try again when it has finished"));
         }
-        delete(&content_key(cluster_id, *name))?;
-        pruned.content_objects += 1;
-    }
-    Ok(pruned)
+        unused.iter().try_for_each(|name| delete(&content_key(cluster_id, *name)))
+    });
+    deleted.and(delete(&key))?;
+    Ok(Pruned { content_objects: unused.len(), ..pruned })
 }
 
 /// Whether a backup of this cluster has claimed content since `before`.

@@ -79,16 +79,58 @@ fn a_running_backup_keeps_its_content_and_an_abandoned_one_is_removed() {
     assert_eq!(Catalog::read(&store).unwrap().folders.len(), 1);
 }
 
-#[test]
-fn a_backup_that_begins_during_pruning_keeps_the_content_that_it_reuses() {
+/// Pin "a" is unused, and its backup has expired.
+fn with_unused_content() -> (Memory, Cluster) {
     let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
-    cluster.back_up(&store, days_ago(3), b"rows", &["a"]).unwrap();
-    cluster.back_up(&store, days_ago(2), b"rows", &[]).unwrap();
-    let mut concurrent = None;
+    cluster.back_up(&store, days_ago(30), b"rows", &["a"]).unwrap();
+    cluster.back_up(&store, days_ago(20), b"rows", &[]).unwrap();
+    (store, cluster)
+}
+
+#[test]
+fn a_backup_before_any_step_of_pruning_fails_or_stays_whole() {
+    let mut outcomes = BTreeSet::new();
+    for step in 0.. {
+        let (store, cluster) = with_unused_content();
+        let (mut steps, mut concurrent) = (0, None);
+        let mut delete = |key: &str| {
+            if steps == step {
+                concurrent = Some(cluster.back_up(&store, NOW, b"rows", &["a"]));
+            }
+            steps += 1;
+            store.delete(key)
+        };
+        let pruned = prune(&store, &mut delete, (&cluster.owner(), &cluster.id), ONE, NOW);
+        let Some(concurrent) = concurrent else { break };
+        outcomes.insert((concurrent.is_ok(), pruned.is_ok()));
+        let backup = concurrent.or_else(|_| cluster.back_up(&store, NOW + 1, b"rows", &["a"])).unwrap();
+        assert_eq!(cluster.read(&store, &backup.id).unwrap().1, ["a"], "before step {step}");
+    }
+    assert_eq!(outcomes, [(true, false), (false, true)].into());
+}
+
+#[test]
+fn a_killed_pruning_stops_only_backups_of_its_content_and_is_cleared() {
+    let (store, cluster) = with_unused_content();
+    let mut killed = false;
     let mut delete = |key: &str| {
-        concurrent.get_or_insert_with(|| cluster.back_up(&store, NOW, b"rows", &["a"]).unwrap().id);
-        store.delete(key)
+        killed |= content_name(key).is_some();
+        if killed { Err(ErrorKind::Interrupted.into()) } else { store.delete(key) }
     };
-    assert!(prune(&store, &mut delete, (&cluster.owner(), &cluster.id), ONE, NOW).is_err());
-    assert_eq!(cluster.read(&store, &concurrent.unwrap()).unwrap().1, ["a"]);
+    prune(&store, &mut delete, (&cluster.owner(), &cluster.id), ONE, days_ago(7)).unwrap_err();
+    cluster.back_up(&store, NOW, b"rows", &["b"]).unwrap();
+    let error = cluster.back_up(&store, NOW + 1, b"rows", &["a"]).unwrap_err();
+    assert!(error.to_string().contains("or delete pruning/"), "{error}");
+    run(&store, &cluster, ONE).unwrap();
+    cluster.back_up(&store, NOW + 2, b"rows", &["a"]).unwrap();
+}
+
+#[test]
+fn a_key_that_may_not_delete_leaves_no_notice() {
+    let (store, cluster) = with_unused_content();
+    let first = Catalog::read(&store).unwrap().folders.into_keys().next().unwrap();
+    store.objects().retain(|key, _| !key.contains(&first));
+    let mut denied = |_: &str| Err(ErrorKind::PermissionDenied.into());
+    prune(&store, &mut denied, (&cluster.owner(), &cluster.id), ONE, NOW).unwrap_err();
+    cluster.back_up(&store, NOW, b"rows", &["a"]).unwrap();
 }

@@ -21,7 +21,8 @@ impl Memory {
     }
 
     pub fn delete(&self, key: &str) -> Result<()> {
-        self.objects().remove(key).map(drop).ok_or(ErrorKind::NotFound.into())
+        self.objects().remove(key);
+        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ use crate::age::{self, Recipient, Tag};
 use crate::manifest::{Manifest, PinIndex, VERSION};
 use crate::pins::{self, Head, PINS_MAX, Pin};
 use crate::store::{MANIFEST, Sink, backup_key, content_key, content_name, content_prefix};
-use crate::{Digest, invalid, mac};
+use crate::{Digest, invalid, mac, notice};
 
 /// The start of a backup's id; the first eight digits of the cluster's id and the milliseconds follow.
 pub(crate) const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -80,6 +80,11 @@ impl<I: Iterator<Item = Result<Vec<u8>>>> Read for Joined<I> {
         }
         self.line.read(into)
     }
+}
+
+/// The content of a `.refs` object.
+pub(crate) fn name_lines<'a>(names: impl Iterator<Item = &'a u128> + Send) -> impl Read + Send {
+    joined(names.map(|name| Ok(format!("{name:032x}\n").into())))
 }
 
 /// The content objects that one list of pins needs.
@@ -174,8 +179,7 @@ impl<'a> Writer<'a> {
 
     /// Stores the names of the objects, which protects them from pruning, and only then looks for those that exist.
     pub fn claim(&self, part: &str, content: &mut Content, reuse: bool) -> Result<()> {
-        let mut names =
-            Digest::new(joined(content.objects.keys().map(|name| Ok(format!("{name:032x}\n").into()))));
+        let mut names = Digest::new(name_lines(content.objects.keys()));
         self.sink.put(&backup_key(&self.manifest.id, &format!("{part}.refs")), &mut names)?;
         content.refs_sha256 = names.sha256();
         let Some(stored) = self.sink.stored().filter(|_| reuse) else { return Ok(()) };
@@ -200,7 +204,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Stores the list: the pins that were added to `content`, each once. Fails if an object has vanished meanwhile.
+    /// Stores the list: the pins that were added to `content`, each once. Fails if an object is being pruned, or was.
     pub fn end_pins(
         &mut self,
         part: &str,
@@ -209,6 +213,9 @@ impl<'a> Writer<'a> {
     ) -> std::result::Result<(), PutError> {
         let (count, without_content) = (content.objects.len(), content.missing());
         if let Some(stored) = self.sink.stored() {
+            // Before the listing: a pruning whose notice is gone has done all its deleting.
+            notice::check(stored, &self.cluster_id, |name| content.objects.contains_key(&name))
+                .map_err(PutError::Sink)?;
             let mut found = 0;
             let mut tally = |key: &str| {
                 found +=
