@@ -182,6 +182,7 @@ impl<'a> Writer<'a> {
         let mut names = Digest::new(name_lines(content.objects.keys()));
         self.sink.put(&backup_key(&self.manifest.id, &format!("{part}.refs")), &mut names)?;
         content.refs_sha256 = names.sha256();
+        drop(names);
         let Some(stored) = self.sink.stored().filter(|_| reuse) else { return Ok(()) };
         stored.list(&content_prefix(&self.cluster_id), &mut |key| {
             if let Some(stored) = content_name(key).and_then(|name| content.objects.get_mut(&name)) {
