@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use subtle::ConstantTimeEq;
 
-/// How long a challenge may be answered.
-pub const LIFETIME: Duration = Duration::from_secs(60);
+/// How long a challenge may be answered: enough to carry the text to a hardware wallet and the signature back.
+pub const LIFETIME: Duration = Duration::from_secs(600);
 /// Most challenges that are open at a time; a further one takes the place of the oldest.
 pub const OPEN_MAX: usize = 4;
 /// Between two tries of a key: a try costs a key derivation, and nobody mistypes a sealed key.
@@ -90,15 +90,15 @@ mod tests {
     }
 
     #[test]
-    fn a_challenge_is_good_once_and_for_a_minute() {
+    fn a_challenge_is_good_once_and_for_ten_minutes() {
         let start = Instant::now();
         let mut challenges = Challenges::default();
         challenges.give([1; 32], start);
         challenges.give([2; 32], start);
         assert_eq!(challenges.take(&[9; 32], start), Err(ChallengeError::Unknown));
-        assert_eq!(challenges.take(&[1; 32], after(start, 59)), Ok(()));
-        assert_eq!(challenges.take(&[1; 32], after(start, 59)), Err(ChallengeError::Unknown));
-        assert_eq!(challenges.take(&[2; 32], after(start, 60)), Err(ChallengeError::Unknown));
+        assert_eq!(challenges.take(&[1; 32], after(start, 599)), Ok(()));
+        assert_eq!(challenges.take(&[1; 32], after(start, 599)), Err(ChallengeError::Unknown));
+        assert_eq!(challenges.take(&[2; 32], after(start, 600)), Err(ChallengeError::Unknown));
     }
 
     #[test]
