@@ -74,7 +74,7 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
 fn operator(expected_owner: Option<Address>, owner: Address, wallet: &Wallet) -> Result<Address, Failure> {
     match expected_owner {
         None => Ok(owner),
-        Some(expected) if expected == owner => Ok(wallet.public_key()?.address()),
+        Some(expected) if expected == owner => wallet.address(),
         Some(expected) => Err(Failure::new(
             Exit::Unauthorized,
             format!("this gateway belongs to {owner}, not to {expected}"),

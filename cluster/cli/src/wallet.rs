@@ -1,10 +1,13 @@
-//! The operator's wallet: a keystore file or the program `rw`. Signs statements and decrypts sealed keys, and never
-//! prints a private key.
+//! The operator's wallet: a keystore file, the program `rw`, the desktop wallet or an external signer. Signs statements
+//! and decrypts sealed keys, and never prints a private key. Commands do not know which kind they use.
 
+mod desktop;
+mod external;
 mod keyring;
 mod password;
 mod rw;
 mod sealing;
+mod socket;
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -15,6 +18,7 @@ use orama_wallet::{
 };
 use zeroize::Zeroizing;
 
+use self::desktop::Desktop;
 use self::keyring::Keyring;
 pub use self::sealing::SealingKey;
 use crate::bounded;
@@ -36,15 +40,26 @@ pub struct WalletArgs {
     /// The wallet program [default: rw from PATH].
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "rw")]
     rw: Option<PathBuf>,
+    /// Sign with the desktop wallet, at RW_AGENT_SOCK or ~/.rootwallet/agent.sock; the default without a keystore or rw.
+    #[arg(long, conflicts_with_all = ["keystore", "password_file", "rw"])]
+    desktop_wallet: bool,
+    /// Sign elsewhere with this address, such as on a hardware wallet: prints each text, and reads its signature from stdin.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["keystore", "password_file", "rw", "desktop_wallet"])]
+    external_signer: Option<Address>,
     /// File with the passphrase of the sealing key, which a wallet that cannot decrypt needs; `-` for stdin; without it, the CLI prompts [env: ORAMA_PASSPHRASE_FILE].
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
 }
 
 impl WalletArgs {
+    /// Whether a flag selects a wallet that is not a keystore.
+    fn names_signer(&self) -> bool {
+        self.rw.is_some() || self.desktop_wallet || self.external_signer.is_some()
+    }
+
     /// The keystore of the flag, the variable or the environment, with the password file that the environment saved.
     fn keystore(&self) -> Option<(PathBuf, Option<PathBuf>)> {
-        if self.rw.is_some() {
+        if self.names_signer() {
             return None;
         }
         let named = self.keystore.clone().or_else(|| variable("ORAMA_KEYSTORE"));
@@ -60,6 +75,8 @@ pub struct Wallet {
 enum Signer {
     Program(PathBuf),
     Keystore(SecretKey),
+    Desktop(Desktop),
+    External(Address),
 }
 
 impl Wallet {
@@ -67,6 +84,12 @@ impl Wallet {
     /// Each flag overrides its own variable.
     pub fn find(args: &WalletArgs) -> Result<Self, Failure> {
         let passphrase_file = args.passphrase_file.clone().or_else(|| variable("ORAMA_PASSPHRASE_FILE"));
+        if args.external_signer.is_some() && passphrase_file.as_deref() == Some(Path::new("-")) {
+            let what = "cannot read the passphrase from stdin: --external-signer reads signatures from it";
+            return Err(
+                Failure::new(Exit::Usage, what).next("give --passphrase-file FILE, or let the CLI prompt")
+            );
+        }
         Ok(Self { signer: Self::signer(args)?, keyring: Keyring::new(passphrase_file) })
     }
 
@@ -88,19 +111,31 @@ impl Wallet {
             return Err(Failure::new(Exit::Usage, "cannot use --password-file: no keystore is given")
                 .next("add --keystore FILE, or set ORAMA_KEYSTORE"));
         }
-        rw::find(args.rw.as_deref().unwrap_or(Path::new("rw"))).map(Signer::Program).ok_or_else(|| {
-            let what = match &args.rw {
-                Some(program) => format!("cannot find the wallet program {}", program.display()),
-                None => "no wallet is configured, and the program rw is not in PATH".into(),
-            };
-            Failure::new(Exit::Usage, what)
-                .next("pass its path with --rw PATH, or a keystore with --keystore FILE")
-        })
+        if let Some(address) = args.external_signer {
+            return Ok(Signer::External(address));
+        }
+        // `rw` comes first, as it may be able to decrypt.
+        let program =
+            rw::find(args.rw.as_deref().unwrap_or(Path::new("rw"))).filter(|_| !args.desktop_wallet);
+        let what = match (program, &args.rw) {
+            (Some(program), _) => return Ok(Signer::Program(program)),
+            (None, Some(program)) => format!("cannot find the wallet program {}", program.display()),
+            (None, None) if args.desktop_wallet || desktop::is_configured() => {
+                return Desktop::find().map(Signer::Desktop);
+            }
+            (None, None) => "no wallet is configured, and the program rw is not in PATH".into(),
+        };
+        Err(Failure::new(Exit::Usage, what).next(
+            "start the desktop wallet, or give --rw PATH, --keystore FILE or --external-signer ADDRESS",
+        ))
     }
 
-    /// Whether a wallet is configured, or `rw` is in PATH.
+    /// Whether a wallet is configured, `rw` is in PATH or the desktop wallet's socket exists.
     pub fn is_there(args: &WalletArgs) -> bool {
-        args.keystore().is_some() || args.rw.is_some() || rw::find(Path::new("rw")).is_some()
+        args.keystore().is_some()
+            || args.names_signer()
+            || rw::find(Path::new("rw")).is_some()
+            || desktop::is_configured()
     }
 
     /// personal_sign over exactly this text.
@@ -108,7 +143,34 @@ impl Wallet {
         match &self.signer {
             Signer::Program(program) => rw::sign(program, text),
             Signer::Keystore(key) => Ok(key.sign(text)),
+            Signer::Desktop(desktop) => desktop.sign(text),
+            Signer::External(address) => external::sign(address, text),
         }
+    }
+
+    /// Only `rw` has to sign for this.
+    pub fn address(&self) -> Result<Address, Failure> {
+        match &self.signer {
+            Signer::Program(_) => Ok(self.public_key()?.address()),
+            Signer::Keystore(key) => Ok(key.public_key().address()),
+            Signer::Desktop(desktop) => desktop.address(),
+            Signer::External(address) => Ok(*address),
+        }
+    }
+
+    /// Fails if the wallet is known not to be the owner's, before anyone is asked to sign in vain.
+    fn expect_owner(&self, owner: &Address) -> Result<(), Failure> {
+        match self.only_signs().then(|| self.address()).transpose()? {
+            Some(address) if address != *owner => {
+                Err(not_the_owner(&format!("it is {address}, not {owner}")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether `rw` can decrypt is known only after a try.
+    fn only_signs(&self) -> bool {
+        matches!(self.signer, Signer::Desktop(_) | Signer::External(_))
     }
 
     /// Recovered from a signature, as `rw` has no command for it.
@@ -118,15 +180,9 @@ impl Wallet {
 
     /// Signs, and fails unless this is the owner's wallet.
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
+        self.expect_owner(owner)?;
         let signature = self.sign(text)?;
-        signature.verify(text, owner).map_err(|error| {
-            let cause = Failure::because(Exit::Unauthorized, &error);
-            Failure::new(
-                Exit::Unauthorized,
-                format!("cannot sign: this is not the owner's wallet: {}", cause.what()),
-            )
-            .next("use the wallet whose address is in the node's image")
-        })?;
+        signature.verify(text, owner).map_err(|error| not_the_owner(&orama_failure::chain(&error)))?;
         Ok(signature)
     }
 
@@ -149,8 +205,19 @@ impl Wallet {
                 rw::decrypt(program, sealed)
             }
             Signer::Keystore(key) => decrypt(key, sealed),
+            Signer::Desktop(_) | Signer::External(_) => {
+                Err(Failure::new(Exit::Failed, "cannot decrypt the sealed key: this wallet only signs").next(
+                    "copy sealing-keys/ of the configuration folder from the machine that sealed it; \
+                     if it was sealed to the wallet itself, use --keystore FILE or --rw",
+                ))
+            }
         }
     }
+}
+
+fn not_the_owner(cause: &str) -> Failure {
+    Failure::new(Exit::Unauthorized, format!("cannot sign: this is not the owner's wallet: {cause}"))
+        .next("use the wallet that the node names as its owner")
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! The CLI as `cargo install` leaves it: one file, run by an unprivileged user with an empty home, far from the checkout.
 //! Each test has its own network namespace, so a developer's own `orama dev up` is not disturbed.
 
+#[path = "host_install/wallets.rs"]
+mod wallets;
+
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -28,11 +31,16 @@ impl Installed {
         Self(folder)
     }
 
-    fn try_sh(&self, script: &str) -> Output {
+    fn command(&self, script: &str) -> Command {
         let (home, bin) = (self.0.path().join("home"), self.0.path().join("bin"));
         let mut sh = Command::new("/bin/sh");
         sh.args(["-e", "-x", "-c", script]).env_clear().env("HOME", &home).env("PATH", bin);
-        sh.current_dir(home).uid(NOBODY).gid(NOBODY).stdin(Stdio::null()).output().unwrap()
+        sh.current_dir(home).uid(NOBODY).gid(NOBODY);
+        sh
+    }
+
+    fn try_sh(&self, script: &str) -> Output {
+        self.command(script).stdin(Stdio::null()).output().unwrap()
     }
 
     #[track_caller]

@@ -3,10 +3,11 @@
 
 #[path = "interop/environment.rs"]
 mod environment;
+#[path = "interop/other.rs"]
+mod other;
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::io::Write;
+use std::process::{Command, Stdio};
 
 use base16ct::lower::encode_string as hex;
 use orama_wallet::keystore::{Cost, OpenError};
@@ -15,50 +16,12 @@ use orama_wallet::{
     Address, Keystore, SecretKey, Signature, open, opened_key, seal, seal_key, sealed_from_text,
     sealed_to_text,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-const WALLET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/wallet.py");
+use self::other::{other, text};
+
 /// Fresh keys for each direction.
 const ROUNDS: usize = 8;
-
-/// The other side; it ends when its standard input does, with this process.
-struct Other {
-    _process: Child,
-    requests: ChildStdin,
-    answers: BufReader<ChildStdout>,
-}
-
-impl Other {
-    fn start() -> Self {
-        let mut command = Command::new(environment::programs().join("python"));
-        command.arg(WALLET).env("PYTHONUTF8", "1").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process =
-            environment::unprivileged(&mut command).spawn().expect("the environment has a python");
-        let requests = process.stdin.take().expect("piped");
-        let answers = BufReader::new(process.stdout.take().expect("piped"));
-        Self { _process: process, requests, answers }
-    }
-
-    /// One request and its answer, whose members are texts.
-    fn ask(&mut self, request: &Value) -> Value {
-        writeln!(self.requests, "{request}").expect("the other side lives");
-        let mut line = String::new();
-        self.answers.read_line(&mut line).expect("the other side answers");
-        let answer: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line:?}: {error}"));
-        assert!(answer.get("failed").is_none(), "{}", answer["failed"].as_str().unwrap_or_default());
-        answer
-    }
-}
-
-fn other() -> MutexGuard<'static, Other> {
-    static OTHER: OnceLock<Mutex<Other>> = OnceLock::new();
-    let other = OTHER.get_or_init(|| Mutex::new(Other::start()));
-    other.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn text<'a>(answer: &'a Value, member: &str) -> &'a str {
-    answer[member].as_str().unwrap_or_else(|| panic!("{member} in {answer}"))
-}
 
 fn secret(hex: &str) -> SecretKey {
     let digits = hex.strip_prefix("0x").unwrap_or(hex);

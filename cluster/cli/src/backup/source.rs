@@ -159,7 +159,7 @@ impl ChoiceArgs {
     pub fn choose(&self, connection: &Connection, own: Option<&str>) -> Result<Chosen, Failure> {
         let source = self.source.open(connection)?;
         let wallet = super::wallet(&self.wallet, connection)?;
-        let owner = wallet.public_key()?.address();
+        let owner = wallet.address()?;
         let id = if self.is_latest() {
             let list = list(&*source, &owner)?;
             let wanted = match (&self.from_cluster, own) {

@@ -20,6 +20,13 @@ pub struct SealingKey(Recipient);
 impl SealingKey {
     /// Fails unless the wallet is that of `owner`. May create a passphrase key.
     pub fn prove(wallet: &Wallet, owner: Option<&Address>, output: &Output) -> Result<Self, Failure> {
+        if wallet.only_signs() {
+            owner.map_or(Ok(()), |owner| wallet.expect_owner(owner))?;
+            let owner = wallet.address()?;
+            let key =
+                keyring::of(&owner).map_or_else(|| create(wallet, &owner, "it only signs", output), Ok)?;
+            return Self::prove_passphrase(wallet, key);
+        }
         let public = match owner {
             Some(owner) => wallet.sign_as(owner, ADDRESS_TEXT)?.recover(ADDRESS_TEXT).map_err(failed)?,
             None => wallet.public_key()?,
@@ -29,9 +36,13 @@ impl SealingKey {
             Some(key) => key,
             None => match test(&public, |sealed| wallet.decrypt(sealed)) {
                 Ok(()) => return Ok(Self(Recipient::Wallet(public))),
-                Err(why) => create(wallet, &owner, &why, output)?,
+                Err(why) => create(wallet, &owner, why.what(), output)?,
             },
         };
+        Self::prove_passphrase(wallet, key)
+    }
+
+    fn prove_passphrase(wallet: &Wallet, key: PassphraseKey) -> Result<Self, Failure> {
         let secret = wallet.keyring.unlock(&key)?;
         test(&key.public_key(), |sealed| decrypt(&secret, sealed))?;
         Ok(Self(Recipient::Passphrase(key.into())))
@@ -91,16 +102,10 @@ fn test(to: &PublicKey, open: impl FnOnce(&str) -> Result<Key, Failure>) -> Resu
 }
 
 /// Returns the key as it was read back from the disk.
-fn create(
-    wallet: &Wallet,
-    owner: &Address,
-    why: &Failure,
-    output: &Output,
-) -> Result<PassphraseKey, Failure> {
+fn create(wallet: &Wallet, owner: &Address, why: &str, output: &Output) -> Result<PassphraseKey, Failure> {
     output.warning(&format!(
-        "the wallet cannot decrypt ({}), so keys are sealed to a separate key under a passphrase. \
-         Without that passphrase, recovery files and backups cannot be opened",
-        why.what()
+        "the wallet cannot decrypt ({why}), so keys are sealed to a separate key under a passphrase. \
+         Without that passphrase, recovery files and backups cannot be opened"
     ));
     let passphrase = wallet.keyring.new_passphrase()?;
     let secret = SecretKey::generate().map_err(failed)?;
@@ -132,6 +137,7 @@ pub(super) fn open(wallet: &Wallet, owner: Option<&Address>, text: &str) -> Resu
     let (owner, is_wallet_last) = match &wallet.signer {
         Signer::Keystore(key) => (Some(key.public_key().address()), false),
         Signer::Program(_) => (owner.copied(), owner.is_some()),
+        Signer::Desktop(_) | Signer::External(_) => (owner.copied(), true),
     };
     // None is the wallet.
     let stored = keyring::keys().into_iter().filter(|key| owner.is_none_or(|owner| key.owner() == owner));

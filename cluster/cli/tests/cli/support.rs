@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -72,6 +73,20 @@ impl FakeGateway {
         assert_eq!(requests.len(), 1, "{requests:?}");
         requests[0].clone()
     }
+}
+
+/// Serves HTTP on a Unix socket, as the desktop wallet does, and returns the log of requests.
+pub fn listen_at(
+    socket: &Path,
+    answer: impl Fn(&Request, usize) -> Answer + Send + 'static,
+) -> Arc<Mutex<Vec<Request>>> {
+    std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
+    let (listener, requests) = (UnixListener::bind(socket).unwrap(), Arc::new(Mutex::new(Vec::new())));
+    let seen = Arc::clone(&requests);
+    std::thread::spawn(move || {
+        listener.incoming().flatten().for_each(|stream| serve(stream, &answer, &seen))
+    });
+    requests
 }
 
 /// Answers one request on a connection and closes it.

@@ -9,7 +9,8 @@ use std::process::Command;
 
 use sha2::{Digest, Sha256};
 
-const REQUIREMENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/requirements.txt");
+const REQUIREMENTS: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/wallet/tests/interop/requirements.txt");
 /// Cargo's own place for what tests leave behind.
 const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 

@@ -9,8 +9,8 @@ from eth_account import Account
 from eth_account.messages import encode_defunct
 
 
-def sign(request):
-    account = Account.create()
+def sign(request: dict[str, str]) -> dict[str, str]:
+    account = Account.from_key(request["secret"]) if "secret" in request else Account.create()
     signed = account.sign_message(encode_defunct(text=request["text"]))
     return {"secret": account.key.hex(), "address": account.address, "signature": signed.signature.hex()}
 

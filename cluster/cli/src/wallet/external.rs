@@ -1,0 +1,104 @@
+//! Signatures made elsewhere, such as on a hardware wallet: prints each text on stderr and reads its signature from
+//! stdin. The command keeps running meanwhile, because most texts contain a challenge or a key of this run.
+
+use std::io::{self, BufRead, IsTerminal as _};
+
+use orama_wallet::{Address, Signature};
+use serde_json::json;
+
+use crate::failure::{Exit, Failure};
+use crate::output::stderr_line;
+use crate::text::printable_lines;
+
+/// Most input for one signature, bytes; the signature itself has 132 characters.
+const INPUT_LIMIT_BYTES: u64 = 4096;
+
+pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
+    // Hex survives copying, unlike line ends, and is what `personal_sign` takes.
+    let hex = format!("0x{}", base16ct::lower::encode_string(text.as_bytes()));
+    stderr_line(&if crate::wants_json() {
+        json!({ "sign": { "address": address.to_string(), "text": text, "hex": hex } }).to_string()
+    } else {
+        let shown = printable_lines(text);
+        format!(
+            "Sign this text with {address} (personal_sign):\n\n{shown}\n\nThe same in hex:\n\n{hex}\n\nPaste the signature:"
+        )
+    });
+    let stdin = io::stdin();
+    loop {
+        let line = read_line(stdin.lock()).map_err(|error| {
+            Failure::new(Exit::Usage, format!("cannot read the signature from stdin: {error}"))
+                .next("run the command in a terminal, or answer each request with one line; nothing else may use stdin")
+        })?;
+        match verified(&line, address, text) {
+            // A bad paste must not end a command that is halfway done.
+            Err(failure) if stdin.is_terminal() => {
+                crate::warn(&format!("{}; paste it again, or press Ctrl-D to give up", failure.what()));
+            }
+            result => return result,
+        }
+    }
+}
+
+/// The next line that is not blank. Only its ASCII remains, which drops a byte order mark and decodes UTF-16.
+fn read_line(input: impl BufRead) -> io::Result<String> {
+    let mut input = input.take(INPUT_LIMIT_BYTES);
+    loop {
+        let mut bytes = Vec::new();
+        let read = input.read_until(b'\n', &mut bytes)?;
+        let line: String = bytes.into_iter().filter(|byte| (1..128).contains(byte)).map(char::from).collect();
+        match (input.limit(), read) {
+            (0, _) => return Err(io::Error::other(format!("it is longer than {INPUT_LIMIT_BYTES} bytes"))),
+            (_, 0) => return Err(io::Error::other("the input has ended")),
+            _ if line.trim().is_empty() => {}
+            _ => return Ok(line),
+        }
+    }
+}
+
+/// The signature is the longest word, as programs print labels and quotes around it.
+fn verified(line: &str, address: &Address, text: &str) -> Result<Signature, Failure> {
+    let refused = |exit, error: &dyn std::error::Error| {
+        Failure::new(exit, format!("cannot use the signature: {}", orama_failure::chain(error)))
+            .next(format!("sign the bytes that the hex stands for with {address}, using personal_sign"))
+    };
+    let word = line.split(|c: char| !c.is_ascii_alphanumeric()).max_by_key(|word| word.len());
+    let word = word.unwrap_or_default().to_ascii_lowercase();
+    let signature: Signature = word.parse().map_err(|error| refused(Exit::Usage, &error))?;
+    signature.verify(text, address).map_err(|error| refused(Exit::Unauthorized, &error))?;
+    Ok(signature)
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_wallet::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn a_signature_is_read_as_programs_and_editors_write_it() {
+        let key = SecretKey::from_bytes(&[0x11; 32]).unwrap();
+        let (address, signature) = (key.public_key().address(), key.sign("text"));
+        for written in [
+            format!("{signature}"),
+            format!("\u{feff}0x{signature}\r\n"),
+            format!("\n \r\n\tSignature: 0x{signature}\u{a0}\n"),
+            format!("0x{signature}\n").to_uppercase(),
+            format!("{{\"address\":\"{address}\",\"signature\":\"0x{signature}\"}}\n"),
+        ] {
+            let utf16: Vec<u8> = written.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [written.as_bytes(), &utf16] {
+                let line = read_line(bytes).unwrap();
+                assert_eq!(verified(&line, &address, "text").unwrap(), signature, "{written:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn endless_input_is_refused() {
+        for byte in *b"\n\0a" {
+            let error = read_line(io::BufReader::new(io::repeat(byte))).unwrap_err();
+            assert_eq!(error.to_string(), "it is longer than 4096 bytes");
+        }
+    }
+}
