@@ -7,6 +7,7 @@ use orama_protocol::node_id;
 use orama_protocol::peers::PEERS_MAX;
 use orama_volume::Dismissed;
 use orama_wallet::Address;
+use orama_wallet::invite::InviteSignature;
 use orama_wallet::statement::{Admission, Dismissal, WireguardKey};
 
 /// Of one cluster. An image without an owner admits nobody.
@@ -20,6 +21,11 @@ pub struct Door {
 pub trait DoorSource {
     /// `None` if this cluster admits peers without the owner's signature.
     fn read_door(&self) -> impl Future<Output = Result<Option<Door>, String>>;
+}
+
+/// Whether an admission rests on an invite, and not on the owner's own signature. It verifies nothing.
+pub(crate) fn is_by_invite(signature: &str) -> bool {
+    signature.parse::<InviteSignature>().is_ok()
 }
 
 impl Door {
@@ -42,10 +48,17 @@ impl Door {
         self.dismissed
     }
 
-    /// Whether the owner says that this node has this key.
+    /// Whether the owner says that this node has this key, directly or through an invite. A dismissal voids every invite
+    /// for its node id: the holder has learned the cluster secret, and could countersign another machine.
     pub fn admits(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
         let machine = self.machine(node_id, key).filter(|_| !self.has_dismissed(node_id, key)).zip(signature);
-        machine.is_some_and(|((machine, owner), signature)| machine.is_signed(signature, &owner))
+        machine.is_some_and(|((machine, owner), signature)| {
+            if self.dismissed.iter().any(|gone| gone.node_id == node_id) {
+                machine.is_signed(signature, &owner)
+            } else {
+                machine.is_authorized(signature, &owner)
+            }
+        })
     }
 
     /// Whether this peer is at the address of its node, and at no other.
@@ -75,5 +88,51 @@ impl Door {
         let (owner, cluster) = (self.authority.wallet()?, self.authority.cluster()?.parse().ok()?);
         let wireguard = WireguardKey::from_bytes(*key.as_bytes());
         Some((Admission { node: node_id.parse().ok()?, wireguard, cluster }, owner))
+    }
+}
+
+/// Invites for tests.
+#[cfg(test)]
+pub(crate) mod invited {
+    use orama_wallet::SecretKey;
+    use orama_wallet::invite::{Invite, SignedInvite};
+    use orama_wallet::statement::UtcSeconds;
+
+    use super::*;
+
+    pub const OWNER: u8 = 7;
+    pub const HOLDER: u8 = 2;
+    pub const GATEWAY: u8 = 3;
+    pub const SEALING: u8 = 4;
+    pub const VALID_UNTIL: u64 = 1_800_000_000;
+
+    pub fn key(byte: u8) -> SecretKey {
+        SecretKey::from_bytes(&[byte; 32]).unwrap()
+    }
+
+    pub fn operator() -> orama_mesh::PrivateKey {
+        orama_mesh::PrivateKey::from_bytes([77; 32].into())
+    }
+
+    pub fn invite(node_id: &str, cluster: PublicKey, by: u8) -> SignedInvite {
+        let invite = Invite {
+            node: node_id.parse().unwrap(),
+            cluster: WireguardKey::from_bytes(*cluster.as_bytes()),
+            key: key(HOLDER).public_key().address(),
+            countersigner: key(GATEWAY).public_key().address(),
+            certificate: [6; 32],
+            operator: WireguardKey::from_bytes(*operator().public().as_bytes()),
+            seal_to: key(SEALING).public_key(),
+            valid_until: UtcSeconds::from_unix_seconds(VALID_UNTIL).unwrap(),
+        };
+        SignedInvite::new(invite.clone(), key(by).sign(&invite.to_string())).unwrap()
+    }
+
+    /// The owner's invite, signed by `holder` and countersigned by `gateway`.
+    pub fn admission(node_id: &str, machine: &str, cluster: &str, [holder, gateway]: [u8; 2]) -> String {
+        let signed = invite(node_id, cluster.parse().unwrap(), OWNER);
+        let (wireguard, cluster) = (machine.parse().unwrap(), cluster.parse().unwrap());
+        let machine = Admission { node: node_id.parse().unwrap(), wireguard, cluster };
+        signed.sign(&key(holder), &machine.to_string()).countersign(&key(gateway), &machine).to_string()
     }
 }

@@ -15,7 +15,7 @@ use orama_protocol::peers::{Dismissal, PEERS_MAX, Peer, PeerList};
 use orama_volume::{Dismissed, EarlyState, PeerState};
 use orama_wallet::Address;
 
-use crate::admission::Door;
+use crate::admission::{Door, is_by_invite};
 
 /// Peers send a packet this often, so that mappings of address translators stay and silence is noticed.
 const KEEPALIVE_SECONDS: u16 = 25;
@@ -128,8 +128,15 @@ fn merged_without(
         }
         let admitted = |door: &Door| {
             let signature = peer.admission.as_deref();
+            // Only the owner gives a guardian's place to another machine.
+            let displaces = || {
+                needed.iter().any(|guardian| guardian.node_id.as_ref() == Some(&peer.node_id))
+                    && signature.is_some_and(is_by_invite)
+            };
             is_known(state, peer, address)
-                || peer.node_id == node_id(address) && door.admits(&peer.node_id, key, signature)
+                || peer.node_id == node_id(address)
+                    && door.admits(&peer.node_id, key, signature)
+                    && !displaces()
         };
         if !door.as_ref().is_none_or(admitted) {
             left_out.push(Conflict::NotAdmitted { node_id: peer.node_id.clone(), key });

@@ -338,3 +338,47 @@ fn whoever_names_a_newcomer_only_the_owners_word_counts() {
     assert_eq!(newcomers(&state, &many, owner), Err(ListProblem::TooMany(PEERS_MAX + 1)));
     assert_eq!(newcomers(&EarlyState { cluster: None, ..state }, &named, owner).unwrap(), []);
 }
+
+#[test]
+fn an_invite_admits_one_machine_until_its_node_is_dismissed() {
+    use crate::admission::invited::{self, GATEWAY, HOLDER, OWNER};
+
+    let wallet = invited::key(OWNER);
+    let owner = Some(wallet.public_key().address());
+    let by_invite = |last: u8, key_byte: u8, cluster: u8, signers| Peer {
+        admission: Some(invited::admission(
+            &format!("node-10.0.0.{last}"),
+            &key(key_byte),
+            &key(cluster),
+            signers,
+        )),
+        ..entry(last, key_byte)
+    };
+    // Whether the machine becomes a peer, from a gateway's list and from another node's.
+    let accepted = |state: &EarlyState, peer: Peer| {
+        let has = |peers: &[PeerState]| peers.iter().any(|known| known.public_key == peer.public_key);
+        let list = PeerList { revision: 1, peers: vec![peer.clone()], ..PeerList::default() };
+        [
+            has(&merged(state, &list, owner).unwrap().peers),
+            has(&newcomers(state, &list.peers, owner).unwrap()),
+        ]
+    };
+    let mut state = EarlyState { cluster: Some(key(3)), ..split_state() };
+    let both = [HOLDER, GATEWAY];
+    assert_eq!(accepted(&state, by_invite(6, 16, 3, both)), [true; 2]);
+    for (peer, why) in [
+        (by_invite(6, 16, 3, [GATEWAY, GATEWAY]), "a gateway without the invite's key"),
+        (by_invite(6, 16, 3, [HOLDER, HOLDER]), "a holder without a gateway"),
+        (by_invite(6, 16, 4, both), "an invite of another cluster"),
+        (Peer { public_key: key(17), ..by_invite(6, 16, 3, both) }, "a gateway swaps the machine"),
+        (by_invite(4, 16, 3, both), "the place of a guardian"),
+    ] {
+        assert_eq!(accepted(&state, peer), [false; 2], "{why}");
+    }
+    state.dismissed.push(Dismissed { node_id: "node-10.0.0.6".into(), public_key: key(16) });
+    for key_byte in [16, 17] {
+        assert_eq!(accepted(&state, by_invite(6, key_byte, 3, both)), [false; 2], "after the dismissal");
+    }
+    let successor = Peer { admission: Some(word(6, 17, &wallet)), ..entry(6, 17) };
+    assert_eq!(accepted(&state, successor), [true; 2], "the owner may still reuse the id");
+}

@@ -1,8 +1,10 @@
 //! The gateway that the owner's wallet names in place of the image's: that of a cluster which began after the image was made.
+//! The key of an invite may do so too, but only for the cluster that the owner signed it for.
 
 use actix::{Context, Handler, Message};
 use orama_mesh::PublicKey;
 use orama_protocol::enroll::GatewayIntroduction;
+use orama_wallet::invite::InviteSignature;
 use orama_wallet::statement::{Gateway, StatementError, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, Signature, SignatureError, VerifyError};
 
@@ -31,6 +33,8 @@ pub enum IntroductionRejected {
     Statement(#[source] StatementError),
     #[error("the statement is for WireGuard key {0}, which is not this node's")]
     WireguardKey(WireguardKey),
+    #[error("the invite is for a cluster with another certificate")]
+    OtherCluster,
     #[error(
         "the statement is valid until {until}, but this node's clock says {now}: set the machine's hardware clock"
     )]
@@ -44,13 +48,24 @@ fn judge(
     own: PublicKey,
     now: u64,
 ) -> Result<Gateway, IntroductionRejected> {
-    let signature: Signature = introduction.signature.parse().map_err(IntroductionRejected::Signature)?;
-    signature.verify(&introduction.statement, owner).map_err(IntroductionRejected::Signer)?;
+    let invited = introduction.signature.parse::<InviteSignature>().ok();
+    let verified = match &invited {
+        Some(signature) => signature.verify(&introduction.statement, owner),
+        None => {
+            let signature = introduction.signature.parse::<Signature>();
+            signature.map_err(IntroductionRejected::Signature)?.verify(&introduction.statement, owner)
+        }
+    };
+    verified.map_err(IntroductionRejected::Signer)?;
     let gateway: Gateway = introduction.statement.parse().map_err(IntroductionRejected::Statement)?;
     if gateway.wireguard.as_bytes() != own.as_bytes() {
         return Err(IntroductionRejected::WireguardKey(gateway.wireguard));
     }
-    let until = gateway.valid_until;
+    let invite = invited.as_ref().map(InviteSignature::invite);
+    if invite.is_some_and(|invite| invite.certificate != gateway.certificate) {
+        return Err(IntroductionRejected::OtherCluster);
+    }
+    let until = invite.map_or(gateway.valid_until, |invite| invite.valid_until.min(gateway.valid_until));
     if !is_valid(until, now) {
         return Err(IntroductionRejected::Time { until, now: clock(now) });
     }
@@ -114,5 +129,30 @@ mod tests {
         }
         let stranger = SecretKey::generate().unwrap();
         assert!(matches!(named(own, now + 60, &stranger), Err(IntroductionRejected::Signer(_))));
+    }
+
+    #[test]
+    fn an_invite_names_only_its_own_cluster_and_only_until_it_expires() {
+        use crate::admission::invited::{HOLDER, OWNER, VALID_UNTIL, invite, key};
+
+        let own = PrivateKey::generate().public();
+        let named = |[owner, holder]: [u8; 2], certificate, now: u64| {
+            let gateway = Gateway {
+                wireguard: WireguardKey::from_bytes(*own.as_bytes()),
+                url: "https://203.0.113.7".parse().unwrap(),
+                certificate,
+                valid_until: UtcSeconds::from_unix_seconds(now + 3600).unwrap(),
+            };
+            let statement = gateway.to_string();
+            let signature = invite("node-10.0.0.4", own, owner).sign(&key(holder), &statement).to_string();
+            judge(&GatewayIntroduction { statement, signature }, &key(OWNER).public_key().address(), own, now)
+        };
+        let (signers, now) = ([OWNER, HOLDER], VALID_UNTIL - 7 * 86_400);
+        assert!(named(signers, [6; 32], now).is_ok());
+        assert!(matches!(named(signers, [7; 32], now), Err(IntroductionRejected::OtherCluster)));
+        assert!(matches!(named(signers, [6; 32], VALID_UNTIL), Err(IntroductionRejected::Time { .. })));
+        for signers in [[HOLDER, HOLDER], [OWNER, 9]] {
+            assert!(matches!(named(signers, [6; 32], now), Err(IntroductionRejected::Signer(_))));
+        }
     }
 }

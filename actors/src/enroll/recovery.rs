@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ipnet::Ipv4Net;
 use orama_mesh::{PeerConfig, PrivateKey, PublicKey as WireguardPublic};
 use orama_protocol::Redacted;
-use orama_protocol::enroll::NodeMessage;
+use orama_protocol::enroll::{Admission, NodeMessage};
 use orama_protocol::recovery::{RECOVERY_ANSWER_INFO, RecoveryAnswer, RecoveryRequest};
 use orama_volume::uuid_text;
+use orama_wallet::invite::InviteSignature;
 use orama_wallet::statement::{Recovery, StatementError, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, PublicKey, RecoverError, Signature, SignatureError, VerifyError, seal_between};
 use tokio::sync::{mpsc, oneshot};
@@ -76,6 +77,19 @@ impl Expected {
     }
 }
 
+/// An invite always asks for a recovery key, so a gateway cannot leave that out. `checked` has verified the admission.
+pub(super) fn wish(
+    admission: Option<&Admission>,
+    request: Option<&RecoveryRequest>,
+    expected: &Expected,
+    checked: &mut Checked,
+) -> Result<Option<Wish>, RecoveryProblem> {
+    match admission.and_then(|admission| admission.signature.parse::<InviteSignature>().ok()) {
+        Some(chain) => grant(chain.invite().operator, chain.invite().seal_to, expected, checked).map(Some),
+        None => request.map(|request| judge(request, expected, checked)).transpose(),
+    }
+}
+
 /// The signature first: nothing that the owner did not sign is looked at. A good wish adds the operator's peer.
 pub(super) fn judge(
     request: &RecoveryRequest,
@@ -92,12 +106,24 @@ pub(super) fn judge(
     if !is_valid(until, now) {
         return Err(RecoveryProblem::Time { until, now: clock(now) });
     }
-    let operator = WireguardPublic::from_bytes(*statement.operator.as_bytes());
     let key = checked.wireguard.private_key.as_ref();
-    let key = key.filter(|key| key.public().as_bytes() == statement.wireguard.as_bytes());
-    let key = key.ok_or(RecoveryProblem::WireguardKey(statement.wireguard))?;
+    if key.is_none_or(|key| key.public().as_bytes() != statement.wireguard.as_bytes()) {
+        return Err(RecoveryProblem::WireguardKey(statement.wireguard));
+    }
+    grant(statement.operator, sealing_key.unwrap_or(signer), expected, checked)
+}
+
+/// Adds the operator's peer, and has the volume key sealed to `owner`.
+fn grant(
+    operator: WireguardKey,
+    owner: PublicKey,
+    expected: &Expected,
+    checked: &mut Checked,
+) -> Result<Wish, RecoveryProblem> {
+    let operator = WireguardPublic::from_bytes(*operator.as_bytes());
     let known = checked.wireguard.peers.iter().any(|peer| peer.public_key == operator);
-    let shared = key.agree(&operator).filter(|_| !known && operator != key.public());
+    let key = checked.wireguard.private_key.as_ref().filter(|key| !known && operator != key.public());
+    let shared = key.and_then(|key| key.agree(&operator));
     let shared = shared.ok_or(RecoveryProblem::OperatorKey(operator))?;
     let operator_address = free_address(checked, expected.overlay)?;
     checked.wireguard.peers.push(PeerConfig {
@@ -107,7 +133,6 @@ pub(super) fn judge(
         allowed_ips: vec![Ipv4Net::from(operator_address)],
         keepalive_seconds: KEEPALIVE_SECONDS,
     });
-    let owner = sealing_key.unwrap_or(signer);
     // The gateway names the wallet, which may be unable to decrypt.
     if let Keeper::Wallet(keeper) = &mut checked.keeper {
         *keeper = owner;

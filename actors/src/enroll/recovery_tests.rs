@@ -78,6 +78,21 @@ fn a_named_sealing_key_gets_both_the_recovery_key_and_the_one_in_the_header() {
     assert!(matches!(checked.keeper, Keeper::Wallet(keeper) if keeper == key));
 }
 
+#[test]
+fn an_invite_gets_its_recovery_key_whatever_the_gateway_asks_for() {
+    use crate::admission::invited::{self, GATEWAY, HOLDER, SEALING};
+
+    let mut checked = checked();
+    checked.keeper = Keeper::Wallet(wallet(1).public_key());
+    let own = checked.wireguard.private_key.as_ref().unwrap().public();
+    let cluster = PrivateKey::generate().public().to_string();
+    let signature = invited::admission(&checked.node_id, &own.to_string(), &cluster, [HOLDER, GATEWAY]);
+    let granted = wish(Some(&Admission { cluster, signature }), None, &expected(), &mut checked);
+    let (granted, sealing) = (granted.unwrap().unwrap(), wallet(SEALING).public_key());
+    assert_eq!((granted.owner, *granted.shared), (sealing, *invited::operator().agree(&own).unwrap()));
+    assert!(matches!(checked.keeper, Keeper::Wallet(keeper) if keeper == sealing));
+}
+
 fn refused(edit: impl FnOnce(&mut Recovery, &mut Checked, &mut Expected), by: u8, words: &str) {
     let (mut checked, mut expected) = (checked(), expected());
     let mut statement = statement(&checked, &PrivateKey::generate().public());

@@ -40,9 +40,9 @@ pub const GATEWAY_PATH: &str = "/v1/agent/enroll/gateway";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GatewayIntroduction {
-    /// The text that the wallet signed.
+    /// The text that the wallet, or the key of a signed invite, signed.
     pub statement: String,
-    /// 65 bytes in hex.
+    /// 65 bytes in hex, or an invite's signature.
     pub signature: String,
 }
 
@@ -69,7 +69,7 @@ pub struct Place {
 pub struct Admission {
     /// WireGuard key of the cluster's first node.
     pub cluster: String,
-    /// 65 bytes in hex.
+    /// 65 bytes in hex, or a signed invite with the signatures of its key and of the gateway.
     pub signature: String,
 }
 

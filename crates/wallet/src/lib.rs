@@ -10,6 +10,7 @@ pub mod archive;
 mod between;
 mod ecies;
 mod hex;
+pub mod invite;
 pub mod keystore;
 mod public_key;
 mod sealed_key;
