@@ -25,6 +25,7 @@ mod revocations;
 pub(crate) mod schema;
 mod seal;
 mod sealing_key;
+mod signed_invites;
 mod statements;
 mod updates;
 
@@ -41,6 +42,7 @@ pub use nodes::{Failure, NodeKey};
 pub use operators::{KeyRefused, Operator};
 pub use revocations::{Owners, Revocation};
 pub use seal::Seal;
+pub use signed_invites::StoredInvite;
 pub use updates::{Lease, Outcome, Rollout};
 
 use crate::clients::sql::{Sql, SqlError, Statement, Value};

@@ -16,6 +16,7 @@ use orama_protocol::agent::{Action, CommandRequest};
 use orama_protocol::cluster::CLUSTER_NAME_PATH;
 use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
 use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
+use orama_protocol::invite::RECOVERY_FILES_PATH;
 use orama_protocol::logs::NODE_SEARCH_PATH;
 use orama_protocol::replicas::NODE_REPLICAS_PATH;
 use serde_json::{Value, json};
@@ -38,6 +39,8 @@ const READS: &[&str] = &[
     NODE_SEARCH_PATH,
     NODE_DIAGNOSIS_PATH,
     NODE_REPLICAS_PATH,
+    // The locked node that needs one may be what the quorum lacks.
+    RECOVERY_FILES_PATH,
     CLUSTER_PATH,
     CLUSTER_NAME_PATH,
     "/v1/openapi.json",

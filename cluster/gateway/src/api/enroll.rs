@@ -176,7 +176,7 @@ fn node_ip(text: &str) -> Result<Ipv4Addr, ApiError> {
     Ok(address)
 }
 
-fn refuse(error: &AttemptError) -> ApiError {
+pub(super) fn refuse(error: &AttemptError) -> ApiError {
     let status = match error {
         AttemptError::Invite(_) => StatusCode::UNAUTHORIZED,
         AttemptError::UnknownCode => StatusCode::NOT_FOUND,
@@ -188,6 +188,11 @@ fn refuse(error: &AttemptError) -> ApiError {
         | AttemptError::OtherKey
         | AttemptError::NoAdmission
         | AttemptError::OtherPlace(_)
+        | AttemptError::NoOwner
+        | AttemptError::NotFinalized(_)
+        | AttemptError::ForeignInvite
+        | AttemptError::OtherMachine
+        | AttemptError::NotReserved(_)
         | AttemptError::Conflict => StatusCode::CONFLICT,
         AttemptError::NoMesh | AttemptError::Exhausted(_) | AttemptError::Mesh(_) => {
             StatusCode::SERVICE_UNAVAILABLE

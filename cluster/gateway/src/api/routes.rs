@@ -13,12 +13,14 @@ use orama_protocol::cluster::{CLUSTER_NAME_PATH, ClusterInfo, ClusterName, LABEL
 use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
+use orama_protocol::invite::*;
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout, SEALING_KEY_PATH, SealingKeyChoice};
 use orama_protocol::refusals::Refusals;
 use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
 use orama_protocol::statement::{
-    ClusterStatements, Delivery, OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
+    ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
+    STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,
 };
 use orama_protocol::update::{ROLLBACK_PATH, RollbackRequest};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -78,6 +80,14 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET "/v1/node/invite", READ, invite::list() -> [InviteList];
     /// Withdraw an invite
     POST "/v1/node/invite/withdraw", OWN, invite::withdraw(WithdrawnInvite) -> [WithdrawnInvite];
+    /// Reserve a node id, and get what a signed invite must name
+    POST INVITE_TERMS_PATH, OWN, invite::terms(Object) -> [InviteTerms];
+    /// Create an invite that the owner signed
+    POST SIGNED_INVITE_PATH, OWN, invite::create_signed(SignedInviteRequest) -> [InviteResponse];
+    /// Get the recovery files of invited nodes, sealed to the owner
+    GET RECOVERY_FILES_PATH, OWN, invite::recoveries() -> [SealedRecoveries];
+    /// Delete a recovery file that the owner has exported
+    POST RECOVERY_EXPORTED_PATH, OWN, invite::exported(ExportedRecovery) -> [ExportedRecovery];
     /// Enroll the node that shows this code
     POST "/v1/node/enroll", Access::Invite, enroll::enroll(enroll::Body) -> [EnrollResponse];
     /// Fetch the sealed recovery key of an enrollment
@@ -170,6 +180,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST STATEMENT_PATH, OWN, statements::submit(OwnerStatement) -> [Delivery];
     /// Get the owner's latest statements without secrets, and which nodes have them
     GET STATEMENTS_PATH, READ, statements::list() -> [ClusterStatements];
+    /// Get the latest revisions of the settings, without secrets
+    GET SETTINGS_HISTORY_PATH, READ, statements::history() -> [SettingsHistory];
     /// Get the owner's latest statements with their secrets
     POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
     /// Let a wallet sign in

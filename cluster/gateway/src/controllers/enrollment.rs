@@ -4,6 +4,7 @@ mod address;
 pub mod attempt;
 pub mod code;
 mod error;
+mod invite;
 pub mod machine;
 pub mod node_config;
 pub mod place;

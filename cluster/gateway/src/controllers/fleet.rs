@@ -35,6 +35,7 @@ use health::HealthReports;
 const NODE_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a node that is enrolling: its agent is not up yet, and the operator waits for its next step.
 const ENROLLING_LIMIT: Duration = Duration::from_secs(1);
+const NOT_EXPORTED: &str = "its recovery file is only in the cluster: run `orama node export-recovery`";
 
 pub struct Fleet {
     registry: Arc<Registry>,
@@ -103,8 +104,19 @@ impl Fleet {
     }
 
     pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
-        let Read { nodes, failures, leaving, last, labels, names, restored, cluster, seen, finalization } =
-            self.store(Read::all).await?;
+        let Read {
+            nodes,
+            failures,
+            leaving,
+            last,
+            labels,
+            names,
+            restored,
+            cluster,
+            seen,
+            finalization,
+            unexported,
+        } = self.store(Read::all).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
         let asked = nodes.iter().cloned().map(|node| async move {
@@ -153,6 +165,11 @@ impl Fleet {
             ..answer.report
         };
         let mut reports: Vec<NodeReport> = answers.into_iter().map(complete).collect();
+        for (report, _) in
+            reports.iter_mut().zip(&nodes).filter(|(_, node)| unexported.contains(&node.public_key))
+        {
+            report.custody.iter_mut().for_each(|custody| custody.warnings.push(NOT_EXPORTED.into()));
+        }
         let waiting = self.rollouts.waiting();
         for report in &mut reports {
             let ready = report.os_update.as_mut().filter(|update| update.state == UpdateState::Ready);
@@ -257,6 +274,8 @@ struct Read {
     cluster: ClusterInfo,
     seen: BTreeMap<String, i64>,
     finalization: Option<Finalization>,
+    /// WireGuard keys of the nodes whose recovery file the owner does not have yet.
+    unexported: BTreeSet<String>,
 }
 
 impl Read {
@@ -273,6 +292,7 @@ impl Read {
             names: registry.names()?,
             restored: registry.restored()?,
             finalization: registry.finalization()?,
+            unexported: registry.unexported_recoveries()?,
         })
     }
 }

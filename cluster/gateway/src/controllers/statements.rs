@@ -32,6 +32,8 @@ const AGAIN: Duration = Duration::from_secs(15);
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// Of what an agent says in a refusal.
 const REASON_CHARS: usize = 300;
+/// Why a node that predates statements is silent.
+pub const TOO_OLD: &str = "its release is too old for this; update it";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
@@ -263,7 +265,7 @@ async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<actix_web::w
     let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| "unreachable")?;
     match reply.status {
         StatusCode::OK => Ok(reply.body),
-        StatusCode::NOT_FOUND => Err("its release is too old for this; update it".into()),
+        StatusCode::NOT_FOUND => Err(TOO_OLD.into()),
         StatusCode::SERVICE_UNAVAILABLE => Err("locked or starting".into()),
         status => Err(match serde_json::from_slice::<ErrorBody>(&reply.body) {
             Ok(body) => body.error.chars().take(REASON_CHARS).collect(),

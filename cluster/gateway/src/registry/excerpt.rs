@@ -37,7 +37,7 @@ tables! {
     operator_wallets "address, role, signature" "?, ?, ?",
     settings "name, value" "?, ?"
         "name IN ('admin_key_sha256', 'certificate_signature', 'cluster_id', 'cluster_name', 'common_data_begins', \
-                  'owner_public_key', 'public_certificate', 'restored')",
+                  'owner_public_key', 'public_certificate', 'restored') OR name LIKE 'recovery:%'",
 }
 
 /// Each row with its table, as a JSON array. An external gateway's rows hold agent tokens in the clear.

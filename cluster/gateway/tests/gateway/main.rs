@@ -11,6 +11,7 @@ mod enrollment;
 mod harness;
 mod hosts;
 mod interface;
+mod invites;
 mod killed;
 mod membership;
 mod mesh_socket;

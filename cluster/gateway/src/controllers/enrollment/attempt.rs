@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
-use orama_protocol::enroll::{Admission, NodeConfig};
-
 use orama_protocol::Redacted;
+use orama_protocol::enroll::{Admission, NodeConfig};
+use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryRequest;
+use orama_wallet::invite::InviteSignature;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::Enrollment;
+use super::address::Reuse;
 use super::error::ANSWER_LIMIT;
+use super::invite::Invited;
 use super::node_config::{self, MeshHost, Place};
 use super::waiting::{Answer, Call, Claim, HeldAddress, NoClaim};
 use crate::authority::{Authority, Refusal};
@@ -44,6 +47,17 @@ pub struct Request {
     pub caller: Option<SocketAddr>,
 }
 
+impl Request {
+    fn invite_signature(&self) -> Option<InviteSignature> {
+        self.admission.as_ref()?.signature.parse().ok()
+    }
+
+    /// A node with a signed invite always makes a recovery key.
+    fn has_recovery(&self) -> bool {
+        self.recovery.is_some() || self.invite_signature().is_some()
+    }
+}
+
 pub struct Enrolled {
     pub node_id: String,
     pub wg_ip: Ipv4Addr,
@@ -55,7 +69,7 @@ impl Enrollment {
         self.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
         let (nodes, owner) =
             self.store(|this| Ok((this.members()?, this.registry.owner_public_key()?))).await?;
-        keeper(&nodes, owner, request.recovery.is_some())?;
+        keeper(&nodes, owner, request.has_recovery())?;
         if !self.waiting.knows(&request.code) {
             return Err(AttemptError::UnknownCode);
         }
@@ -82,7 +96,6 @@ impl Enrollment {
 
     async fn with_invite(
         self: &Arc<Self>,
-
         request: Request,
         attempt: String,
     ) -> Result<Enrolled, AttemptError> {
@@ -95,10 +108,11 @@ impl Enrollment {
         if shown.is_some_and(|key| *key != claim.introduction.wireguard_public_key) {
             return Err(AttemptError::OtherKey);
         }
-        let wanted = request.recovery.is_some();
+        let wanted = request.has_recovery();
         let offer = self.prepare(&claim, &request).await?;
         // Held until the row is stored or the attempt is over.
         let _address = offer.address;
+        let admission = offer.admission.map(|admission| admission.signature);
         let result = async {
             let agent_token = Some(propose(&claim, offer.config, request.recovery).await?);
             let node = Node { agent_token, ..offer.node };
@@ -106,9 +120,8 @@ impl Enrollment {
                 // Before the node goes on: it brings the key within seconds.
                 self.recovery.expect(&request.invite, &node.node_id, std::time::Instant::now());
             }
-            let admission = request.admission.map(|admission| admission.signature);
             let hold = Hold { invite: request.invite, attempt, admission, deadline };
-            let registered = self.register(&claim, &node, &hold).await;
+            let registered = self.register(&claim, &node, &hold, offer.for_owner).await;
             registered.inspect_err(|_| self.recovery.forget(&node.node_id))?;
             Ok(Enrolled { node_id: node.node_id, wg_ip: node.wg_ip })
         }
@@ -122,15 +135,22 @@ impl Enrollment {
     /// Chooses the address and composes what the node is told.
     async fn prepare(self: &Arc<Self>, claim: &Claim, request: &Request) -> Result<Offer, AttemptError> {
         let (key, invite) = (claim.introduction.wireguard_public_key.clone(), request.invite.clone());
-        let (own, nodes, address, (owner, admissions, authority), (cluster_secret, common_data)) = self
-            .blocking(move |this| {
+        let (signature, node_ip) = (request.invite_signature(), request.node_ip);
+        let (own, nodes, (address, for_owner), (owner, admissions, authority), (cluster_secret, common_data)) =
+            self.blocking(move |this| {
                 // First, so that its old address is free again.
                 this.forget_unfinished(&key)?;
                 let own = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
                 let (nodes, registry) = (this.members()?, &this.registry);
-                let address = match this.places.take(&invite) {
-                    Some(address) => address,
-                    None => this.free_address(&own, &nodes)?,
+                let kept = this.places.take(&invite).filter(|_| signature.is_none());
+                let address = match (signature, kept) {
+                    (Some(signature), _) => {
+                        let Invited { address, recovery } =
+                            this.countersign((&invite, signature), (&key, node_ip), &nodes)?;
+                        (address, Some(Box::new(recovery)))
+                    }
+                    (None, Some(address)) => (address, None),
+                    (None, None) => (this.free_address(&own, &nodes, Reuse::AsLastResort)?, None),
                 };
                 let known = (
                     registry.owner_public_key()?,
@@ -143,13 +163,21 @@ impl Enrollment {
             .await?;
         let (node_id, key) =
             (node_config::node_id(address.address), &claim.introduction.wireguard_public_key);
-        authority.admit(&node_id, key, request.admission.as_ref()).map_err(|refusal| match refusal {
-            Refusal::Unsigned => AttemptError::NoAdmission,
-            Refusal::WrongSignature => AttemptError::OtherPlace(node_id.clone()),
-            Refusal::Unadopted => AttemptError::NotAdopted,
-        })?;
+        let admission = match &for_owner {
+            Some(invited) => Some(invited.admission.clone()),
+            None => {
+                authority.admit(&node_id, key, request.admission.as_ref()).map_err(
+                    |refusal| match refusal {
+                        Refusal::Unsigned => AttemptError::NoAdmission,
+                        Refusal::WrongSignature => AttemptError::OtherPlace(node_id.clone()),
+                        Refusal::Unadopted => AttemptError::NotAdopted,
+                    },
+                )?;
+                request.admission.clone()
+            }
+        };
         // Again: guardians may have gone since the first look.
-        let owner = keeper(&nodes, owner, request.recovery.is_some())?;
+        let owner = keeper(&nodes, owner, request.has_recovery())?;
         if own.public_key == *key {
             return Err(AttemptError::KeyTaken("this gateway".into()));
         }
@@ -166,16 +194,16 @@ impl Enrollment {
         let endpoint = self.control_plane.endpoint(overlay.address, &nodes);
         let endpoint = endpoint.ok_or(AttemptError::NotAdopted)?;
         let mut hosts = mesh_hosts(&nodes, overlay.address, &own.public_key, endpoint);
-        let admission = match authority {
+        let required = match authority {
             Authority::Gateway => None,
             Authority::Owner { .. } | Authority::Unadopted => {
                 // The node would reject peers that the owner has not admitted.
                 hosts.retain(|host| admissions.signature(&host.public_key).is_some());
-                request.admission.clone()
+                admission.clone()
             }
         };
         let mut config = node_config::compose(place, cluster_secret, &hosts);
-        (config.owner_public_key, config.common_data, config.admission) = (owner, common_data, admission);
+        (config.owner_public_key, config.common_data, config.admission) = (owner, common_data, required);
         for (peer, host) in config.peers.iter_mut().zip(&hosts) {
             peer.admission = admissions.signature(&host.public_key);
         }
@@ -193,7 +221,7 @@ impl Enrollment {
             phase: "enrolling".into(),
             detail: String::new(),
         };
-        Ok(Offer { config: Box::new(config), node, address })
+        Ok(Offer { config: Box::new(config), node, address, admission, for_owner })
     }
 
     /// A node that says hello with the key of an unfinished enrollment is that node, at its beginning again.
@@ -216,7 +244,13 @@ impl Enrollment {
 
     /// Peer, row, then the node's go-ahead; each is undone when the next fails. The peer is first because a mesh that
     /// does not answer is the likely failure, and then nothing was stored.
-    async fn register(self: &Arc<Self>, claim: &Claim, node: &Node, hold: &Hold) -> Result<(), AttemptError> {
+    async fn register(
+        self: &Arc<Self>,
+        claim: &Claim,
+        node: &Node,
+        hold: &Hold,
+        for_owner: Option<Box<SealedRecovery>>,
+    ) -> Result<(), AttemptError> {
         let (row, held) = (node.clone(), hold.clone());
         self.blocking(move |this| {
             let mesh = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
@@ -230,7 +264,12 @@ impl Enrollment {
         .await?;
 
         let (sent, confirmed) = oneshot::channel();
-        let go = Call::Register { node_id: node.node_id.clone(), public_key: node.public_key.clone(), sent };
+        let go = Call::Register {
+            node_id: node.node_id.clone(),
+            public_key: node.public_key.clone(),
+            for_owner,
+            sent,
+        };
         let told = match call(claim, go).await {
             Ok(()) => timeout(SOCKET_LIMIT, confirmed).await.is_ok_and(|sent| sent.is_ok()),
             Err(_) => false,
@@ -280,6 +319,8 @@ struct Offer {
     config: Box<NodeConfig>,
     node: Node,
     address: HeldAddress,
+    admission: Option<Admission>,
+    for_owner: Option<Box<SealedRecovery>>,
 }
 
 /// Whether a new node's first shares go there. Enrolled nodes do not know the new one yet; they get shares when it

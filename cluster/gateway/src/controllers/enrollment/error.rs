@@ -49,11 +49,21 @@ pub enum AttemptError {
     KeyTaken(String),
     #[error(
         "this cluster takes only nodes that its owner's wallet admits: enroll the node with orama node enroll, where its port \
-         9999 can be reached, and the wallet (--keystore FILE or --rw)"
+         9999 can be reached, and a signed invite or the wallet (--keystore FILE or --rw)"
     )]
     NoAdmission,
     #[error("the owner's wallet did not admit this node as {0}: run the command again")]
     OtherPlace(String),
+    #[error("this cluster has no owner who admits its nodes, so a plain invite is enough")]
+    NoOwner,
+    #[error("signed invites need a finalized release on every node: {0}")]
+    NotFinalized(String),
+    #[error("the owner did not sign this invite for this cluster, or it does not belong to this token")]
+    ForeignInvite,
+    #[error("the invite's key did not admit the node that is waiting with this code: run the command again")]
+    OtherMachine,
+    #[error("{0} is no longer reserved for this invite: create a new one")]
+    NotReserved(String),
     #[error("no address is free in the mesh network {0}")]
     Exhausted(String),
     #[error(transparent)]

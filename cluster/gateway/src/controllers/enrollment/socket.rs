@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use actix_ws::{AggregatedMessage, CloseCode, CloseReason, MessageStream, Session};
 use orama_protocol::enroll::{GatewayMessage, NodeMessage};
+use orama_protocol::invite::SealedRecovery;
+use orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
@@ -56,6 +58,7 @@ struct Registered {
     node_id: String,
     public_key: String,
     last_step: String,
+    for_owner: Option<Box<SealedRecovery>>,
 }
 
 pub async fn serve(enrollment: Arc<Enrollment>, peer: SocketAddr, session: Session, messages: MessageStream) {
@@ -167,13 +170,13 @@ impl Conversation {
                 }
                 Ok(())
             }
-            Call::Register { node_id, public_key, sent } => {
+            Call::Register { node_id, public_key, for_owner, sent } => {
                 if self.phase == Phase::Agreed {
                     self.advance(Event::Register).await?;
                     // It is not waiting any more: who comes now finds nobody, and not a node that is about to go.
                     self.seat.withdraw();
                     self.registered =
-                        Some(Registered { node_id, public_key, last_step: "registered".into() });
+                        Some(Registered { node_id, public_key, last_step: "registered".into(), for_owner });
                     let _ = sent.send(());
                 }
                 Ok(())
@@ -239,7 +242,19 @@ impl Conversation {
         self.store(move |enrollment| enrollment.registry.record_step(&node_id, &text)).await;
     }
 
-    async fn keep_recovery(&mut self, answer: String) -> Result<(), (CloseCode, Ending)> {
+    /// An invited node's goes into the registry before the node may commit; its operator only learns that it is there.
+    async fn keep_recovery(&mut self, mut answer: String) -> Result<(), (CloseCode, Ending)> {
+        if answer.len() > RECOVERY_ANSWER_LIMIT_BYTES {
+            return Err((CloseCode::Size, "the recovery key is too long"));
+        }
+        if let Some(file) = self.registered.as_mut().and_then(|node| node.for_owner.take()) {
+            let file = SealedRecovery { answer: std::mem::take(&mut answer), ..*file };
+            let stored = self.enrollment.registry.store(move |registry| registry.keep_recovery(&file)).await;
+            if let Err(error) = stored {
+                tracing::error!(%error, "cannot store a recovery file");
+                return Err((CloseCode::Error, "the gateway cannot store the recovery file"));
+            }
+        }
         let desk = &self.enrollment.recovery;
         let kept = self
             .registered

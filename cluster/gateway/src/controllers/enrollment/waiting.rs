@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use orama_protocol::Redacted;
 use orama_protocol::enroll::NodeConfig;
+use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryRequest;
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,9 +15,21 @@ use super::code::Introduction;
 
 /// What an operator's attempt says to a node's socket.
 pub enum Call {
-    Offer { config: Box<NodeConfig>, recovery: Option<RecoveryRequest>, answer: oneshot::Sender<Answer> },
-    Register { node_id: String, public_key: String, sent: oneshot::Sender<()> },
-    Abort { reason: String },
+    Offer {
+        config: Box<NodeConfig>,
+        recovery: Option<RecoveryRequest>,
+        answer: oneshot::Sender<Answer>,
+    },
+    /// `for_owner`: the recovery file of an invited node, still without its answer.
+    Register {
+        node_id: String,
+        public_key: String,
+        for_owner: Option<Box<SealedRecovery>>,
+        sent: oneshot::Sender<()>,
+    },
+    Abort {
+        reason: String,
+    },
 }
 
 pub enum Answer {

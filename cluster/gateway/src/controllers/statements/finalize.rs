@@ -48,6 +48,9 @@ pub(super) async fn advance(
         return Ok(());
     }
     tracing::info!("{finalization}");
+    if finalization.finalized {
+        registry.store(Registry::note_finalized).await?;
+    }
     registry.store(move |registry| registry.set_finalization(&finalization)).await
 }
 

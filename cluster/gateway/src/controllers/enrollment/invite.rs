@@ -1,0 +1,188 @@
+//! Signed invites: reserving the node id that the owner signs for, storing the invite, and countersigning its one use.
+//! The gateway never has an invite's private key, so it cannot choose the machine.
+
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+use orama_protocol::enroll::Admission;
+use orama_protocol::invite::{InviteTerms, SealedRecovery, SignedInviteRequest};
+use orama_protocol::statement::ClusterStatements;
+use orama_protocol::{Redacted, node_id};
+use orama_wallet::invite::{InviteSignature, SignedInvite};
+use orama_wallet::{Address, SecretKey, statement};
+use sha2::{Digest as _, Sha256};
+use zeroize::Zeroizing;
+
+use super::Enrollment;
+use super::address::Reuse;
+use super::error::AttemptError;
+use super::waiting::HeldAddress;
+use crate::authority::Authority;
+use crate::clients::sql::SqlError;
+use crate::clock::now;
+use crate::controllers::statements::TOO_OLD;
+use crate::registry::{Node, Role, StoredInvite};
+use crate::token;
+
+const COUNTERSIGNER_LABEL: &str = "orama invite countersigner 1 ";
+
+/// An invited machine, with everything but its part of the recovery file.
+pub(super) struct Invited {
+    pub address: HeldAddress,
+    /// Its admission is countersigned.
+    pub recovery: SealedRecovery,
+}
+
+impl Enrollment {
+    /// Reserves a node id that was never used, as a dismissal voids every invite for its id. Blocks.
+    pub fn invite_terms(
+        &self,
+        nodes: &ClusterStatements,
+        certificate: String,
+    ) -> Result<InviteTerms, AttemptError> {
+        let (cluster, owner) = self.owner()?;
+        if let Some(why) = obstacle(nodes, self.registry.was_ever_finalized()?) {
+            return Err(AttemptError::NotFinalized(why));
+        }
+        let (own, members) = (self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?, self.members()?);
+        let address = self.free_address(&own, &members, Reuse::Never)?;
+        let node_id = node_id(address.address);
+        self.places.keep(&node_id, address, Instant::now());
+        let running = members.iter().filter(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        Ok(InviteTerms {
+            node_id,
+            cluster,
+            owner: owner.to_string(),
+            countersigner: self.countersigner()?.public_key().address().to_string(),
+            certificate,
+            gateways: running.map(|node| node.public_ip).collect(),
+        })
+    }
+
+    /// Returns the invite's token. Blocks.
+    pub fn add_signed_invite(
+        &self,
+        signed: &SignedInvite,
+        request: SignedInviteRequest,
+    ) -> Result<Redacted, AttemptError> {
+        let ((cluster, owner), invite) = (self.owner()?, signed.invite());
+        if signed.owner() != owner
+            || invite.cluster.to_string() != cluster
+            || invite.countersigner != self.countersigner()?.public_key().address()
+        {
+            return Err(AttemptError::ForeignInvite);
+        }
+        let node_id = invite.node.as_str();
+        // Held until the record reserves it.
+        let _address = self.places.take(node_id).ok_or_else(|| AttemptError::NotReserved(node_id.into()))?;
+        let token = token::generate()?;
+        let (digest, now) = (token::digest(&token), now());
+        let expires_at = invite.valid_until.unix_seconds().cast_signed();
+        self.registry.add_invite(&digest, &request.created_by, expires_at, now)?;
+        let stored = StoredInvite {
+            digest,
+            invite: signed.to_string(),
+            sealed_operator_key: request.sealed_operator_key,
+        };
+        self.registry.put_signed_invite(node_id, &stored, now)?;
+        Ok(token)
+    }
+
+    /// Countersigns the machine that the invite's key chose. The caller holds the reservation of the token with this
+    /// digest, which proves that the invite is open. Blocks.
+    pub(super) fn countersign(
+        &self,
+        (digest, signature): (&str, InviteSignature),
+        (public_key, node_ip): (&str, Ipv4Addr),
+        members: &[Node],
+    ) -> Result<Invited, AttemptError> {
+        let ((cluster, owner), node) = (self.owner()?, signature.invite().node.clone());
+        let node_id = node.to_string();
+        let stored = self.registry.signed_invites(now())?.remove(&node_id).filter(|stored| {
+            token::same_digest(&stored.digest, digest)
+                && stored.invite == signature.signed_invite().to_string()
+        });
+        let StoredInvite { sealed_operator_key, .. } = stored.ok_or(AttemptError::ForeignInvite)?;
+        let (Ok(wireguard), Ok(cluster_key)) = (public_key.parse(), cluster.parse()) else {
+            return Err(AttemptError::ForeignInvite);
+        };
+        let machine = statement::Admission { node, wireguard, cluster: cluster_key };
+        let signature = signature.countersign(&self.countersigner()?, &machine);
+        if !signature.admits(&machine, &owner) {
+            return Err(AttemptError::OtherMachine);
+        }
+        let address = self.invited_address(&node_id, members)?;
+        let recovery = SealedRecovery {
+            node_id,
+            node_ip,
+            public_key: public_key.to_owned(),
+            admission: Admission { cluster, signature: signature.to_string() },
+            sealed_operator_key,
+            answer: String::new(),
+        };
+        Ok(Invited { address, recovery })
+    }
+
+    /// The cluster id and the owner's wallet.
+    fn owner(&self) -> Result<(String, Address), AttemptError> {
+        match self.registry.authority(self.control_plane)? {
+            Authority::Owner { cluster, wallet: Some(wallet) } => Ok((cluster, wallet)),
+            Authority::Owner { wallet: None, .. } | Authority::Gateway => Err(AttemptError::NoOwner),
+            Authority::Unadopted => Err(AttemptError::NotAdopted),
+        }
+    }
+
+    /// The same on every gateway of the cluster.
+    fn countersigner(&self) -> Result<SecretKey, SqlError> {
+        let secret = self.registry.cluster_secret()?;
+        let hash = Sha256::new_with_prefix(COUNTERSIGNER_LABEL).chain_update(secret.expose());
+        let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(hash.finalize().into());
+        SecretKey::from_bytes(&bytes)
+            .map_err(|error| SqlError::Failed(format!("cannot derive the countersigning key: {error}")))
+    }
+}
+
+/// Why some node might reject an invited one, as releases from before finalizing do.
+fn obstacle(state: &ClusterStatements, was_ever_finalized: bool) -> Option<String> {
+    let silent = state.silent.iter().find(|(_, why)| !was_ever_finalized || *why == TOO_OLD);
+    if let Some((id, why)) = silent {
+        return Some(format!("{id}: {why}"));
+    }
+    // A new cluster need not wait until the gateway has recorded that it is finalized.
+    let mut nodes = state.nodes.iter().filter(|_| !was_ever_finalized);
+    let (id, _) =
+        nodes.find(|(_, node)| node.release.as_ref().is_none_or(|release| release.can_roll_back))?;
+    Some(format!("{id} may still roll back; run `orama release finalize`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::finalize::NodeRelease;
+    use orama_protocol::statement::NodeStatements;
+
+    use super::*;
+
+    #[test]
+    fn invites_wait_until_no_node_can_run_a_release_that_rejects_them() {
+        for (can_roll_back, silent, was_ever_finalized, is_blocked) in [
+            (false, None, false, false),
+            (true, None, false, true),
+            (false, Some("unreachable"), false, true),
+            // During the soak period of a later release, and while a node is down.
+            (true, Some("unreachable"), true, false),
+            (false, Some(TOO_OLD), true, true),
+        ] {
+            let release = Some(NodeRelease { can_roll_back, ..NodeRelease::default() });
+            let state = ClusterStatements {
+                cluster: String::new(),
+                owner: None,
+                statements: vec![],
+                nodes: [("a".into(), NodeStatements { release, ..NodeStatements::default() })].into(),
+                silent: silent.map(|why| ("b".into(), why.into())).into_iter().collect(),
+                finalization: None,
+            };
+            let found = obstacle(&state, was_ever_finalized);
+            assert_eq!(found.is_some(), is_blocked, "{can_roll_back} {silent:?} {was_ever_finalized}");
+        }
+    }
+}
