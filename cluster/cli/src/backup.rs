@@ -24,6 +24,7 @@ use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
+use crate::node::export;
 use crate::node::file::{self, write_private};
 use crate::output::Output;
 use crate::wallet::{SealingKey, Wallet, WalletArgs};
@@ -77,6 +78,14 @@ pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<
         // A backup needs only the role `operate`. The gateway keeps its key then, and the archive is opened below.
         Err(failure) if failure.exit == Exit::Unauthorized => {}
         other => other?,
+    }
+    if let Some(wallet) = wallet.as_ref().filter(|_| gateway.is_of_nodes()) {
+        match export::all(gateway, &|| Ok(wallet), output) {
+            // The role `operate`, or an older gateway.
+            Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => {}
+            Err(failure) => output.warning(failure.what()),
+            Ok(_) => {}
+        }
     }
     let answer = gateway.post(BACKUP_PATH, &BackupRequest { before_update: args.before_update });
     let answer = answer.and_then(|body| gateway::decode(BACKUP_PATH, &body));

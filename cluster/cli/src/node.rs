@@ -18,14 +18,17 @@ use crate::wallet::WalletArgs;
 mod admission;
 mod adopt;
 pub mod agent;
+mod claim;
 mod decide;
 pub mod dismissal;
 mod doctor;
 mod enroll;
+pub mod export;
 pub mod file;
 mod follow;
 mod genesis;
 mod inspect;
+mod invitation;
 mod invite;
 mod label;
 pub mod leave;
@@ -49,16 +52,19 @@ pub(crate) use selection::node_id;
 #[derive(Subcommand)]
 pub enum NodeCommand {
     /// Creates a single-use invite token for one enrollment, or lists and withdraws unused ones.
+    ///
+    /// In a self-hosted cluster the owner's wallet signs it, so that whoever enrolls the node needs nothing else.
     #[command(args_conflicts_with_subcommands = true)]
     Invite {
-        /// How long the token is valid, for example 24h, 90m or 7d; 1m to 30d.
-        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = text::parse_span)]
-        expiry: u64,
+        #[command(flatten)]
+        args: invite::InviteArgs,
         #[command(subcommand)]
         open: Option<invite::OpenInvites>,
     },
     /// Enrolls a node that is in enrollment mode, and waits until it is running.
     Enroll(Box<EnrollArgs>),
+    /// Moves the recovery files of invited nodes from the gateway to this machine; needs the owner's wallet.
+    ExportRecovery(WalletArgs),
     /// Unlocks a node's data volume with the owner's wallet: the genesis node, or any node that has a recovery file.
     Unlock(genesis::UnlockArgs),
     /// Makes a node bootable again after its TPM was replaced or cleared, or its Secure Boot settings changed; needs cryptsetup.
@@ -204,6 +210,9 @@ pub struct EnrollArgs {
     /// The registration code from the node's console, instead of fetching it from the node.
     #[arg(long, value_name = "CODE", value_parser = enroll::parse_code)]
     code: Option<String>,
+    /// The code on the console of a node that has no owner yet; without it, the CLI prompts.
+    #[arg(long, value_name = "CODE", value_parser = orama_protocol::claim::parse_code, conflicts_with = "code")]
+    console_code: Option<String>,
     /// Return once the gateway has accepted the node, without waiting for its data volume and services.
     #[arg(long)]
     no_wait: bool,
@@ -222,7 +231,8 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Invite { open: Some(command), .. } => {
             invite::open(&command, &connection.with_key()?, output)
         }
-        NodeCommand::Invite { expiry, open: None } => invite::run(expiry, &connection.with_key()?, output),
+        NodeCommand::Invite { args, open: None } => invite::run(&args, &connection.with_key()?, output),
+        NodeCommand::ExportRecovery(wallet) => export::run(&wallet, &connection.with_key()?, output),
         NodeCommand::Enroll(args) if args.genesis.genesis => genesis::enroll(*args, connection, output),
         NodeCommand::Enroll(args) => enroll::run(*args, connection, output),
         NodeCommand::Unlock(args) => genesis::unlock(args, connection, output),

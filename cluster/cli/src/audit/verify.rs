@@ -110,7 +110,7 @@ fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Resul
             wireguard: node.public_key.parse().ok()?,
             cluster: admission.cluster.parse().ok()?,
         };
-        statement.is_signed(&admission.signature, &owner).then_some(())
+        statement.is_authorized(&admission.signature, &owner).then_some(())
     };
     owner.map_or(Some(()), is_admitted).ok_or("the owner did not admit it")?;
     let sealed = node.sealed.as_ref().ok_or("it is unreachable or locked")?;

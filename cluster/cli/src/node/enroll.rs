@@ -8,12 +8,14 @@ use std::time::Duration;
 use orama_mesh::PublicKey;
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{
-    EnrollRequest, EnrollResponse, GATEWAY_PATH, GatewayIntroduction, RegistrationCode,
+    Admission, EnrollRequest, EnrollResponse, GATEWAY_PATH, GatewayIntroduction, PLACE_PATH, RegistrationCode,
 };
 use orama_wallet::Address;
-use orama_wallet::statement::WireguardKey;
+use orama_wallet::statement::{self, WireguardKey};
 
-use super::{EnrollArgs, admission, follow, invite, recovery};
+use super::invitation::Invitation;
+use super::recovery::PendingRecovery;
+use super::{EnrollArgs, admission, claim, follow, invite, recovery};
 use crate::bounded;
 use crate::connection::Connection;
 use crate::environment::Environment;
@@ -28,39 +30,31 @@ const PATH: &str = "/v1/node/enroll";
 const ASKED_TIMES: u32 = 6;
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// Longest token file, in bytes.
-const TOKEN_LIMIT_BYTES: u64 = 4 * 1024;
+const TOKEN_LIMIT_BYTES: u64 = 16 * 1024;
 /// Longest code, in characters: 8 of ours, 20 of a node in sealed-push mode, and room.
 const CODE_CHARS_MAX: usize = 32;
 
 pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let target = connection.target()?;
-    let (gateway, environment) = (&target.open(connection)?, target.environment.as_ref());
-    gateway.check_unambiguous().map_err(|error| error.into_failure("cannot enroll the node"))?;
-    let token = token(args.token.clone(), args.token_file.as_deref())?;
-    let shown = match args.code.clone() {
-        Some(code) => Shown { code, wireguard: None, owner: None, gateway: None },
+    let (token, invitation) = token(args.token.clone(), args.token_file.as_deref())?;
+    let (gateway, environment) = match &invitation {
+        Some(invitation) => invitation.connect(connection)?,
         None => {
-            output.progress(&format!("asking {} for its registration code", args.node_ip));
-            fetch_code(args.node_ip, args.node_port)?
+            let target = connection.target()?;
+            (target.open(connection)?, target.environment)
         }
     };
+    let (gateway, environment) = (&gateway, environment.as_ref());
+    gateway.check_unambiguous().map_err(|error| error.into_failure("cannot enroll the node"))?;
     let opened = OnceCell::new();
     let wallet = || Wallet::find_once(args.genesis.wallet(), &opened);
-    introduce(&args, &shown, gateway, &wallet, output)?;
-    let path = match &args.recovery {
-        Some(path) => Some(path.clone()),
-        None => recovery::default_path(&args, environment, (shown.owner, &shown.code), gateway, &token)?,
-    };
-    let pending = match path {
-        Some(path) => {
-            let node = (shown.wireguard, shown.owner);
-            Some(recovery::request(&path, &args, node, gateway, &token, (wallet()?, output))?)
+    // `--recovery` is the owner's request, so the wallet signs everything, and the invite counts as a plain token.
+    let invitation = invitation.filter(|_| args.recovery.is_none());
+    let (shown, pending, admission) = match &invitation {
+        Some(invitation) => {
+            let (shown, admission) = by_invite(&args, invitation, gateway, output)?;
+            (shown, None, Some(admission))
         }
-        None => None,
-    };
-    let admission = match (shown.wireguard, &shown.owner) {
-        (Some(node), Some(owner)) => admission::of_new_node(node, owner, (gateway, &token), &wallet, output)?,
-        _ => None,
+        None => by_wallet(&args, (gateway, &token), environment, &wallet, output)?,
     };
     let code = shown.code;
     output.progress(&format!(
@@ -87,22 +81,107 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     ));
     let recovery = match pending {
         Some(pending) => Some(pending.finish(&args, &enrolled, gateway, &token, output)?),
+        None if invitation.is_some() => {
+            recovery::left_for_owner(&args, &enrolled.node_id, (gateway, &token), &wallet, output)?
+        }
         None => None,
     };
-    if let Some(Err(failure)) =
-        environment.filter(|_| gateway.is_of_nodes()).map(|found| remember(found, args.node_ip))
-    {
-        output.warning(failure.what());
+    if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
+        remember(environment, args.node_ip, output);
     }
     await_running(&args, (&enrolled, &body), recovery.as_deref(), gateway, output)
 }
 
+/// The invite's key signs the introduction and the admission. The invite itself asks for the recovery key.
+fn by_invite(
+    args: &EnrollArgs,
+    invitation: &Invitation,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(Shown, Admission), Failure> {
+    let doing = format!("cannot enroll the node at {}", args.node_ip);
+    invitation.check_expiry()?;
+    // Before the node is touched: this also refuses an invite that was used or withdrawn.
+    gateway.post_enroll(PLACE_PATH, &serde_json::json!({}), &invitation.token).map_err(
+        |error| match error {
+            CallError::Untrusted(..) => error.with_next(
+                &doing,
+                Exit::Unreachable,
+                "the invite is for another cluster: omit --gateway, or use an invite of this one",
+            ),
+            error => refused(error, args.node_ip),
+        },
+    )?;
+    let (owner, invite) = (invitation.signed.owner(), invitation.signed.invite());
+    let shown = fetch_code(args, &|| Ok(owner), output)?;
+    let (Some(node), true) = (shown.wireguard, shown.owner == Some(owner)) else {
+        let found = shown.owner.map_or_else(|| "nobody".to_owned(), |other| other.to_string());
+        return Err(Failure::new(
+            Exit::Unauthorized,
+            format!("{doing}: it belongs to {found}, and the invite is from {owner}"),
+        )
+        .next(format!("flash an image from `orama image customize --owner {owner}`")));
+    };
+    introduce(args, &shown, gateway, &|_, text| Ok(invitation.sign(text)), output).map_err(|failure| {
+        match failure.exit {
+            Exit::Unauthorized if failure.what().contains("401: signature") => {
+                failure.next("the node's image does not support signed invites: flash a newer one")
+            }
+            _ => failure,
+        }
+    })?;
+    let machine = statement::Admission {
+        node: invite.node.clone(),
+        wireguard: WireguardKey::from_bytes(*node.as_bytes()),
+        cluster: invite.cluster,
+    };
+    output.progress(&format!("the invite admits the machine with WireGuard key {node} as {}", invite.node));
+    Ok((
+        shown,
+        Admission { cluster: invite.cluster.to_string(), signature: invitation.sign(&machine.to_string()) },
+    ))
+}
+
+/// With a plain token, the owner's wallet signs whatever the node and the cluster require.
+fn by_wallet<'a>(
+    args: &EnrollArgs,
+    (gateway, token): (&Gateway, &Redacted),
+    environment: Option<&Environment>,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<(Shown, Option<PendingRecovery>, Option<Admission>), Failure> {
+    let shown = match args.code.clone() {
+        Some(code) => Shown { code, wireguard: None, owner: None, gateway: None },
+        None => fetch_code(args, &|| wallet()?.address(), output)?,
+    };
+    introduce(args, &shown, gateway, &|owner, text| Ok(wallet()?.sign_as(owner, text)?.to_string()), output)?;
+    let path = match &args.recovery {
+        Some(path) => Some(path.clone()),
+        None => recovery::default_path(args, environment, (shown.owner, &shown.code), gateway, token)?,
+    };
+    let pending = match path {
+        Some(path) => {
+            let node = (shown.wireguard, shown.owner);
+            Some(recovery::request(&path, args, node, gateway, token, (wallet()?, output))?)
+        }
+        None => None,
+    };
+    let admission = match (shown.wireguard, &shown.owner) {
+        (Some(node), Some(owner)) => admission::of_new_node(node, owner, (gateway, token), wallet, output)?,
+        _ => None,
+    };
+    Ok((shown, pending, admission))
+}
+
 /// Adds the new node's gateway to the environment, which then survives the loss of the genesis node.
-fn remember(environment: &Environment, ip: Ipv4Addr) -> Result<(), Failure> {
-    environment.save(|saved| {
+pub fn remember(environment: &Environment, ip: Ipv4Addr, output: &Output) {
+    let saved = environment.save(|saved| {
         saved.gateway = saved.gateway.take().or(environment.urls().map(String::from));
         saved.gateway.iter_mut().for_each(|urls| url::add_node(urls, ip));
-    })
+    });
+    if let Err(failure) = saved {
+        output.warning(failure.what());
+    }
 }
 
 fn await_running(
@@ -138,12 +217,12 @@ fn await_running(
     Ok(())
 }
 
-/// Redirects the node to this self-hosted cluster, with the owner's signature, if it is waiting at another gateway.
-fn introduce<'a>(
+/// Redirects the node to this self-hosted cluster, if it is waiting at another gateway. `sign` speaks for its owner.
+fn introduce(
     args: &EnrollArgs,
     shown: &Shown,
     gateway: &Gateway,
-    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    sign: &dyn Fn(&Address, &str) -> Result<String, Failure>,
     output: &Output,
 ) -> Result<(), Failure> {
     let (Some((url, certificate)), Some(node), Some(owner)) = (gateway.own(), shown.wireguard, shown.owner)
@@ -154,7 +233,7 @@ fn introduce<'a>(
         return Ok(());
     }
     let malformed = |error: &dyn std::error::Error| Failure::because(Exit::Usage, error);
-    let statement = orama_wallet::statement::Gateway {
+    let statement = statement::Gateway {
         wireguard: WireguardKey::from_bytes(*node.as_bytes()),
         url: url.parse().map_err(|error| malformed(&error))?,
         certificate,
@@ -162,7 +241,7 @@ fn introduce<'a>(
     };
     let statement = statement.to_string();
     output.progress(&format!("signing: the node with WireGuard key {node} is enrolled by {url}"));
-    let signature = wallet()?.sign_as(&owner, &statement)?.to_string();
+    let signature = sign(&owner, &statement)?;
     let introduction = GatewayIntroduction { statement, signature };
     let sent = NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
     sent.map(drop).map_err(|error| error.into_failure("cannot direct the node to this gateway"))
@@ -193,7 +272,8 @@ fn how_to_check(node_id: &str) -> String {
     format!("check it with an API key: {}", suggest::command(&["node", "status", "--node-id", node_id]))
 }
 
-fn token(argument: Option<String>, file: Option<&Path>) -> Result<Redacted, Failure> {
+/// What the gateway is shown, and the signed invite that it came with.
+fn token(argument: Option<String>, file: Option<&Path>) -> Result<(Redacted, Option<Invitation>), Failure> {
     let text = match (argument, file) {
         (Some(token), _) => zeroize::Zeroizing::new(token),
         (None, Some(path)) => bounded::read_secret_or_stdin(path, TOKEN_LIMIT_BYTES).map_err(|error| {
@@ -201,7 +281,10 @@ fn token(argument: Option<String>, file: Option<&Path>) -> Result<Redacted, Fail
         })?,
         (None, None) => return Err(Failure::new(Exit::Usage, "no invite token is given")),
     };
-    invite::token(&text).ok_or_else(|| {
+    if let Some(invitation) = Invitation::find(&text)? {
+        return Ok((invitation.token.clone(), Some(invitation)));
+    }
+    invite::token(&text).map(|token| (token, None)).ok_or_else(|| {
         Failure::new(Exit::Usage, "the invite token is not one line of printable characters")
             .next("copy it again from `orama node invite`")
     })
@@ -216,23 +299,32 @@ struct Shown {
     gateway: Option<String>,
 }
 
-fn fetch_code(ip: Ipv4Addr, port: u16) -> Result<Shown, Failure> {
+/// A node without an owner gets `owner` first.
+fn fetch_code(
+    args: &EnrollArgs,
+    owner: &dyn Fn() -> Result<Address, Failure>,
+    output: &Output,
+) -> Result<Shown, Failure> {
+    let (ip, port) = (args.node_ip, args.node_port);
+    output.progress(&format!("asking {ip} for its registration code"));
     let url = format!("http://{ip}:{port}/");
     let doing = format!("cannot get the registration code of {ip}");
-    let body = NodeClient::enrollment_port(ip, port)?.get("/").map_err(|error| match error {
-        CallError::Unreachable(..) | CallError::Timeout(_) => error.into_failure(&doing).next(format!(
-            "is the node in enrollment mode, and does the provider's firewall let port {port} through? \
-             The code is on its console, too: give it with --code"
-        )),
-        CallError::Proxy(_) => error.into_failure(&doing),
-        CallError::Status { status: 410, .. } => {
-            Failure::new(Exit::Failed, format!("{doing}: the node has already handed it out"))
-                .next("read the code from the node's console and give it with --code")
-        }
-        error => error
-            .into_failure(&doing)
-            .next("check that an OramaOS node in enrollment mode is at this address"),
-    })?;
+    let body = claim::front_page(&NodeClient::enrollment_port(ip, port)?, args, owner, output)?.map_err(
+        |error| match error {
+            CallError::Unreachable(..) | CallError::Timeout(_) => error.into_failure(&doing).next(format!(
+                "is the node in enrollment mode, and does the provider's firewall let port {port} through? \
+             The code is on its console, too: with a plain token, give it with --code"
+            )),
+            CallError::Proxy(_) => error.into_failure(&doing),
+            CallError::Status { status: 410, .. } => {
+                Failure::new(Exit::Failed, format!("{doing}: the node has already handed it out"))
+                    .next("read the code from the node's console and give it with --code")
+            }
+            error => error
+                .into_failure(&doing)
+                .next("check that an OramaOS node in enrollment mode is at this address"),
+        },
+    )?;
     let answer: RegistrationCode = gateway::decode(&url, &body).map_err(|error| {
         error.into_failure(&doing).next("check that an OramaOS node in enrollment mode is at this address")
     })?;

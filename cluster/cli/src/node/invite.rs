@@ -1,13 +1,15 @@
 //! `orama node invite`, and parsing its output back into a token.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 
+use super::invitation::Invitation;
 use crate::connection::bearer;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::wallet::{Wallet, WalletArgs};
 use crate::{suggest, text};
 
 const PATH: &str = "/v1/node/invite";
@@ -18,6 +20,23 @@ const TOKEN: &str = "token:";
 const EXPIRY_SECONDS: std::ops::RangeInclusive<u64> = 60..=30 * 86_400;
 /// Longest name of an inviter, in characters.
 const CREATOR_CHARS: usize = 64;
+/// Longest token that is shown, in characters; a signed invite has about 1300.
+const TOKEN_CHARS: usize = 4096;
+
+#[derive(Args)]
+pub struct InviteArgs {
+    /// How long the token is valid, for example 24h, 90m or 7d; 1m to 30d.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = text::parse_span)]
+    expiry: u64,
+    /// Fail unless the owner's wallet signs the invite, instead of falling back to a plain token.
+    #[arg(long, conflicts_with = "plain")]
+    signed: bool,
+    /// Do not use the wallet now; in a self-hosted cluster the enrollment then needs it.
+    #[arg(long)]
+    plain: bool,
+    #[command(flatten)]
+    wallet: WalletArgs,
+}
 
 #[derive(Subcommand)]
 pub enum OpenInvites {
@@ -31,7 +50,7 @@ pub enum OpenInvites {
     },
 }
 
-/// The token in a file: alone, or as `orama node invite` prints it, with `--json` or without.
+/// The plain token in a file: alone, or as `orama node invite` prints it, with `--json` or without.
 pub fn token(text: &str) -> Option<Redacted> {
     if let Ok(invite) = serde_json::from_str::<InviteResponse>(text) {
         return bearer(invite.token.expose());
@@ -71,7 +90,8 @@ fn render(list: &InviteList) -> String {
     text::table(&["ID", "EXPIRES", "CREATED BY"], &rows)
 }
 
-pub fn run(expiry_seconds: u64, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+pub fn run(args: &InviteArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let expiry_seconds = args.expiry;
     if !EXPIRY_SECONDS.contains(&expiry_seconds) {
         return Err(Failure::new(
             Exit::Usage,
@@ -82,18 +102,62 @@ pub fn run(expiry_seconds: u64, gateway: &Gateway, output: &Output) -> Result<()
     let user = std::env::var("USER").unwrap_or_default();
     let request = InviteRequest { expiry_seconds, created_by: text::printable(&user, CREATOR_CHARS - 1) };
     let failed = |error: CallError| error.into_failure("cannot create an invite");
-    let body = gateway.post(PATH, &request).map_err(failed)?;
+    let invitation = signed(args, &request, gateway, output)?;
+    let body = zeroize::Zeroizing::new(match &invitation {
+        Some(invitation) => {
+            let expires = invitation.signed.invite().valid_until.to_string();
+            let response = InviteResponse { token: invitation.to_text(), expires };
+            serde_json::to_vec(&response).expect("wire types are JSON")
+        }
+        None => gateway.post(PATH, &request).map_err(failed)?,
+    });
     let invite: InviteResponse = gateway::decode(PATH, &body).map_err(failed)?;
     let human = || {
         format!(
-            "{TOKEN}   {}\nexpires: {} (in {})\n\nThe token works once and is not shown again. To enroll a node:\n  {}",
-            text::printable(invite.token.expose(), 256),
+            "{TOKEN}   {}\nexpires: {} (in {})\n\nThe token works once and is not shown again. To enroll a node{}:\n  {}",
+            text::printable(invite.token.expose(), TOKEN_CHARS),
             text::printable(&invite.expires, 64),
             text::span(expiry_seconds),
-            suggest::command(&["node", "enroll", "--node-ip", "IP", "--token-file", "-"])
+            if invitation.is_some() { ", from any machine and without a wallet" } else { "" },
+            match invitation {
+                // Its holder has none of this machine's environments and files.
+                Some(_) =>
+                    suggest::local_command(&["node", "enroll", "--node-ip", "IP", "--token-file", "FILE"]),
+                None => suggest::command(&["node", "enroll", "--node-ip", "IP", "--token-file", "-"]),
+            }
         )
     };
     let next =
         "create another invite; `orama node invite list` shows this one until it expires or is withdrawn";
     output.secret(&body, human, "the invite token", next)
+}
+
+/// None: a plain token will do. Scripts that predate signed invites may have a wallet that they cannot open here.
+fn signed(
+    args: &InviteArgs,
+    request: &InviteRequest,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<Option<Invitation>, Failure> {
+    if !gateway.is_of_nodes() && args.signed {
+        return Err(Failure::new(
+            Exit::Usage,
+            "cannot create a signed invite: the gateway is not known to be self-hosted",
+        )
+        .next("omit --signed, or select the cluster's environment with --env"));
+    }
+    if !gateway.is_of_nodes() || args.plain {
+        return Ok(None);
+    }
+    let terms = (request.expiry_seconds, &*request.created_by);
+    match Wallet::find(&args.wallet).and_then(|wallet| Invitation::create(terms, gateway, &wallet, output)) {
+        Err(failure) if !args.signed && failure.exit != Exit::Unreachable => {
+            output.warning(&format!(
+                "{}; creating a plain token, with which the enrollment needs the owner's wallet",
+                failure.what()
+            ));
+            Ok(None)
+        }
+        created => created.map(Some),
+    }
 }

@@ -15,11 +15,13 @@ use orama_protocol::recovery::{
     RecoveryRequest,
 };
 use orama_protocol::states::RecoveryState;
+use orama_wallet::sealing::Recipient;
 use orama_wallet::statement::{Recovery, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, open_between, sealed_from_text};
 
 use super::EnrollArgs;
 use super::agent::{NodeAgent, failure};
+use super::export;
 use super::file::{NodeFile, SealedKey};
 use crate::connection::{bearer, config_folder};
 use crate::environment::Environment;
@@ -152,43 +154,78 @@ impl PendingRecovery {
         };
         output.progress("waiting for the recovery key");
         let sealed = await_answer(gateway, token, Duration::from_secs(args.wait)).map_err(&lacking)?;
-        let answer = self.open(&sealed).map_err(|why| lacking(format!("the node's answer: {why}")))?;
-        if answer.node_id != enrolled.node_id {
-            return Err(lacking("the answer is another node's".to_owned()));
-        }
-        let file = self.file(args, answer).map_err(lacking)?;
-        file.write_to(&self.path)?;
+        let node = (&*enrolled.node_id, self.node, args.node_ip);
+        file(&sealed, node, &self.operator, self.sealing_key.recipient())
+            .map_err(lacking)?
+            .write_to(&self.path)?;
         output.progress(&format!("the recovery key is in {}; store a copy offline", self.path.display()));
         Ok(self.path)
     }
+}
 
-    fn open(&self, sealed: &str) -> Result<RecoveryAnswer, String> {
-        let shared = self.operator.agree(&self.node).ok_or("the node's WireGuard key is invalid")?;
-        let info = [RECOVERY_ANSWER_INFO, self.node.as_bytes(), self.operator.public().as_bytes()].concat();
-        let text = open_between(&shared, &info, sealed).map_err(|error| error.to_string())?;
-        // The parser's error may quote the token.
-        serde_json::from_slice(&text).map_err(|error| format!("not understood (column {})", error.column()))
-    }
-
-    fn file(&self, args: &EnrollArgs, answer: RecoveryAnswer) -> Result<NodeFile, String> {
-        let address: Ipv4Net =
-            answer.wireguard_address.parse().map_err(|error| format!("wireguard_address: {error}"))?;
-        let operator = answer.operator_address.parse().ok();
-        let operator = operator.and_then(|address_of| Ipv4Net::new(address_of, address.prefix_len()).ok());
-        let operator = operator.ok_or("operator_address is not in the mesh")?;
-        sealed_from_text(&answer.sealed_key).map_err(|error| format!("sealed_key: {error}"))?;
-        let token = bearer(answer.agent_token.expose()).ok_or("agent_token is invalid")?;
-        let node = (self.node, answer.wireguard_port);
-        let mut file =
-            NodeFile::new(args.node_ip, address, node, self.sealing_key.owner(), (&self.operator, operator));
-        if file.node_id != answer.node_id {
-            return Err(format!("wireguard_address {address} is not that of {}", answer.node_id));
+/// Waits until an invited node has left its recovery file at the gateway, which is its last step before it commits.
+/// The owner gets the file at once, and nobody else at all.
+pub fn left_for_owner<'a>(
+    args: &EnrollArgs,
+    node_id: &str,
+    (gateway, token): (&Gateway, &Redacted),
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<Option<PathBuf>, Failure> {
+    output.progress("waiting for the node to format its disk");
+    await_answer(gateway, token, Duration::from_secs(args.wait)).map_err(|why| {
+        let what =
+            format!("cannot confirm that {} made its data volume: {why}", text::printable(node_id, 64));
+        Failure::new(Exit::Failed, what)
+            .next("read its console: if it shows a registration code again, enroll it with a new invite")
+    })?;
+    if gateway.has_key() && Wallet::is_there(args.genesis.wallet()) {
+        match export::all(gateway, wallet, output) {
+            Ok(files) => return Ok(files.into_iter().find(|(id, _)| id == node_id).map(|(_, path)| path)),
+            Err(failure) => output.warning(failure.what()),
         }
-        file.agent_token = Some(token);
-        let sealed_key = self.sealing_key.recipient().attach(&answer.sealed_key);
-        file.recovery = Some(SealedKey { volume: answer.volume, sealed_key });
-        Ok(file)
     }
+    output.warning(
+        "the node's recovery file is at the gateway: the owner should run `orama node export-recovery` now",
+    );
+    Ok(None)
+}
+
+/// Opens the answer of the node with this id, WireGuard key and public address.
+pub fn file(
+    sealed: &str,
+    (node_id, node, node_ip): (&str, PublicKey, Ipv4Addr),
+    operator: &PrivateKey,
+    recipient: &Recipient,
+) -> Result<NodeFile, String> {
+    let answer = open(sealed, node, operator).map_err(|why| format!("the node's answer: {why}"))?;
+    if answer.node_id != node_id {
+        return Err("the answer is another node's".to_owned());
+    }
+    let address: Ipv4Net =
+        answer.wireguard_address.parse().map_err(|error| format!("wireguard_address: {error}"))?;
+    let own = answer.operator_address.parse().ok();
+    let own = own.and_then(|own| Ipv4Net::new(own, address.prefix_len()).ok());
+    let own = own.ok_or("operator_address is not in the mesh")?;
+    sealed_from_text(&answer.sealed_key).map_err(|error| format!("sealed_key: {error}"))?;
+    let token = bearer(answer.agent_token.expose()).ok_or("agent_token is invalid")?;
+    let mut file =
+        NodeFile::new(node_ip, address, (node, answer.wireguard_port), recipient.owner(), (operator, own));
+    if file.node_id != answer.node_id {
+        return Err(format!("wireguard_address {address} is not that of {}", answer.node_id));
+    }
+    file.agent_token = Some(token);
+    file.recovery =
+        Some(SealedKey { volume: answer.volume, sealed_key: recipient.attach(&answer.sealed_key) });
+    Ok(file)
+}
+
+fn open(sealed: &str, node: PublicKey, operator: &PrivateKey) -> Result<RecoveryAnswer, String> {
+    let shared = operator.agree(&node).ok_or("the node's WireGuard key is invalid")?;
+    let info = [RECOVERY_ANSWER_INFO, node.as_bytes(), operator.public().as_bytes()].concat();
+    let text = open_between(&shared, &info, sealed).map_err(|error| error.to_string())?;
+    // The parser's error may quote the token.
+    serde_json::from_slice(&text).map_err(|error| format!("not understood (column {})", error.column()))
 }
 
 fn handout(gateway: &Gateway, token: &Redacted) -> Result<RecoveryHandout, CallError> {

@@ -1,0 +1,126 @@
+//! `orama node export-recovery`: opens the recovery files that invited nodes left at the gateway, and stores them in the
+//! environment. The gateway deletes its copy only after the file is on this machine's disk.
+
+use std::cell::OnceCell;
+use std::path::PathBuf;
+
+use orama_mesh::{PrivateKey, PublicKey};
+use orama_protocol::invite::{
+    ExportedRecovery, RECOVERY_EXPORTED_PATH, RECOVERY_FILES_MAX, RECOVERY_FILES_PATH, SealedRecoveries,
+    SealedRecovery,
+};
+use orama_protocol::peers::PEERS_MAX;
+use orama_wallet::invite::InviteSignature;
+use orama_wallet::sealing::{Recipient, detach};
+use orama_wallet::statement::Admission;
+use serde_json::json;
+
+use super::file::{self, NodeFile};
+use super::recovery::{self, own_path};
+use crate::connection::Connection;
+use crate::environment::Environment;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::text;
+use crate::wallet::{Wallet, WalletArgs};
+
+pub fn run(wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let opened = OnceCell::new();
+    let files = all(gateway, &|| Wallet::find_once(wallet, &opened), output)?;
+    let said = match files.len() {
+        0 => "the gateway has no recovery file to export".to_owned(),
+        count => format!("recovery files exported: {count}"),
+    };
+    let files =
+        files.iter().map(|(node_id, path)| json!({ "node_id": node_id, "file": path.display().to_string() }));
+    output.answer(&json!({ "files": Vec::from_iter(files) }), &said);
+    Ok(())
+}
+
+/// Returns each node id with its file. The wallet is opened only if there is one.
+pub fn all<'a>(
+    gateway: &Gateway,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<Vec<(String, PathBuf)>, Failure> {
+    let environment = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+    let (mut exported, mut damaged) = (Vec::new(), None);
+    for _ in 0..PEERS_MAX.div_ceil(RECOVERY_FILES_MAX) {
+        let SealedRecoveries { files } =
+            gateway.read(RECOVERY_FILES_PATH, "cannot get the recovery files")?;
+        let mut has_more = files.len() == RECOVERY_FILES_MAX;
+        for sealed in files {
+            let node_id = text::printable(&sealed.node_id, 64);
+            // One node's damaged file must not hold up the others.
+            let file = match open(&sealed, wallet()?)? {
+                Ok(file) => file,
+                Err(why) => {
+                    damaged = Some(format!("cannot export the recovery file of {node_id}: {why}"));
+                    continue;
+                }
+            };
+            let path = store(&file, environment.as_ref())?;
+            output.progress(&format!(
+                "the recovery file of {node_id} is {}; store a copy offline",
+                path.display()
+            ));
+            exported.push((node_id, path));
+            if let Some(environment) = &environment {
+                super::enroll::remember(environment, file.node_ip, output);
+            }
+            let public_key = sealed.public_key;
+            if let Err(error) = gateway.post(RECOVERY_EXPORTED_PATH, &ExportedRecovery { public_key }) {
+                output.warning(error.into_failure("the gateway keeps its copy until the next export").what());
+                has_more = false;
+            }
+        }
+        if !has_more {
+            break;
+        }
+    }
+    match damaged {
+        Some(what) => Err(Failure::new(Exit::Failed, what).next("remove that node and enroll it again")),
+        None => Ok(exported),
+    }
+}
+
+/// The outer error is the wallet's. The gateway cannot forge a file: the invite names one of its two WireGuard keys, and
+/// the invite's key signed the other.
+fn open(sealed: &SealedRecovery, wallet: &Wallet) -> Result<Result<NodeFile, String>, Failure> {
+    let Some((chain, node, recipient)) = verified(sealed) else {
+        return Ok(Err("no invite admitted this machine".into()));
+    };
+    let owner = chain.signed_invite().owner();
+    let operator = PrivateKey::from_bytes(wallet.open_key_of(&owner, &sealed.sealed_operator_key)?);
+    if operator.public().as_bytes() != chain.invite().operator.as_bytes() || recipient.owner() != owner {
+        return Ok(Err("its key is not the one that the invite names".into()));
+    }
+    Ok(recovery::file(&sealed.answer, (&sealed.node_id, node, sealed.node_ip), &operator, &recipient))
+}
+
+fn verified(sealed: &SealedRecovery) -> Option<(InviteSignature, PublicKey, Recipient)> {
+    let chain: InviteSignature = sealed.admission.signature.parse().ok()?;
+    let machine = Admission {
+        node: sealed.node_id.parse().ok()?,
+        wireguard: sealed.public_key.parse().ok()?,
+        cluster: sealed.admission.cluster.parse().ok()?,
+    };
+    let recipient = match detach(&sealed.sealed_operator_key).ok()? {
+        (Some(key), _) if key.public_key() == chain.invite().seal_to => Recipient::Passphrase(key.into()),
+        (Some(_), _) => return None,
+        (None, _) => Recipient::Wallet(chain.invite().seal_to),
+    };
+    let node = sealed.public_key.parse().ok()?;
+    chain.admits(&machine, &chain.signed_invite().owner()).then_some((chain, node, recipient))
+}
+
+/// An export that was interrupted, or repeated after a restore, finds its own file.
+fn store(file: &NodeFile, environment: Option<&Environment>) -> Result<PathBuf, Failure> {
+    let path = own_path(environment, file.node_ip, &file.wireguard_public_key.to_string())?;
+    let volume = |file: &NodeFile| file.recovery.as_ref().map(|key| key.volume.clone());
+    if !file::parse(&path).is_ok_and(|stored| volume(&stored) == volume(file)) {
+        file.write_to(&path)?;
+    }
+    Ok(path)
+}
