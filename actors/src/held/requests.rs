@@ -80,6 +80,10 @@ impl HeldShares {
                 None => Ok(bad("facts")),
             },
             StoreRequest::Endpoint { wg_ip } => self.endpoint(wg_ip).await,
+            StoreRequest::Rules {} => {
+                let hold_down = self.0.links.facts.settings().guardian.hold_down;
+                Ok(StoreResponse::Rules { hold_down_seconds: hold_down.map(|span| span.as_secs()) })
+            }
             StoreRequest::Heard {} => self.heard().await,
             StoreRequest::Bind { identity, wg_ip } => self.bind(identity, wg_ip).await,
             StoreRequest::MayForget { wg_ip } => self.may_forget(None, wg_ip).await,

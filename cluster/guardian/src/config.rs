@@ -36,8 +36,6 @@ pub struct Config {
 pub const WINDOW_DEFAULT: Duration = Duration::from_secs(15 * 60);
 /// How long shares are held down.
 pub const HOLD_DOWN_DEFAULT: Duration = Duration::from_secs(10 * 60);
-/// Longest of both.
-const SPAN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Where the secrets are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,18 +163,7 @@ impl Config {
 
 /// A number and its unit: s, m or h.
 fn span(what: &'static str, text: &str) -> Result<Duration, ConfigError> {
-    let bad = || ConfigError::Span(what, text.to_owned());
-    let unit = text.chars().last().ok_or_else(bad)?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        _ => return Err(bad()),
-    };
-    let number = &text[..text.len() - 1];
-    let plain = number.bytes().all(|byte| byte.is_ascii_digit());
-    let number: u64 = number.parse().ok().filter(|_| plain).ok_or_else(bad)?;
-    number.checked_mul(seconds).map(Duration::from_secs).filter(|span| *span <= SPAN_MAX).ok_or_else(bad)
+    orama_protocol::guardian::parse_span(text).ok_or_else(|| ConfigError::Span(what, text.to_owned()))
 }
 
 /// `10.0.0.11:7500`, or `10.0.0.11` with the default port.

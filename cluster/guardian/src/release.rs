@@ -79,6 +79,8 @@ pub(crate) enum DecideError {
 
 pub(crate) struct Watch {
     machine: Mutex<Machine>,
+    /// Applies unless the owner's settings have another.
+    configured_hold_down: Duration,
     store: Arc<dyn Store>,
     clock: Clock,
     places: Places,
@@ -101,8 +103,9 @@ impl Watch {
         places: Places,
     ) -> Result<Self, RestoreError> {
         let machine = Machine::restore(rules, &store.facts()?, steady(&clock))?;
-        Ok(Self {
+        let watch = Self {
             machine: Mutex::new(machine),
+            configured_hold_down: rules.hold_down,
             store,
             clock,
             places,
@@ -110,7 +113,22 @@ impl Watch {
             suspended: Mutex::default(),
             bound: Mutex::default(),
             saving: Mutex::default(),
-        })
+        };
+        watch.follow_settings();
+        Ok(watch)
+    }
+
+    /// Holds that have begun keep their end.
+    fn follow_settings(&self) {
+        match self.store.hold_down() {
+            Ok(set) => {
+                let span = set.unwrap_or(self.configured_hold_down);
+                if std::mem::replace(&mut self.machine().rules.hold_down, span) != span {
+                    tracing::info!("holds now last {} s", span.as_secs());
+                }
+            }
+            Err(error) => tracing::warn!("cannot ask the agent how long holds last: {error}"),
+        }
     }
 
     /// The secret, if it may go out now.
@@ -266,6 +284,7 @@ impl Watch {
 
     /// Notices absences, writes what changed and deletes what is revoked.
     pub fn tick(&self) {
+        self.follow_settings();
         let now = self.now();
         self.machine().tick(now);
         self.save();

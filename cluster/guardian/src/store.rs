@@ -4,6 +4,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use orama_protocol::guardian::SecretEntry;
 use orama_protocol::peers::Endpoints;
@@ -68,6 +69,11 @@ pub trait Store: Send + Sync {
     /// Notes that the peer at this mesh address is the machine behind the identity, where dismissals count.
     fn bind(&self, _identity: &Identity, _wg_ip: Ipv4Addr) -> Result<(), AgentError> {
         Ok(())
+    }
+
+    /// The length of holds, if the owner's settings have one.
+    fn hold_down(&self) -> Result<Option<Duration>, AgentError> {
+        Ok(None)
     }
 
     /// Where the WireGuard peers with a recent handshake are; none if the store does not know.

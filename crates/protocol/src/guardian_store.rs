@@ -65,6 +65,8 @@ pub enum StoreRequest {
         identity: String,
         wg_ip: Ipv4Addr,
     },
+    /// What the owner's settings say about holds.
+    Rules {},
     /// The endpoints of all WireGuard peers with a recent handshake.
     Heard {},
     /// From which public address the WireGuard peer with this mesh address was heard last.
@@ -115,6 +117,10 @@ pub enum StoreResponse {
         endpoint: Option<SocketAddr>,
     },
     Heard(Endpoints),
+    Rules {
+        /// Absent: as the guardian is configured.
+        hold_down_seconds: Option<u64>,
+    },
     MayForget {
         may: bool,
     },

@@ -216,6 +216,13 @@ impl Store for AgentStore {
         }
     }
 
+    fn hold_down(&self) -> Result<Option<Duration>, AgentError> {
+        match self.ask(&StoreRequest::Rules {})? {
+            StoreResponse::Rules { hold_down_seconds } => Ok(hold_down_seconds.map(Duration::from_secs)),
+            _ => Err(AgentError::Malformed),
+        }
+    }
+
     fn heard(&self) -> Result<Option<Endpoints>, AgentError> {
         match self.ask(&StoreRequest::Heard {})? {
             StoreResponse::Heard(endpoints) => Ok(Some(endpoints)),

@@ -51,15 +51,18 @@ pub fn play_with(folder: &Path, may: Arc<Mutex<Option<bool>>>) -> (PathBuf, Take
                     }
                     None => StoreResponse::Error { error: "the volume is not open".into() },
                 },
+                StoreRequest::Rules {} => StoreResponse::Rules { hold_down_seconds: Some(7200) },
                 StoreRequest::Endpoint { .. } => {
                     StoreResponse::Endpoint { endpoint: Some(([192, 0, 2, 7], 51820).into()) }
                 }
-                StoreRequest::Get { name, .. } if name == LARGE => StoreResponse::Secret {
-                    share: Redacted::new(STANDARD.encode(vec![7; 120 * 1024])),
-                    version: 1,
-                    created_ns: 1,
-                    updated_ns: 1,
-                },
+                StoreRequest::Get { name, .. } if name == LARGE || name.starts_with("luks-") => {
+                    StoreResponse::Secret {
+                        share: Redacted::new(STANDARD.encode(vec![7; 120 * 1024])),
+                        version: 1,
+                        created_ns: 1,
+                        updated_ns: 1,
+                    }
+                }
                 StoreRequest::Put { .. } => {
                     hanging.lock().unwrap().push(stream);
                     continue;

@@ -390,6 +390,21 @@ fn whom_its_owner_did_not_dismiss_no_operator_revokes() {
 }
 
 #[test]
+fn on_a_node_the_settings_say_how_long_a_hold_lasts() {
+    let folder = folder();
+    let (socket, _) = crate::agent::play(folder.path());
+    let guardian = start_with(folder.path(), |config| {
+        config.listen = "127.0.0.2:0".parse().unwrap();
+        config.store = vault_guardian::StorePlace::Agent(socket);
+    });
+    // Absent; past the default of ten minutes; past the two hours that the agent names.
+    for (seconds, status) in [(1000, 429), (601, 429), (6600, 200)] {
+        guardian.sleep(seconds * SECOND_NS);
+        assert_eq!(guardian.get(&guardian.session(&identity('a')), NAME).status, status, "after {seconds} s");
+    }
+}
+
+#[test]
 fn only_a_heartbeat_of_a_later_session_ends_an_announced_reboot() {
     for (overtaken, status) in [(true, 200), (false, 429)] {
         let folder = folder();
