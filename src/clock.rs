@@ -39,7 +39,7 @@ const ALARMING: f64 = 300.0;
 const ALONE_MAX: f64 = 15.0 * 3600.0;
 
 pub struct Clock {
-    /// Of `agent.toml`; those of the lease are asked as well.
+    /// Of `agent.toml`, unless the settings have `[time]`; those of the lease are asked as well.
     pub servers: Vec<String>,
     /// Nothing else is believed then, or blocking one port would switch it off.
     pub nts: bool,
@@ -90,9 +90,12 @@ impl Clock {
             };
             let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
             let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
-            let offsets = match self.nts {
-                true => ask_nts(&self.servers, patience + 2 * PATIENCE, &kisses).await,
-                false => ask(resolve(leased.chain(self.servers.clone()), patience).await, &kisses).await,
+            let set = facts.settings().time.clone();
+            let (servers, nts) =
+                set.as_ref().map_or((&self.servers, self.nts), |set| (&set.servers, set.nts));
+            let offsets = match nts {
+                true => ask_nts(servers, patience + 2 * PATIENCE, &kisses).await,
+                false => ask(resolve(leased.chain(servers.clone()), patience).await, &kisses).await,
             };
             let corrected = match offsets.is_empty() && kisses.any_paused(Instant::now()) {
                 true => Err(ClockError::Kissed),
@@ -111,7 +114,9 @@ impl Clock {
             }
             self.state.send_replace(line);
             facts.set_network_up();
-            tokio::time::sleep(if is_right { ASK_EVERY } else { ASK_AGAIN }).await;
+            let mut settings = facts.watch_settings();
+            let changed = settings.wait_for(|settings| settings.time != set);
+            let _ = timeout(if is_right { ASK_EVERY } else { ASK_AGAIN }, changed).await;
         }
     }
 
@@ -142,13 +147,13 @@ impl Clock {
 pub fn fix(line: &str) -> &'static str {
     let says = |error: ClockError| line.ends_with(&error.to_string());
     if says(ClockError::Kissed) {
-        "the servers refuse or rate-limit this address: name other ones in [time] servers of agent.toml"
+        "the servers refuse or rate-limit this address: name other ones in [time] servers with `orama config apply`"
     } else if says(ClockError::Silence) || line.ends_with("yet") {
         "allow outbound UDP port 123 (and TCP port 4460 for NTS) in the provider's firewall, and fix DNS if that check failed"
     } else if line.contains("away from the time servers") {
         "reboot the node: the clock is stepped only at boot, before WireGuard starts"
     } else {
-        "name at least three independent servers in [time] servers of agent.toml, and check the NTP servers of the DHCP lease"
+        "name at least three independent servers in [time] servers with `orama config apply`, and check the NTP servers of the DHCP lease"
     }
 }
 

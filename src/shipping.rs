@@ -10,11 +10,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use orama_actors::facts::Facts;
 use orama_actors::service::log::Logs;
+use orama_config::logs::Logs as Config;
+use orama_config::settings::Settings;
 use orama_protocol::logs::plain;
 
 use crate::agent_log::AgentLog;
 
 const AGENT: &str = "agent";
+const ALARM: &str = "logs";
 /// Some thousand lines; as much again may be on its way.
 const QUEUE_BYTES: usize = 512 * 1024;
 /// What a line takes beside its text, here or on the wire.
@@ -32,8 +35,8 @@ struct Line {
 
 #[derive(Default)]
 struct Queue {
-    /// Empty: all.
-    wanted: Vec<String>,
+    /// Empty: all. `None`: there is no receiver.
+    wanted: Option<Vec<String>>,
     /// Each service's line that has no end yet.
     begun: BTreeMap<String, Vec<u8>>,
     lines: Vec<Line>,
@@ -42,8 +45,12 @@ struct Queue {
 }
 
 impl Queue {
+    fn wants(&self, service: &str) -> bool {
+        self.wanted.as_ref().is_some_and(|names| names.is_empty() || names.iter().any(|name| name == service))
+    }
+
     fn hear(&mut self, service: &str, bytes: &[u8]) {
-        if !self.wanted.is_empty() && !self.wanted.iter().any(|name| name == service) {
+        if !self.wants(service) {
             return;
         }
         let begun = self.begun.entry(service.into()).or_default();
@@ -79,12 +86,14 @@ fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
 }
 
 /// Before any service is started.
-pub fn start(config: orama_config::logs::Logs, logs: &Logs, own: AgentLog, facts: Facts) {
-    let mut sender = match send::Sender::new(&config) {
-        Ok(sender) => sender,
-        Err(error) => return facts.raise_alarm(&format!("cannot ship logs: {error}")),
-    };
-    let queue = Arc::new(Mutex::new(Queue { wanted: config.services, ..Queue::default() }));
+pub fn start(config: Config, logs: &Logs, own: AgentLog, facts: Facts) {
+    follow(Some(config), logs, own, facts);
+}
+
+/// As [`start`], to the receiver that the settings name at each moment, else to the image's.
+pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
+    let wanted = image.as_ref().map(|config| config.services.clone());
+    let queue = Arc::new(Mutex::new(Queue { wanted, ..Queue::default() }));
     let tapped = Arc::clone(&queue);
     logs.tap(Box::new(move |service, bytes| lock(&tapped).hear(service, bytes)));
     actix_rt::spawn(async move {
@@ -96,19 +105,65 @@ pub fn start(config: orama_config::logs::Logs, logs: &Logs, own: AgentLog, facts
             .ok()
             .and_then(|node| node.identity.clone());
         let Some(identity) = open else { return };
-        let (mut known, mut batch, mut failing) = (0, Vec::new(), false);
+        let receiver = |settings: &Settings| settings.logs.clone().map_or_else(|| image.clone(), |set| set.0);
+        let (mut settings, mut shipper) = (
+            facts.watch_settings(),
+            Shipper { node_id: identity.node_id, queue, own, known: 0, batch: vec![] },
+        );
+        loop {
+            let config = receiver(&facts.settings());
+            tokio::select! {
+                biased;
+                _ = settings.wait_for(|settings| receiver(settings) != config) => {}
+                () = shipper.ship(config.as_ref(), &facts) => {}
+            }
+        }
+    });
+}
+
+/// What outlives a change of the receiver.
+struct Shipper {
+    node_id: String,
+    queue: Arc<Mutex<Queue>>,
+    own: AgentLog,
+    /// How far the agent's log was read.
+    known: u64,
+    /// Lines that no receiver has taken yet.
+    batch: Vec<Line>,
+}
+
+impl Shipper {
+    /// Never ends.
+    async fn ship(&mut self, config: Option<&Config>, facts: &Facts) {
+        facts.clear_alarm(ALARM);
+        let sender = config.map(send::Sender::new).transpose().unwrap_or_else(|error| {
+            facts.set_alarm(ALARM, &format!("cannot ship logs: {error}; correct [logs] in the settings"));
+            None
+        });
+        {
+            let mut queue = lock(&self.queue);
+            queue.wanted = config.filter(|_| sender.is_some()).map(|config| config.services.clone());
+            let mut waiting = std::mem::take(&mut queue.lines);
+            [&mut waiting, &mut self.batch]
+                .into_iter()
+                .for_each(|it| it.retain(|line| queue.wants(&line.service)));
+            queue.bytes = waiting.iter().map(|line| line.text.len() + OVERHEAD_BYTES).sum();
+            queue.lines = waiting;
+        }
+        let Some(mut sender) = sender else { return std::future::pending().await };
+        let mut failing = false;
         loop {
             tokio::time::sleep(SEND_EVERY).await;
             let text;
-            (text, known) = own.since(known);
-            lock(&queue).hear(AGENT, text.as_bytes());
-            if batch.is_empty() {
-                batch = lock(&queue).take();
+            (text, self.known) = self.own.since(self.known);
+            lock(&self.queue).hear(AGENT, text.as_bytes());
+            if self.batch.is_empty() {
+                self.batch = lock(&self.queue).take();
             }
-            if batch.is_empty() {
+            if self.batch.is_empty() {
                 continue;
             }
-            let sent = tokio::time::timeout(SEND_LIMIT, sender.send(&identity.node_id, &mut batch)).await;
+            let sent = tokio::time::timeout(SEND_LIMIT, sender.send(&self.node_id, &mut self.batch)).await;
             match sent.unwrap_or_else(|late| Err(late.into())) {
                 Ok(()) => failing = false,
                 Err(error) if !std::mem::replace(&mut failing, true) => {
@@ -117,7 +172,7 @@ pub fn start(config: orama_config::logs::Logs, logs: &Logs, own: AgentLog, facts
                 Err(_) => {}
             }
         }
-    });
+    }
 }
 
 #[cfg(test)]
@@ -126,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_flood_is_bounded_and_counted() {
-        let mut queue = Queue::default();
+        let mut queue = Queue { wanted: Some(Vec::new()), ..Queue::default() };
         queue.hear("loud", &vec![b'\n'; 100_000]);
         queue.hear("endless", &vec![b'x'; 10 * LINE_BYTES]);
         queue.hear(AGENT, b"\x1b[31mstill\x1b[0m heard\n");

@@ -9,6 +9,7 @@ use actix_web::{App, HttpResponse, HttpServer, web};
 use orama_actors::facts::{Facts, Identity};
 use orama_actors::service::log::Logs;
 use orama_agent::agent_log::AgentLog;
+use orama_config::settings::Settings;
 use serde_json::{Value, json};
 
 /// Gives the way to write to a service's log.
@@ -81,6 +82,35 @@ async fn rsyslog_gets_the_lines_of_the_named_profiles_also_after_it_was_away() {
             assert_eq!(heard(), expected, "TLS: {tls}");
         }
     }
+}
+
+#[actix_web::test]
+async fn the_settings_start_and_move_the_shipping_while_the_node_runs() {
+    use tokio::io::AsyncReadExt as _;
+    let folder = tempfile::tempdir().unwrap();
+    let (logs, own, facts) = (Logs::at(folder.path()), AgentLog::default(), Facts::default());
+    orama_agent::shipping::follow(None, &logs, own.clone(), facts.clone());
+    facts.set_identity(Identity { node_id: "node-7".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
+    facts.set_volume_ready(true);
+    let set = |url: &str| facts.set_settings(Settings::parse(&format!("logs.url = '{url}'")).unwrap());
+    let receive = async {
+        let mut streams = Vec::new();
+        for line in ["first", "second"] {
+            let receiver = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            set(&format!("tcp://{}", receiver.local_addr().unwrap()));
+            own.push(line.into());
+            let stream = receiver.accept().await.unwrap().0;
+            stream.peek(&mut [0]).await.unwrap();
+            streams.push(stream);
+        }
+        set("");
+        for (mut stream, line) in streams.into_iter().zip(["first", "second"]) {
+            let mut heard = String::new();
+            stream.read_to_string(&mut heard).await.unwrap();
+            assert!(heard.ends_with(&format!("node-7 agent - - - {line}")), "{heard}");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), receive).await.unwrap();
 }
 
 #[actix_web::test]

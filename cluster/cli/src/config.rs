@@ -1,57 +1,137 @@
 //! `orama config`: shows and replaces the cluster's settings. A file is validated with the nodes' own parser before
 //! anything is sent, and no secret is ever printed.
 
-use std::path::PathBuf;
+mod history;
+mod progress;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use orama_config::settings::{Change, Document, Settings, SettingsError};
-use orama_protocol::statement::{Body as _, ClusterStatements, Delivery};
+use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
+use orama_config::statement::Authority;
+use orama_protocol::gateway::FleetReport;
+use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement};
 use serde_json::json;
 
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
+use crate::node::{Node, several};
 use crate::output::Output;
 use crate::wallet::WalletArgs;
-use crate::{bounded, statement, suggest, text};
+use crate::{bounded, fleet, statement, text};
 
 /// With its comments, which are not sent.
 const FILE_LIMIT_BYTES: u64 = 256 * 1024;
-/// Of one value that a node reports.
-const VALUE_CHARS: usize = 300;
 
 #[derive(Subcommand)]
 pub enum ConfigCommand {
     /// Prints the settings as a file for `apply`, with "<secret>" in place of each secret.
-    Get,
-    /// Replaces all settings with those of a TOML file, signed by the owner's wallet.
+    Get {
+        #[command(flatten)]
+        part: Part,
+        /// An earlier revision, as `history` lists them.
+        #[arg(long, value_name = "NUMBER")]
+        revision: Option<u64>,
+    },
+    /// Validates a file and shows what `apply` would change.
+    Diff(FileArgs),
+    /// Replaces the settings with those of a TOML file, signed by the owner's wallet.
     ///
-    /// A secret that is written as "<secret>" keeps its value. Nodes that are off get the settings when they return.
+    /// A secret that is written as "<secret>" keeps its value. Nodes change their networks one at a time, and stop at
+    /// the first that is cut off. Nodes that are off get the settings when they return.
     Apply(ApplyArgs),
+    /// Lists the latest revisions of the settings, and what each changed.
+    History(Part),
+    /// Applies an earlier revision again, as a new one. Secrets keep their current values.
+    Revert {
+        /// As `history` lists them [default: the one before the current].
+        #[arg(value_name = "REVISION")]
+        revision: Option<u64>,
+        #[command(flatten)]
+        part: Part,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Shows which nodes have the settings, and each node's network and update source.
     Status,
 }
 
 #[derive(Args)]
-pub struct ApplyArgs {
+pub struct Part {
+    /// Only the tables of this label, written without the prefix `label.LABEL`.
+    #[arg(long, value_name = "LABEL", conflicts_with = "node")]
+    label: Option<String>,
+    /// Only the tables of the node with this id, name or mesh address, written without the prefix `node."ID"`.
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+#[derive(Args)]
+pub struct FileArgs {
     /// The settings, or `-` for stdin.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only validate the file and show what would change.
+    #[command(flatten)]
+    part: Part,
+}
+
+#[derive(Args)]
+pub struct ApplyArgs {
+    #[command(flatten)]
+    source: FileArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+#[derive(Args)]
+pub struct ChangeArgs {
+    /// Only validate the settings and show what would change.
     #[arg(long)]
     dry_run: bool,
+    /// Return when the nodes have the settings, without waiting until they have changed their networks.
+    #[arg(long)]
+    no_wait: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
     wallet: WalletArgs,
 }
 
+/// The cluster's settings, and what is to replace them.
+struct Proposal {
+    gateway: Gateway,
+    state: ClusterStatements,
+    changes: Vec<Change>,
+    draft: OwnerStatement,
+}
+
 pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
     match command {
-        ConfigCommand::Get => get(&statement::state(&connection.with_key()?)?, output),
-        ConfigCommand::Apply(args) => apply(&args, connection, output),
-        ConfigCommand::Status => status(&statement::state(&connection.with_key()?)?, output),
+        ConfigCommand::Get { part, revision } => get(&connection.with_key()?, &part, revision, output),
+        ConfigCommand::Diff(source) => read(&source, connection, output).map(|it| it.show(output)),
+        ConfigCommand::Apply(args) => read(&args.source, connection, output)?.apply(&args.change, output),
+        ConfigCommand::History(part) => history::list(&connection.with_key()?, &part, output),
+        ConfigCommand::Revert { revision, part, change } => {
+            history::revert(connection.with_key()?, revision, &part, output)?.apply(&change, output)
+        }
+        ConfigCommand::Status => progress::status(&connection.with_key()?, output),
+    }
+}
+
+impl Part {
+    /// An id needs no node: the tables of one that has left can still be removed.
+    fn scope(&self, gateway: &Gateway) -> Result<Scope, Failure> {
+        let is_id = |name: &str| name.strip_prefix("node-").is_some_and(|it| it.parse::<Ipv4Addr>().is_ok());
+        Ok(match (&self.label, &self.node) {
+            (Some(label), _) => Scope::Label(label.clone()),
+            (None, Some(id)) if is_id(id) => Scope::Node(id.clone()),
+            (None, Some(name)) => Scope::Node(Node::named(name).find(&nodes(gateway)?)?.node_id.clone()),
+            (None, None) => Scope::Cluster,
+        })
     }
 }
 
@@ -69,8 +149,55 @@ fn sequence(state: &ClusterStatements) -> u64 {
     state.latest(Document::KIND).map_or(0, |latest| latest.sequence)
 }
 
-fn get(state: &ClusterStatements, output: &Output) -> Result<(), Failure> {
-    let (document, sequence) = (document(state)?, sequence(state));
+/// What the gateway says goes into the next signed text only if the owner has signed it before.
+fn verified(state: &ClusterStatements, statement: &OwnerStatement) -> Result<Document, Failure> {
+    let owner = statement::position(state, Document::KIND)?.1;
+    Authority::of_node(owner, owner.and(Some(state.cluster.as_str()))).verify(statement).map_err(
+        |refusal| {
+            Failure::new(Exit::Failed, format!("cannot use revision {}: {refusal}", statement.sequence))
+                .next("apply a whole file of your own, and check the gateway")
+        },
+    )?;
+    Document::of(statement).map_err(|error| Failure::because(Exit::Failed, &error))
+}
+
+/// The settings that a file of this scope changes.
+fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
+    match state.latest(Document::KIND) {
+        Some(latest) if *scope != Scope::Cluster => verified(state, latest),
+        Some(_) | None => document(state),
+    }
+}
+
+fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {
+    several::current_report(gateway).map_err(|error| error.into_failure("cannot list the nodes"))
+}
+
+/// The nodes that have each of the document's labels now.
+fn members(document: &Document, gateway: &Gateway) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let labels = document.labels();
+    if labels.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let report = nodes(gateway)?;
+    let with_nodes = |label: String| {
+        let labelled = fleet::nodes(&report).filter(|node| node.labels.contains(&label));
+        let mut ids: Vec<String> = labelled.map(|node| node.node_id.clone()).collect();
+        ids.sort();
+        (label, ids)
+    };
+    Ok(labels.into_iter().map(with_nodes).collect())
+}
+
+fn get(gateway: &Gateway, part: &Part, revision: Option<u64>, output: &Output) -> Result<(), Failure> {
+    let (document, sequence) = match revision {
+        Some(number) => {
+            let statement = history::find(gateway, Some(number))?;
+            (Document::of(&statement).map_err(|error| Failure::because(Exit::Failed, &error))?, number)
+        }
+        None => statement::state(gateway).and_then(|state| Ok((document(&state)?, sequence(&state))))?,
+    };
+    let document = document.part(&part.scope(gateway)?);
     let file = match sequence {
         0 => "# No settings were applied yet.".to_owned(),
         _ => format!("# Revision {sequence}\n{document}"),
@@ -82,56 +209,89 @@ fn get(state: &ClusterStatements, output: &Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn apply(args: &ApplyArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let invalid = |error: &dyn std::error::Error| {
-        let cause = text::printable(&orama_failure::chain(error), 1000);
-        Failure::new(Exit::Usage, format!("cannot apply {}: {cause}", args.file.display()))
-            .next("correct the file; nothing was changed")
-    };
+fn invalid(file: &Path, error: &dyn std::error::Error) -> Failure {
+    let cause = text::printable(&orama_failure::chain(error), 1000);
+    Failure::new(Exit::Usage, format!("cannot apply {}: {cause}", file.display()))
+        .next("correct the file; nothing was changed")
+}
+
+fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Proposal, Failure> {
+    let path = &args.file;
     let file =
-        bounded::read_secret_or_stdin(&args.file, FILE_LIMIT_BYTES).map_err(|error| invalid(&error))?;
+        bounded::read_secret_or_stdin(path, FILE_LIMIT_BYTES).map_err(|error| invalid(path, &error))?;
     // What a failed `get > FILE` leaves.
     if file.trim().is_empty() {
-        return Err(Failure::new(Exit::Usage, format!("cannot apply {}: it is empty", args.file.display()))
+        return Err(Failure::new(Exit::Usage, format!("cannot apply {}: it is empty", path.display()))
             .next("to remove all settings, apply a file that has only a comment"));
     }
-    // A mistake is reported without a gateway, unless the file needs its secrets.
-    match Document::parse(&file, &Document::default()) {
+    // A mistake is reported without a gateway, unless the file needs its secrets or a node's id.
+    let scope = args.part.label.clone().map_or(Scope::Cluster, Scope::Label);
+    match Document::parse_part(&file, &Document::default(), &scope) {
         Ok(_) | Err(SettingsError::NoSecret(_)) => {}
+        Err(SettingsError::Invalid(_)) if args.part.node.is_some() => {}
         Err(error @ SettingsError::Syntax { line, .. }) if has_odd_space(&file, line) => {
-            return Err(invalid(&error).next("that line has a no-break space; replace it with a plain one"));
+            return Err(
+                invalid(path, &error).next("that line has a no-break space; replace it with a plain one")
+            );
         }
-        Err(error) => return Err(invalid(&error)),
+        Err(error) => return Err(invalid(path, &error)),
     }
     let gateway = connection.with_key()?;
-    let state = statement::state_with_secrets(&gateway)?;
-    let before = document(&state)?;
-    let after = Document::parse(&file, &before).map_err(|error| invalid(&error))?;
-    let (number, owner) = statement::position(&state, Document::KIND)?;
-    let draft =
-        after.draft(&state.cluster, number, &statement::random()?).map_err(|error| invalid(&error))?;
-    let changes = before.changes(&after);
-    warn_of_unknown_nodes(&after.lenient().0, &state, output);
-    let listed: Vec<String> =
-        changes.iter().map(|change| text::printable(&change.to_string(), 1000)).collect();
-    if args.dry_run {
-        let human = if listed.is_empty() { "nothing would change".into() } else { listed.join("\n") };
-        output.answer(&json!({ "changes": changes }), &human);
-        return Ok(());
+    let (state, scope) = (statement::state_with_secrets(&gateway)?, args.part.scope(&gateway)?);
+    let after = Document::parse_part(&file, &base(&state, &scope)?, &scope);
+    Proposal::new(gateway, state, after.map_err(|error| invalid(path, &error))?, output)
+}
+
+impl Proposal {
+    fn new(
+        gateway: Gateway,
+        state: ClusterStatements,
+        after: Document,
+        output: &Output,
+    ) -> Result<Self, Failure> {
+        let members = members(&after, &gateway)?;
+        for (label, _) in members.iter().filter(|(_, nodes)| nodes.is_empty()) {
+            output.warning(&format!("no node has the label {label}; apply again after `orama node label`"));
+        }
+        let after = after.with_members(members);
+        let number = statement::position(&state, Document::KIND)?.0;
+        let draft =
+            after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
+        warn_of_unknown_nodes(&after.lenient().0, &state, output);
+        Ok(Self { changes: document(&state)?.changes(&after), gateway, state, draft })
     }
-    if changes.is_empty() && !has_diverged(&state) {
-        let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
-        return report(&changes, delivery, "nothing changes", output);
+
+    fn show(&self, output: &Output) {
+        let listed = lines(&self.changes).join("\n");
+        let human = if listed.is_empty() { "nothing would change" } else { &listed };
+        output.answer(&json!({ "changes": self.changes }), human);
     }
-    listed.iter().for_each(|change| output.progress(change));
-    args.consent.ask("the settings of every node are replaced")?;
-    let delivery = statement::send(&gateway, &statement::sign_draft(draft, owner, &args.wallet, output)?)?;
-    if changes.iter().any(|change| change.key.contains("\".network") && change.to.is_some()) {
-        output.warning(
-            "a node tries a new network at its next reboot, and goes back if it does not unlock with it",
-        );
+
+    fn apply(self, args: &ChangeArgs, output: &Output) -> Result<(), Failure> {
+        if args.dry_run {
+            self.show(output);
+            return Ok(());
+        }
+        let Self { gateway, state, changes, draft } = self;
+        if changes.is_empty()
+            && !has_diverged(&state)
+            && progress::failures(&state, sequence(&state)).is_empty()
+        {
+            let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
+            return progress::report(&changes, delivery, "nothing changes", Ok(()), output);
+        }
+        lines(&changes).iter().for_each(|change| output.progress(change));
+        args.consent.ask("the settings of every node are replaced")?;
+        let owner = statement::position(&state, Document::KIND)?.1;
+        let delivery =
+            statement::send(&gateway, &statement::sign_draft(draft, owner, &args.wallet, output)?)?;
+        let networks = if args.no_wait { Ok(()) } else { progress::follow(&gateway, &delivery, output) };
+        progress::report(&changes, Some(delivery), "applied", networks, output)
     }
-    report(&changes, Some(delivery), "applied", output)
+}
+
+fn lines(changes: &[Change]) -> Vec<String> {
+    changes.iter().map(|change| text::printable(&change.to_string(), 1000)).collect()
 }
 
 /// Text that was copied from a web page often has one, and no editor shows it. `line` counts from 1.
@@ -152,67 +312,4 @@ fn warn_of_unknown_nodes(settings: &Settings, state: &ClusterStatements, output:
     for id in settings.node.keys().filter(is_unknown) {
         output.warning(&format!("{id} is not in this cluster; the next node with that id gets its settings"));
     }
-}
-
-fn report(
-    changes: &[Change],
-    delivery: Option<Delivery>,
-    verdict: &str,
-    output: &Output,
-) -> Result<(), Failure> {
-    let (sequence, nodes) = delivery.map(|delivery| (delivery.sequence, delivery.nodes)).unwrap_or_default();
-    let missing = nodes.iter().filter(|(_, receipt)| !receipt.has).map(|(id, receipt)| {
-        text::printable(&format!("  {id}: {}", receipt.problem.as_deref().unwrap_or_default()), VALUE_CHARS)
-    });
-    let missing: Vec<String> = missing.collect();
-    let (have, all) = (nodes.len() - missing.len(), nodes.len());
-    let summary = match sequence {
-        0 => verdict.to_owned(),
-        _ => format!("{verdict}: {have} of {all} nodes have revision {sequence}"),
-    };
-    let json = json!({ "sequence": sequence, "changes": changes, "nodes": nodes });
-    output.answer(&json, &[vec![summary], missing].concat().join("\n"));
-    if have == all {
-        return Ok(());
-    }
-    Err(Failure::new(Exit::Unfinished, "the settings are stored, but not every node has them yet").next(
-        format!("the gateway keeps sending them; check with `{}`", suggest::command(&["config", "status"])),
-    ))
-}
-
-fn status(state: &ClusterStatements, output: &Output) -> Result<(), Failure> {
-    let receipts =
-        state.latest(Document::KIND).map(|latest| state.delivery(latest).nodes).unwrap_or_default();
-    let (mut rows, mut notes, mut nodes) = (Vec::new(), Vec::new(), serde_json::Map::new());
-    for (id, node) in &state.nodes {
-        let (in_use, revision) =
-            (&node.settings, node.held.get(Document::KIND).map_or(0, |head| head.sequence));
-        let or = |value: &Option<String>, absent: &str| value.clone().unwrap_or_else(|| absent.into());
-        let row = [
-            id.clone(),
-            revision.to_string(),
-            in_use.network.clone(),
-            in_use.update_channel.clone(),
-            or(&in_use.update_window, "always"),
-            or(&in_use.update_url, "peers only"),
-        ];
-        rows.push(row.iter().map(|cell| text::printable(cell, VALUE_CHARS)).collect());
-        let behind = receipts.get(id).and_then(|receipt| receipt.problem.clone());
-        let next =
-            in_use.next_network.as_ref().map(|next| format!("tries network {next} at its next reboot"));
-        let said = behind.iter().chain(&next).chain(&in_use.problems);
-        notes.extend(said.map(|note| format!("{id}: {note}")));
-        nodes.insert(id.clone(), json!({ "sequence": revision, "in_use": in_use, "problem": behind }));
-    }
-    for (id, why) in &state.silent {
-        notes.push(format!("{id}: {why}"));
-        nodes.insert(id.clone(), json!({ "sequence": null, "in_use": null, "problem": why }));
-    }
-    let table = text::table(&["NODE", "REVISION", "NETWORK", "CHANNEL", "WINDOW", "UPDATE URL"], &rows);
-    let head =
-        [format!("the cluster's settings are at revision {}", sequence(state)), table.trim_end().to_owned()];
-    let lines: Vec<String> =
-        head.into_iter().chain(notes.iter().map(|note| text::printable(note, 1000))).collect();
-    output.answer(&json!({ "sequence": sequence(state), "nodes": nodes }), &lines.join("\n"));
-    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Form")]
 pub struct Logs {
     pub receiver: Receiver,
@@ -12,7 +12,7 @@ pub struct Logs {
     pub services: Vec<String>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Receiver {
     Syslog { host: String, port: u16 },
     Loki { url: String },
@@ -44,7 +44,7 @@ impl TryFrom<Form> for Logs {
             _ => return Err(FORMS),
         };
         if rest.contains('@') {
-            return Err("logs.url takes no password: an image is not secret");
+            return Err("logs.url takes no password: images and settings are not secret");
         }
         if matches!(scheme, "tls" | "https") != ca.is_some()
             || ca.as_ref().is_some_and(|pem| !pem.contains("-----BEGIN CERTIFICATE-----"))

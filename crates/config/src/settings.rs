@@ -1,26 +1,27 @@
 //! The cluster's settings: the file that the owner applies with `orama config apply`, stored outside the root slots.
-//! Layers, lowest first: the image's `agent.toml`, what a node kept from its first image, the cluster's tables, and
+//! Layers, lowest first: the image and the seed, what a node kept of those, the cluster's tables, `[label.NAME]` and
 //! `[node."ID"]`. This is the one parser for the CLI, the gateway and the agent; `document` handles secrets and diffs.
 
 pub mod backup;
 mod document;
+mod machine;
 pub mod quotas;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-pub use document::{Change, Document, HIDDEN, SettingsError};
+pub use document::{Change, Document, HIDDEN, Scope, SettingsError};
+pub use machine::{Guardian, NetworkKeys, Shipping};
 use orama_protocol::window::Window;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-use crate::network::{Mode, UplinkConfig};
+use crate::Time;
 use crate::root::is_release_directory;
 
 const URL_LIMIT_BYTES: usize = 512;
-/// IFNAMSIZ without the terminating zero.
-const INTERFACE_LIMIT_BYTES: usize = 15;
+const LABEL_LIMIT_BYTES: usize = 32;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -30,6 +31,18 @@ pub struct Settings {
     pub quotas: quotas::Quotas,
     pub update: Update,
     pub finalize: Finalize,
+    /// Keys of `[network]` in `agent.toml`, except a static address.
+    #[serde(deserialize_with = "shared_network")]
+    pub network: Option<NetworkKeys>,
+    #[serde(deserialize_with = "machine::time")]
+    pub time: Option<Time>,
+    pub logs: Option<Shipping>,
+    pub guardian: Guardian,
+    /// Overrides, by label.
+    #[serde(deserialize_with = "labels")]
+    pub label: BTreeMap<String, NodeSettings>,
+    /// The nodes that had each of those labels when the owner signed. The gateway's own list is not signed.
+    pub members: BTreeMap<String, BTreeSet<String>>,
     /// Overrides, by node id.
     #[serde(deserialize_with = "nodes")]
     pub node: BTreeMap<String, NodeSettings>,
@@ -67,13 +80,17 @@ impl Default for Finalize {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+/// The tables that a label or a node can override.
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeSettings {
+    pub quotas: quotas::Quotas,
     pub update: Update,
-    /// As `[network]` in `agent.toml`. The node tries it at its next boot.
-    #[serde(deserialize_with = "network")]
-    pub network: Option<UplinkConfig>,
+    pub network: Option<NetworkKeys>,
+    #[serde(deserialize_with = "machine::time")]
+    pub time: Option<Time>,
+    pub logs: Option<Shipping>,
+    pub guardian: Guardian,
 }
 
 impl Settings {
@@ -81,11 +98,20 @@ impl Settings {
         Document::parse(text, &Document::default())?.strict()
     }
 
-    /// Resolves `update` for one node, over the values that it kept.
+    /// Folds the tables of one node's labels, in alphabetical order, and then its own into the cluster's.
     pub fn for_node(mut self, node_id: &str, kept: Update) -> Self {
-        self.node.retain(|id, _| id == node_id);
-        let own = self.node.get(node_id).map(|node| node.update.clone()).unwrap_or_default();
-        self.update = own.over(self.update).over(kept);
+        let (mut labels, members) = (std::mem::take(&mut self.label), std::mem::take(&mut self.members));
+        labels.retain(|name, _| members.get(name).is_some_and(|nodes| nodes.contains(node_id)));
+        let own = std::mem::take(&mut self.node).remove(node_id);
+        self.update = self.update.over(kept);
+        for upper in labels.into_values().chain(own) {
+            self.quotas = upper.quotas.over(self.quotas);
+            self.update = upper.update.over(self.update);
+            self.network = self.network.into_iter().chain(upper.network).reduce(NetworkKeys::then);
+            self.time = upper.time.or(self.time);
+            self.logs = upper.logs.or(self.logs);
+            self.guardian.hold_down = upper.guardian.hold_down.or(self.guardian.hold_down);
+        }
         self
     }
 }
@@ -155,26 +181,21 @@ fn channel<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Err
         .map(Some)
 }
 
-fn network<'de, D: Deserializer<'de>>(input: D) -> Result<Option<UplinkConfig>, D::Error> {
-    let check = |network: &UplinkConfig| {
-        let is_name = |name: &String| {
-            (1..=INTERFACE_LIMIT_BYTES).contains(&name.len())
-                && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/')
-        };
-        if !network.interface.as_ref().is_none_or(is_name) {
-            return Err("`interface` is not the name of a network interface".into());
+fn shared_network<'de, D: Deserializer<'de>>(input: D) -> Result<Option<NetworkKeys>, D::Error> {
+    checked(input, NetworkKeys::check_shared).map(Some)
+}
+
+fn labels<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, NodeSettings>, D::Error> {
+    checked(input, |labels: &BTreeMap<String, NodeSettings>| {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_@".contains(&byte);
+        for (name, tables) in labels {
+            if !(1..=LABEL_LIMIT_BYTES).contains(&name.len()) || !name.bytes().all(allowed) {
+                return Err(format!("{name:.70?} is not a label; see `orama node label --all`"));
+            }
+            tables.network.as_ref().map_or(Ok(()), NetworkKeys::check_shared)?;
         }
-        let Mode::Static(fixed) = &network.mode else { return Ok(()) };
-        let unusable = |address: &Ipv4Addr| {
-            address.is_unspecified()
-                || address.is_loopback()
-                || address.is_multicast()
-                || address.is_broadcast()
-        };
-        let mut addresses = [fixed.address.addr()].into_iter().chain(fixed.gateway).chain(fixed.dns.clone());
-        addresses.find(unusable).map_or(Ok(()), |address| Err(format!("{address} is not a host's address")))
-    };
-    checked(input, check).map(Some)
+        Ok(())
+    })
 }
 
 fn nodes<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, NodeSettings>, D::Error> {
@@ -184,9 +205,8 @@ fn nodes<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, NodeSet
             if id.strip_prefix("node-").is_none_or(|address| address.parse::<Ipv4Addr>().is_err()) {
                 return Err(format!("{id:?} is not a node id; write [node.\"node-10.0.0.2\".update]"));
             }
-            let Some(UplinkConfig { mode: Mode::Static(fixed), .. }) = &node.network else { continue };
+            let Some(address) = node.network.as_ref().and_then(NetworkKeys::address) else { continue };
             // Private addresses repeat from one site to the next.
-            let address = fixed.address.addr();
             if let Some(other) = addresses.insert(address, id).filter(|_| !address.is_private()) {
                 return Err(format!("{other} and {id} both have the address {address}"));
             }

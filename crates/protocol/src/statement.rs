@@ -17,6 +17,10 @@ pub const STATEMENT_PATH: &str = "/v1/cluster/statement";
 pub const STATEMENTS_PATH: &str = "/v1/cluster/statements";
 /// `POST` returns [`ClusterStatements`] with secrets.
 pub const STATEMENT_SECRETS_PATH: &str = "/v1/cluster/statements/secrets";
+/// `GET` returns [`SettingsHistory`].
+pub const SETTINGS_HISTORY_PATH: &str = "/v1/cluster/settings/history";
+/// `GET` on the port of releases returns [`Progress`].
+pub const PROGRESS_PATH: &str = "/settings";
 /// `POST` takes an [`OwnerStatement`].
 pub const AGENT_STATEMENT_PATH: &str = "/v1/agent/statement";
 /// `GET` returns [`NodeStatements`]; with `?full=true` it includes the statements.
@@ -30,6 +34,8 @@ pub const SECRET_LIMIT_BYTES: usize = 4096;
 pub const STATEMENT_LIMIT_BYTES: usize = 96 * 1024;
 /// Most kinds that a node or gateway stores, known to it or not.
 pub const KINDS_MAX: usize = 32;
+/// Revisions of the settings that a gateway keeps. At their largest they fit into one response.
+pub const REVISIONS_MAX: usize = 15;
 
 /// What a statement of one kind says. It is written as TOML, so it must be a struct or a map.
 pub trait Body: Serialize + DeserializeOwned {
@@ -115,13 +121,52 @@ pub struct NodeStatements {
 pub struct SettingsInUse {
     /// `dhcp`, or the static address.
     pub network: String,
-    /// What the next boot tries instead.
+    /// The network that the node has yet to try.
     pub next_network: Option<String>,
     pub update_url: Option<String>,
     pub update_window: Option<String>,
     pub update_channel: String,
     /// Settings that this node cannot use.
     pub problems: Vec<String>,
+    /// Absent until the node has read its settings, and on older releases.
+    pub progress: Option<Progress>,
+}
+
+/// How far a node is with a revision of the settings. All but the network takes effect at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Progress {
+    pub sequence: u64,
+    pub network: NetworkChange,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum NetworkChange {
+    /// The node uses the network that the settings give it.
+    Done,
+    /// No peer can confirm the new network, so the node tries it at its next boot.
+    NextBoot,
+    /// The new network cut the node off, and it uses the old one.
+    Reverted,
+    /// The node does not try its new network, because another node has reverted.
+    Stopped,
+    /// The node waits for its turn, or is trying the new network.
+    #[serde(other)]
+    Pending,
+}
+
+/// The latest revisions of the settings, oldest first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SettingsHistory {
+    pub revisions: Vec<Revision>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Revision {
+    /// When the gateway stored it, RFC 3339; absent if an older gateway did.
+    pub at: Option<String>,
+    /// Without its secret.
+    pub statement: OwnerStatement,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

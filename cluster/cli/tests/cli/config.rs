@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use orama_config::statement::Authority;
-use orama_protocol::statement::OwnerStatement;
+use orama_protocol::statement::{OwnerStatement, SETTINGS_HISTORY_PATH};
 use orama_wallet::SecretKey;
 use serde_json::{Value, json};
 
@@ -13,12 +13,24 @@ use crate::support::{FakeGateway, Orama, Ran, error, fake_rw, ok};
 const BACKUP: &str = "[backup]\nendpoint = 'https://s3.example'\nbucket = 'b'\n\
                       access_key_id = 'hunter1'\nsecret_access_key = 'hunter2'\n";
 
-/// `node-10.0.0.2` runs release 2 and takes every statement; the nodes in `silent` do not answer.
+const REPORT: &str = r#"{"at":"2026-01-01T00:00:00Z","nodes":[{"node_id":"node-10.0.0.2","name":"web","labels":["eu"],
+    "wg_ip":"10.0.0.2","public_ip":"192.0.2.2","role":"agent","reachable":true,"healthy":true,"phase":"running",
+    "version":"2","uptime_seconds":1,"unhealthy_services":[],"detail":""}]}"#;
+
+/// `node-10.0.0.2` runs release 2 and takes every statement; the nodes in `silent` do not answer. The word `nosuch` in
+/// the settings cuts the node off, and the word `tampered` is changed in the history.
 fn cluster(silent: Value) -> FakeGateway {
     let owner = SecretKey::from_bytes(&[0x11; 32]).unwrap().public_key().address();
     let held = Mutex::new(BTreeMap::<String, OwnerStatement>::new());
+    let history = Mutex::new(Vec::new());
     FakeGateway::start(move |request, _| {
-        let mut held = held.lock().unwrap();
+        let (mut held, mut history) = (held.lock().unwrap(), history.lock().unwrap());
+        if request.line.ends_with(SETTINGS_HISTORY_PATH) {
+            return ok(&json!({ "revisions": *history }).to_string());
+        }
+        if request.line.ends_with("/v1/fleet/report") {
+            return ok(REPORT);
+        }
         let submitted = request.line == "POST /v1/cluster/statement";
         let submitted = submitted.then(|| serde_json::from_str::<OwnerStatement>(&request.body).unwrap());
         if let Some(statement) = &submitted {
@@ -26,11 +38,17 @@ fn cluster(silent: Value) -> FakeGateway {
                 return error(refusal.status(), &refusal.to_string());
             }
             held.insert(statement.kind.clone(), statement.clone());
+            let body = statement.body.replace("tampered", "evil");
+            history.push(json!({ "statement": OwnerStatement { secret: None, body, ..statement.clone() } }));
         }
+        let cut_off = held.get("settings").filter(|settings| settings.body.contains("nosuch"));
+        let progress =
+            cut_off.map(|settings| json!({ "sequence": settings.sequence, "network": "reverted" }));
         let head = |it: &OwnerStatement| json!({ "sequence": it.sequence, "sha256": it.sha256() });
         let node = json!({
             "held": held.iter().map(|(kind, it)| (kind, head(it))).collect::<BTreeMap<_, _>>(),
-            "settings": { "network": "dhcp", "next_network": "192.0.2.9/24", "update_channel": "stable" },
+            "settings": { "network": "dhcp", "next_network": "192.0.2.9/24", "update_channel": "stable",
+                          "progress": progress, "problems": Vec::from_iter(cut_off.map(|_| "it went back")) },
             "release": { "version": "2", "finalized": held.contains_key("finalize") },
         });
         let state = json!({
@@ -75,6 +93,60 @@ fn what_get_prints_can_be_edited_and_applied_without_showing_a_secret() {
     assert!(!last.text().contains("hunter") && last.secret.unwrap().expose().contains("hunter2"));
     let ran = apply(&orama, &gateway, &BACKUP.replace("hunter2", "hunter3"), "--dry-run");
     assert!(ran.out.contains("~ backup.secret_access_key: a new secret"), "{ran:?}");
+}
+
+fn change(orama: &Orama, gateway: &FakeGateway, words: &[&str]) -> Ran {
+    orama.at(gateway, &[&["config"], words, &["--yes", "--rw", fake_rw()]].concat())
+}
+
+#[test]
+fn a_label_and_a_node_are_changed_and_reverted_alone() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    let config = |words: &[&str]| orama.at(&gateway, &[&["config"], words].concat());
+    apply(&orama, &gateway, BACKUP, "--yes");
+    orama.file("part.toml", "\u{feff}[update]\r\nchannel = 'beta'\r\n");
+    let diff = config(&["diff", "part.toml", "--label", "eu"]).out;
+    assert_eq!(diff, "+ label.eu.update.channel = \"beta\"\n+ members.eu = [\"node-10.0.0.2\"]\n");
+    for part in [["--label", "eu"], ["--node", "web"]] {
+        assert_eq!(change(&orama, &gateway, &["apply", "part.toml", part[0], part[1]]).code, 0);
+        assert!(config(&["get", part[0], part[1]]).out.ends_with("\n[update]\nchannel = \"beta\"\n"));
+    }
+    assert!(apply(&orama, &gateway, &config(&["get"]).out, "--yes").out.starts_with("nothing changes"));
+    assert_eq!(config(&["history", "--node", "10.0.0.2"]).out, "revision 3\n  + update.channel = \"beta\"\n");
+
+    assert_eq!(change(&orama, &gateway, &["revert", "1", "--label", "eu"]).code, 0);
+    let now = config(&["get"]).out;
+    assert!(now.contains("node-10.0.0.2") && !now.contains("label"), "{now}");
+    assert_eq!(change(&orama, &gateway, &["revert"]).code, 0);
+    let statements = submitted(&gateway);
+    assert_eq!((statements[4].sequence, &statements[4].body), (5, &statements[2].body));
+    assert!(statements[4].secret.as_ref().unwrap().expose().contains("hunter2"));
+    assert!(!config(&["get", "--revision", "1"]).out.contains("beta"));
+    assert_eq!(change(&orama, &gateway, &["revert", "9"]).code, 5);
+    assert_eq!(config(&["get", "--node", "nobody"]).code, 5);
+}
+
+#[test]
+fn a_revision_that_the_gateway_has_edited_is_not_signed_again() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    for channel in ["tampered", "stable"] {
+        apply(&orama, &gateway, &format!("update.channel = '{channel}'"), "--yes");
+    }
+    let ran = change(&orama, &gateway, &["revert"]);
+    assert!(
+        ran.code == 1 && ran.err.contains("not the owner's") && submitted(&gateway).len() == 2,
+        "{ran:?}"
+    );
+}
+
+#[test]
+fn a_network_that_was_reverted_fails_the_command_and_can_be_tried_again() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    for attempts in 1..=2 {
+        let ran = apply(&orama, &gateway, "network.interface = 'nosuch'", "--yes");
+        assert!(ran.code == 1 && ran.err.contains("node-10.0.0.2: it went back"), "{ran:?}");
+        assert_eq!(submitted(&gateway).len(), attempts);
+    }
 }
 
 #[test]

@@ -2,11 +2,12 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
+use orama_protocol::statement::{STATEMENT_LIMIT_BYTES, SettingsHistory};
 
 use super::{ApiError, request};
 use crate::clients::agents::Agents;
 use crate::controllers::statements::{Statements, SubmitError};
+use crate::registry::{Blocking as _, Registry};
 
 pub async fn submit(
     _: request::NoQuery,
@@ -36,6 +37,10 @@ pub async fn list_with_secrets(
 ) -> Result<HttpResponse, ApiError> {
     let _: serde_json::Map<String, serde_json::Value> = request::json(&request::body(payload).await?)?;
     Ok(HttpResponse::Ok().json(statements.state(&agents).await?))
+}
+
+pub async fn history(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
+    Ok(HttpResponse::Ok().json(SettingsHistory { revisions: registry.store(Registry::revisions).await? }))
 }
 
 impl From<SubmitError> for ApiError {

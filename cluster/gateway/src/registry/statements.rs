@@ -7,12 +7,15 @@ use orama_config::settings::{Document, Settings};
 use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalization;
-use orama_protocol::statement::{Body, OwnerStatement};
+use orama_protocol::statement::{Body, OwnerStatement, REVISIONS_MAX, Revision};
 
 use super::Registry;
 use crate::clients::sql::SqlError;
+use crate::clock;
 
 const PREFIX: &str = "statement:";
+/// Followed by the sequence number.
+const REVISION: &str = "revision:";
 const FINALIZATION: &str = "finalization";
 
 impl Registry {
@@ -48,7 +51,38 @@ impl Registry {
         Ok(document.unwrap_or_default().lenient().0)
     }
 
+    /// The latest revisions of the settings, oldest first and without secrets.
+    pub fn revisions(&self) -> Result<Vec<Revision>, SqlError> {
+        let Some(latest) = self.statement(Document::KIND)? else { return Ok(Vec::new()) };
+        let mut revisions: Vec<Revision> = self.records(REVISION)?.into_values().collect();
+        let recorded = revisions.iter().find(|it| it.statement.sha256() == latest.sha256());
+        let at = recorded.and_then(|it| it.at.clone());
+        // A later one was recorded, and then its statement could not be stored.
+        revisions
+            .retain(|it| it.statement.cluster == latest.cluster && it.statement.sequence < latest.sequence);
+        revisions.push(Revision { at, statement: OwnerStatement { secret: None, ..latest } });
+        Ok(revisions.split_off(revisions.len().saturating_sub(REVISIONS_MAX)))
+    }
+
+    /// Old secrets are not kept. The statement that is replaced may be one that an older gateway stored.
+    fn add_revision(&self, statement: &OwnerStatement) -> Result<(), SqlError> {
+        let mut revisions = self.revisions()?;
+        let at = Some(clock::rfc3339(clock::now()));
+        revisions.push(Revision { at, statement: OwnerStatement { secret: None, ..statement.clone() } });
+        let mut obsolete = self.records::<Revision>(REVISION)?;
+        for (age, revision) in revisions.iter().rev().enumerate() {
+            let name = format!("{REVISION}{:020}", revision.statement.sequence);
+            if obsolete.remove(&name).is_none() || age == 0 {
+                self.set_record(&name, revision)?;
+            }
+        }
+        obsolete.keys().try_for_each(|name| self.remove_record(name))
+    }
+
     pub fn put_statement(&self, statement: &OwnerStatement) -> Result<(), SqlError> {
+        if statement.kind == Document::KIND {
+            self.add_revision(statement)?;
+        }
         let sealed = statement.secret.as_ref().map(|secret| self.conceal(&secret_name(statement), secret));
         let stored = OwnerStatement { secret: sealed.transpose()?.map(Redacted::new), ..statement.clone() };
         self.set_record(&format!("{PREFIX}{}", statement.kind), &stored)

@@ -131,6 +131,29 @@ async fn settings_need_the_owner_and_reach_a_node_that_was_off() {
 }
 
 #[actix_web::test]
+async fn the_history_has_the_latest_revisions_and_no_secret() {
+    let gateway = Gateway::start().await;
+    let (cluster, last) = (state(&gateway).await.cluster, REVISIONS_MAX as u64 + 3);
+    // As an older gateway left it.
+    gateway.registry().set_record("statement:settings", &settings("", &cluster, 1)).unwrap();
+    for sequence in 2..=last {
+        assert_eq!(
+            gateway.post(STATEMENT_PATH, signed(settings(SETTINGS, &cluster, sequence), &[])).await.0,
+            200
+        );
+        let history = gateway.get(SETTINGS_HISTORY_PATH).await.1;
+        assert!(!history.to_string().contains("hunter2"));
+        let revisions = serde_json::from_value::<SettingsHistory>(history).unwrap().revisions;
+        let listed = revisions.iter().map(|it| (it.statement.sequence, it.at.is_some()));
+        let kept = (1..=sequence).filter(|number| sequence - number < REVISIONS_MAX as u64);
+        assert_eq!(Vec::from_iter(listed), Vec::from_iter(kept.map(|number| (number, number > 1))));
+    }
+    let stored = gateway.registry().records::<Revision>("revision:").unwrap();
+    assert_eq!(stored.len(), REVISIONS_MAX + 1);
+    assert!(stored.values().all(|revision| revision.statement.secret.is_none()));
+}
+
+#[actix_web::test]
 async fn the_gateway_learns_from_a_node_only_what_its_known_owner_signed() {
     let mut gateway = Gateway::start().await;
     gateway.add_node(5, AGENT_TOKEN);

@@ -17,6 +17,8 @@ pub const HIDDEN: &str = "<secret>";
 const SECRETS: [(&str, &[&str]); 1] = [("backup", backup::SECRETS)];
 /// Stored with the secrets, so that their public hash confirms no guess.
 const SALT: &str = "salt";
+/// The table of [`Settings::members`].
+const MEMBERS: &str = "members";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -25,6 +27,26 @@ pub struct Document {
     /// By `table.key`.
     #[serde(skip)]
     secrets: BTreeMap<String, Redacted>,
+}
+
+/// The part of the settings that a file holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Cluster,
+    /// The tables of `[label.NAME]`, without that prefix.
+    Label(String),
+    /// The tables of `[node."ID"]`, without that prefix.
+    Node(String),
+}
+
+impl Scope {
+    fn path(&self) -> Option<(&'static str, &str)> {
+        match self {
+            Self::Cluster => None,
+            Self::Label(name) => Some(("label", name)),
+            Self::Node(id) => Some(("node", id)),
+        }
+    }
 }
 
 impl Body for Document {
@@ -55,11 +77,58 @@ pub struct Change {
 impl Document {
     /// Reads and validates an operator's file. `current` supplies the secrets that it leaves hidden.
     pub fn parse(text: &str, current: &Self) -> Result<Self, SettingsError> {
-        let mut public: Table = text.parse().map_err(|error: toml::de::Error| {
+        Self::parse_part(text, current, &Scope::Cluster)
+    }
+
+    /// `current` with one part replaced by an operator's file.
+    pub fn parse_part(text: &str, current: &Self, scope: &Scope) -> Result<Self, SettingsError> {
+        let file: Table = text.parse().map_err(|error: toml::de::Error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
             SettingsError::Syntax { line, problem: error.message().into() }
         })?;
+        if file.contains_key(MEMBERS) {
+            return Err(SettingsError::Invalid(format!(
+                "remove [{MEMBERS}]: use `orama node label` instead"
+            )));
+        }
+        let Some((group, name)) = scope.path() else { return Self::validate(file, current) };
+        let mut public = current.public.clone();
+        let mut parts = public.remove(group).and_then(|parts| parts.as_table().cloned()).unwrap_or_default();
+        parts.remove(name);
+        parts.extend((!file.is_empty()).then(|| (name.to_owned(), Value::Table(file))));
+        public.extend((!parts.is_empty()).then(|| (group.to_owned(), Value::Table(parts))));
+        Self::validate(public, current)
+    }
+
+    /// What [`Self::parse_part`] takes to change nothing.
+    pub fn part(&self, scope: &Scope) -> Self {
+        let mut public = match scope.path() {
+            None => self.public.clone(),
+            Some((group, name)) => {
+                let part = self.public.get(group).and_then(|parts| parts.get(name)?.as_table());
+                part.cloned().unwrap_or_default()
+            }
+        };
+        public.remove(MEMBERS);
+        Self { public, secrets: BTreeMap::new() }
+    }
+
+    /// The labels that have tables.
+    pub fn labels(&self) -> Vec<String> {
+        let labels = self.public.get("label").and_then(Value::as_table);
+        labels.into_iter().flat_map(|labels| labels.keys().cloned()).collect()
+    }
+
+    /// Records the ids of the nodes that have each label.
+    pub fn with_members(mut self, members: BTreeMap<String, Vec<String>>) -> Self {
+        let table: Table = members.into_iter().map(|(label, nodes)| (label, Value::from(nodes))).collect();
+        self.public.remove(MEMBERS);
+        self.public.extend((!table.is_empty()).then(|| (MEMBERS.to_owned(), Value::Table(table))));
+        self
+    }
+
+    fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
         let mut secrets = BTreeMap::new();
         for (table, key) in secret_keys() {
             // serde would take a struct from an array, where the secrets are not hidden.

@@ -43,6 +43,18 @@ pub enum Copies {
     All,
 }
 
+impl Quotas {
+    /// Key by key.
+    pub(super) fn over(self, mut lower: Self) -> Self {
+        for (service, Quota { disk, memory, copies }) in self.0 {
+            let it = lower.0.entry(service).or_default();
+            *it =
+                Quota { disk: disk.or(it.disk), memory: memory.or(it.memory), copies: copies.or(it.copies) };
+        }
+        lower
+    }
+}
+
 impl Amount {
     pub fn bytes_of(self, total_bytes: u64) -> u64 {
         match self {

@@ -1,6 +1,7 @@
 //! Layers, mistakes and secrets of a settings file.
 
 use super::*;
+use crate::network::UplinkConfig;
 
 const BACKUP: &str = "[backup]\nendpoint = 'https://s3.example'\nbucket = 'b'\n\
                       access_key_id = 'hunter1'\nsecret_access_key = 'hunter2'\n";
@@ -22,6 +23,46 @@ fn a_node_overrides_the_cluster_and_the_cluster_what_the_node_kept() {
 }
 
 #[test]
+fn labels_lie_between_the_cluster_and_a_node_and_count_only_for_their_signed_members() {
+    let text = "guardian.hold_down = '1 H'\ntime.servers = ['a']\nlogs.url = 'tcp://a:514'\nnetwork.mtu = 1400\n\
+                quotas.ipfs = { disk = '1G', memory = '1G' }\n\
+                [label.big]\nquotas.ipfs.disk = '9G'\ntime.servers = ['b']\nguardian.hold_down = '2h'\n\
+                [label.eu]\ntime.servers = ['c']\nlogs.url = ''\nnetwork.dns = ['9.9.9.9']\n\
+                [node.'node-10.0.0.2']\nguardian.hold_down = '0s'\nnetwork.interface = ''\n";
+    let members = ["big", "eu"].map(|label| (label.to_owned(), vec!["node-10.0.0.2".to_owned()]));
+    let settings = document(text).with_members(members.into()).strict().unwrap();
+    let network = |text: &str| {
+        toml::from_str::<UplinkConfig>(&format!("mode.static.address = '192.0.2.1/24'\n{text}")).unwrap()
+    };
+    for (id, server, hold_seconds, disk_gib, ships, keys) in [
+        ("node-10.0.0.2", "c", 0, 9, false, "mtu = 1400\ndns = ['9.9.9.9']"),
+        ("node-10.0.0.3", "a", 3600, 1, true, "mtu = 1400\ninterface = 'eth1'"),
+    ] {
+        let own = settings.clone().for_node(id, Update::default());
+        assert_eq!(own.time.unwrap().servers, [server]);
+        assert_eq!(own.guardian.hold_down, Some(Duration::from_secs(hold_seconds)));
+        let (quota, gib) = (own.quotas.0["ipfs"], |count: u64| Some(quotas::Amount::Bytes(count << 30)));
+        assert_eq!((quota.disk, quota.memory), (gib(disk_gib), gib(1)));
+        assert_eq!(own.logs.unwrap().0.is_some(), ships);
+        assert_eq!(own.network.unwrap().over(&network("interface = 'eth1'")), Ok(network(keys)));
+    }
+    let bare = Settings::parse("[node.'node-10.0.0.2'.network]").unwrap();
+    let keys = bare.for_node("node-10.0.0.2", Update::default()).network.unwrap();
+    assert_eq!(keys.over(&network("")), Ok(UplinkConfig::default()));
+}
+
+#[test]
+fn a_part_is_replaced_alone() {
+    let (whole, eu) = (document(&format!("{BACKUP}[label.us.update]\nurl = ''")), Scope::Label("eu".into()));
+    let more = Document::parse_part("[update]\nchannel = 'beta'", &whole, &eu).unwrap();
+    let changed: Vec<_> = whole.changes(&more).into_iter().map(|change| change.key).collect();
+    assert_eq!(changed, ["label.eu.update.channel"]);
+    assert_eq!(more.changes(&Document::parse_part(&more.part(&eu).to_string(), &more, &eu).unwrap()), []);
+    assert_eq!(whole.changes(&Document::parse_part("# nothing", &more, &eu).unwrap()), []);
+    assert!(Document::parse_part(BACKUP, &whole, &eu).is_err());
+}
+
+#[test]
 fn mistakes_are_named_without_quoting_a_secret() {
     let fixed = |id: u8, address: &str| {
         format!("[node.'node-10.0.0.{id}'.network.mode.static]\naddress = '{address}'\n")
@@ -36,6 +77,20 @@ fn mistakes_are_named_without_quoting_a_secret() {
         ("[finalize]\nsoak_hours = -1".into(), "in `finalize.soak_hours`"),
         ("[node.node-10.0.0.2.update]".into(), "node"),
         ("[node.web1.update]".into(), "not a node id"),
+        ("[label.'a b'.update]".into(), "not a label"),
+        ("[label.eu.finalize]".into(), "unknown field `finalize`"),
+        ("members.eu = []".into(), "orama node label"),
+        ("network.mode.static.address = '192.0.2.1/24'".into(), "only one node"),
+        ("label.eu.network.mode.static.address = '192.0.2.1/24'".into(), "only one node"),
+        ("network.mut = ''".into(), "unknown field `mut`"),
+        ("network.mtu = 100".into(), "at least 576"),
+        ("time.servers = ['ntp://a']".into(), "without scheme"),
+        ("time = { servers = [], nts = true }".into(), "at least one"),
+        ("logs.url = 'tcp://:514'".into(), "no host"),
+        ("logs.url = 'http://me:hunter2@host'".into(), "no password"),
+        ("logs = { url = 'tls://a:1', ca = '-----BEGIN CERTIFICATE-----' }".into(), "PEM text"),
+        ("guardian.hold_down = '169h'".into(), "at most a week"),
+        (fixed(2, "10.0.0.7/24"), "mesh network"),
         (fixed(2, "127.0.0.1/8"), "not a host's address"),
         (fixed(2, "203.0.113.7/24") + &fixed(3, "203.0.113.7/24"), "both have the address"),
         (BACKUP.replace("'hunter2'", "'hunter2"), "line 5"),

@@ -1,0 +1,187 @@
+//! How far the nodes are with the settings: after `apply` and `revert`, and for `status`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use orama_config::settings::{Change, Document};
+use orama_protocol::statement::{
+    Body as _, ClusterStatements, Delivery, NetworkChange, STATEMENTS_PATH, SettingsInUse,
+};
+use serde_json::json;
+
+use super::{document, members, sequence};
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, Gateway};
+use crate::output::Output;
+use crate::{statement, suggest, text};
+
+/// Of one value that a node reports.
+const VALUE_CHARS: usize = 300;
+const PAUSE: Duration = Duration::from_secs(1);
+/// For the next node to finish: it may wait three minutes for one that is down, and then try and revert.
+const NODE_LIMIT: Duration = Duration::from_secs(6 * 60);
+
+/// Why nodes have not changed their network in this revision; those that were cut off come first.
+pub fn failures(state: &ClusterStatements, sequence: u64) -> Vec<String> {
+    let mut lines = Vec::new();
+    for failure in [NetworkChange::Reverted, NetworkChange::Stopped] {
+        for (id, node) in &state.nodes {
+            if node.settings.progress.is_some_and(|at| (at.sequence, at.network) == (sequence, failure)) {
+                let problems = node.settings.problems.join("; ");
+                lines.push(text::printable(&format!("{id}: {problems}"), 1000));
+            }
+        }
+    }
+    lines
+}
+
+/// Waits until the nodes that have the settings use them. The gateway may be on a node that is cut off for a while.
+pub fn follow(gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
+    let reached = delivery.nodes.iter().filter(|(_, receipt)| receipt.has);
+    // With the last line about each.
+    let mut open: BTreeMap<&String, Option<String>> = reached.map(|(id, _)| (id, None)).collect();
+    let mut end = Instant::now() + NODE_LIMIT;
+    loop {
+        let read = gateway.get(STATEMENTS_PATH);
+        match read.and_then(|body| gateway::decode::<ClusterStatements>(STATEMENTS_PATH, &body)) {
+            Ok(state) if sequence(&state) > delivery.sequence => {
+                return Err(unfinished("another revision has replaced them"));
+            }
+            Ok(state) => {
+                if let Some(first) = failures(&state, delivery.sequence).first() {
+                    let revert = suggest::command(&["config", "revert"]);
+                    return Err(Failure::new(Exit::Failed, format!("cannot change the network of {first}"))
+                        .next(format!("the other settings apply; correct the file, or run `{revert}`")));
+                }
+                let before = open.len();
+                open.retain(|id, said| {
+                    let node = state.nodes.get(*id);
+                    node.is_none_or(|node| !is_finished(id, &node.settings, delivery.sequence, said, output))
+                });
+                if open.len() < before {
+                    end = Instant::now() + NODE_LIMIT;
+                }
+            }
+            Err(error) if error.is_transient() => {}
+            Err(error) => return Err(error.into_failure("the settings are stored, but cannot be followed")),
+        }
+        match open.keys().next() {
+            None => return Ok(()),
+            Some(id) if Instant::now() > end => {
+                return Err(unfinished(&format!("{} does not use them yet", text::printable(id, 64))));
+            }
+            Some(_) => std::thread::sleep(PAUSE),
+        }
+    }
+}
+
+/// Prints each step of a node once.
+fn is_finished(
+    id: &str,
+    in_use: &SettingsInUse,
+    sequence: u64,
+    said: &mut Option<String>,
+    output: &Output,
+) -> bool {
+    // An older release reports no progress. It always reports a network, which a node that is starting does not.
+    let Some(at) = in_use.progress else { return !in_use.network.is_empty() };
+    if at.sequence != sequence {
+        return false;
+    }
+    let step =
+        next_step(in_use).or_else(|| said.as_ref().map(|_| format!("uses network {}", in_use.network)));
+    if let Some(step) = step.filter(|step| said.as_ref() != Some(step)) {
+        output.progress(&text::printable(&format!("{id} {step}"), VALUE_CHARS));
+        *said = Some(step);
+    }
+    at.network != NetworkChange::Pending
+}
+
+fn next_step(in_use: &SettingsInUse) -> Option<String> {
+    let next = in_use.next_network.as_ref()?;
+    Some(match in_use.progress.map(|at| at.network) {
+        Some(NetworkChange::Pending) => format!("tries network {next} after the nodes with lower addresses"),
+        _ => format!("tries network {next} at its next reboot"),
+    })
+}
+
+fn unfinished(why: &str) -> Failure {
+    Failure::new(Exit::Unfinished, format!("the settings are stored, but {why}")).next(format!(
+        "nodes catch up by themselves; check with `{}`",
+        suggest::command(&["config", "status"])
+    ))
+}
+
+/// `networks` is how the change of networks ended.
+pub fn report(
+    changes: &[Change],
+    delivery: Option<Delivery>,
+    verdict: &str,
+    networks: Result<(), Failure>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let (sequence, nodes) = delivery.map(|delivery| (delivery.sequence, delivery.nodes)).unwrap_or_default();
+    let missing = nodes.iter().filter(|(_, receipt)| !receipt.has).map(|(id, receipt)| {
+        text::printable(&format!("  {id}: {}", receipt.problem.as_deref().unwrap_or_default()), VALUE_CHARS)
+    });
+    let missing: Vec<String> = missing.collect();
+    let (have, all) = (nodes.len() - missing.len(), nodes.len());
+    let summary = match sequence {
+        0 => verdict.to_owned(),
+        _ => format!("{verdict}: {have} of {all} nodes have revision {sequence}"),
+    };
+    let json = json!({ "sequence": sequence, "changes": changes, "nodes": nodes });
+    output.answer(&json, &[vec![summary], missing].concat().join("\n"));
+    networks?;
+    if have == all {
+        return Ok(());
+    }
+    Err(unfinished("not every node has them yet"))
+}
+
+pub fn status(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let state = &statement::state(gateway)?;
+    let receipts =
+        state.latest(Document::KIND).map(|latest| state.delivery(latest).nodes).unwrap_or_default();
+    let (mut rows, mut notes, mut nodes) = (Vec::new(), Vec::new(), serde_json::Map::new());
+    for (id, node) in &state.nodes {
+        let (in_use, revision) =
+            (&node.settings, node.held.get(Document::KIND).map_or(0, |head| head.sequence));
+        let or = |value: &Option<String>, absent: &str| value.clone().unwrap_or_else(|| absent.into());
+        let row = [
+            id.clone(),
+            revision.to_string(),
+            in_use.network.clone(),
+            in_use.update_channel.clone(),
+            or(&in_use.update_window, "always"),
+            or(&in_use.update_url, "peers only"),
+        ];
+        rows.push(row.iter().map(|cell| text::printable(cell, VALUE_CHARS)).collect());
+        let behind = receipts.get(id).and_then(|receipt| receipt.problem.clone());
+        let next = next_step(in_use);
+        let said = behind.iter().chain(&next).chain(&in_use.problems);
+        notes.extend(said.map(|note| format!("{id}: {note}")));
+        nodes.insert(id.clone(), json!({ "sequence": revision, "in_use": in_use, "problem": behind }));
+    }
+    for (id, why) in &state.silent {
+        notes.push(format!("{id}: {why}"));
+        nodes.insert(id.clone(), json!({ "sequence": null, "in_use": null, "problem": why }));
+    }
+    let signed = document(state)?;
+    // Without the gateway's list of nodes, the rest is still worth showing.
+    let relabelled = members(&signed, gateway).map(|now| signed.changes(&signed.clone().with_members(now)));
+    let relabelled = relabelled.unwrap_or_default();
+    notes.extend(
+        relabelled.iter().map(|change| format!("labels have changed; apply the settings again: {change}")),
+    );
+    let table = text::table(&["NODE", "REVISION", "NETWORK", "CHANNEL", "WINDOW", "UPDATE URL"], &rows);
+    let head =
+        [format!("the cluster's settings are at revision {}", sequence(state)), table.trim_end().to_owned()];
+    let lines: Vec<String> =
+        head.into_iter().chain(notes.iter().map(|note| text::printable(note, 1000))).collect();
+    output.answer(
+        &json!({ "sequence": sequence(state), "nodes": nodes, "relabelled": relabelled }),
+        &lines.join("\n"),
+    );
+    Ok(())
+}
