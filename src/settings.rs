@@ -1,60 +1,65 @@
 //! Resolves this node's settings, and keeps its network, update URL, window and channel through updates and rollbacks.
-//! They are on the boot partition, which is readable before unlock and which earlier releases leave alone. That copy is
-//! not authenticated, so it only brings up the network; after unlock, the copy in the volume corrects it.
+//! What is needed before unlock is on the boot partition, which earlier releases leave alone. That copy is not
+//! authenticated; after unlock, the volume corrects it. `follow` runs all this, and `trial` changes the network.
 
+mod follow;
 mod kept;
+mod trial;
 
 use std::fs::File;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use orama_actors::boot::ShutDown;
-use orama_actors::boot::machine::Exit;
 use orama_actors::describe;
 use orama_actors::facts::Facts;
 use orama_actors::ports::Console;
-use orama_actors::registry::Registry;
 use orama_config::Config;
 use orama_config::network::UplinkConfig;
 use orama_config::settings::{Document, Settings};
-use orama_protocol::statement::{Body as _, SettingsInUse};
+use orama_protocol::statement::{Body as _, NetworkChange, Progress, SettingsInUse};
 use orama_slots::Slot;
 use orama_slots::disk::BootDisk;
-use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
+use orama_volume::vault::{read_bounded, write_atomically};
 
-use self::kept::{Kept, describe_network};
+use self::kept::{Kept, Next, describe_network};
+use self::trial::{Change, Outcome};
 
 const VOLUME_FILE: &str = "settings.json";
 const FILE_LIMIT_BYTES: usize = 64 * 1024;
-/// A node that has not unlocked with a new network by then reboots with the old one.
-const NETWORK_TRIAL: Duration = Duration::from_secs(15 * 60);
-/// After a write that failed.
-const STORE_AGAIN: Duration = Duration::from_secs(60);
+/// A node whose peers do not answer on a new network by then goes back to the old one.
+pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
 
 pub struct Keeper {
     /// The boot partition. Without one nothing is kept.
     esp: Option<PathBuf>,
     image: Kept,
-    /// The network of this boot.
+    /// What the seed names in this boot.
+    seed: Option<UplinkConfig>,
+    /// The network in use.
     running: UplinkConfig,
-    is_trying: bool,
+    /// The network to try if no peer answers before unlock.
+    other: Option<UplinkConfig>,
+    next: Option<Next>,
+    /// The network to try when it is this node's turn.
+    pending: Option<Change>,
+    /// The revision whose network is not tried, and the node that is the reason.
+    stopped: Option<(u64, Ipv4Addr)>,
     /// As this boot began, and then as the volume has it.
     kept: Kept,
     /// What each file is known to hold.
     on_esp: Option<Kept>,
     in_volume: Option<Kept>,
-    /// Of the owner's settings.
-    problems: Vec<String>,
 }
 
 impl Keeper {
     /// Before the network starts: puts the node's own values into `config`. `running` is the slot and root hash of
-    /// this release. Whatever fails here, the node boots.
+    /// this release, and `seed` the network that a seed names. Whatever fails here, the node boots.
     pub fn boot(
         disk: Option<&BootDisk>,
         running: (Slot, &str),
         config: &mut Config,
+        seed: Option<&UplinkConfig>,
         facts: &Facts,
         console: &dyn Console,
     ) -> Self {
@@ -82,90 +87,144 @@ impl Keeper {
                 }
             }
         }
-        let (is_trying, running) = (trying.is_some(), trying.unwrap_or_else(|| kept.network.clone()));
-        if running != config.network {
-            let source = if is_trying { "trying the new network" } else { "keeping this node's network" };
+        // The way back in. A node that kept nothing yet either has the seed's network, or was updated and keeps its own.
+        let trying = on_esp.as_ref().and_then(|kept| kept.changed_seed(seed)).or(trying);
+        let other = match &trying {
+            Some(_) => Some(kept.network.clone()),
+            None => kept.next.as_ref().map(|next| next.network.clone()),
+        };
+        let source = if trying.is_some() { "trying the new network" } else { "keeping this node's network" };
+        let running = trying.unwrap_or_else(|| kept.network.clone());
+        if running != config.network || running != kept.network {
             console.line(&format!("settings: {source}, {}", describe_network(&running)));
         }
         config.network = running.clone();
+        if on_esp.is_none() {
+            kept.seed = seed.cloned();
+        }
         // The channel decides which signed releases count, so it never comes from the boot partition.
         kept.update_channel.clone_from(&image.update_channel);
-        facts.set_settings(Settings { update: kept.update(), ..Settings::default() });
-        Self { esp, image, running, is_trying, kept, on_esp, in_volume: None, problems: Vec::new() }
+        facts.set_settings(kept.before_unlock(config));
+        Self {
+            esp,
+            image,
+            seed: seed.cloned(),
+            other: other.filter(|other| *other != running),
+            running,
+            next: kept.next.clone(),
+            pending: None,
+            stopped: None,
+            kept,
+            on_esp,
+            in_volume: None,
+        }
     }
 
-    /// Follows the owner's settings for as long as the agent lives.
-    pub fn start(self, registry: &Registry, volume_root: &Path) {
-        if self.is_trying {
-            actix_rt::spawn(revert_unless_unlocked(registry.clone()));
+    /// Before unlock: returns the other network, which is in use from now on.
+    fn alternate(&mut self) -> UplinkConfig {
+        if let Some(other) = &mut self.other {
+            std::mem::swap(other, &mut self.running);
         }
-        let (file, facts) = (volume_root.join(AGENT_DIRECTORY).join(VOLUME_FILE), registry.facts.clone());
-        let keeper = Arc::new(Mutex::new(self));
-        let (loader, loaded) = (Arc::clone(&keeper), file.clone());
-        facts.on_volume_ready(move |facts| lock(&loader).load(&loaded, facts));
-        actix_rt::spawn(async move {
-            let mut changes = facts.statements().changes();
-            while facts.watch().wait_for(|node| node.volume_ready).await.is_ok() {
-                changes.mark_unchanged();
-                let (keeper, file, facts) = (Arc::clone(&keeper), file.clone(), facts.clone());
-                let stored = tokio::task::spawn_blocking(move || lock(&keeper).apply(&file, &facts)).await;
-                tokio::select! {
-                    _ = changes.changed() => {}
-                    () = tokio::time::sleep(STORE_AGAIN), if !stored.unwrap_or(false) => {}
-                }
-            }
-        });
+        self.running.clone()
     }
 
     fn load(&mut self, file: &Path, facts: &Facts) {
         let bytes = self.esp.as_ref().and_then(|_| read_bounded(file, FILE_LIMIT_BYTES).ok());
         self.in_volume = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let kept = self.in_volume.clone().unwrap_or_else(|| self.kept.clone());
-        self.kept = Kept { next: None, ..kept }.or_image(&self.image);
+        self.kept = Kept { next: None, time: None, hold_down_seconds: None, ..kept }.or_image(&self.image);
+        if let Some(seed) = self.kept.changed_seed(self.seed.as_ref()) {
+            if seed == self.running {
+                (self.kept.network, self.kept.original) = (seed.clone(), None);
+            }
+            self.kept.seed = Some(seed);
+        }
         self.resolve(facts);
     }
 
-    /// Publishes the settings with all layers applied.
-    fn resolve(&mut self, facts: &Facts) {
-        let document = facts.statements().statement(Document::KIND).map(|statement| Document::of(&statement));
-        let (settings, problems) = match document {
+    /// Publishes the settings with all layers applied. Returns their revision, 0 for none, and what is wrong with them.
+    fn resolve(&self, facts: &Facts) -> (u64, Vec<String>) {
+        let statement = facts.statements().statement(Document::KIND);
+        let (settings, problems) = match statement.as_ref().map(Document::of) {
             Some(Ok(document)) => document.lenient(),
             Some(Err(error)) => (Settings::default(), vec![describe(&error)]),
             None => Default::default(),
         };
         let node_id = facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
         facts.set_settings(settings.for_node(&node_id, self.kept.update()));
-        self.problems = problems;
+        (statement.map_or(0, |statement| statement.sequence), problems)
+    }
+
+    /// Takes in how a trial ended. [`Self::apply`] stores and reports it.
+    fn conclude(&mut self, Change { sequence, new, .. }: Change, outcome: Outcome) {
+        let next = Next { network: new, sequence, boots: 0, failed: false, why: None };
+        match outcome {
+            Outcome::Confirmed => {
+                self.kept.confirm(&next.network);
+                (self.running, self.next) = (next.network, None);
+            }
+            Outcome::Reverted(why) => self.next = Some(Next { failed: true, why: Some(why), ..next }),
+            Outcome::Stopped(node) => (self.stopped, self.next) = (Some((sequence, node)), None),
+            Outcome::Alone => self.next = Some(next),
+        }
+    }
+
+    /// Compares the network in use with the one that the settings ask for.
+    fn plan(&mut self, sequence: u64, wanted: UplinkConfig, problems: &mut Vec<String>) -> NetworkChange {
+        let is_new = wanted != self.running;
+        self.next.take_if(|next| !is_new || next.network != wanted || next.sequence != sequence);
+        self.pending = None;
+        if !is_new {
+            self.kept.confirm(&wanted);
+            return NetworkChange::Done;
+        }
+        let [new, old] = [&wanted, &self.running].map(describe_network);
+        if let Some(next) = self.next.as_mut().filter(|next| next.failed || next.boots > 0) {
+            (next.failed, next.boots) = (true, 0);
+            let why = next.why.as_deref().unwrap_or("the node did not unlock");
+            problems.push(format!("with network {new}, {why}; the node went back to {old}"));
+            return NetworkChange::Reverted;
+        }
+        if let Some((_, node)) = self.stopped.filter(|(stopped, _)| *stopped == sequence) {
+            problems.push(format!("network {new} is not tried, because the change failed at node-{node}"));
+            return NetworkChange::Stopped;
+        }
+        self.pending = Some(Change { sequence, old: self.running.clone(), new: wanted });
+        if self.next.is_some() { NetworkChange::NextBoot } else { NetworkChange::Pending }
     }
 
     /// Resolves, stores and reports. False if it has to be repeated. Blocks.
     fn apply(&mut self, file: &Path, facts: &Facts) -> bool {
-        self.resolve(facts);
-        let (settings, mut problems) = (facts.settings(), self.problems.clone());
-        let set = settings.node.values().find_map(|own| own.network.as_ref());
-        let before = self.on_esp.as_ref().and_then(|kept| kept.next.as_ref());
-        let early = self.kept.unlocked(&self.running, set, before);
-        let stored = self.store(file, &early);
+        let ((sequence, mut problems), settings) = (self.resolve(facts), facts.settings());
+        let own = self.kept.own_network();
+        let wanted = match settings.network.as_ref().map(|keys| keys.over(own)) {
+            Some(_) if self.esp.is_none() => {
+                Err("ignoring [network]: a development node uses the host's".into())
+            }
+            // Settings that are lost, or not understood in full, are no reason to change the network.
+            _ if sequence == 0 || !problems.is_empty() => Ok(self.kept.network.clone()),
+            Some(wanted) => wanted,
+            None => Ok(own.clone()),
+        };
+        let wanted = wanted.unwrap_or_else(|problem| {
+            problems.push(problem);
+            self.kept.network.clone()
+        });
+        let network = self.plan(sequence, wanted, &mut problems);
+        let stored = self.store(file, &self.kept.for_next_boot(&self.running, self.next.clone(), &settings));
         problems.extend(stored.clone().err());
-        let next = early.next.filter(|_| self.esp.is_some());
-        if set.is_some() && self.esp.is_none() {
-            problems.push("ignoring [network]: a development node uses the host's".into());
-        }
-        if let Some(next) = next.as_ref().filter(|next| next.failed) {
-            let [new, old] = [&next.network, &self.running].map(describe_network);
-            problems.push(format!("the node did not unlock with network {new}, and went back to {old}"));
-        }
         match problems.first() {
             Some(problem) => facts.set_alarm("settings", &format!("{problem}; see `orama config status`")),
             None => facts.clear_alarm("settings"),
         }
         facts.set_settings_in_use(SettingsInUse {
             network: describe_network(&self.running),
-            next_network: next.filter(|next| !next.failed).map(|next| describe_network(&next.network)),
+            next_network: self.pending.as_ref().map(|change| describe_network(&change.new)),
             update_url: settings.update.url(None),
             update_window: settings.update.window(None).map(|window| window.to_string()),
             update_channel: settings.update.channel(orama_release::DEFAULT_CHANNEL),
             problems,
+            progress: Some(Progress { sequence, network }),
         });
         stored.is_ok()
     }
@@ -199,16 +258,6 @@ fn import(disk: &BootDisk, running: (Slot, &str), console: &dyn Console) -> Resu
     Ok(Some(Kept::of_image(&previous)))
 }
 
-async fn revert_unless_unlocked(registry: Registry) {
-    let mut facts = registry.facts.watch();
-    if tokio::time::timeout(NETWORK_TRIAL, facts.wait_for(|node| node.volume_ready)).await.is_err() {
-        let why = "the node did not unlock with its new network; going back to the old one".into();
-        if !matches!(registry.boot.ask(ShutDown { exit: Exit::Reboot, why }).await, Ok(Ok(()))) {
-            tracing::error!("cannot reboot to go back to the old network; power-cycle the node");
-        }
-    }
-}
-
 fn read_esp(esp: &Path) -> Result<Option<Kept>, String> {
     let failed =
         |error: &dyn std::error::Error| format!("cannot read the kept settings: {}", describe(error));
@@ -225,10 +274,6 @@ fn write_esp(esp: &Path, kept: &Kept) -> Result<(), String> {
 
 fn json(kept: &Kept) -> Vec<u8> {
     serde_json::to_vec(kept).expect("plain data is JSON")
-}
-
-fn lock(keeper: &Mutex<Keeper>) -> MutexGuard<'_, Keeper> {
-    keeper.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

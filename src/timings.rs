@@ -8,7 +8,7 @@ use orama_actors::service::departures::AGREE_LIMIT;
 use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
 
-use crate::trial;
+use crate::{settings, trial};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
@@ -28,6 +28,8 @@ pub struct Timings {
     pub first_update_check: Duration,
     /// Between two health checks of a release on trial. All limits of a trial are counted in these.
     pub trial_check: Duration,
+    /// How long peers may take to answer on a new network before the node reverts. Other waits for a network are multiples.
+    pub network_trial: Duration,
 }
 
 impl Timings {
@@ -43,6 +45,7 @@ impl Timings {
             quorum_wait: AGREE_LIMIT,
             first_update_check: FIRST_CHECK,
             trial_check: trial::LOOK_EVERY,
+            network_trial: settings::NETWORK_TRIAL,
         }
     }
 }

@@ -50,8 +50,7 @@ pub use rollback::{RollBack, RollbackRefused};
 use select::Chosen;
 pub(crate) use serve::MEMBERS_PATH;
 pub use serve::{serve, serve_node};
-pub(crate) use source::get;
-pub use source::{Source, client};
+pub use source::{Source, client, get};
 pub use store::Store;
 
 /// How often the machine is asked whether something is due.

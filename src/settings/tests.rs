@@ -5,6 +5,7 @@ use std::process::Command;
 
 use orama_actors::facts::Identity;
 use orama_config::statement::Authority;
+use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::*;
 
@@ -92,8 +93,18 @@ impl Machine {
     }
 
     fn boot(&self, image: &str) -> Boot {
-        let (mut config, facts) = (toml::from_str(&agent_toml(image)).unwrap(), Facts::default());
-        let keeper = Keeper::boot(Some(&self.disk), (Slot::B, "running"), &mut config, &facts, &Silent);
+        self.boot_seeded(image, None)
+    }
+
+    /// With a seed that names this static address.
+    fn boot_seeded(&self, image: &str, address: Option<&str>) -> Boot {
+        let (mut config, facts): (Config, _) =
+            (toml::from_str(&agent_toml(image)).unwrap(), Facts::default());
+        let seed: Option<UplinkConfig> =
+            address.map(|address| toml::from_str(&format!("mode.static.address = '{address}'")).unwrap());
+        config.network = seed.clone().unwrap_or(config.network);
+        let running = (Slot::B, "running");
+        let keeper = Keeper::boot(Some(&self.disk), running, &mut config, seed.as_ref(), &facts, &Silent);
         facts.set_identity(Identity {
             node_id: "node-10.0.0.2".into(),
             wg_ip: [10, 0, 0, 2].into(),
@@ -118,6 +129,17 @@ impl Boot {
         self.facts.statements().accept(statement.unwrap()).await.unwrap();
         assert!(self.keeper.apply(&self.file, &self.facts));
         self
+    }
+
+    /// Ends the trial of the pending network.
+    fn tried(mut self, outcome: Outcome) -> Self {
+        self.keeper.conclude(self.keeper.pending.clone().expect("a network to try"), outcome);
+        assert!(self.keeper.apply(&self.file, &self.facts));
+        self
+    }
+
+    fn progress(&self) -> NetworkChange {
+        self.facts.settings_in_use().progress.unwrap().network
     }
 
     fn updates(&self) -> (Option<String>, Option<String>) {
@@ -173,9 +195,9 @@ fn settings_are_imported_from_a_verified_previous_slot_only() {
 }
 
 #[tokio::test]
-async fn a_new_network_stays_only_if_the_node_unlocks_with_it() {
+async fn a_network_that_no_peer_can_confirm_stays_only_if_the_node_unlocks_with_it() {
     let machine = Machine::new();
-    let set = machine.boot(STATIC).unlock().set(1, MOVED).await;
+    let set = machine.boot(STATIC).unlock().set(1, MOVED).await.tried(Outcome::Alone);
     assert_eq!(set.facts.settings_in_use().next_network.as_deref(), Some("198.51.100.9/24"));
     let locked_boots = [(); 3].map(|()| machine.boot(STATIC).network);
     assert_eq!(locked_boots, ["198.51.100.9/24", "203.0.113.7/24", "198.51.100.9/24"]);
@@ -186,9 +208,103 @@ async fn a_new_network_stays_only_if_the_node_unlocks_with_it() {
 
     let again = machine.boot(STATIC).unlock().set(2, "").await;
     assert!(again.facts.node().alarms.is_empty());
-    again.set(3, MOVED).await;
-    machine.boot(STATIC).unlock().set(4, "").await;
+    again.set(3, MOVED).await.tried(Outcome::Alone);
+    assert_eq!(machine.boot(STATIC).unlock().progress(), NetworkChange::Done);
     assert_eq!([(); 2].map(|()| machine.boot(STATIC).network), ["198.51.100.9/24"; 2]);
+}
+
+#[tokio::test]
+async fn a_power_cut_at_any_step_of_a_change_boots_a_network_that_has_worked() {
+    let machine = Machine::new();
+    assert_eq!(machine.boot(STATIC).unlock().set(1, MOVED).await.progress(), NetworkChange::Pending);
+    let in_trial = machine.boot(STATIC).unlock();
+    assert_eq!((in_trial.network.as_str(), in_trial.progress()), ("203.0.113.7/24", NetworkChange::Pending));
+
+    // Between the write to the volume and that to the boot partition.
+    let device = File::options().read(true).write(true).open(&machine.disk.esp).unwrap();
+    let before = orama_slots::kept::read(&device).unwrap().unwrap();
+    in_trial.tried(Outcome::Confirmed);
+    orama_slots::kept::write(&device, &before).unwrap();
+    let half = machine.boot(STATIC).unlock();
+    assert_eq!(half.network, "203.0.113.7/24");
+    assert_eq!(half.tried(Outcome::Confirmed).progress(), NetworkChange::Done);
+
+    let updated = machine.boot("").unlock();
+    assert_eq!((updated.network.as_str(), updated.progress()), ("198.51.100.9/24", NetworkChange::Done));
+    let removed = updated.set(2, "").await.tried(Outcome::Confirmed);
+    assert_eq!(removed.facts.settings_in_use().network, "203.0.113.7/24", "the node's own");
+}
+
+#[tokio::test]
+async fn with_a_volume_that_takes_no_write_the_next_boot_has_the_confirmed_network() {
+    let machine = Machine::new();
+    let mut node = machine.boot(STATIC).unlock().set(1, MOVED).await;
+    fs::create_dir(node.file.with_file_name(format!(".{VOLUME_FILE}.new"))).unwrap();
+    node.keeper.conclude(node.keeper.pending.clone().unwrap(), Outcome::Confirmed);
+    assert!(!node.keeper.apply(&node.file, &node.facts));
+    assert!(node.facts.node().alarms[0].contains("cannot store the settings"));
+    assert_eq!(machine.boot(STATIC).network, "198.51.100.9/24");
+}
+
+#[tokio::test]
+async fn a_failed_network_is_only_a_last_resort_until_the_next_revision() {
+    let machine = Machine::new();
+    let stopped = machine.boot(STATIC).unlock().set(1, MOVED).await;
+    let stopped = stopped.tried(Outcome::Stopped([10, 0, 0, 1].into()));
+    assert!(stopped.facts.node().alarms[0].contains("failed at node-10.0.0.1"));
+    assert_eq!(machine.boot(STATIC).keeper.other, None);
+
+    stopped.set(2, MOVED).await.tried(Outcome::Reverted("nobody answered".into()));
+    let rebooted = machine.boot(STATIC).unlock();
+    assert_eq!((rebooted.network.as_str(), rebooted.progress()), ("203.0.113.7/24", NetworkChange::Reverted));
+    assert!(rebooted.keeper.pending.is_none() && rebooted.facts.node().alarms[0].contains("nobody answered"));
+    rebooted.set(3, MOVED).await.tried(Outcome::Reverted(String::new()));
+
+    let mut moved = machine.boot(STATIC);
+    assert_eq!(describe_network(&moved.keeper.alternate()), "198.51.100.9/24");
+    assert_eq!(moved.unlock().progress(), NetworkChange::Done);
+    assert_eq!(machine.boot(STATIC).network, "198.51.100.9/24");
+}
+
+#[tokio::test]
+async fn lost_settings_do_not_change_the_network() {
+    let machine = Machine::new();
+    machine.boot(STATIC).unlock().set(1, MOVED).await.tried(Outcome::Confirmed);
+    fs::write(machine.folder.path().join("agent/statements/settings.json"), "{").unwrap();
+    let node = machine.boot(STATIC).unlock();
+    assert_eq!((node.network.as_str(), &node.keeper.pending), ("198.51.100.9/24", &None));
+}
+
+#[test]
+fn a_changed_seed_is_the_way_back_in() {
+    let (first, second) = ("192.0.2.1/24", "192.0.2.2/24");
+    let machine = Machine::new();
+    assert_eq!(machine.boot_seeded("", Some(first)).unlock().network, first);
+    assert_eq!(machine.boot("").unlock().network, first, "the drive is gone");
+    let mut wrong = machine.boot_seeded("", Some("192.0.2.99/24"));
+    assert_eq!(describe_network(&wrong.keeper.alternate()), first);
+    wrong.unlock();
+    assert_eq!(machine.boot_seeded("", Some("192.0.2.99/24")).network, first);
+    assert_eq!(machine.boot_seeded("", Some(second)).unlock().progress(), NetworkChange::Done);
+    assert_eq!(machine.boot("").network, second);
+
+    let updated = Machine::new().with_previous_release(STATIC);
+    for _ in 0..2 {
+        assert_eq!(updated.boot_seeded("", Some(first)).unlock().network, "203.0.113.7/24");
+    }
+}
+
+#[tokio::test]
+async fn time_servers_and_holds_apply_before_unlock() {
+    let machine = Machine::new();
+    machine.boot("").unlock().set(1, "time.servers = ['ntp.example']\nguardian.hold_down = '2h'").await;
+    let locked = machine.boot("").facts.settings();
+    assert_eq!(locked.time.as_ref().unwrap().servers, ["ntp.example"]);
+    assert_eq!(locked.guardian.hold_down, Some(Duration::from_secs(7200)));
+    assert_eq!(machine.boot("[time]\nservers = ['nts.example']\nnts = true").facts.settings().time, None);
+    machine.boot("").unlock().set(2, "").await;
+    let locked = machine.boot("").facts.settings();
+    assert_eq!((&locked.time, locked.guardian.hold_down), (&None, None));
 }
 
 #[test]
@@ -200,6 +316,7 @@ fn the_volume_corrects_an_edited_or_damaged_boot_partition() {
         orama_slots::kept::write(&device, content).unwrap();
         let edited = machine.boot(OTHER_UPDATES).unlock();
         assert_eq!((edited.network.as_str(), edited.updates()), ("dhcp", own_updates()));
+        edited.tried(Outcome::Confirmed);
         assert_eq!(machine.boot(OTHER_UPDATES).unlock().network, "203.0.113.7/24");
     }
 }

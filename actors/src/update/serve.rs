@@ -12,6 +12,7 @@ use actix_web::dev::Server;
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpResponse, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_protocol::statement::PROGRESS_PATH;
 use orama_protocol::update::RELEASE_PORT;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -50,6 +51,7 @@ pub fn serve_node(
     listen(volume_root, address, move |app| {
         app.app_data(web::Data::new(facts.clone()))
             .app_data(web::Data::from(Arc::clone(&slots)))
+            .route(PROGRESS_PATH, web::get().to(settings))
             .route(readiness::PATH, web::get().to(services))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
     })
@@ -103,6 +105,10 @@ async fn members(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> Ht
 
 async fn statements(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> HttpResponse {
     answer(store, "text/plain", move |_| crate::statements::for_peers(&volume_root)).await
+}
+
+async fn settings(facts: web::Data<Facts>) -> HttpResponse {
+    HttpResponse::Ok().json(facts.settings_in_use().progress)
 }
 
 async fn services(facts: web::Data<Facts>) -> HttpResponse {

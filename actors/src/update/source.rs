@@ -153,7 +153,7 @@ impl Pieces {
 }
 
 /// `None` for 404 and 204. Follows no redirect.
-pub(crate) async fn get(
+pub async fn get(
     client: &awc::Client,
     url: &str,
     time: Duration,
