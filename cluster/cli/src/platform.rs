@@ -37,9 +37,8 @@ mod tests {
     }
 
     /// Crates that do not compile for macOS, or only wrap Linux interfaces.
-    const LINUX_ONLY: [&str; 11] = [
+    const LINUX_ONLY: [&str; 10] = [
         "defguard_wireguard_rs",
-        "mozim",
         "netlink-sys",
         "rtnetlink",
         "seccompiler",

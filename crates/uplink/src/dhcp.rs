@@ -1,63 +1,108 @@
-//! One DHCP client on one interface, as two steps: get a first lease within a time, then wait for the next change.
-//! Configures nothing; times and messages are mozim's (RFC 2131).
+//! The DHCP client of one interface: the socket and the clock around [`machine`]. Configures nothing.
 
-use std::time::Duration;
+mod machine;
+pub(crate) mod message;
 
-use mozim::{DhcpError, DhcpV4Client, DhcpV4Config, DhcpV4Lease, DhcpV4State};
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
 
-/// How long one attempt waits, in seconds: mozim sends again after 3 to 5, so this is two questions.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
+use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, timeout_at};
 
-pub(crate) struct Client(DhcpV4Client);
+pub(crate) use self::machine::Event;
+use self::machine::{Machine, Step};
+use self::message::{CLIENT_PORT, ETHERNET_BYTES, IPV4, Mac, Reply, UDP};
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DhcpFailure {
-    #[error("no DHCP answer on {interface}")]
-    NoAnswer { interface: String },
-    #[error("DHCP failed on {interface}")]
-    Client {
-        interface: String,
-        #[source]
-        source: DhcpError,
-    },
-}
+/// Longer frames are cut off, and then do not parse.
+const FRAME_LIMIT_BYTES: usize = 2048;
 
-/// What a running client has to say.
-pub(crate) enum Event {
-    /// Acquired or renewed.
-    Lease(Box<DhcpV4Lease>),
-    /// The lease ran out and nobody renewed it; asking for a new one.
-    Expired,
+/// Classic BPF that passes only UDP to the client's port, so that the agent does not read the node's traffic.
+const FILTER: [SockFilter; 7] = [
+    SockFilter::new(0x30, 0, 0, ETHERNET_BYTES as u32 + 9), // ldb: the protocol
+    SockFilter::new(0x15, 0, 4, UDP as u32),                // jeq
+    SockFilter::new(0xb1, 0, 0, ETHERNET_BYTES as u32),     // ldxb: the length of the IP header
+    SockFilter::new(0x48, 0, 0, ETHERNET_BYTES as u32 + 2), // ldh [x + k]: the destination port
+    SockFilter::new(0x15, 0, 1, CLIENT_PORT as u32),        // jeq
+    SockFilter::new(0x06, 0, 0, FRAME_LIMIT_BYTES as u32),  // ret: pass
+    SockFilter::new(0x06, 0, 0, 0),                         // ret: drop
+];
+
+pub(crate) struct Client {
+    index: u32,
+    mac: Mac,
+    machine: Machine,
+    started: Instant,
+    /// A packet socket, open only while a reply is expected. Its datagram calls are those of a UDP socket.
+    socket: Option<UdpSocket>,
 }
 
 impl Client {
-    /// Asks until there is a lease or the attempt's time is over. The link must be up.
-    pub async fn acquire(interface: &str) -> Result<(Self, Box<DhcpV4Lease>), DhcpFailure> {
-        let failed = |source| DhcpFailure::Client { interface: interface.to_owned(), source };
-        let attempt = async {
-            let mut client = DhcpV4Client::init(DhcpV4Config::new(interface), None).await.map_err(failed)?;
-            loop {
-                if let DhcpV4State::Done(lease) = client.run().await.map_err(failed)? {
-                    return Ok((Self(client), lease));
+    pub fn new(index: u32, mac: Mac) -> Self {
+        Self { index, mac, machine: Machine::new(), started: Instant::now(), socket: None }
+    }
+
+    pub fn link_returned(&mut self) {
+        self.machine.link_returned(self.started.elapsed());
+    }
+
+    /// Works until there is something to report. May be cancelled. A socket error counts as a lost packet.
+    pub async fn next(&mut self) -> Event {
+        loop {
+            if !self.machine.expects_reply() {
+                self.socket = None;
+            }
+            let now = self.started.elapsed();
+            let done = if now >= self.machine.deadline {
+                // The standard library keys each hasher from the kernel's randomness.
+                match self.machine.due(now, RandomState::new().hash_one(now) as u32) {
+                    Some(Step::Ask { question, xid, seconds }) => {
+                        self.send(&question.frame(self.mac, xid, seconds)).map(|()| None)
+                    }
+                    Some(Step::Report(event)) => Ok(Some(event)),
+                    None => Ok(None),
+                }
+            } else {
+                timeout_at(self.started + self.machine.deadline, self.receive()).await.unwrap_or(Ok(None))
+            };
+            match done {
+                Ok(Some(event)) => return event,
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!("cannot use DHCP on interface {}: {error}", self.index);
+                    self.socket = None;
                 }
             }
-        };
-        // Not mozim's own timeout: that would also cut renewals short.
-        match tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await {
-            Ok(result) => result,
-            Err(_) => Err(DhcpFailure::NoAnswer { interface: interface.to_owned() }),
         }
     }
 
-    /// Renews in the background of the lease's own clock; returns when there is something to tell.
-    pub async fn next(&mut self, interface: &str) -> Result<Event, DhcpFailure> {
-        loop {
-            match self.0.run().await {
-                Ok(DhcpV4State::Done(lease)) => return Ok(Event::Lease(lease)),
-                Ok(DhcpV4State::InitReboot) => return Ok(Event::Expired),
-                Ok(DhcpV4State::Selecting | DhcpV4State::Renewing | DhcpV4State::Rebinding) => {}
-                Err(source) => return Err(DhcpFailure::Client { interface: interface.to_owned(), source }),
-            }
-        }
+    fn send(&mut self, frame: &[u8]) -> io::Result<()> {
+        let socket = match self.socket.take() {
+            Some(socket) => socket,
+            None => open(self.index)?,
+        };
+        SockRef::from(&*self.socket.insert(socket)).send(frame).map(drop)
     }
+
+    async fn receive(&mut self) -> io::Result<Option<Event>> {
+        let Some(socket) = &self.socket else { return std::future::pending().await };
+        let mut frame = vec![0; FRAME_LIMIT_BYTES];
+        let length = socket.recv(&mut frame).await?;
+        let reply = Reply::parse(&frame[..length], self.mac);
+        Ok(reply.and_then(|reply| self.machine.receive(self.started.elapsed(), reply)))
+    }
+}
+
+fn open(index: u32) -> io::Result<UdpSocket> {
+    // The only way to a link-layer address without unsafe code. Its protocol is 0, which keeps the socket's.
+    let link = nix::ifaddrs::getifaddrs()?
+        .filter_map(|entry| entry.address?.as_link_addr().copied())
+        .find(|link| link.ifindex() == index as usize)
+        .ok_or(nix::Error::ENODEV)?;
+    let protocol = Protocol::from(i32::from(IPV4.to_be()));
+    let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), Some(protocol))?;
+    socket.attach_filter(&FILTER)?;
+    nix::sys::socket::bind(socket.as_raw_fd(), &link)?;
+    UdpSocket::from_std(OwnedFd::from(socket).into())
 }

@@ -1,14 +1,13 @@
-//! What an uplink has: address, routes, resolvers. Made from a DHCP answer or from configuration; applies nothing.
+//! What an interface has: address, routes, resolvers. Made from a DHCP reply or from configuration; applies nothing.
 
 use std::net::Ipv4Addr;
 
-use ipnet::{Ipv4Net, PrefixLenError};
-use mozim::DhcpV4Lease;
-use orama_config::network::StaticConfig;
+use ipnet::Ipv4Net;
+use orama_config::network::{MESH_NETWORK, MIN_MTU, StaticConfig, is_host};
 
-/// Smallest MTU that a server can talk us into, in bytes (RFC 791: every IPv4 link takes 576).
-const MIN_MTU: u16 = 576;
-/// Most routes that are taken from one answer.
+use crate::dhcp::message::{Reply, option};
+
+/// Most routes that are taken from one reply.
 const MAX_ROUTES: usize = 32;
 /// And time servers: fewer than an image has by default.
 const MAX_TIME_SERVERS: usize = 3;
@@ -24,7 +23,7 @@ pub struct Lease {
     pub routes: Vec<Route>,
     pub dns: Vec<Ipv4Addr>,
     pub ntp: Vec<Ipv4Addr>,
-    /// Set when the DHCP server named one that makes sense.
+    /// The interface's MTU, once the lease is in use.
     pub mtu: Option<u16>,
 }
 
@@ -37,93 +36,120 @@ pub struct Route {
     pub on_link: bool,
 }
 
+impl Route {
+    fn new(address: Ipv4Net, destination: Ipv4Net, router: Ipv4Addr) -> Self {
+        let via = (!router.is_unspecified()).then_some(router);
+        // Clouds hand out /32 addresses with a gateway outside: the kernel wants to be told that it is on the link.
+        let on_link = via.is_some_and(|gateway| !address.contains(&gateway) || address.prefix_len() == 32);
+        Self { destination, via, on_link }
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        self.destination.prefix_len() == 0
+    }
+}
+
 impl Lease {
     pub(crate) fn from_config(interface: &str, config: &StaticConfig) -> Self {
-        let routes =
-            config.gateway.map(|gateway| default_route(config.address, gateway)).into_iter().collect();
+        let default = config.gateway.map(|gateway| Route::new(config.address, Ipv4Net::default(), gateway));
         Self {
             interface: interface.to_owned(),
             address: config.address,
             gateway: config.gateway,
-            routes,
-            dns: config.dns.clone(),
+            routes: default.into_iter().collect(),
+            dns: reachable(config.dns.clone()),
             ntp: vec![],
             mtu: None,
         }
     }
 
-    pub(crate) fn from_dhcp(interface: &str, answer: &DhcpV4Lease) -> Result<Self, PrefixLenError> {
-        let address = Ipv4Net::with_netmask(answer.yiaddr, answer.subnet_mask)?;
-        let mut routes: Vec<Route> = match &answer.classless_routes {
-            // RFC 3442: with classless routes there, the router option must be ignored.
-            Some(classless) => classless
-                .iter()
-                .take(MAX_ROUTES)
-                .filter_map(|route| {
-                    let destination = Ipv4Net::new(route.destination, route.prefix_length).ok()?.trunc();
-                    Some(new_route(address, destination, route.router))
-                })
-                .collect(),
-            None => answer
-                .gateways
-                .iter()
-                .flatten()
-                .take(1)
-                .map(|&gateway| default_route(address, gateway))
-                .collect(),
-        };
+    pub(crate) fn from_dhcp(interface: &str, reply: &Reply) -> Self {
+        let hosts = |code| reply.addresses(code).filter(|address| is_host(*address));
+        // Without a usable mask everything goes through the router, which works on any network.
+        let mask = reply.addresses(option::MASK).next().filter(|mask| !mask.is_unspecified());
+        let address = mask.and_then(|mask| Ipv4Net::with_netmask(reply.address, mask).ok());
+        let address = address.unwrap_or(reply.address.into());
+        // RFC 3442: with classless routes there, the router option must be ignored.
+        let offered = reply
+            .routes()
+            .unwrap_or_else(|| hosts(option::ROUTERS).map(|router| (Ipv4Net::default(), router)).collect());
+        let mut routes = Vec::<Route>::new();
+        for (destination, router) in offered {
+            // A route into the mesh network would take its packets out of the tunnel, and the subnet's is the kernel's.
+            let is_taken = MESH_NETWORK.contains(&destination)
+                || (destination == address.trunc() && router.is_unspecified())
+                || routes.iter().any(|route| route.destination == destination);
+            if !is_taken {
+                routes.push(Route::new(address, destination, router));
+            }
+        }
+        routes.sort_by_key(|route| !route.is_default());
+        routes.truncate(MAX_ROUTES);
         // A route can only be added when its gateway is reachable: those on the link first, the default route last.
         routes.sort_by_key(|route| (route.via.is_some(), std::cmp::Reverse(route.destination.prefix_len())));
-        Ok(Self {
+        Self {
             interface: interface.to_owned(),
             address,
-            gateway: routes
-                .iter()
-                .find(|route| route.destination.prefix_len() == 0)
-                .and_then(|route| route.via),
+            gateway: routes.iter().find(|route| route.is_default()).and_then(|route| route.via),
             routes,
-            dns: answer.dns_srvs.clone().unwrap_or_default(),
-            ntp: answer.ntp_srvs.iter().flatten().take(MAX_TIME_SERVERS).copied().collect(),
-            mtu: answer.mtu.filter(|&mtu| mtu >= MIN_MTU),
-        })
+            dns: reachable(hosts(option::DNS).collect()),
+            ntp: hosts(option::NTP).take(MAX_TIME_SERVERS).collect(),
+            mtu: reply.mtu().filter(|&mtu| mtu >= MIN_MTU),
+        }
+    }
+
+    /// Says what would stop working when the mesh comes up, and what to do about it.
+    pub fn overlap(&self) -> Option<String> {
+        let inside = |address: &Ipv4Addr| MESH_NETWORK.contains(address);
+        let (what, address, fix) = match self.hop_in_mesh() {
+            Some((what, address)) => (what, address, "move the machine to another subnet"),
+            None => (
+                "resolver",
+                *self.dns.first().filter(|_| self.dns.iter().all(inside))?,
+                "set `dns` in the node's [network] settings, or move the machine to another network",
+            ),
+        };
+        Some(format!(
+            "the {what} {address} of {} is in the mesh network {MESH_NETWORK}: {fix}",
+            self.interface
+        ))
+    }
+
+    /// The own address or a router, if the mesh claims it.
+    pub(crate) fn hop_in_mesh(&self) -> Option<(&'static str, Ipv4Addr)> {
+        let hops = [Some(("address", self.address.addr())), self.gateway.map(|it| ("gateway", it))];
+        hops.into_iter().flatten().find(|(_, address)| MESH_NETWORK.contains(address))
+    }
+
+    pub(crate) fn has_default_route(&self) -> bool {
+        self.routes.iter().any(Route::is_default)
     }
 }
 
-fn default_route(address: Ipv4Net, gateway: Ipv4Addr) -> Route {
-    let everything = Ipv4Net::default();
-    new_route(address, everything, gateway)
-}
-
-fn new_route(address: Ipv4Net, destination: Ipv4Net, router: Ipv4Addr) -> Route {
-    let via = (!router.is_unspecified()).then_some(router);
-    // Clouds hand out /32 addresses with a gateway outside: the kernel wants to be told that it is on the link.
-    let on_link = via.is_some_and(|gateway| !address.contains(&gateway) || address.prefix_len() == 32);
-    Route { destination, via, on_link }
+/// Leaves out resolvers in the mesh network, unless there is no other.
+fn reachable(mut dns: Vec<Ipv4Addr>) -> Vec<Ipv4Addr> {
+    if !dns.iter().all(|server| MESH_NETWORK.contains(server)) {
+        dns.retain(|server| !MESH_NETWORK.contains(server));
+    }
+    dns
 }
 
 #[cfg(test)]
-mod tests {
-    use mozim::DhcpV4ClasslessRoute;
-
+pub(crate) mod tests {
     use super::*;
+    use crate::dhcp::message::Kind;
+    use crate::dhcp::message::tests::reply;
 
-    fn answer(address: [u8; 4], mask: [u8; 4]) -> DhcpV4Lease {
-        let mut answer = DhcpV4Lease::default();
-        answer.yiaddr = address.into();
-        answer.subnet_mask = mask.into();
-        answer
-    }
-
-    fn classless(destination: [u8; 4], prefix_length: u8, router: [u8; 4]) -> DhcpV4ClasslessRoute {
-        DhcpV4ClasslessRoute { destination: destination.into(), prefix_length, router: router.into() }
+    pub fn lease(address: &str, options: &[(u8, &[u8])]) -> Lease {
+        let address: Ipv4Net = address.parse().unwrap();
+        let mask = address.netmask().octets();
+        let options = [&[(option::MASK, &mask[..])], options].concat();
+        Lease::from_dhcp("eth0", &Reply { address: address.addr(), ..reply(Kind::Ack, &options) })
     }
 
     #[test]
-    fn the_router_option_becomes_the_default_route() {
-        let mut answer = answer([10, 0, 2, 15], [255, 255, 255, 0]);
-        answer.gateways = Some(vec![[10, 0, 2, 2].into(), [10, 0, 2, 3].into()]);
-        answer.dns_srvs = Some(vec![[10, 0, 2, 3].into()]);
-        let lease = Lease::from_dhcp("eth0", &answer).unwrap();
+    fn the_first_router_becomes_the_default_route() {
+        let lease = lease("10.0.2.15/24", &[(3, &[10, 0, 2, 2, 10, 0, 2, 3])]);
         assert_eq!(lease.address.to_string(), "10.0.2.15/24");
         assert_eq!(lease.gateway, Some([10, 0, 2, 2].into()));
         assert_eq!(lease.routes.len(), 1);
@@ -132,27 +158,53 @@ mod tests {
 
     #[test]
     fn classless_routes_silence_the_router_option() {
-        let mut answer = answer([192, 0, 2, 7], [255, 255, 255, 255]);
-        answer.gateways = Some(vec![[192, 0, 2, 99].into()]);
-        answer.classless_routes = Some(vec![
-            classless([0, 0, 0, 0], 0, [172, 31, 1, 1]),
-            classless([172, 31, 1, 1], 32, [0, 0, 0, 0]),
-        ]);
-        let lease = Lease::from_dhcp("eth0", &answer).unwrap();
-        assert_eq!(lease.gateway, Some([172, 31, 1, 1].into()));
-        let order: Vec<_> =
-            lease.routes.iter().map(|route| (route.destination.to_string(), route.on_link)).collect();
-        assert_eq!(order, [("172.31.1.1/32".to_owned(), false), ("0.0.0.0/0".to_owned(), true)]);
+        for code in [121, 249] {
+            let routes = [0, 172, 31, 1, 1, 32, 172, 31, 1, 1, 0, 0, 0, 0];
+            let lease = lease("192.0.2.7/32", &[(3, &[192, 0, 2, 99]), (code, &routes)]);
+            assert_eq!(lease.gateway, Some([172, 31, 1, 1].into()));
+            let order: Vec<_> =
+                lease.routes.iter().map(|route| (route.destination.to_string(), route.on_link)).collect();
+            assert_eq!(order, [("172.31.1.1/32".to_owned(), false), ("0.0.0.0/0".to_owned(), true)]);
+        }
+    }
+
+    #[test]
+    fn the_default_route_survives_the_limit_on_routes() {
+        let routes: Vec<u8> =
+            (20..60).flat_map(|net| [8, net, 192, 0, 2, 1]).chain([0, 192, 0, 2, 1]).collect();
+        let lease = lease("192.0.2.7/24", &[(121, &routes)]);
+        assert_eq!((lease.routes.len(), lease.gateway), (MAX_ROUTES, Some([192, 0, 2, 1].into())));
     }
 
     #[test]
     fn nonsense_from_the_server_is_dropped() {
-        let mut answer = answer([192, 0, 2, 7], [255, 255, 255, 0]);
-        answer.mtu = Some(68);
-        answer.classless_routes = Some(vec![classless([10, 0, 0, 9], 33, [192, 0, 2, 1])]);
-        let lease = Lease::from_dhcp("eth0", &answer).unwrap();
-        assert_eq!((lease.mtu, lease.routes.len(), lease.gateway), (None, 0, None));
-        answer.subnet_mask = [0, 255, 0, 0].into();
-        assert!(Lease::from_dhcp("eth0", &answer).is_err());
+        let options: [(u8, &[u8]); 5] = [
+            (1, &[0, 255, 0, 0]),
+            (3, &[0, 0, 0, 0, 192, 0, 2, 1]),
+            (6, &[255, 255, 255, 255, 9]),
+            (26, &[0, 68]),
+            (121, &[33, 10, 9, 0, 9, 0, 192, 0, 2, 2]),
+        ];
+        let lease = lease("192.0.2.7/24", &options);
+        assert_eq!((lease.address.prefix_len(), lease.mtu, lease.dns.len()), (32, None, 0));
+        assert_eq!((lease.routes.len(), lease.gateway), (1, Some([192, 0, 2, 1].into())));
+    }
+
+    #[test]
+    fn overlap_with_the_mesh_is_avoided_or_named() {
+        let says =
+            |lease: Lease, start: &str| assert!(lease.overlap().unwrap().starts_with(start), "{start}");
+        says(
+            lease("10.0.0.4/24", &[]),
+            "the address 10.0.0.4 of eth0 is in the mesh network 10.0.0.0/24: move",
+        );
+        says(lease("10.0.1.7/16", &[(3, &[10, 0, 0, 1])]), "the gateway 10.0.0.1 of eth0");
+        says(lease("10.0.1.7/24", &[(6, &[10, 0, 0, 2])]), "the resolver 10.0.0.2 of eth0");
+
+        // 10.0.0.0/8 is less specific than the mesh network, and 10.0.0.128/25 more.
+        let routes = [8, 10, 10, 0, 1, 1, 25, 10, 0, 0, 128, 10, 0, 1, 1];
+        let lease = lease("10.0.1.7/16", &[(6, &[10, 0, 0, 2, 9, 9, 9, 9]), (121, &routes)]);
+        assert_eq!((lease.overlap(), lease.dns), (None, vec![[9, 9, 9, 9].into()]));
+        assert_eq!(lease.routes.iter().map(|route| route.destination.prefix_len()).collect::<Vec<_>>(), [8]);
     }
 }

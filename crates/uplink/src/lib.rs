@@ -1,4 +1,4 @@
-//! The node's public network interface: link, IPv4 address, routes and resolver file, by DHCP or from configuration.
+//! The node's network interfaces: link, IPv4 address, routes and resolver file, by DHCP or from configuration.
 //! Owns nothing of the mesh (orama-mesh) and no firewall. Needs root, or CAP_NET_ADMIN and CAP_NET_RAW.
 //!
 //! ```no_run
@@ -19,6 +19,7 @@ mod lease;
 mod netlink;
 mod resolver;
 mod task;
+mod uplink;
 
 pub use lease::{Lease, Route};
-pub use task::{UplinkStatus, bring_up};
+pub use uplink::{Uplink, UplinkStatus, bring_up};

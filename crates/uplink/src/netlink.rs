@@ -1,13 +1,15 @@
-//! Talks rtnetlink: lists interfaces, sets links up, replaces addresses and routes. Decides nothing.
+//! Talks rtnetlink: lists and watches interfaces, sets links up, replaces addresses and routes. Decides nothing.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use futures_util::TryStreamExt;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use ipnet::Ipv4Net;
-use rtnetlink::packet_route::address::AddressAttribute;
-use rtnetlink::packet_route::link::{LinkAttribute, LinkInfo, LinkLayerType, LinkMessage};
+use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage};
 use rtnetlink::packet_route::route::{RouteMessage, RouteScope};
-use rtnetlink::{AddressMessageBuilder, Handle, LinkMessageBuilder, LinkUnspec, RouteMessageBuilder};
+use rtnetlink::{
+    AddressMessageBuilder, Handle, LinkMessageBuilder, LinkUnspec, MulticastGroup, RouteMessageBuilder,
+};
 
 use crate::interfaces::Interface;
 use crate::lease::{Lease, Route};
@@ -29,7 +31,26 @@ pub(crate) enum NetlinkError {
     Route { interface: String, destination: Ipv4Net, source: rtnetlink::Error },
 }
 
-#[derive(Clone)]
+/// The kernel's notices that an interface came, went or changed.
+pub(crate) struct LinkChanges(BoxStream<'static, ()>);
+
+impl LinkChanges {
+    /// On a socket of its own, where a notice cannot be taken for the reply to a request.
+    pub fn open() -> Result<Self, NetlinkError> {
+        let (connection, _, notices) =
+            rtnetlink::new_multicast_connection(&[MulticastGroup::Link]).map_err(NetlinkError::Socket)?;
+        tokio::spawn(connection);
+        Ok(Self(notices.map(drop).fuse().boxed()))
+    }
+
+    /// Waits for one and takes all that have come. False if the socket is broken.
+    pub async fn next(&mut self) -> bool {
+        let is_open = self.0.next().await.is_some();
+        while let Some(Some(())) = self.0.next().now_or_never() {}
+        is_open
+    }
+}
+
 pub(crate) struct Netlink(Handle);
 
 impl Netlink {
@@ -57,44 +78,43 @@ impl Netlink {
         request.await.map_err(|source| NetlinkError::Up { interface: interface.name.clone(), source })
     }
 
-    /// Puts a lease on its interface. What `old` had and `new` has not is taken away.
-    pub async fn apply(&self, index: u32, old: Option<&Lease>, new: &Lease) -> Result<(), NetlinkError> {
-        let interface = || new.interface.clone();
-        if let Some(mtu) = new.mtu {
-            let message = LinkMessageBuilder::<LinkUnspec>::new().index(index).mtu(u32::from(mtu)).build();
-            let request = self.0.link().set(message).execute();
-            request.await.map_err(|source| NetlinkError::Mtu { interface: interface(), mtu, source })?;
-        }
-        let add = self.0.address().add(index, IpAddr::V4(new.address.addr()), new.address.prefix_len());
-        add.replace().execute().await.map_err(|source| NetlinkError::Address {
-            interface: interface(),
-            address: new.address,
-            source,
-        })?;
-        for route in &new.routes {
-            let request = self.0.route().add(message(index, route)).replace().execute();
-            let destination = route.destination;
-            request.await.map_err(|source| NetlinkError::Route {
-                interface: interface(),
-                destination,
-                source,
-            })?;
-        }
-        if let Some(old) = old {
-            self.take_away(index, old, new).await;
+    pub async fn set_mtu(&self, interface: &Interface, mtu: u16) -> Result<(), NetlinkError> {
+        let message = LinkMessageBuilder::<LinkUnspec>::new().index(interface.index).mtu(mtu.into()).build();
+        let request = self.0.link().set(message).execute();
+        request.await.map_err(|source| NetlinkError::Mtu { interface: interface.name.clone(), mtu, source })
+    }
+
+    /// Puts a lease on its interface, where it may be already. Only the address and the default route are essential.
+    pub async fn put(&self, index: u32, lease: &Lease) -> Result<(), NetlinkError> {
+        let (interface, address) = (|| lease.interface.clone(), lease.address);
+        let add = self.0.address().add(index, IpAddr::V4(address.addr()), address.prefix_len());
+        let request = add.replace().execute();
+        request.await.map_err(|source| NetlinkError::Address { interface: interface(), address, source })?;
+        for route in &lease.routes {
+            if let Err(source) = self.0.route().add(message(index, route)).replace().execute().await {
+                let error =
+                    NetlinkError::Route { interface: interface(), destination: route.destination, source };
+                if route.is_default() {
+                    return Err(error);
+                }
+                tracing::warn!("{}", orama_failure::chain(&error));
+            }
         }
         Ok(())
     }
 
-    /// Best effort: the kernel may have dropped these with the address or the link already.
-    async fn take_away(&self, index: u32, old: &Lease, new: &Lease) {
-        let gone = |route: &&Route| !new.routes.iter().any(|kept| kept.destination == route.destination);
-        for route in old.routes.iter().filter(gone) {
-            if let Err(error) = self.0.route().del(message(index, route)).execute().await {
+    /// Takes away what `old` has and `new` has not. Do this first: with an address, the kernel removes every later one
+    /// of the same subnet. Best effort, as these may have gone with their interface already.
+    pub async fn take_away(&self, index: u32, old: &Lease, new: Option<&Lease>) {
+        let kept = new.map_or(&[][..], |new| &new.routes);
+        for route in old.routes.iter().rev() {
+            if kept.iter().all(|kept| kept.destination != route.destination)
+                && let Err(error) = self.0.route().del(message(index, route)).execute().await
+            {
                 tracing::debug!(destination = %route.destination, %error, "old route was not there");
             }
         }
-        if old.address != new.address {
+        if new.is_none_or(|new| new.address != old.address) {
             let address = AddressMessageBuilder::<Ipv4Addr>::new()
                 .index(index)
                 .address(old.address.addr(), old.address.prefix_len())
@@ -104,42 +124,22 @@ impl Netlink {
             }
         }
     }
-
-    /// IPv4 addresses of an interface, for telling whether a lease is still in place.
-    pub async fn addresses(&self, index: u32) -> Result<Vec<Ipv4Net>, NetlinkError> {
-        let messages: Vec<_> = self
-            .0
-            .address()
-            .get()
-            .set_link_index_filter(index)
-            .execute()
-            .try_collect()
-            .await
-            .map_err(NetlinkError::List)?;
-        let address_of = |message: rtnetlink::packet_route::address::AddressMessage| {
-            message.attributes.iter().find_map(|attribute| match attribute {
-                AddressAttribute::Local(IpAddr::V4(address)) => {
-                    Ipv4Net::new(*address, message.header.prefix_len).ok()
-                }
-                _ => None,
-            })
-        };
-        Ok(messages.into_iter().filter_map(address_of).collect())
-    }
 }
 
 fn describe(message: &LinkMessage) -> Interface {
     let mut interface = Interface {
         index: message.header.index,
-        name: String::new(),
         ethernet: message.header.link_layer_type == LinkLayerType::Ether,
-        is_virtual: false,
-        has_link: false,
+        is_up: message.header.flags.contains(LinkFlags::Up),
+        ..Interface::default()
     };
     for attribute in &message.attributes {
         match attribute {
             LinkAttribute::IfName(name) => interface.name.clone_from(name),
-            LinkAttribute::Carrier(carrier) => interface.has_link = *carrier == 1,
+            LinkAttribute::Address(mac) => interface.mac = mac.as_slice().try_into().unwrap_or_default(),
+            LinkAttribute::Mtu(mtu) => interface.mtu = u16::try_from(*mtu).unwrap_or(u16::MAX),
+            LinkAttribute::Carrier(carrier) => interface.has_link = interface.is_up && *carrier == 1,
+            LinkAttribute::CarrierChanges(count) => interface.link_changes = *count,
             // Only drivers of software interfaces register a kind. The same question put to /sys/class/net would be
             // answered for the namespace that mounted it, not for ours.
             LinkAttribute::LinkInfo(info) => {

@@ -1,203 +1,266 @@
-//! The life of the uplink: choose, set up, get an address, apply it, keep it. Reports through a watch channel.
+//! Keeps the kernel's network equal to the configuration and the leases. Whatever happens (a new configuration, a
+//! link, a DHCP event, a timer), it looks at the interfaces, plans, applies the plan and reports.
 //! One task on the caller's runtime (a current_thread runtime will do); never ends by itself.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::error::Error;
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::select_all;
+use orama_config::network::{Mode, UplinkConfig};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use crate::dhcp::{Client, Event};
-use crate::interfaces::{self, Interface};
+use crate::interfaces::{self, Held, Interface};
 use crate::lease::Lease;
-use crate::netlink::Netlink;
+use crate::netlink::{LinkChanges, Netlink};
 use crate::resolver;
-use orama_config::network::{Mode, UplinkConfig};
+use crate::uplink::{Uplink, UplinkStatus};
 
-/// How long a link may take to come up after the interface was set up.
-const LINK_WAIT: Duration = Duration::from_secs(5);
-/// How often the link is looked at meanwhile.
-const LINK_POLL: Duration = Duration::from_millis(100);
+/// How long a link may take to come up, and a lease without a default route waits for a better one.
+const SETTLING: Duration = Duration::from_secs(5);
 /// Pause after the first failed attempt, doubled for each further one.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_LONGEST: Duration = Duration::from_secs(16);
 
-/// How the uplink is doing. Its text is meant for the console and the status.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UplinkStatus {
-    /// Nothing was tried yet.
-    Starting,
-    /// An attempt failed; the next one comes after `next`.
-    Retrying { reason: String, tries: u32, next: Duration },
-    /// The interface is configured.
-    Up(Lease),
-    /// The lease ran out. The address stays in use while a new lease is asked for: on a network whose DHCP server is
-    /// down, a node that drops its address is lost, and one that keeps it is not.
-    Expired(Lease),
-}
-
-impl UplinkStatus {
-    /// The configuration in use, if there is any.
-    pub fn lease(&self) -> Option<&Lease> {
-        match self {
-            Self::Up(lease) | Self::Expired(lease) => Some(lease),
-            Self::Starting | Self::Retrying { .. } => None,
-        }
-    }
-}
-
-impl fmt::Display for UplinkStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Starting => f.write_str("bringing up the network"),
-            Self::Retrying { reason, tries, next } => {
-                let plural = if *tries == 1 { "try" } else { "tries" };
-                write!(f, "{reason} after {tries} {plural}, next in {} s", next.as_secs())
-            }
-            Self::Up(lease) => {
-                write!(f, "{} has {}", lease.interface, lease.address)?;
-                lease.gateway.map_or(Ok(()), |gateway| write!(f, ", gateway {gateway}"))?;
-                f.write_str(if lease.dns.is_empty() { ", no DNS server" } else { "" })
-            }
-            Self::Expired(lease) => {
-                write!(f, "the lease of {} on {} ran out, asking again", lease.address, lease.interface)
-            }
-        }
-    }
-}
-
-/// Starts to bring the uplink up. The caller spawns the future, which keeps the uplink for as long as it lives, and
-/// watches the status. `resolv_conf` is rewritten with every lease.
-pub fn bring_up(
-    config: UplinkConfig,
-    resolv_conf: PathBuf,
-) -> (impl Future<Output = Infallible> + Send + 'static, watch::Receiver<UplinkStatus>) {
-    let (status, watcher) = watch::channel(UplinkStatus::Starting);
-    (Uplink { config, resolv_conf, status, current: None }.run(), watcher)
-}
-
-struct Uplink {
-    config: UplinkConfig,
-    resolv_conf: PathBuf,
-    status: watch::Sender<UplinkStatus>,
-    /// What is on an interface now, with the interface's index.
-    current: Option<(u32, Lease)>,
+pub(crate) fn pause(failures_before: u32) -> Duration {
+    orama_failure::pause(RETRY_FIRST, RETRY_LONGEST, failures_before)
 }
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-impl Uplink {
-    async fn run(mut self) -> Infallible {
-        let mut tries = 0u32;
-        loop {
-            tries = tries.saturating_add(1);
-            let before = self.current.clone();
-            let Err(failure) = self.attempt(tries).await;
-            let reason = orama_failure::chain(failure.as_ref());
-            if self.current != before {
-                // It was up in between: a new misfortune, counted from the start.
-                tries = 1;
-            }
-            let next = orama_failure::pause(RETRY_FIRST, RETRY_LONGEST, tries.saturating_sub(1));
-            tracing::warn!(reason, tries, "uplink is not up");
-            self.status.send_replace(UplinkStatus::Retrying { reason, tries, next });
-            sleep(next).await;
+/// An interface in use. It became one when it first had a link.
+struct Card {
+    /// As it was when it last had a link.
+    interface: Interface,
+    /// `None` with a static address.
+    client: Option<Client>,
+    held: Option<Held>,
+    /// Why there is no lease.
+    failure: Option<UplinkStatus>,
+}
+
+pub(crate) struct Task {
+    uplink: Uplink,
+    resolv_conf: PathBuf,
+    virtual_cards: &'static [&'static str],
+    config: UplinkConfig,
+    /// When the cards have had their time under this configuration.
+    settled: Instant,
+    links: Option<LinkChanges>,
+    cards: Vec<Card>,
+    /// What the kernel and the resolver file have.
+    applied: Vec<Held>,
+    resolvers: Option<Vec<Ipv4Addr>>,
+    /// Each interface's MTU before anything was applied, by index.
+    own_mtu: BTreeMap<u32, u16>,
+}
+
+impl Task {
+    pub fn new(uplink: Uplink, resolv_conf: PathBuf, virtual_cards: &'static [&'static str]) -> Self {
+        Self {
+            config: uplink.config(),
+            uplink,
+            resolv_conf,
+            virtual_cards,
+            settled: Instant::now() + SETTLING,
+            links: None,
+            cards: Vec::new(),
+            applied: Vec::new(),
+            resolvers: None,
+            own_mtu: BTreeMap::new(),
         }
     }
 
-    /// From nothing to a lease that is kept until it breaks.
-    async fn attempt(&mut self, attempt: u32) -> Result<Infallible, Failure> {
+    pub async fn run(mut self, mut wanted: watch::Receiver<UplinkConfig>) -> Infallible {
+        let (mut tries, mut retry) = (0u32, None);
+        loop {
+            let now = Instant::now();
+            match self.reconcile(now < self.settled).await {
+                Ok(status) => {
+                    (tries, retry) = (0, None);
+                    self.uplink.report(&self.config, status);
+                }
+                // A look in between is no try.
+                Err(_) if retry.is_some_and(|retry| now < retry) => {}
+                Err(failure) => {
+                    let (reason, next) = (orama_failure::chain(failure.as_ref()), pause(tries));
+                    (tries, retry) = (tries.saturating_add(1), Some(Instant::now() + next));
+                    tracing::warn!(reason, tries, "uplink is not up");
+                    self.uplink.report(&self.config, UplinkStatus::Retrying { reason, tries, next });
+                }
+            }
+            let timer = retry.or((now < self.settled).then_some(self.settled));
+            tokio::select! {
+                Ok(()) = wanted.changed() => {
+                    self.reconfigure(wanted.borrow_and_update().clone());
+                    (tries, retry) = (0, None);
+                }
+                () = link_change(&mut self.links) => {}
+                () = dhcp_event(&mut self.cards) => {}
+                () = sleep_until(timer.unwrap_or(now)), if timer.is_some() => {}
+            }
+        }
+    }
+
+    fn reconfigure(&mut self, config: UplinkConfig) {
+        if (&config.interface, &config.mode) != (&self.config.interface, &self.config.mode) {
+            self.cards.clear();
+            self.settled = Instant::now() + SETTLING;
+        }
+        self.config = config;
+    }
+
+    async fn reconcile(&mut self, settling: bool) -> Result<UplinkStatus, Failure> {
+        // Before the list, so that no change is missed.
+        if self.links.is_none() {
+            self.links = Some(LinkChanges::open()?);
+        }
         let netlink = Netlink::open()?;
-        let mode = self.config.mode.clone();
-        let interface = self.prepare(&netlink, attempt).await?;
-        let mut client = match mode {
-            Mode::Static(config) => {
-                self.take(&netlink, &interface, Lease::from_config(&interface.name, &config)).await?;
-                return Ok(std::future::pending().await);
-            }
-            Mode::Dhcp => {
-                let (client, answer) = Client::acquire(&interface.name).await?;
-                self.take(&netlink, &interface, Lease::from_dhcp(&interface.name, &answer)?).await?;
-                client
-            }
-        };
-        loop {
-            match client.next(&interface.name).await? {
-                Event::Lease(answer) => {
-                    self.take(&netlink, &interface, Lease::from_dhcp(&interface.name, &answer)?).await?;
-                }
-                Event::Expired => {
-                    if let Some((_, lease)) = self.current.clone() {
-                        self.status.send_replace(UplinkStatus::Expired(lease));
-                    }
-                }
-            }
-        }
-    }
-
-    /// Sets `lo` and the candidates up and chooses the one to use.
-    async fn prepare(&self, netlink: &Netlink, attempt: u32) -> Result<Interface, Failure> {
-        let named = self.config.interface.as_deref();
         let all = netlink.interfaces().await?;
-        let loopback = all.iter().filter(|interface| interface.name == "lo");
-        for interface in loopback.chain(interfaces::candidates(&all, named)) {
-            netlink.set_up(interface).await?;
-        }
-        let mut waited = Duration::ZERO;
-        loop {
-            let all = netlink.interfaces().await?;
-            // A static address stays where it is put: on the first card with a link, however many attempts that took.
-            let turn = if self.config.mode == Mode::Dhcp { attempt } else { 1 };
-            match interfaces::choose(&all, named, turn) {
-                Ok(interface) => return Ok(interface.clone()),
-                Err(reason) if waited >= LINK_WAIT || interfaces::candidates(&all, named).is_empty() => {
-                    return Err(reason.into());
-                }
-                Err(_) => {}
+        let named = self.config.interface.as_deref();
+        let candidates = interfaces::candidates(all.clone(), named, self.virtual_cards);
+        let usable = candidates.as_deref().unwrap_or_default();
+        // One broken card must not keep the node off the others. Each that comes up causes another look.
+        for down in all.iter().filter(|it| !it.is_up && (it.name == "lo" || usable.contains(it))) {
+            if let Err(error) = netlink.set_up(down).await {
+                tracing::warn!("{}", orama_failure::chain(&error));
             }
-            sleep(LINK_POLL).await;
-            waited += LINK_POLL;
+        }
+        self.adopt(usable);
+        self.apply(&netlink, usable).await?;
+
+        let candidates = candidates?;
+        let may_improve = settling
+            && self.config.mode == Mode::Dhcp
+            && self.cards.iter().filter(|card| card.held.is_some()).count() < candidates.len();
+        match self.applied.first().cloned() {
+            // The clock is set and WireGuard starts at the first `Up`, and both need the way out.
+            Some(first) if may_improve && !first.lease.has_default_route() => Ok(UplinkStatus::Starting),
+            Some(Held { lease, expired: false, .. }) => Ok(UplinkStatus::Up(lease)),
+            Some(Held { lease, expired: true, .. }) => Ok(UplinkStatus::Expired(lease)),
+            None if settling || candidates.iter().any(|it| it.has_link) => {
+                Ok(self.cards.iter().find_map(|card| card.failure.clone()).unwrap_or(UplinkStatus::Starting))
+            }
+            None => {
+                let names: Vec<_> = candidates.iter().map(|it| it.name.as_str()).collect();
+                Err(format!("no link on {}", names.join(", ")).into())
+            }
         }
     }
 
-    /// Puts a lease in place and tells about it. A renewal that changes nothing only refreshes the kernel's state.
-    async fn take(&mut self, netlink: &Netlink, interface: &Interface, lease: Lease) -> Result<(), Failure> {
-        let old =
-            self.current.as_ref().filter(|(index, _)| *index == interface.index).map(|(_, lease)| lease);
-        let changed =
-            old != Some(&lease) || !netlink.addresses(interface.index).await?.contains(&lease.address);
-        if changed {
-            netlink.apply(interface.index, old, &lease).await?;
-            write_resolver(&self.resolv_conf, &lease)?;
-            tracing::info!(interface = lease.interface, address = %lease.address, "uplink is up");
+    /// Forgets the cards that are gone, and starts on those that have got a link.
+    fn adopt(&mut self, candidates: &[Interface]) {
+        let is_same =
+            |card: &Card, it: &Interface| (card.interface.index, card.interface.mac) == (it.index, it.mac);
+        self.cards.retain(|card| candidates.iter().any(|it| is_same(card, it)));
+        for interface in candidates.iter().filter(|it| it.has_link) {
+            let index = interface.index;
+            if let Some(card) = self.cards.iter_mut().find(|card| is_same(card, interface)) {
+                let before = std::mem::replace(&mut card.interface, interface.clone());
+                if let Some(client) =
+                    card.client.as_mut().filter(|_| before.link_changes != interface.link_changes)
+                {
+                    client.link_returned();
+                }
+                continue;
+            }
+            let (client, held) = match &self.config.mode {
+                Mode::Dhcp => (Some(Client::new(index, interface.mac)), None),
+                Mode::Static(fixed) if self.cards.is_empty() => (
+                    None,
+                    Some(Held { index, lease: Lease::from_config(&interface.name, fixed), expired: false }),
+                ),
+                Mode::Static(_) => continue,
+            };
+            self.cards.push(Card { interface: interface.clone(), client, held, failure: None });
         }
-        self.current = Some((interface.index, lease.clone()));
-        self.status.send_if_modified(|status| {
-            let up = UplinkStatus::Up(lease);
-            let modified = *status != up;
-            *status = up;
-            modified
-        });
+    }
+
+    /// Changes nothing that is as planned already.
+    async fn apply(&mut self, netlink: &Netlink, candidates: &[Interface]) -> Result<(), Failure> {
+        let held = self.cards.iter().filter_map(|card| card.held.clone()).collect();
+        let mut planned = interfaces::plan(held, &self.config);
+        for old in &self.applied {
+            let new = planned.iter().find(|new| new.index == old.index);
+            netlink.take_away(old.index, &old.lease, new.map(|new| &new.lease)).await;
+        }
+        for Held { index, lease, .. } in &mut planned {
+            let Some(interface) = candidates.iter().find(|it| it.index == *index) else { continue };
+            let own = *self.own_mtu.entry(*index).or_insert(interface.mtu);
+            let mtu = *lease.mtu.get_or_insert(own);
+            // A card that cannot have this MTU works with the one that it has.
+            if mtu != interface.mtu
+                && let Err(error) = netlink.set_mtu(interface, mtu).await
+            {
+                tracing::warn!("{}", orama_failure::chain(&error));
+                lease.mtu = Some(interface.mtu);
+            }
+        }
+        self.applied = planned;
+        let Some((first, others)) = self.applied.split_first() else { return Ok(()) };
+        netlink.put(first.index, &first.lease).await?;
+        for other in others {
+            if let Err(error) = netlink.put(other.index, &other.lease).await {
+                tracing::warn!("{}", orama_failure::chain(&error));
+            }
+        }
+        if self.resolvers.as_ref() != Some(&first.lease.dns) {
+            resolver::write(&self.resolv_conf, &first.lease.dns)
+                .map_err(|error| format!("cannot write {}: {error}", self.resolv_conf.display()))?;
+            self.resolvers = Some(first.lease.dns.clone());
+        }
         Ok(())
     }
 }
 
-fn write_resolver(path: &Path, lease: &Lease) -> Result<(), Failure> {
-    resolver::write(path, &lease.dns)
-        .map_err(|error| format!("cannot write {}: {error}", path.display()).into())
+async fn link_change(links: &mut Option<LinkChanges>) {
+    let Some(changes) = links else { return std::future::pending().await };
+    if !changes.next().await {
+        *links = None;
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Runs all clients until one has something to report, and notes that on its card.
+async fn dhcp_event(cards: &mut [Card]) {
+    if cards.is_empty() {
+        return std::future::pending().await;
+    }
+    select_all(cards.iter_mut().map(|card| card.next().boxed())).await;
+}
 
-    #[test]
-    fn texts_are_for_people() {
-        let reason = "no DHCP answer on eth0".to_owned();
-        let status = UplinkStatus::Retrying { reason, tries: 3, next: Duration::from_secs(4) };
-        assert_eq!(status.to_string(), "no DHCP answer on eth0 after 3 tries, next in 4 s");
+impl Card {
+    async fn next(&mut self) {
+        let Some(client) = &mut self.client else { return std::future::pending().await };
+        let Interface { index, name, .. } = &self.interface;
+        match client.next().await {
+            Event::Leased(reply) => {
+                let lease = Lease::from_dhcp(name, &reply);
+                if self.held.as_ref().is_none_or(|held| held.lease != lease) {
+                    tracing::info!(interface = name, address = %lease.address, "got a DHCP lease");
+                }
+                (self.held, self.failure) = (Some(Held { index: *index, lease, expired: false }), None);
+            }
+            Event::Expired => {
+                tracing::warn!(interface = name, "the DHCP lease expired");
+                self.held.iter_mut().for_each(|held| held.expired = true);
+            }
+            Event::Revoked => {
+                tracing::warn!(interface = name, "the DHCP server revoked the lease");
+                self.held = None;
+            }
+            Event::Failed { refused, tries, next } => {
+                let reason = match refused {
+                    true => format!("the DHCP server refused its own offer on {name}"),
+                    false => format!("no DHCP answer on {name}"),
+                };
+                self.failure = Some(UplinkStatus::Retrying { reason, tries, next });
+            }
+        }
     }
 }
