@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use orama_actors::enroll::preflight::Capacity;
 use orama_actors::facts::Facts;
 use orama_actors::health::REPORT_URL;
 use orama_actors::ports::{Console, Launcher, Mesh, Slots};
@@ -16,19 +17,21 @@ use orama_config::Config;
 use orama_config::network::UplinkConfig;
 use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
-use orama_uplink::UplinkStatus;
+use orama_uplink::{Uplink, UplinkStatus};
 use orama_volume::DataVolume;
 use tokio::sync::watch;
 
 pub use self::hardware::Hardware;
 use crate::firewall::Firewall;
 use crate::image::Image;
+use crate::ports::Wireguard;
 use crate::timings::Timings;
 use crate::wiring::RUN;
 
 pub type Failure = Box<dyn std::error::Error>;
 
 const POLICIES: &str = "/etc/orama/policies";
+const OVERLAP_ALARM: &str = "network-overlap";
 /// Below [`RUN`].
 pub(crate) const RESOLV_CONF: &str = "names/resolv.conf";
 
@@ -41,6 +44,10 @@ pub trait Platform {
     fn boot_disk(&self) -> Option<&BootDisk> {
         None
     }
+    /// Where a provider's config drive may be. By default nowhere, as the devices are another system's.
+    fn block_devices(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
     /// Brings the network up, and calls [`Facts::set_network_up`] when WireGuard may start.
     fn network(
         &self,
@@ -50,6 +57,10 @@ pub trait Platform {
         console: &Arc<dyn Console>,
     ) -> Result<Network, Failure>;
     fn volume(&self, config: &Config) -> Result<Volume, Failure>;
+    /// What enrollment checks before it formats. By default nothing, as disk and memory are another system's.
+    fn capacity(&self) -> Option<Capacity> {
+        None
+    }
     fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure>;
     /// The user as whom the launcher starts a service whose profile names `uid`.
     fn service_user(&self, uid: u32) -> u32 {
@@ -87,6 +98,8 @@ pub struct System {
 pub struct Network {
     pub mesh: Arc<dyn Mesh>,
     pub firewall: Firewall,
+    /// `None` where the network is another system's.
+    pub uplink: Option<Uplink>,
     /// The public addresses at this moment.
     pub addresses: Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
     /// The clock's line in status.
@@ -127,21 +140,48 @@ impl Settings {
     }
 }
 
-/// Starts the uplink and narrates it. Nobody waits for it: an enrolled node reads its header meanwhile.
-pub fn bring_up_uplink(network: UplinkConfig, console: &Arc<dyn Console>) -> watch::Receiver<UplinkStatus> {
-    let (task, status) = orama_uplink::bring_up(network, PathBuf::from(RUN).join(RESOLV_CONF));
+/// Starts the uplink, narrates it and fits the mesh to it. Nobody waits for it: an enrolled node reads its header meanwhile.
+pub fn bring_up_uplink(
+    network: UplinkConfig,
+    virtual_cards: &'static [&'static str],
+    mesh: &Arc<Wireguard>,
+    facts: &Facts,
+    console: &Arc<dyn Console>,
+) -> Uplink {
+    let (task, uplink) = Uplink::start(network, PathBuf::from(RUN).join(RESOLV_CONF), virtual_cards);
     actix_rt::spawn(task);
-    let (mut told, console) = (status.clone(), Arc::clone(console));
+    let (mut told, mesh, facts, console) =
+        (uplink.status(), Arc::clone(mesh), facts.clone(), Arc::clone(console));
     actix_rt::spawn(async move {
         while told.changed().await.is_ok() {
-            let line = format!("network: {}", *told.borrow_and_update());
-            console.line(&line);
+            let status = told.borrow_and_update().clone();
+            console.line(&format!("network: {status}"));
+            let Some(lease) = status.lease() else { continue };
+            match lease.overlap() {
+                Some(overlap) => {
+                    console.line(&format!("network: {overlap}"));
+                    facts.set_alarm(OVERLAP_ALARM, &overlap);
+                }
+                None => facts.clear_alarm(OVERLAP_ALARM),
+            }
+            let (mesh, mtu) = (Arc::clone(&mesh), lease.mtu);
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || mesh.fit(mtu)).await {
+                tracing::warn!("{error}");
+            }
         }
     });
-    status
+    uplink
 }
 
 /// [`Network::addresses`] of a machine with an uplink.
 pub fn addresses_of(uplink: watch::Receiver<UplinkStatus>) -> Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync> {
     Arc::new(move || uplink.borrow().lease().map(|lease| lease.address.addr()).into_iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_uplink_avoids_the_network_that_the_mesh_uses() {
+        assert_eq!(orama_config::network::MESH_NETWORK, orama_mesh::MESH_NETWORK);
+    }
 }

@@ -69,6 +69,8 @@ pub struct Wireguard {
     backend: Backend,
     firewall: Firewall,
     interface: Mutex<Option<Interface>>,
+    /// Under a lock of its own: whoever holds the other keeps the clock from being stepped.
+    uplink_mtu: Mutex<u32>,
 }
 
 /// The former name.
@@ -81,7 +83,20 @@ impl Wireguard {
     }
 
     pub fn on(backend: Backend, firewall: Firewall) -> Self {
-        Self { backend, firewall, interface: Mutex::default() }
+        Self {
+            backend,
+            firewall,
+            interface: Mutex::default(),
+            uplink_mtu: Mutex::new(orama_mesh::PATH_BYTES),
+        }
+    }
+
+    /// Makes the tunnel's packets fit the uplink, now and when the interface comes up. `None`: its MTU has not changed.
+    pub fn fit(&self, uplink_mtu: Option<u16>) -> Result<(), MeshFailure> {
+        let mut known = self.uplink_mtu.lock().unwrap_or_else(PoisonError::into_inner);
+        *known = uplink_mtu.map_or(*known, u32::from);
+        orama_mesh::set_mtu(INTERFACE, orama_mesh::mtu_over(*known))
+            .map_err(|error| MeshFailure(format!("cannot set the MTU of {INTERFACE}: {error}")))
     }
 
     /// Does it unless the interface is up, or coming up.
@@ -113,7 +128,7 @@ impl Mesh for Wireguard {
         let up = Interface::up(INTERFACE, config, self.backend);
         let up = up.map_err(|error| MeshFailure(describe(&error)))?;
         *interface = Some(up);
-        Ok(())
+        self.fit(None)
     }
 
     fn restrict(&self, peers: &[(Ipv4Addr, Reach)]) -> Result<(), MeshFailure> {

@@ -1,4 +1,7 @@
-//! The doctor's MTU probe against the kernel, in a network namespace of its own.
+//! The doctor's MTU probe and the mesh's MTU against the kernel, in network namespaces of their own.
+
+#[path = "host_echo/tunnel.rs"]
+mod tunnel;
 
 use std::net::Ipv4Addr;
 use std::process::Command;

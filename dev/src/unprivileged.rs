@@ -91,6 +91,7 @@ impl Platform for Unprivileged {
         Ok(Network {
             mesh: Arc::new(Loopback::default()),
             firewall: Default::default(),
+            uplink: None,
             addresses: Arc::new(move || vec![public]),
             clock: node::host_clock(),
         })

@@ -12,7 +12,7 @@ use orama_actors::describe;
 use orama_actors::facts::Member;
 use orama_actors::update::{Source, client};
 use orama_actors::wg::GetWireguard;
-use orama_mesh::MTU_BYTES;
+use orama_mesh::PATH_BYTES;
 use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};
 use orama_protocol::diagnosis::Check;
 use orama_protocol::diagnosis::CheckResult::{self, Failed, Skipped, Warning};
@@ -32,8 +32,8 @@ const SERVER_LIMIT: Duration = Duration::from_secs(7);
 const WIREGUARD_LIMIT: Duration = Duration::from_secs(1);
 /// WireGuard rejects a session that is older (REJECT_AFTER_TIME), seconds.
 const SESSION_SECONDS: u64 = 180;
-/// What WireGuard adds to a packet over IPv4, bytes.
-const TUNNEL_BYTES: u32 = 60;
+/// The largest that a node's mesh interface has, bytes. One with less sends larger probes in fragments.
+const MESH_MTU: u32 = orama_mesh::mtu_over(PATH_BYTES);
 /// Longest detail, characters: part of it is a server's text.
 const DETAIL_CHARS: usize = 400;
 
@@ -63,7 +63,9 @@ pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
     }
     let url = node.registry.facts.settings().update.url(sources.update_url.clone());
     let url = url.as_deref();
-    let (resolvers, names) = (resolvers(sources), names(sources, url));
+    let time = node.registry.facts.settings().time.clone();
+    let time_servers = time.as_ref().map_or(&sources.time_servers, |time| &time.servers);
+    let (resolvers, names) = (resolvers(sources), names(time_servers, url));
     let (dns, server, peers) = tokio::join!(dns(&resolvers, &names), update_server(url), peers(node));
     let clock = match sources.visibility {
         Visibility::Machine => clock(&node.clock.borrow()),
@@ -81,10 +83,9 @@ fn resolvers(sources: &Sources) -> Vec<SocketAddr> {
 }
 
 /// The names that the agent itself depends on.
-fn names(sources: &Sources, update_url: Option<&str>) -> Vec<String> {
+fn names(time_servers: &[String], update_url: Option<&str>) -> Vec<String> {
     let url = update_url.and_then(|url| url.parse::<awc::http::Uri>().ok());
-    let hosts =
-        url.iter().filter_map(|url| url.host()).chain(sources.time_servers.iter().map(String::as_str));
+    let hosts = url.iter().filter_map(|url| url.host()).chain(time_servers.iter().map(String::as_str));
     let is_name = |host: &&str| host.parse::<Ipv4Addr>().is_err() && !host.starts_with('[');
     hosts.filter(is_name).take(NAMES_MAX).map(str::to_owned).collect()
 }
@@ -110,7 +111,9 @@ async fn dns(resolvers: &[SocketAddr], names: &[String]) -> Vec<Check> {
             LookupError::Timeout | LookupError::Network(_) => {
                 &format!("allow outbound UDP port 53 to {address} in the provider's firewall, or {CONFIGURE}")
             }
-            LookupError::NoName => &format!("check the spelling of {name} in agent.toml, or {CONFIGURE}"),
+            LookupError::NoName => {
+                &format!("check the spelling of {name} in the settings or agent.toml, or {CONFIGURE}")
+            }
             LookupError::Failed(_) => CONFIGURE,
         };
         let result = if failures.len() < names.len() { Warning } else { Failed };
@@ -242,14 +245,13 @@ fn judge(
             "check that it is still running, and that both providers' firewalls allow WireGuard's UDP port",
         ),
         Ok(Some(0)) => mtu.skipped("the peer does not reply to ping"),
-        Ok(Some(MTU_BYTES..)) => mtu.ok(&format!("packets of {MTU_BYTES} bytes pass")),
+        Ok(Some(size @ MESH_MTU..)) => mtu.ok(&format!("packets of {size} bytes pass")),
         Ok(Some(size)) => mtu.is(
             Failed,
-            &format!("packets of {size} bytes pass, but those of {MTU_BYTES} bytes are lost"),
+            &format!("packets of {size} bytes pass, but those of {MESH_MTU} bytes are lost"),
             &format!(
-                "the path must carry UDP packets of {} bytes, whole or in fragments: allow IP fragments in both \
-                 providers' firewalls, and have DHCP announce the real MTU of each link",
-                MTU_BYTES + TUNNEL_BYTES
+                "the path must carry UDP packets of {PATH_BYTES} bytes, whole or in fragments: allow IP fragments in \
+                 both providers' firewalls, or set a lower `mtu` in [network] of both nodes with `orama config apply`"
             ),
         ),
     };

@@ -65,7 +65,8 @@ fn a_peer_is_judged_by_its_session_and_the_largest_echo() {
     let members = [Member { wg_ip: [10, 0, 0, 3].into(), node_id: "node-10.0.0.3".into(), is_node: true }];
     for (ip, has_endpoint, age, size, expected) in [
         ("10.0.0.3", true, Some(5), 1420, &[OK, OK][..]),
-        ("10.0.0.3", true, Some(5), 1380, &[OK, Failed]),
+        ("10.0.0.3", true, Some(5), 1340, &[OK, OK]),
+        ("10.0.0.3", true, Some(5), 1280, &[OK, Failed]),
         ("10.0.0.3", true, Some(5), 0, &[OK, Failed]),
         ("10.0.0.3", true, Some(181), 0, &[Failed]),
         ("10.0.0.3", false, None, 0, &[Failed]),

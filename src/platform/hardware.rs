@@ -1,10 +1,12 @@
 //! The platform of a real node: the boot disk, dm-crypt, the kernel's WireGuard, the sandbox, the clock and the watchdog.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use orama_actors::boot::ShutDown;
-use orama_actors::boot::machine::Exit;
+use orama_actors::boot::machine::{Exit, Phase};
+use orama_actors::boot::{GetStatus, ShutDown, press_power_button};
+use orama_actors::describe;
+use orama_actors::enroll::preflight::Capacity;
 use orama_actors::facts::Facts;
 use orama_actors::ports::{Console, Launcher};
 use orama_actors::registry::Registry;
@@ -12,15 +14,16 @@ use orama_actors::service::SandboxLauncher;
 use orama_config::Config;
 use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
-use orama_volume::LuksVolume;
+use orama_volume::{LuksVolume, room_for_data};
 use tokio::sync::watch;
 
 use super::{Failure, Network, Platform, System, Visibility, Volume, addresses_of, bring_up_uplink};
 use crate::clock::{Clock, NOT_SYNCHRONIZED};
 use crate::firewall::Firewall;
 use crate::image::Image;
-use crate::pid1::orphans;
+use crate::pid1::power::{self, End};
 use crate::pid1::watchdog::{FEED_EVERY, Watchdog};
+use crate::pid1::{button, orphans};
 use crate::ports::Wireguard;
 use crate::slots::DiskSlots;
 use crate::timings::Timings;
@@ -39,7 +42,7 @@ pub struct Hardware {
 }
 
 impl Platform for Hardware {
-    /// Watchdog, orphans and Ctrl-Alt-Del: what PID 1 owes the machine.
+    /// Watchdog, orphans, the power button and Ctrl-Alt-Del: what PID 1 owes the machine.
     fn attend(&self, registry: &Registry) {
         actix_rt::spawn(async {
             let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
@@ -54,6 +57,7 @@ impl Platform for Hardware {
             }
         });
         actix_rt::spawn(orphans::keep_collecting());
+        actix_rt::spawn(attend_power_button(registry.clone()));
         let boot = registry.boot.clone();
         actix_rt::spawn(async move {
             use tokio::signal::unix::{SignalKind, signal};
@@ -80,6 +84,10 @@ impl Platform for Hardware {
         Some(&self.disk)
     }
 
+    fn block_devices(&self) -> Vec<PathBuf> {
+        crate::seed::block_devices()
+    }
+
     /// The packet filter before any interface, and the clock before WireGuard.
     fn network(
         &self,
@@ -91,7 +99,7 @@ impl Platform for Hardware {
         let firewall = Firewall::raise(policies)?;
         actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
-        let uplink = bring_up_uplink(config.network.clone(), console);
+        let uplink = bring_up_uplink(config.network.clone(), &[], &mesh, facts, console);
         let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
         let keeper = Clock {
             servers: config.time.servers.clone(),
@@ -100,14 +108,22 @@ impl Platform for Hardware {
             mesh: Arc::clone(&mesh),
             state,
         };
-        actix_rt::spawn(keeper.keep(uplink.clone(), facts.clone(), Arc::clone(console)));
-        Ok(Network { mesh, firewall, addresses: addresses_of(uplink), clock })
+        actix_rt::spawn(keeper.keep(uplink.status(), facts.clone(), Arc::clone(console)));
+        Ok(Network { mesh, firewall, addresses: addresses_of(uplink.status()), uplink: Some(uplink), clock })
     }
 
     fn volume(&self, config: &Config) -> Result<Volume, Failure> {
         let luks = LuksVolume::new(&self.disk.data, VOLUME_ROOT).growing(&self.disk.disk, DATA_PARTITION);
         let luks = Arc::new(luks.with_tpm(TPM, config.tpm.seal));
         Ok(Volume { data: luks.clone(), tpm_use: Arc::new(move || luks.tpm_use()) })
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        let data_bytes = room_for_data(&self.disk.disk, DATA_PARTITION, &self.disk.data);
+        Some(Capacity {
+            memory_bytes: nix::sys::sysinfo::sysinfo().ok()?.ram_total(),
+            data_bytes: data_bytes.map_err(|error| describe(&error)),
+        })
     }
 
     fn launcher(&self, policies: &[Arc<Policy>], facts: &Facts) -> Result<Arc<dyn Launcher>, Failure> {
@@ -121,4 +137,15 @@ impl Platform for Hardware {
     fn visibility(&self) -> Visibility {
         Visibility::Machine
     }
+}
+
+async fn attend_power_button(registry: Registry) {
+    if let Err(error) = button::pressed(Path::new(button::DEVICES)).await {
+        return tracing::info!("cannot watch the power button: {error}");
+    }
+    // A node that still waits for its owner has no actors, and nothing to close.
+    if registry.facts.node().phase == Phase::Starting && registry.boot.ask(GetStatus).await.is_err() {
+        tracing::error!("cannot power off: {}", power::end(End::PowerOff));
+    }
+    press_power_button(&registry).await;
 }

@@ -74,6 +74,16 @@ pub fn set_up(index: u32, mtu_bytes: u32) -> io::Result<()> {
     request(RouteNetlinkMessage::SetLink(message), 0).map(drop)
 }
 
+/// Changes the MTU of the link of that name; one that is not there is success.
+pub fn set_mtu(name: &str, mtu_bytes: u32) -> io::Result<()> {
+    let mut message = LinkMessage::default();
+    message.attributes.extend([LinkAttribute::IfName(name.into()), LinkAttribute::Mtu(mtu_bytes)]);
+    match request(RouteNetlinkMessage::SetLink(message), 0) {
+        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+        other => other.map(drop),
+    }
+}
+
 /// Removes the link; one that is not there any more is success.
 pub fn delete(index: u32) -> io::Result<()> {
     let mut message = LinkMessage::default();

@@ -25,7 +25,6 @@ use orama_agent::slots::DiskSlots;
 use orama_agent::timings::Timings;
 use orama_agent::wiring::{RUN, VOLUME_ROOT};
 use orama_config::Config;
-use orama_config::network::UplinkConfig;
 use orama_dev::node;
 use orama_mesh::Backend;
 use orama_policy::Policy;
@@ -50,6 +49,7 @@ const TIMINGS: Timings = Timings {
     quorum_wait: Duration::from_secs(45),
     first_update_check: Duration::from_secs(2),
     trial_check: Duration::from_secs(1),
+    network_trial: Duration::from_secs(15),
 };
 
 struct Processes {
@@ -139,17 +139,16 @@ impl Platform for Processes {
     ) -> Result<Network, Failure> {
         let firewall = Firewall::raise(policies)?;
         actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
-        // A virtual card is the uplink only by name.
-        let network = UplinkConfig { interface: Some(CARD.into()), ..config.network.clone() };
-        let uplink = bring_up_uplink(network, console);
-        let (mut leased, facts) = (uplink.clone(), facts.clone());
+        let mesh = Arc::new(Wireguard::on(Backend::Userspace, firewall.clone()));
+        let uplink = bring_up_uplink(config.network.clone(), &[CARD], &mesh, facts, console);
+        let (mut leased, facts) = (uplink.status(), facts.clone());
         actix_rt::spawn(async move {
             if leased.wait_for(|status| status.lease().is_some()).await.is_ok() {
                 facts.set_network_up();
             }
         });
-        let mesh = Arc::new(Wireguard::on(Backend::Userspace, firewall.clone()));
-        Ok(Network { mesh, firewall, addresses: addresses_of(uplink), clock: node::host_clock() })
+        let addresses = addresses_of(uplink.status());
+        Ok(Network { mesh, firewall, uplink: Some(uplink), addresses, clock: node::host_clock() })
     }
 
     fn volume(&self, _: &Config) -> Result<Volume, Failure> {
