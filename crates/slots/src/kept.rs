@@ -1,5 +1,5 @@
-//! One small file on the boot partition that outlives updates and rollbacks: what the agent needs before it has a network.
-//! It is `EFI/Linux/settings-N.json`, a name that boot loaders and earlier agents ignore. A write adds N + 1 and then
+//! Small files on the boot partition that outlive updates and rollbacks: what the agent needs before it has a network.
+//! One is `EFI/Linux/settings-N.json`, a name that boot loaders and earlier agents ignore. A write adds N + 1 and then
 //! removes the others, so a power cut leaves the old content or the new. Anyone with the disk can change it.
 
 use std::io;
@@ -12,35 +12,71 @@ use crate::esp::{Entry, Esp, EspError};
 /// Largest file that is read, bytes. A real one has a few hundred.
 const LIMIT_BYTES: u32 = 64 * 1024;
 
+const SETTINGS: &str = "settings";
+
 /// `None` if nothing was ever written.
 pub fn read(device: &impl Device) -> Result<Option<Vec<u8>>, EspError> {
+    read_named(device, SETTINGS)
+}
+
+pub fn write(device: &impl Device, content: &[u8]) -> Result<(), EspError> {
+    write_named(device, SETTINGS, content)
+}
+
+/// Like [`read`], for `STEM-N.json`.
+pub fn read_named(device: &impl Device, stem: &str) -> Result<Option<Vec<u8>>, EspError> {
     let esp = Esp::open(device)?;
-    let Some((_, file)) = versions(&esp)?.pop() else { return Ok(None) };
+    versions(&esp, stem)?.pop().map(|(_, file)| content_of(&esp, &file)).transpose()
+}
+
+/// Like [`write`], for `STEM-N.json`.
+pub fn write_named(device: &impl Device, stem: &str, content: &[u8]) -> Result<(), EspError> {
+    let mut esp = Esp::open(device)?;
+    let before = versions(&esp, stem)?;
+    let number = before.last().map_or(1, |(number, _)| number.wrapping_add(1));
+    add(&mut esp, &format!("{stem}-{number}.json"), content)?;
+    before.iter().try_for_each(|(_, file)| esp.remove(file))
+}
+
+/// A file with a fixed name, which people may have put there.
+pub fn read_file(device: &impl Device, name: &str) -> Result<Option<Vec<u8>>, EspError> {
+    let esp = Esp::open(device)?;
+    named(&esp, name)?.map(|file| content_of(&esp, &file)).transpose()
+}
+
+/// Only for an image that is being made: for a moment there is no such file.
+pub fn replace_file(device: &impl Device, name: &str, content: &[u8]) -> Result<(), EspError> {
+    let mut esp = Esp::open(device)?;
+    named(&esp, name)?.iter().try_for_each(|file| esp.remove(file))?;
+    add(&mut esp, name, content)
+}
+
+fn named(esp: &Esp<'_, impl Device>, name: &str) -> Result<Option<Entry>, EspError> {
+    Ok(esp.files()?.into_iter().find(|file| file.name.eq_ignore_ascii_case(name)))
+}
+
+fn content_of(esp: &Esp<'_, impl Device>, file: &Entry) -> Result<Vec<u8>, EspError> {
     if file.bytes > LIMIT_BYTES {
         return Err(EspError::Read(io::ErrorKind::FileTooLarge.into()));
     }
     let mut content = vec![0; file.bytes as usize];
-    esp.read_at(&file, &mut content, 0).map_err(EspError::Read)?;
-    Ok(Some(content))
+    esp.read_at(file, &mut content, 0).map_err(EspError::Read)?;
+    Ok(content)
 }
 
-pub fn write(device: &impl Device, content: &[u8]) -> Result<(), EspError> {
+fn add(esp: &mut Esp<'_, impl Device>, name: &str, content: &[u8]) -> Result<(), EspError> {
     let bytes = u32::try_from(content.len()).ok().filter(|bytes| *bytes <= LIMIT_BYTES);
     let bytes = bytes.ok_or_else(|| EspError::Write(io::ErrorKind::FileTooLarge.into()))?;
-    let mut esp = Esp::open(device)?;
-    let before = versions(&esp)?;
-    let number = before.last().map_or(1, |(number, _)| number.wrapping_add(1));
-    esp.add(&format!("settings-{number}.json"), bytes, &Sha256::digest(content).into(), |buffer, offset| {
+    esp.add(name, bytes, &Sha256::digest(content).into(), |buffer, offset| {
         buffer.copy_from_slice(&content[offset as usize..][..buffer.len()]);
         Ok(())
-    })?;
-    before.iter().try_for_each(|(_, file)| esp.remove(file))
+    })
 }
 
 /// Oldest first.
-fn versions(esp: &Esp<'_, impl Device>) -> Result<Vec<(u32, Entry)>, EspError> {
+fn versions(esp: &Esp<'_, impl Device>, stem: &str) -> Result<Vec<(u32, Entry)>, EspError> {
     let numbered = |file: Entry| {
-        let number = file.name.strip_prefix("settings-")?.strip_suffix(".json")?.parse().ok()?;
+        let number = file.name.strip_prefix(stem)?.strip_prefix('-')?.strip_suffix(".json")?.parse().ok()?;
         Some((number, file))
     };
     let mut files: Vec<(u32, Entry)> = esp.files()?.into_iter().filter_map(numbered).collect();

@@ -22,8 +22,8 @@ const DATE: u16 = (2026 - 1980) << 9 | 1 << 5 | 1;
 pub struct Entry {
     pub name: String,
     pub bytes: u32,
-    pub(super) is_folder: bool,
-    pub(super) cluster: u32,
+    pub(crate) is_folder: bool,
+    pub(crate) cluster: u32,
     /// The last one is its own, those before hold the long name.
     pub(super) slots: Range<usize>,
 }
@@ -36,7 +36,7 @@ struct LongName {
 }
 
 /// All entries but `.`, `..` and the volume's name, and the slot where the folder ends.
-pub(super) fn parse(folder: &[u8]) -> (Vec<Entry>, usize) {
+pub(crate) fn parse(folder: &[u8]) -> (Vec<Entry>, usize) {
     let (mut entries, mut long) = (Vec::new(), None::<LongName>);
     for (index, slot) in folder.chunks_exact(SLOT_BYTES).enumerate() {
         if slot[0] == 0 {

@@ -14,7 +14,8 @@ const NO_FRAGMENT: u64 = 0xffff_ffff;
 /// Type, mode, owner, group, time and number.
 const INODE_HEADER_BYTES: usize = 16;
 
-pub(super) fn read_file(read: Read<'_>, path: &str) -> io::Result<Vec<u8>> {
+/// Verifies nothing itself.
+pub fn read_file(read: Read<'_>, path: &str) -> io::Result<Vec<u8>> {
     let mut superblock = [0; 96];
     read(&mut superblock, 0)?;
     if !superblock.starts_with(b"hsqs") || number(&superblock, 28, 2) != 4 {
