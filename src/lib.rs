@@ -13,6 +13,7 @@ pub mod pid1;
 pub mod platform;
 pub mod ports;
 pub mod roster;
+mod seed;
 mod settings;
 pub mod shipping;
 pub mod slots;

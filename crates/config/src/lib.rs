@@ -7,6 +7,7 @@
 pub mod logs;
 pub mod network;
 pub mod root;
+pub mod seed;
 pub mod settings;
 pub mod statement;
 
@@ -30,7 +31,7 @@ const TIME_SERVERS_MAX: usize = 8;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// An external gateway to enroll with. Without it, `[owner]` is required and the owner's wallet names the gateway.
+    /// An external gateway to enroll with. Without it, the owner's wallet names the gateway.
     pub gateway: Option<Gateway>,
     #[serde(default)]
     pub enrollment: Enrollment,
@@ -63,7 +64,7 @@ impl Default for Tpm {
     }
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Time {
     /// Up to 8 names or IPv4 addresses of NTP servers, beside those of the DHCP lease. Default: four public servers.
@@ -71,6 +72,16 @@ pub struct Time {
     /// Use only `servers`, authenticated by NTS. Default: false.
     #[serde(default)]
     pub nts: bool,
+}
+
+impl Time {
+    /// Whether `servers` is a short list of host names and addresses.
+    pub fn is_valid(&self) -> bool {
+        let is_host = |name: &String| {
+            !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+        };
+        self.servers.len() <= TIME_SERVERS_MAX && self.servers.iter().all(is_host)
+    }
 }
 
 /// Of four operators, none of whom smears leap seconds.
@@ -142,7 +153,7 @@ fn trial_minutes() -> u16 {
     5
 }
 
-/// Whose nodes these are. The image is verified, so nobody else can name one.
+/// Whose nodes these are. Without it, a node takes its owner from its seed or at enrollment.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Owner {
@@ -233,6 +244,7 @@ pub enum ConfigError {
         #[source]
         source: toml::de::Error,
     },
+    /// No longer returned: such a file is that of the generic image.
     #[error("{path} names neither a [gateway] nor an [owner]: nobody could enroll the node")]
     Nobody { path: PathBuf },
     #[error("{path}: gateway.url `{url}` must begin with https://")]
@@ -281,7 +293,6 @@ pub fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
     let config: Config =
         toml::from_str(text).map_err(|source| ConfigError::Parse { path: path.into(), source })?;
     match &config.gateway {
-        None if config.owner.is_none() => return Err(ConfigError::Nobody { path: path.into() }),
         Some(gateway) if !gateway.url.starts_with("https://") => {
             return Err(ConfigError::PlainGateway { path: path.into(), url: gateway.url.clone() });
         }
@@ -340,7 +351,7 @@ mod tests {
         let owned = |wallet: &str| format!("{pinned}[owner]\nwallet = \"{wallet}\"\n");
         check(&owned("0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A"), Ok(()));
         check("[owner]\nwallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"\n", Ok(()));
-        check("", Err("names neither a [gateway] nor an [owner]"));
+        check("", Ok(()));
         check(&owned("0x19e7E376E7C213B7E7e7e46cc70A5dD086DAff2A"), Err("mistyped"));
         check(&owned("0x19E7"), Err("40 hex digits"));
         check(&format!("{pinned}[owner]\n"), Err("missing field `wallet`"));

@@ -61,16 +61,18 @@ pub fn below(root: &Path, path: &Path) -> PathBuf {
 }
 
 fn check_pin(root: &Path, gateway: &Gateway) -> Result<(), RootError> {
-    if let Some(text) = &gateway.fingerprint {
-        let digits = text.strip_prefix("sha256:").unwrap_or_default().replace(':', "");
-        if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return Err(RootError::Fingerprint(text.chars().take(100).collect()));
-        }
+    if let Some(text) = gateway.fingerprint.as_ref().filter(|text| !is_fingerprint(text)) {
+        return Err(RootError::Fingerprint(text.chars().take(100).collect()));
     }
     match &gateway.ca {
         Some(ca) if !has_authorities(&below(root, ca)) => Err(RootError::Authority(ca.clone())),
         Some(_) | None => Ok(()),
     }
+}
+
+pub(crate) fn is_fingerprint(text: &str) -> bool {
+    let digits = text.strip_prefix("sha256:").unwrap_or_default().replace(':', "");
+    digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 fn has_authorities(path: &Path) -> bool {

@@ -51,6 +51,38 @@ fn a_node_is_enrolled_and_followed_until_it_runs() {
 }
 
 #[test]
+fn a_node_without_an_owner_is_claimed_with_its_console_code() {
+    let key = orama_wallet::SecretKey::from_bytes(&[0x11; 32]).unwrap();
+    let owner = key.public_key().address();
+    let claim = orama_protocol::claim::Claim::new(owner.to_string(), "7K2M9QXD4TBWH301");
+    let (claim, is_claimed) = (serde_json::to_string(&claim).unwrap(), std::sync::OnceLock::new());
+    let node = FakeGateway::start(move |request: &Request, _| match request.line.as_str() {
+        "GET /" if is_claimed.get().is_some() => ok(r#"{"code":"7K3M9QXZ","expires":""}"#),
+        "GET /" => error(428, "no owner"),
+        _ if request.body == claim && is_claimed.set(()).is_ok() => ok("{}"),
+        _ => error(401, "that is not the code"),
+    });
+    let (port, gateway, orama) = (node.address.port().to_string(), gateway(vec![]), Orama::new());
+    let keystore = orama_wallet::Keystore::write(&key, b"secret", orama_wallet::keystore::Cost::Cheap);
+    orama.file("wallet.json", &keystore.unwrap());
+    orama.file("password", "secret");
+    let run = |code: &[&str]| {
+        let flags =
+            ["--token", TOKEN, "--no-wait", "--keystore", "wallet.json", "--password-file", "password"];
+        orama.at(&gateway, &enroll(&port, &[&flags[..], code].concat()))
+    };
+    let ran = run(&[]);
+    assert!(ran.code == 2 && ran.err.contains("--console-code"), "{ran:?}");
+    let ran = run(&["--console-code", "7K2M-9QXD-4TBW-H3ZC"]);
+    assert!(
+        ran.code != 0 && ran.err.contains("read the code again") && gateway.requests().is_empty(),
+        "{ran:?}"
+    );
+    let ran = run(&["--console-code", "7k2m 9qxd-4tbw-h3ol"]);
+    assert!(ran.code == 0 && ran.err.contains(&owner.to_string()), "{ran:?}");
+}
+
+#[test]
 fn a_degraded_report_without_the_node_is_no_failed_enrollment() {
     let port = node().address.port().to_string();
     let mut sightings = vec![ok(r#"{"at":"","nodes":[],"degraded":"the registry has no leader"}"#); 3];

@@ -1,0 +1,63 @@
+//! Gives an owner to a node that has none, against the code on its console: the first step of enrolling a generic image.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
+
+use orama_protocol::claim::{CLAIM_PATH, Claim, UNCLAIMED_STATUS, parse_code};
+use orama_wallet::Address;
+
+use super::EnrollArgs;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{CallError, NodeClient};
+use crate::output::Output;
+
+/// A claimed node closes its port, starts the rest of its agent and opens the port again.
+const REOPEN_LIMIT: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// `GET /` of the enrollment port. A node without an owner is first given `owner`.
+pub fn front_page(
+    client: &NodeClient,
+    args: &EnrollArgs,
+    owner: &dyn Fn() -> Result<Address, Failure>,
+    output: &Output,
+) -> Result<Result<Vec<u8>, CallError>, Failure> {
+    match client.get("/") {
+        Err(CallError::Status { status: UNCLAIMED_STATUS, .. }) => {}
+        answer => return Ok(answer),
+    }
+    let doing = format!("cannot give the node at {} an owner", args.node_ip);
+    let code = args.console_code.clone().map_or_else(|| ask(&doing), Ok)?;
+    let owner = owner()?;
+    client.post(CLAIM_PATH, &Claim::new(owner.to_string(), &code)).map_err(|error| match error {
+        CallError::Status { status: 401, .. } => {
+            error.with_next(&doing, Exit::Unauthorized, "read the code again; each boot makes a new one")
+        }
+        CallError::Status { .. } => error.with_next(&doing, Exit::Failed, "reboot the node and try again"),
+        error => error.into_failure(&doing),
+    })?;
+    output.progress(&format!("the node's owner is now {owner}"));
+    let claimed = Instant::now();
+    loop {
+        match client.get("/") {
+            Err(_) if claimed.elapsed() < REOPEN_LIMIT => std::thread::sleep(LOOK_EVERY),
+            answer => return Ok(answer),
+        }
+    }
+}
+
+fn ask(doing: &str) -> Result<String, Failure> {
+    let refuse = |why: &str| {
+        Failure::new(Exit::Usage, format!("{doing}: {why}")).next(
+            "pass the code on the node's console with --console-code, or flash an image from `orama image customize --owner`",
+        )
+    };
+    if !io::stdin().is_terminal() {
+        return Err(refuse("its image names none, so its console code is needed"));
+    }
+    let mut typed = String::new();
+    write!(io::stderr(), "This node has no owner yet. Enter the code on its console: ")
+        .and_then(|()| io::stdin().read_line(&mut typed))
+        .map_err(|error| refuse(&error.to_string()))?;
+    parse_code(&typed).map_err(|why| refuse(&why))
+}
