@@ -5,6 +5,7 @@
 mod actors;
 mod backup;
 mod cluster;
+mod customize;
 mod debian;
 mod fleet;
 mod samples;
@@ -69,6 +70,8 @@ enum What {
     Writes(writes::Arguments),
     /// A backup against `curl | age | rclone rcat`, and the gateway's peak memory. Fails when an aim is missed.
     Backup(backup::Arguments),
+    /// `orama image customize` against `cp`. Fails when it takes more than twice as long.
+    Customize(customize::Arguments),
     /// Memory of idle ServiceActors; exit code 1 when one takes more than 30 kB.
     Actors {
         /// How many.
@@ -95,6 +98,8 @@ pub enum BenchError {
     Cluster(#[from] cluster::ClusterError),
     #[error(transparent)]
     Writes(#[from] writes::WritesError),
+    #[error(transparent)]
+    Customize(#[from] customize::Error),
     #[error("an aim is missed: see above")]
     Missed,
     #[error("an aim is missed, or the measurement failed: see above")]
@@ -162,6 +167,7 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Backup(arguments) => {
             backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)
         }
+        What::Customize(arguments) => customize::run(arguments)?.then_some(()).ok_or(BenchError::Missed),
         What::Actors { count } => Ok(actors::run(&Workspace::find()?, *count)?),
     }
 }

@@ -1,7 +1,4 @@
-//! `orama image`: the image builder of crates/image. It takes no positional arguments, which leaves room for subcommands.
-
-#[cfg(target_os = "linux")]
-pub use orama_image::Request as ImageArgs;
+//! `orama image` and `orama image customize`: the image builder of crates/image.
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -9,12 +6,35 @@ use crate::output::Output;
 pub use crate::platform::AnyArgs as ImageArgs;
 
 #[cfg(target_os = "linux")]
+#[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct ImageArgs {
+    #[command(subcommand)]
+    command: Option<ImageCommand>,
+    #[command(flatten)]
+    build: orama_image::Request,
+}
+
+#[cfg(target_os = "linux")]
+#[derive(clap::Subcommand)]
+enum ImageCommand {
+    /// Copies a published image and gives the copy an owner, an address or an update URL; needs no root or compiler.
+    Customize(orama_image::Customize),
+}
+
+#[cfg(target_os = "linux")]
 pub fn run(args: ImageArgs, output: &Output) -> Result<(), Failure> {
     use crate::failure::Exit;
 
-    let image = args.build().map_err(|error| {
-        Failure::because(if error.is_usage() { Exit::Usage } else { Exit::Failed }, &error)
-    })?;
+    let exit = |is_usage| if is_usage { Exit::Usage } else { Exit::Failed };
+    if let Some(ImageCommand::Customize(customize)) = args.command {
+        let made = customize.run().map_err(|error| Failure::because(exit(error.is_usage()), &error))?;
+        made.notes.iter().for_each(|note| output.warning(note));
+        let disk = made.path.to_string_lossy();
+        output.answer(&serde_json::json!({ "disk": disk, "seed": made.seed, "notes": made.notes }), &disk);
+        return Ok(());
+    }
+    let image = args.build.build().map_err(|error| Failure::because(exit(error.is_usage()), &error))?;
     output.answer(&image.to_json(), &image.summary());
     Ok(())
 }

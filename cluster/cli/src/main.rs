@@ -82,7 +82,7 @@ enum Command {
     /// Shows the audit log, and verifies it against the nodes.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Shows and changes the cluster's settings: updates, backups, quotas and addresses.
+    /// Shows and changes the cluster's settings: network, time, logs, updates, holds, quotas and backups.
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Backs up and restores the registry and the data of services.
@@ -95,7 +95,7 @@ enum Command {
     Cluster(cluster::ClusterCommand),
     /// Decrypts a bundle or a backup with your wallet.
     Unpack(archive::UnpackArgs),
-    /// Prints your wallet's address, for agent.toml, and its public key, for gateway.toml and `bundle --to`.
+    /// Prints your wallet's address, for `image customize --owner`, and its public key, for gateway.toml and `bundle --to`.
     Wallet(wallet::WalletArgs),
     /// Runs a development cluster on this machine, without root or QEMU: `orama dev up`.
     #[command(disable_help_flag = true)]
@@ -124,7 +124,7 @@ enum Command {
     /// Writes, checks, tests and compares service profiles; needs no node.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
-    /// Builds the disk image of a node (Linux only).
+    /// Builds the disk image of a node, or customizes a published one (Linux only).
     Image(Box<image::ImageArgs>),
     /// Builds, signs and verifies OramaOS releases; needs no node.
     #[command(subcommand)]

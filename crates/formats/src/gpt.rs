@@ -25,6 +25,7 @@ const ENTRIES_CRC_AT: usize = 88;
 const ID_AT: usize = 16;
 const FIRST_LBA_AT: usize = 32;
 const LAST_LBA_AT: usize = 40;
+const NAME_AT: usize = 56;
 
 /// The usual size of an entry, and the smallest.
 const ENTRY_BYTES: usize = 128;
@@ -45,6 +46,25 @@ pub enum ReadError {
 
 /// The unique GUIDs of all partitions, lowercase and hyphenated. `read` fills a buffer from an offset.
 pub fn partition_ids(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> Result<Vec<String>, ReadError> {
+    Ok(used_entries(read)?.1.iter().map(|entry| guid(&entry[ID_AT..])).collect())
+}
+
+/// The bytes of the disk that the first partition with this name occupies.
+pub fn partition_named(
+    read: impl Fn(&mut [u8], u64) -> io::Result<()>,
+    name: &str,
+) -> Result<Option<std::ops::Range<u64>>, ReadError> {
+    let (sector, entries) = used_entries(read)?;
+    let field: Vec<u8> = name.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect();
+    Ok(entries.iter().find(|entry| entry[NAME_AT..].starts_with(&field)).and_then(|entry| {
+        let [first, last] = [FIRST_LBA_AT, LAST_LBA_AT].map(|at| number::<8>(entry, at));
+        let bytes = first.checked_mul(sector)?..last.checked_add(1)?.checked_mul(sector)?;
+        (!bytes.is_empty()).then_some(bytes)
+    }))
+}
+
+/// With the sector size.
+fn used_entries(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> Result<(u64, Vec<Vec<u8>>), ReadError> {
     for sector in SECTOR_BYTES.map(|bytes| bytes as u64) {
         let mut header = [0; HEADER_BYTES];
         read(&mut header, sector).map_err(ReadError::Read)?;
@@ -62,7 +82,7 @@ pub fn partition_ids(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> Result<
         let mut table = vec![0; (entries * bytes) as usize];
         read(&mut table, start * sector).map_err(ReadError::Read)?;
         let used = table.chunks_exact(bytes as usize).filter(|entry| is_used(entry));
-        return Ok(used.map(|entry| guid(&entry[ID_AT..])).collect());
+        return Ok((sector, used.map(<[u8]>::to_vec).collect()));
     }
     Err(ReadError::NoHeader)
 }
