@@ -52,7 +52,7 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     let cli = stage.join("bin/orama");
     copy(&compiled, &cli)?;
     let mut builder = Command::new(&cli);
-    builder.current_dir(&workspace.root).arg("image").arg("--out").arg(&image);
+    builder.current_dir(&workspace.root).args(["image", "--format", "qcow2", "--out"]).arg(&image);
     run(builder.arg("--export-parts").arg(stage.join(PARTS)).args(&arguments.image))?;
     add_image(&image, &stage)?;
     for name in ["orama-gateway", "vault-guardian"] {

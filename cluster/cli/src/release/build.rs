@@ -47,7 +47,7 @@ pub struct BuildArgs {
     /// Number of earlier releases that get a delta. Nodes on older ones download the full release.
     #[arg(long, value_name = "N", default_value_t = 3)]
     bases: usize,
-    // Needed only if the image's own /etc/orama/agent.toml cannot be read.
+    // Needed only for a generic image, or if the image's own /etc/orama/agent.toml cannot be read.
     #[command(flatten)]
     trust: TrustArgs,
     /// zstd compression level, 1 to 19.

@@ -20,6 +20,7 @@ struct AgentToml {
     #[serde(default)]
     update: Update,
     owner: Option<Owner>,
+    gateway: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -34,7 +35,8 @@ struct Owner {
     wallet: Address,
 }
 
-/// The signers in the image's agent.toml, which `named` must match. If the file cannot be read, `named` is used, with a notice.
+/// The signers in the image's agent.toml, which `named` must match. `named` is used for a generic image, and with a notice
+/// if the file cannot be read.
 pub fn trust(root: &Path, named: Option<Trust>, output: &Output) -> Result<Trust, Failure> {
     let text = match (file(root, "etc/orama/agent.toml"), named.as_ref()) {
         (Ok(text), _) => text,
@@ -54,6 +56,12 @@ pub fn trust(root: &Path, named: Option<Trust>, output: &Output) -> Result<Trust
         Failure::new(Exit::Failed, format!("cannot use the image's agent.toml: {why}")).next(next)
     };
     let toml: AgentToml = toml::from_str(&text).map_err(|error| wrong(error.message()))?;
+    if toml.gateway.is_none() && toml.owner.is_none() && toml.update.signers.is_empty() {
+        return named.ok_or_else(|| {
+            Failure::new(Exit::Usage, "cannot determine the release signers: a generic image names none")
+                .next("pass --signer with each wallet that your nodes trust; by default that is their owner")
+        });
+    }
     let image = trust_of(toml).ok_or_else(|| wrong("it names no release signer and no owner"))?;
     match named {
         Some(named) if !same(&named, &image) => {

@@ -203,6 +203,17 @@ fn what_cannot_become_a_release_is_told() {
 }
 
 #[test]
+fn a_generic_image_is_released_for_the_signers_that_are_named() {
+    let (place, owner) = (Orama::new(), address(0x11));
+    let from = image(&place, "1.0.0", "");
+    let build = ["release", "build", "--from", &from, "--to", "out", "--level", "1"];
+    let ran = place.run(&build, "");
+    assert!(ran.code == 2 && ran.err.contains("--signer"), "{ran:?}");
+    let ran = place.run(&[&build[..], &["--signer", &owner, "--json"]].concat(), "");
+    assert!(ran.code == 0 && ran.out.contains(&owner), "{ran:?}");
+}
+
+#[test]
 fn inputs_are_read_as_windows_and_macos_leave_them() {
     let (place, owner) = (Orama::new(), address(0x11));
     let root = tree(&place, "1.0.0", "");
