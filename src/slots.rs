@@ -16,7 +16,7 @@ use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk};
 use orama_slots::rollback::Rollback;
 use orama_slots::running::RunningUki;
 use orama_slots::standby::{Standby, uki_offset};
-use orama_slots::{Device, Slot, boot_count, damage, record, secure_boot, verity};
+use orama_slots::{Device, Slot, bios, boot_count, damage, record, secure_boot, verity};
 
 /// Lines that are told of a boot that failed.
 const LAST_LINES: usize = 20;
@@ -200,6 +200,7 @@ impl StandbySlot for Writing {
         let read = |buffer: &mut [u8], within| {
             self.standby.read_at(buffer, self.place(Part::Uki, within)).map_err(io::Error::other)
         };
+        bios::check_release(read).map_err(failure)?;
         secure_boot::check_signer(self.manifest.layout().uki_bytes, read).map_err(failure)?;
         self.standby.seal(&self.root).map_err(failure)
     }

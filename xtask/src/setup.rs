@@ -79,7 +79,10 @@ const PACKAGES: [(For, &[&str]); 4] = [
             "python3-aiosmtpd", // a mail server for alarms
             "nftables",         // network partitions
             "pebble",           // a certificate authority that speaks ACME
+            "genisoimage",      // config drives
             "python3-venv",     // other wallets, which crates/wallet is tested against
+            // cloud-localds
+            "cloud-image-utils",
         ],
     ),
     // What ours is measured against: sandboxes, updates, and a Debian.
@@ -88,8 +91,8 @@ const PACKAGES: [(For, &[&str]); 4] = [
 
 /// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
 const UNPACKED: [(For, &[&str]); 3] = [
-    // Installing it upgrades all of systemd to the same version.
-    (For::Image, &["systemd-boot-efi"]),
+    // Installing the first upgrades all of systemd to the same version, and the others belong to the machine's own boot.
+    (For::Image, &["systemd-boot-efi", "grub-common", "grub-pc-bin"]),
     // A receiver of logs. Installing it enables a system service.
     (For::Test, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
     // systemd-nspawn. Installing it upgrades systemd too.

@@ -1,14 +1,16 @@
-//! The GPT disk: four named partitions, systemd-boot and the UKI on the ESP, the root file system in slot
-//! A. Written as a sparse file with ids that follow from the contents.
+//! The GPT disk: four named partitions, GRUB before them, systemd-boot and the UKI on the ESP, the root file system in
+//! slot A. Written as a sparse file with ids that follow from the contents.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use orama_slots::bios;
 use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk, PARTITION_NAMES};
 use sha2::{Digest, Sha256};
 
 use super::BUILD_TIME;
+use super::bios::Loader;
 use super::manifest::sha256;
 use super::secure_boot::Signer;
 use super::tool::{ToolError, run, tool};
@@ -23,6 +25,10 @@ const ESP_MIB: u64 = 256;
 const SLOT_MIB: u64 = 512;
 /// Room for the backup partition table.
 const LAST_MIB: u64 = 1;
+/// Fills the place of the LUKS2 header and its key slots. Flashing tools may skip zeros (`dd conv=sparse`), which would
+/// leave the disk's old enrollment in place.
+const NO_VOLUME: &[u8; 16] = b"no data volume.\n";
+const HEADER_BYTES: usize = 4 << 20;
 
 /// Logical sectors: a partition table and a FAT are made for one size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -81,6 +87,8 @@ pub struct Contents<'a> {
     pub sectors: Sectors,
     /// Its folder.
     pub boot_loader: &'a Path,
+    /// Without it, only UEFI boots the disk.
+    pub bios: Option<&'a Loader>,
     /// Who signs the boot loader, and a folder for that.
     pub secure_boot: Option<(&'a Signer, &'a Path)>,
 }
@@ -113,23 +121,54 @@ pub fn make(contents: &Contents<'_>, to: &Path) -> Result<(), DiskError> {
     write_table(&fresh, contents.sectors, &partition_script(&seed, data_mib, contents.sectors))?;
     write_esp(contents, &fresh, &seed)?;
     write_slot(contents.rootfs, &fresh, slot_at_mib)?;
+    let mut file = OpenOptions::new().write(true).open(&fresh).map_err(written)?;
+    file.seek(SeekFrom::Start((slot_at_mib + 2 * SLOT_MIB) << 20)).map_err(written)?;
+    file.write_all(&NO_VOLUME.repeat(HEADER_BYTES / NO_VOLUME.len())).map_err(written)?;
+    for (offset, bytes) in contents.bios.into_iter().flat_map(Loader::writes) {
+        file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(bytes)).map_err(written)?;
+    }
     fs::rename(&fresh, to).map_err(|source| DiskError::Write { path: to.into(), source })
+}
+
+impl Format {
+    /// The extension of its files, and what qemu-img calls it with the options to write it.
+    fn described(self) -> (&'static str, &'static [&'static str]) {
+        match self {
+            Self::Raw => ("img", &["raw"]),
+            // Compressed, as the root file system is not; by zlib, as QEMU before 5.1 and some providers refuse zstd.
+            Self::Qcow2 => ("qcow2", &["qcow2", "-c"]),
+            // Azure wants whole MiB, not whole cylinders.
+            Self::Vhd => ("vhd", &["vpc", "-o", "subformat=fixed,force_size=on"]),
+            Self::Vmdk => ("vmdk", &["vmdk", "-o", "subformat=streamOptimized"]),
+        }
+    }
+
+    pub(crate) fn extension(self) -> &'static str {
+        self.described().0
+    }
+
+    /// The format that a file's extension promises.
+    pub(crate) fn of_name(path: &Path) -> Option<Self> {
+        let extension = path.extension()?.to_str()?;
+        let is_raw = extension.eq_ignore_ascii_case(Self::Raw.extension());
+        if is_raw { Some(Self::Raw) } else { clap::ValueEnum::from_str(extension, true).ok() }
+    }
 }
 
 /// The same disk in another format, beside it.
 pub fn convert(disk: &Path, format: Format) -> Result<PathBuf, DiskError> {
-    let (extension, how): (_, &[&str]) = match format {
-        Format::Raw => return Ok(disk.into()),
-        // Compressed, as the root file system is not; by zlib, as QEMU before 5.1 and some providers refuse zstd.
-        Format::Qcow2 => ("qcow2", &["qcow2", "-c"]),
-        // Azure wants whole MiB, not whole cylinders.
-        Format::Vhd => ("vhd", &["vpc", "-o", "subformat=fixed,force_size=on"]),
-        Format::Vmdk => ("vmdk", &["vmdk", "-o", "subformat=streamOptimized"]),
-    };
-    let to = disk.with_extension(extension);
-    run(tool("qemu-img").args(["convert", "-f", "raw", "-O"]).args(how).args([disk, &to]))
-        .map_err(DiskError::Convert)?;
-    Ok(to)
+    if format == Format::Raw {
+        return Ok(disk.into());
+    }
+    let to = disk.with_extension(format.extension());
+    convert_to((disk, Format::Raw), (&to, format)).map(|()| to)
+}
+
+pub fn convert_to(from: (&Path, Format), to: (&Path, Format)) -> Result<(), DiskError> {
+    let (read_as, write_as) = (from.1.described().1[0], to.1.described().1);
+    run(tool("qemu-img").args(["convert", "-f", read_as, "-O"]).args(write_as).args([from.0, to.0]))
+        .map(drop)
+        .map_err(DiskError::Convert)
 }
 
 /// The partitions of a finished disk as files in a folder, without the data.
@@ -246,6 +285,16 @@ fn write_esp(contents: &Contents<'_>, disk: &Path, seed: &str) -> Result<(), Dis
         (contents.uki, &uki_name),
     ] {
         esp(tool("mcopy").args(["-i", &inside]).arg(from).arg(to))?;
+    }
+    if contents.bios.is_some() {
+        let state = disk.with_extension(bios::STATE_FILE);
+        let written = |source| DiskError::Write { path: state.clone(), source };
+        fs::write(&state, bios::blank_state()).map_err(written)?;
+        esp(tool("mcopy")
+            .args(["-i", &inside])
+            .arg(&state)
+            .arg(format!("::EFI/Linux/{}", bios::STATE_FILE)))?;
+        fs::remove_file(&state).map_err(written)?;
     }
     fs::remove_file(&loader_conf).map_err(|source| DiskError::Write { path: loader_conf, source })
 }

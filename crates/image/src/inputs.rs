@@ -73,7 +73,7 @@ pub struct Prebuilt {
     /// A bzImage; its modules, if it has any, are in lib/modules of the system root
     #[arg(long, value_name = "FILE")]
     pub kernel: Option<PathBuf>,
-    /// Where systemd-bootx64.efi and linuxx64.efi.stub are
+    /// Where systemd-bootx64.efi and linuxx64.efi.stub are, and for BIOS boot GRUB's folder i386-pc
     #[arg(long, value_name = "FOLDER")]
     pub boot_loader: Option<PathBuf>,
     /// Packages for the SBOM, with a name and a version on each line

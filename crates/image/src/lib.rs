@@ -6,8 +6,10 @@
 
 mod agent_toml;
 mod backports;
+mod bios;
 pub mod buildroot;
 mod configuration;
+mod customize;
 mod disk;
 mod elf;
 mod initramfs;
@@ -36,7 +38,8 @@ use std::time::Instant;
 use orama_slots::disk::BootDisk;
 
 pub use backports::{BackportsError, mirror};
-pub use disk::Sectors;
+pub use customize::{Customize, CustomizeError, Customized};
+pub use disk::{Format, Sectors};
 pub use inputs::{ImageArguments, ImageOptions};
 pub use kernel::{Flavour, source as kernel_source};
 pub use manifest::Artifact;
@@ -105,6 +108,8 @@ pub enum ImageError {
     Uki(#[from] uki::UkiError),
     #[error("cannot sign for Secure Boot")]
     Sign(#[source] tool::ToolError),
+    #[error("cannot make the BIOS boot loader")]
+    Bios(#[from] bios::BiosError),
     #[error("cannot make the disk")]
     Disk(#[from] disk::DiskError),
     #[error("cannot write the SBOM")]
@@ -209,8 +214,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         true => listing::check_with(&rootfs, programs::ABUSER)?,
         false => listing::check(&rootfs)?,
     }
-    // The placeholder configuration names no real gateway; a note below says so.
-    if options.agent_toml.is_some() && !options.agent_fails {
+    if !options.agent_fails {
         orama_config::root::load(&work.join("rootfs"))
             .map_err(|error| ImageError::Configuration(error.into()))?;
     }
@@ -243,6 +247,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("unified kernel image");
 
     let disk = out.join(format!("oramaos-v{}-amd64.img", options.version));
+    // A BIOS reads only sectors of 512 bytes.
+    let bios = bios::Loader::prepare(options)?.filter(|_| options.sectors == Sectors::Small);
     let contents = disk::Contents {
         version: &options.version,
         rootfs: &rootfs,
@@ -250,6 +256,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         data_mib: options.data_mib,
         sectors: options.sectors,
         boot_loader: &options.boot_loader_folder(),
+        bios: bios.as_ref(),
         secure_boot: options.secure_boot.as_ref().map(|signer| (signer, &*work)),
     };
     disk::make(&contents, &disk)?;
@@ -258,12 +265,14 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("disk");
 
     let mut notes = kernel.notes.clone();
+    if bios.is_none() {
+        notes.push(
+            "the disk boots only by UEFI: BIOS boot needs GRUB (grub-pc-bin) and 512-byte sectors".into(),
+        );
+    }
     notes.extend(configuration::notes(options, &work.join("rootfs")));
     if options.agent_toml.is_none() {
-        notes.push(
-            "built without --agent-toml: the image boots, but it names no owner and no real gateway, so it cannot be enrolled"
-                .into(),
-        );
+        notes.push("a generic image: `orama image customize` or enrollment gives it an owner".into());
     }
     let mut image = Image {
         version: options.version.clone(),

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum as _;
 
+use super::bios::{self, BiosError};
 use super::configuration::SERVICE_FILES;
 use super::inputs::{ImageOptions, Prebuilt};
 use super::kernel::{self, Flavour, Kernel, KernelError};
@@ -25,6 +26,8 @@ pub enum ExportError {
     Write { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Kernel(#[from] KernelError),
+    #[error(transparent)]
+    Bios(#[from] BiosError),
 }
 
 /// Whether `folder` holds a complete export.
@@ -72,6 +75,10 @@ pub fn export(options: &ImageOptions, parts: &Parts, image: &Image, to: &Path) -
     copy(&options.policies_folder(), &to.join("policies"))?;
     for name in ["systemd-bootx64.efi", "linuxx64.efi.stub"] {
         copy(&options.boot_loader_folder().join(name), &to.join("boot-loader").join(name))?;
+    }
+    if let Some(loader) = bios::Loader::prepare(options)? {
+        let path = to.join("boot-loader").join(bios::LOADER);
+        fs::write(&path, loader.bytes()).map_err(|source| ExportError::Write { path, source })?;
     }
     // A given kernel is of one flavour; Debian has both.
     for &flavour in Flavour::value_variants() {

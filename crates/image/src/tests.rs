@@ -13,7 +13,7 @@ use orama_slots::standby::superblock;
 
 use super::kernel::{Kernel, Module, Need};
 use super::programs::Purpose;
-use super::{disk, initramfs, listing, rootfs, uki};
+use super::{bios, disk, initramfs, listing, rootfs, uki};
 
 /// FAT keeps times in steps of two seconds: builds closer together could agree by luck.
 const BETWEEN_BUILDS: Duration = Duration::from_millis(2100);
@@ -77,7 +77,8 @@ fn build(text: &str) -> Built {
     initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, false, &at("initrd")).unwrap();
     let cmdline = format!("orama.verity={}", verified.root_hash);
     let folders = super::Folders::find().unwrap();
-    let boot_loader = &super::ImageOptions::new(&folders.root, &folders.target).boot_loader_folder();
+    let options = super::ImageOptions::new(&folders.root, &folders.target);
+    let (boot_loader, bios) = (&options.boot_loader_folder(), bios::Loader::prepare(&options).unwrap());
     let parts = uki::Parts {
         os_release: "ID=oramaos\n",
         cmdline: &cmdline,
@@ -93,6 +94,7 @@ fn build(text: &str) -> Built {
         data_mib: 32,
         sectors: disk::Sectors::Small,
         boot_loader,
+        bios: bios.as_ref(),
         secure_boot: None,
     };
     disk::make(&contents, &at("disk.img")).unwrap();

@@ -5,6 +5,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use orama_formats::pe;
+use orama_slots::bios::{SECTION_BYTES, SECTION_OFFSET};
+
+use super::bios;
 use super::kernel::Kernel;
 use super::rootfs::Verified;
 use super::tool::{ToolError, run, tool};
@@ -15,11 +19,12 @@ const STUB: &str = "linuxx64.efi.stub";
 const SECTION_ALIGNMENT_BYTES: u64 = 4096;
 
 /// What every node boots with. `panic`: a panicked kernel reboots after ten seconds, long enough to read
-/// why. The serial console comes last, which makes it /dev/console. `loglevel`: warnings and worse. `init_on_free`: a
+/// why. The serial console comes last, which makes it /dev/console. `loglevel`: errors and worse, also in a panic
+/// (`console_no_auto_verbose`), whose stack trace would push the reason off a screen of 25 lines. `init_on_free`: a
 /// key went to cryptsetup through a pipe, whose pages are the kernel's, and only the kernel can wipe them.
 /// `io_timeout`: network disks such as EBS can stall for longer than the default 30 s, and a failed write stops the file system.
-const FIXED_WORDS: &str =
-    "panic=10 init_on_free=1 nvme_core.io_timeout=4294967295 loglevel=5 console=tty0 console=ttyS0,115200";
+const FIXED_WORDS: &str = "panic=10 init_on_free=1 nvme_core.io_timeout=4294967295 loglevel=4 \
+                           printk.console_no_auto_verbose=1 console=tty0 console=ttyS0,115200";
 
 #[derive(Debug, thiserror::Error)]
 pub enum UkiError {
@@ -29,6 +34,8 @@ pub enum UkiError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot read the sections of {STUB}")]
     Sections,
+    #[error("cannot make it bootable by BIOS: {STUB} must be below 256 KiB and align sections to 512 bytes")]
+    Bios,
     #[error("cannot add the sections to the stub")]
     Objcopy(#[from] ToolError),
 }
@@ -51,26 +58,46 @@ pub fn command_line(root: &Verified) -> String {
 
 /// Writes the image to `to`; `work` is a folder for its sections.
 pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
-    let section = |name: &str, contents: &str| -> Result<PathBuf, UkiError> {
+    let section = |name: &str, contents: &[u8]| -> Result<PathBuf, UkiError> {
         let path = work.join(format!("section.{name}"));
         match fs::write(&path, contents) {
             Ok(()) => Ok(path),
             Err(source) => Err(UkiError::Write { path, source }),
         }
     };
+    // Long enough to cover the place where GRUB looks, wherever the stub ends.
+    let mut for_grub = vec![0; SECTION_OFFSET as usize + SECTION_BYTES];
     let sections = [
-        (".osrel", section("osrel", parts.os_release)?),
-        (".cmdline", section("cmdline", parts.cmdline)?),
-        (".uname", section("uname", &parts.kernel.release)?),
+        (".bios", section("bios", &for_grub)?),
+        (".osrel", section("osrel", parts.os_release.as_bytes())?),
+        (".cmdline", section("cmdline", parts.cmdline.as_bytes())?),
+        (".uname", section("uname", parts.kernel.release.as_bytes())?),
         (".linux", parts.kernel.vmlinuz.clone()),
         (".initrd", parts.initrd.to_path_buf()),
     ];
     let stub = parts.boot_loader.join(STUB);
-    let bytes = fs::read(&stub).map_err(|source| UkiError::Read { path: stub.clone(), source })?;
-    let ends = orama_formats::pe::sections(&bytes).into_iter().flatten().map(|section| section.end_address);
+    // Once to learn where the sections lie, and again with that written into `.bios`.
+    add_sections(&stub, &sections, to)?;
+    let placed = sections_of(to)?;
+    let version = orama_release::os_release_value(parts.os_release, "IMAGE_VERSION").unwrap_or_default();
+    let variables = bios::variables(&placed, version, parts.cmdline).ok_or(UkiError::Bios)?;
+    let own = placed.iter().find(|section| section.name == ".bios");
+    let at = own.and_then(|own| SECTION_OFFSET.checked_sub(own.offset)).ok_or(UkiError::Bios)?;
+    for_grub[at as usize..][..SECTION_BYTES].copy_from_slice(&variables);
+    section("bios", &for_grub)?;
+    add_sections(&stub, &sections, to)
+}
+
+fn sections_of(path: &Path) -> Result<Vec<pe::Section>, UkiError> {
+    let bytes = fs::read(path).map_err(|source| UkiError::Read { path: path.into(), source })?;
+    pe::sections(&bytes).ok_or(UkiError::Sections)
+}
+
+fn add_sections(stub: &Path, sections: &[(&str, PathBuf)], to: &Path) -> Result<(), UkiError> {
+    let ends = sections_of(stub)?.into_iter().map(|section| section.end_address);
     let mut address = ends.max().ok_or(UkiError::Sections)?;
     let mut objcopy = tool("objcopy");
-    for (name, path) in &sections {
+    for (name, path) in sections {
         address = address.next_multiple_of(SECTION_ALIGNMENT_BYTES);
         objcopy.arg("--add-section").arg(format!("{name}={}", path.display()));
         objcopy.arg("--change-section-vma").arg(format!("{name}={address:#x}"));

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::bios::Booted;
 use crate::cmdline::VerityRoot;
 use crate::device::Device;
 use crate::efivar::{EFIVARS, EfiVarError, loader_string};
@@ -59,12 +60,12 @@ pub enum CountError {
     Retired { name: String },
 }
 
-/// The trial that this boot is, `None` when the booted image is good already or there is no EFI.
+/// The trial that this boot is, `None` when the booted image is good already or no boot loader ran.
 pub fn pending() -> Result<Option<Trial>, PendingError> {
-    pending_in(Path::new(EFIVARS))
+    Booted::read().map_or_else(|| pending_in(Path::new(EFIVARS)), |booted| Ok(booted.trial()))
 }
 
-/// [`pending`] with the efivarfs mount named.
+/// [`pending`] under UEFI, with the efivarfs mount named.
 pub fn pending_in(efivars: &Path) -> Result<Option<Trial>, PendingError> {
     let Some(path) = loader_string(efivars, "LoaderBootCountPath")? else {
         return Ok(None);
@@ -118,7 +119,7 @@ pub(crate) fn tried_others_on(device: &impl Device, running: &VerityRoot) -> Res
     Ok(most)
 }
 
-fn open(esp: &Path) -> Result<File, CountError> {
+pub(crate) fn open(esp: &Path) -> Result<File, CountError> {
     let device = File::options().read(true).write(true).open(esp);
     device.map_err(|source| CountError::Open { path: esp.into(), source })
 }

@@ -77,7 +77,7 @@ pub fn parse(text: &str) -> Result<VerityRoot, CommandLineError> {
     verity(word(text, "orama.verity")?)
 }
 
-fn word<'a>(text: &'a str, key: &'static str) -> Result<&'a str, CommandLineError> {
+pub(crate) fn word<'a>(text: &'a str, key: &'static str) -> Result<&'a str, CommandLineError> {
     let mut values = text
         .split_ascii_whitespace()
         .filter_map(|word| word.strip_prefix(key).and_then(|rest| rest.strip_prefix('=')));

@@ -7,8 +7,11 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use crate::Slot;
+use crate::bios::Booted;
 use crate::efivar::{EFIVARS, EfiVarError, loader_string};
+use crate::verity::running_partition;
 
+mod copies;
 mod gpt;
 
 /// GPT partition names of an OramaOS disk, in partition order.
@@ -44,9 +47,9 @@ pub enum FindDiskError {
     TooManyDevices,
     #[error("no disk carries the partitions {}: is the disk smaller than the image, or has it another sector size?", PARTITION_NAMES.join(", "))]
     NoDisk,
-    #[error("several disks carry our partitions and the firmware does not say which one was booted: {}", disks.join(", "))]
+    #[error("several disks carry our partitions and the firmware does not say which one was booted: {}; detach all but one", disks.join(", "))]
     Ambiguous { disks: Vec<String> },
-    #[error("several disks carry our partitions and the booted partition id {id}: {}", disks.join(", "))]
+    #[error("several disks carry our partitions and the booted partition id {id}; detach all but one of {}", disks.join(", "))]
     Clones { id: String, disks: Vec<String> },
     #[error("firmware booted from partition {id}, which is on none of our disks: {}", disks.join(", "))]
     BootedElsewhere { id: String, disks: Vec<String> },
@@ -66,11 +69,18 @@ impl BootDisk {
 
     /// [`find`](Self::find) with the three places named: sysfs block class, device nodes, efivarfs.
     pub fn find_in(block_class: &Path, dev: &Path, efivars: &Path) -> Result<BootDisk, FindDiskError> {
-        let disks = candidates(read_partitions(block_class)?)?;
-        let booted = loader_string(efivars, "LoaderDevicePartUUID")?;
-        let chosen = match booted {
-            Some(id) => booted_disk(&disks, &id.to_ascii_lowercase(), dev)?,
-            None => only_disk(&disks)?,
+        Self::find_at(&Places { block_class, dev, efivars }, Booted::read().as_ref())
+    }
+
+    fn find_at(places: &Places<'_>, bios: Option<&Booted>) -> Result<BootDisk, FindDiskError> {
+        let (disks, dev) = (candidates(read_partitions(places.block_class)?)?, places.dev);
+        // Once the root is open, the initramfs has decided.
+        let running = running_partition(places.block_class).ok().and_then(|(running, _)| {
+            disks.iter().find(|(_, names)| names.values().any(|device| *device == running))
+        });
+        let chosen = match running {
+            Some((disk, _)) => disk.as_str(),
+            None => booted_disk(&disks, places, bios)?,
         };
         let names = &disks[chosen];
         let node = |name: &str| dev.join(&names[name]);
@@ -85,6 +95,12 @@ impl BootDisk {
             Slot::B => &self.rootfs_b,
         }
     }
+}
+
+struct Places<'a> {
+    block_class: &'a Path,
+    dev: &'a Path,
+    efivars: &'a Path,
 }
 
 /// A partition with one of our names.
@@ -180,30 +196,34 @@ fn candidates(partitions: Vec<Partition>) -> Result<Disks, FindDiskError> {
     }
 }
 
-fn only_disk(disks: &Disks) -> Result<&str, FindDiskError> {
-    let mut names = disks.keys();
-    match (names.next(), names.next()) {
-        (Some(disk), None) => Ok(disk),
-        _ => Err(FindDiskError::Ambiguous { disks: disks.keys().cloned().collect() }),
-    }
-}
-
-/// The firmware names the ESP by partition id. Kernels before 6.9 do not show that id in sysfs, so the
+/// UEFI firmware names the ESP by partition id. Kernels before 6.9 do not show that id in sysfs, so the
 /// partition tables of the candidates are read.
-fn booted_disk<'a>(disks: &'a Disks, id: &str, dev: &Path) -> Result<&'a str, FindDiskError> {
+fn booted_disk<'a>(
+    disks: &'a Disks,
+    places: &Places<'_>,
+    bios: Option<&Booted>,
+) -> Result<&'a str, FindDiskError> {
+    let id = loader_string(places.efivars, "LoaderDevicePartUUID")?.map(|id| id.to_ascii_lowercase());
     let mut matching = Vec::new();
     for disk in disks.keys() {
-        let device = dev.join(disk);
-        let ids = gpt::partition_ids(&device).map_err(|source| FindDiskError::Table { device, source })?;
-        if ids.iter().any(|other| other == id) {
+        let device = places.dev.join(disk);
+        let ids = || {
+            gpt::partition_ids(&device)
+                .map_err(|source| FindDiskError::Table { device: device.clone(), source })
+        };
+        if id.as_ref().map_or(Ok(true), |id| ids().map(|ids| ids.contains(id)))? {
             matching.push(disk);
         }
     }
+    if matching.len() > 1 {
+        matching = copies::narrow(matching, disks, places, bios);
+    }
     let owned = |names: Vec<&String>| names.into_iter().cloned().collect();
-    match matching.as_slice() {
-        [disk] => Ok(disk),
-        [] => Err(FindDiskError::BootedElsewhere { id: id.into(), disks: owned(disks.keys().collect()) }),
-        _ => Err(FindDiskError::Clones { id: id.into(), disks: owned(matching) }),
+    match (matching.as_slice(), id) {
+        ([disk], _) => Ok(disk),
+        (_, None) => Err(FindDiskError::Ambiguous { disks: owned(matching) }),
+        ([], Some(id)) => Err(FindDiskError::BootedElsewhere { id, disks: owned(disks.keys().collect()) }),
+        (_, Some(id)) => Err(FindDiskError::Clones { id, disks: owned(matching) }),
     }
 }
 

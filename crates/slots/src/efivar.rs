@@ -1,4 +1,4 @@
-//! Reads the string variables that systemd-boot leaves in efivarfs. Reading only; never writes a variable.
+//! Reads the variables that systemd-boot and the firmware leave in efivarfs. Reading only; never writes a variable.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,6 +9,9 @@ pub(crate) const EFIVARS: &str = "/sys/firmware/efi/efivars";
 
 /// Vendor GUID of the boot loader interface (systemd's BOOT_LOADER_INTERFACE.md).
 const LOADER_GUID: &str = "4a67b082-0a4c-41cf-b6c7-440b29bb8c4f";
+
+/// UEFI 2.10, 3.3.
+const GLOBAL_GUID: &str = "8be4df61-93ca-11d2-aa0d-00e098032b8c";
 
 /// efivarfs puts a 32-bit attribute word before the value.
 const ATTRIBUTES_BYTES: usize = 4;
@@ -48,6 +51,17 @@ pub(crate) fn loader_string(efivars: &Path, name: &str) -> Result<Option<String>
     }
 }
 
+/// The device path of the boot option that the firmware used, and whatever follows it (UEFI 2.10, 3.1.3).
+pub(crate) fn boot_device_path(efivars: &Path) -> Option<Vec<u8>> {
+    let read = |name: &str| std::fs::read(efivars.join(format!("{name}-{GLOBAL_GUID}"))).ok();
+    let current = u16::from_le_bytes(*read("BootCurrent")?.get(ATTRIBUTES_BYTES..)?.first_chunk()?);
+    let option = read(&format!("Boot{current:04X}"))?;
+    // Its own attributes and the length of the path come first, then a description in UTF-16.
+    let described = option.get(ATTRIBUTES_BYTES + 6..)?;
+    let end = described.chunks_exact(2).position(|unit| unit == [0, 0])?;
+    Some(described[2 * (end + 1)..].to_vec())
+}
+
 /// Attribute word, UTF-16LE, terminating NUL.
 fn decode(bytes: &[u8]) -> Option<String> {
     let value = bytes.get(ATTRIBUTES_BYTES..)?;
@@ -75,6 +89,13 @@ pub(crate) mod tests {
 
     pub(crate) fn store(efivars: &Path, name: &str, text: &str) {
         std::fs::write(efivars.join(format!("{name}-{LOADER_GUID}")), encode(text)).unwrap();
+    }
+
+    /// The firmware used an option with this device path.
+    pub(crate) fn store_boot_option(efivars: &Path, path: &[u8]) {
+        let option = [&[7, 0, 0, 0, 1, 0, 0, 0, path.len() as u8, 0], &encode("Disk")[4..], path].concat();
+        std::fs::write(efivars.join(format!("BootCurrent-{GLOBAL_GUID}")), [6, 0, 0, 0, 10, 0]).unwrap();
+        std::fs::write(efivars.join(format!("Boot000A-{GLOBAL_GUID}")), option).unwrap();
     }
 
     #[test]

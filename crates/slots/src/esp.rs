@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::device::Device;
 
-mod folder;
+pub(crate) mod folder;
 
 pub use folder::Entry;
 use folder::{DELETED, SLOT_BYTES, SLOTS_PER_SECTOR};
@@ -208,6 +208,14 @@ impl<'d, D: Device> Esp<'d, D> {
         }
         self.write_tables(&used, &free)?;
         self.write_name(name, free[0], bytes)
+    }
+
+    /// Replaces the contents of a file of one sector in place, with one write.
+    pub(crate) fn overwrite(&mut self, file: &Entry, contents: &[u8]) -> Result<(), EspError> {
+        let fits = contents.len() == SECTOR && file.bytes as usize == SECTOR;
+        let cluster = self.chain(file.cluster).first().copied().filter(|_| fits);
+        let at = self.offset(cluster.ok_or(EspError::Format { what: "a file has the wrong size" })?);
+        self.device.write_at(contents, at).and_then(|()| self.device.sync()).map_err(EspError::Write)
     }
 
     /// The file is gone when the first sector is written.

@@ -3,11 +3,13 @@
 //! It does not open dm-verity and does not touch the data volume.
 #![forbid(unsafe_code)]
 
+pub mod bios;
 pub mod boot_count;
 pub mod cmdline;
 pub mod damage;
 mod device;
 pub mod disk;
+pub mod drive;
 mod efivar;
 pub mod entries;
 pub mod esp;
@@ -18,6 +20,7 @@ pub mod rollback;
 pub mod running;
 pub mod secure_boot;
 pub mod standby;
+pub mod terminal;
 pub mod uki;
 pub mod verity;
 

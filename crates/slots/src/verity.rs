@@ -84,6 +84,11 @@ pub fn running_slot() -> Result<Slot, RunningSlotError> {
 }
 
 fn running_slot_in(block_class: &Path) -> Result<Slot, RunningSlotError> {
+    Ok(running_partition(block_class)?.1)
+}
+
+/// The device name of the partition below the verified root, and its slot.
+pub(crate) fn running_partition(block_class: &Path) -> Result<(String, Slot), RunningSlotError> {
     for entry in fs::read_dir(block_class)? {
         let device = entry?.path();
         let is_root =
@@ -94,8 +99,8 @@ fn running_slot_in(block_class: &Path) -> Result<Slot, RunningSlotError> {
         for below in fs::read_dir(device.join("slaves"))? {
             let uevent = fs::read_to_string(below?.path().join("uevent"))?;
             match parse_uevent(&uevent) {
-                Ok(Some((_, name))) if name == PARTITION_NAMES[1] => return Ok(Slot::A),
-                Ok(Some((_, name))) if name == PARTITION_NAMES[2] => return Ok(Slot::B),
+                Ok(Some((device, name))) if name == PARTITION_NAMES[1] => return Ok((device, Slot::A)),
+                Ok(Some((device, name))) if name == PARTITION_NAMES[2] => return Ok((device, Slot::B)),
                 _ => {}
             }
         }

@@ -5,10 +5,13 @@ use std::os::unix::fs::symlink;
 
 use super::gpt::tests::disk_with;
 use super::*;
-use crate::efivar::tests::store;
+use crate::bios::{STATE_FILE, environment_block};
+use crate::efivar::tests::{store, store_boot_option};
+use crate::esp::tests::partition;
 
 struct Machine {
     root: tempfile::TempDir,
+    bios: Option<Booted>,
 }
 
 impl Machine {
@@ -17,13 +20,14 @@ impl Machine {
         for folder in ["class", "devices", "dev", "efi"] {
             fs::create_dir(root.path().join(folder)).unwrap();
         }
-        Machine { root }
+        Machine { root, bios: None }
     }
 
-    /// A disk whose partitions carry these names; the n-th partition id is `id` with n as its last byte.
+    /// A disk, with or without its path in sysfs, whose partitions carry these names; the n-th partition id is `id` with n as its last byte.
     fn disk(self, disk: &str, joint: &str, id: u8, names: &[&str]) -> Machine {
         let real = self.root.path().join("devices").join(disk);
-        fs::create_dir(&real).unwrap();
+        let disk = disk.rsplit('/').next().unwrap();
+        fs::create_dir_all(&real).unwrap();
         fs::write(real.join("uevent"), format!("MAJOR=254\nMINOR=0\nDEVNAME={disk}\nDEVTYPE=disk\n"))
             .unwrap();
         symlink(&real, self.root.path().join("class").join(disk)).unwrap();
@@ -51,7 +55,8 @@ impl Machine {
 
     fn find(&self) -> Result<BootDisk, FindDiskError> {
         let root = self.root.path();
-        BootDisk::find_in(&root.join("class"), &root.join("dev"), &root.join("efi"))
+        let [block_class, dev, efivars] = &["class", "dev", "efi"].map(|name| root.join(name));
+        BootDisk::find_at(&Places { block_class, dev, efivars }, self.bios.as_ref())
     }
 
     fn found(&self) -> String {
@@ -108,6 +113,71 @@ fn a_cloned_disk_is_named_not_guessed() {
     let error = machine.booted("11111111-1111-1111-1111-111111111100").find().unwrap_err();
     assert!(matches!(&error, FindDiskError::Clones { .. }));
     assert!(error.to_string().ends_with("vda, vdb"), "{error}");
+}
+
+/// One image on the disks at these places, with these files on their ESPs.
+fn copies(disks: [(&str, &str, &[u8]); 2]) -> Machine {
+    disks.into_iter().fold(Machine::new(), |machine, (disk, name, contents)| {
+        let esp = machine.root.path().join(format!("dev/{}1", disk.rsplit('/').next().unwrap()));
+        partition(&esp, &[(name, contents)]);
+        machine.disk(disk, "", 0x11, &PARTITION_NAMES)
+    })
+}
+
+const COPIED_ID: &str = "11111111-1111-1111-1111-111111111100";
+
+#[test]
+fn of_two_copies_the_one_with_the_booted_entry_is_taken() {
+    let machine = copies([("vda", "os-1+3.efi", b"x"), ("vdb", "os-1+2-1.efi", b"x")]).booted(COPIED_ID);
+    store(&machine.root.path().join("efi"), "LoaderBootCountPath", "\\EFI\\Linux\\os-1+2-1.efi");
+    assert_eq!(machine.found(), "vdb");
+    let machine = copies([("vda", "os-1+3.efi", b"x"), ("vdb", "os-1.efi", b"x")]).booted(COPIED_ID);
+    store(&machine.root.path().join("efi"), "LoaderEntrySelected", "os-1.efi");
+    assert_eq!(machine.found(), "vdb");
+}
+
+#[test]
+fn a_snapshot_is_told_from_the_booted_disk_by_where_it_is_attached() {
+    const PCI: &[u8] = &[1, 1, 6, 0, 0, 0x1c];
+    const END: &[u8] = &[0x7f, 0xff, 4, 0];
+    let scsi = |unit| format!("pci0000:00/0000:00:1c.0/virtio1/host0/target0:0:0/0:0:0:{unit}/block");
+    let virtio = |slot| format!("pci0000:00/0000:00:{slot}.0/virtio1/block");
+    for (first, second, path, found) in [
+        (virtio("03"), virtio("1c"), [PCI, END].concat(), Some("sdb")),
+        (scsi(0), scsi(1), [PCI, &[3, 2, 8, 0, 0, 0, 1, 0], END].concat(), Some("sdb")),
+        (scsi(0), scsi(1), [PCI, END].concat(), None),
+        (virtio("03"), virtio("1c"), vec![1, 1, 0, 0, 1, 1, 99, 0], None),
+    ] {
+        let machine = copies([
+            (&format!("{first}/sda"), "os-1.efi", b"x"),
+            (&format!("{second}/sdb"), "os-1.efi", b"x"),
+        ]);
+        let machine = machine.booted(COPIED_ID);
+        store(&machine.root.path().join("efi"), "LoaderEntrySelected", "os-1.efi");
+        store_boot_option(&machine.root.path().join("efi"), &path);
+        assert_eq!(machine.find().is_ok().then(|| machine.found()).as_deref(), found, "{path:?}");
+    }
+}
+
+#[test]
+fn under_a_bios_the_copy_that_grub_stamped_is_taken() {
+    let [old, new] = ["1.1", "1.2"].map(|stamp| environment_block(&[("stamp", stamp)], 512).unwrap());
+    let mut machine = copies([("vda", STATE_FILE, &old), ("vdb", STATE_FILE, &new)]);
+    machine.bios = Booted::parse("orama.boot=os-1.efi:1:1.2");
+    assert_eq!(machine.found(), "vdb");
+    machine.bios = Booted::parse("orama.boot=os-1.efi:1:1.3");
+    assert!(matches!(machine.find(), Err(FindDiskError::Ambiguous { .. })));
+}
+
+#[test]
+fn the_agent_takes_the_disk_that_its_root_is_on() {
+    let machine =
+        Machine::new().disk("vda", "", 0x11, &PARTITION_NAMES).disk("vdb", "", 0x11, &PARTITION_NAMES);
+    let (class, mapper) = (machine.root.path().join("class"), machine.root.path().join("class/dm-0"));
+    ["dm", "slaves"].iter().for_each(|folder| fs::create_dir_all(mapper.join(folder)).unwrap());
+    fs::write(mapper.join("dm/name"), "orama-root\n").unwrap();
+    symlink(class.join("vdb2"), mapper.join("slaves/vdb2")).unwrap();
+    assert_eq!(machine.found(), "vdb");
 }
 
 #[test]
