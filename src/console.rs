@@ -3,7 +3,7 @@
 //! A writer thread does the writing, so a stuck terminal never holds up an actor; lines that find the queue
 //! full are counted and the count is said.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -13,8 +13,6 @@ use orama_slots::record::Record;
 
 /// Lines that may wait for the terminal: far more than a boot prints, little enough to bound memory.
 const QUEUE_LINES: usize = 512;
-/// Where a person may look: the kernel's console (serial on most servers) and the first screen.
-const TERMINALS: [&str; 2] = ["/dev/console", "/dev/tty1"];
 /// How long the last lines may take: a serial line of 115200 baud writes 100 lines in a second.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 
@@ -34,7 +32,7 @@ pub struct Terminal {
 impl Terminal {
     /// Opens the terminals that exist and starts the writer.
     pub fn open() -> std::io::Result<Self> {
-        Self::on(TERMINALS.iter().filter_map(|path| OpenOptions::new().write(true).open(path).ok()).collect())
+        Self::on(orama_slots::terminal::open())
     }
 
     /// The same on these.

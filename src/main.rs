@@ -33,7 +33,9 @@ fn main() -> ExitCode {
             screen.line(&orama_actors::describe(&*error));
             screen.terminal.finish();
         }
-        Err(error) => eprintln!("orama-agent: {}\r", orama_actors::describe(&*error)),
+        Err(error) => {
+            orama_slots::terminal::say(&format!("orama-agent: {}", orama_actors::describe(&*error)))
+        }
     }
     ExitCode::FAILURE
 }

@@ -1,6 +1,6 @@
 //! The first process of a node: brings up just enough of the machine to verify the root file system and
 //! hands PID 1 over to the agent. It asks nobody, has no shell and no rescue path: whatever goes wrong is
-//! one line on the console, then the kernel panics and reboots, and boot counting does the rest.
+//! one line on every terminal, then the kernel panics and reboots, and boot counting does the rest.
 
 mod dm;
 #[cfg(feature = "floor")]
@@ -11,16 +11,18 @@ mod verity;
 
 use std::convert::Infallible;
 use std::ffi::CString;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use orama_slots::cmdline;
+use orama_slots::bios::Booted;
 use orama_slots::damage::{self, Verdict};
 use orama_slots::disk::{BootDisk, FindDiskError};
 use orama_slots::record::Record;
 use orama_slots::verity::{FindSlotError, find_slot};
+use orama_slots::{cmdline, terminal};
 
 use crate::verity::OnCorruption;
 
@@ -40,9 +42,11 @@ enum InitError {
     Mounts(#[from] mounts::MountError),
     #[error("cannot load the kernel modules")]
     Modules(#[from] modules::ModulesError),
+    #[error("cannot read /dev/random")]
+    Random(#[source] std::io::Error),
     #[error("cannot read the root hash from the kernel command line")]
     CommandLine(#[from] cmdline::ReadCommandLineError),
-    #[error("boot disk did not appear within {} s", DISK_WAIT.as_secs())]
+    #[error("cannot find the boot disk within {} s", DISK_WAIT.as_secs())]
     Disk(#[source] FindDiskError),
     #[error(transparent)]
     Slot(#[from] FindSlotError),
@@ -58,6 +62,7 @@ enum InitError {
 }
 
 fn main() -> ExitCode {
+    std::panic::set_hook(Box::new(|panic| terminal::say(&format!("orama-init: {panic}"))));
     let mut record = None;
     let error = match start(&mut record) {
         Ok(never) => match never {},
@@ -69,7 +74,7 @@ fn main() -> ExitCode {
 }
 
 fn say(record: &mut Option<Record>, line: &str) {
-    eprintln!("{line}");
+    terminal::say(line);
     if let Some(record) = record {
         // The console has said it already.
         let _ = record.line(line);
@@ -79,8 +84,13 @@ fn say(record: &mut Option<Record>, line: &str) {
 fn start(record: &mut Option<Record>) -> Result<Infallible, InitError> {
     mounts::kernel_file_systems()?;
     modules::load_listed()?;
+    seed_random_numbers().map_err(InitError::Random)?;
     let trusted = cmdline::read()?;
     let disk = boot_disk()?;
+    if let Some(Err(error)) = Booted::read().map(|booted| booted.count(&disk.esp)) {
+        // GRUB keeps its own count until this succeeds.
+        say(record, &format!("orama-init: cannot count this boot: {}", orama_failure::chain(&error)));
+    }
     let slot = find_slot(&disk, &trusted)
         .map_err(|error| damage::fall_back(&disk, &trusted).map_or(error.into(), InitError::RolledBack))?;
     let partition = disk.rootfs(slot).to_path_buf();
@@ -95,11 +105,17 @@ fn start(record: &mut Option<Record>) -> Result<Infallible, InitError> {
     #[cfg(feature = "floor")]
     let key = floor::take_key()?;
     mounts::switch_root(&root, NEW_ROOT.as_ref())?;
-    println!("orama-init: slot {slot} verified, root hash {}", trusted.root_hash);
+    terminal::say(&format!("orama-init: slot {slot} verified, root hash {}", trusted.root_hash));
     #[cfg(feature = "floor")]
     return floor::open_volume_and_power_off(&disk, key).map_err(InitError::Floor);
     #[cfg(not(feature = "floor"))]
     execute_agent()
+}
+
+/// Without RDRAND or virtio-rng, an idle kernel gathers entropy only for a reader that blocks. Libraries poll instead, and
+/// would wait for ever.
+fn seed_random_numbers() -> std::io::Result<()> {
+    std::fs::File::open("/dev/random")?.read_exact(&mut [0])
 }
 
 /// The first line of the boot's record. No boot fails for want of one.

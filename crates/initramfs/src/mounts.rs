@@ -2,7 +2,7 @@
 //! beyond /proc, /sys and /dev, which move along.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::unistd::{chdir, chroot};
+use orama_slots::terminal;
 
 /// Seconds after which a panicked kernel reboots, for a command line that forgot `panic=`: without it the
 /// machine would hang for ever.
@@ -21,7 +22,7 @@ const EFIVARS: &str = "/sys/firmware/efi/efivars";
 pub enum MountError {
     #[error("cannot mount {kind} on {}", on.display())]
     Mount { kind: &'static str, on: PathBuf, source: Errno },
-    #[error("cannot open /dev/console")]
+    #[error("cannot open a console")]
     Console(#[source] io::Error),
     #[error("cannot set the reboot after a panic")]
     Panic(#[source] io::Error),
@@ -55,10 +56,11 @@ fn mount_one(kind: &'static str, on: &str, flags: MsFlags, data: Option<&str>) -
     })
 }
 
-/// The kernel opens our console from the initramfs, which holds no device node.
+/// Standard output goes to the first terminal that works, so that no write to it fails.
 fn take_console() -> Result<(), MountError> {
-    let console =
-        fs::OpenOptions::new().read(true).write(true).open("/dev/console").map_err(MountError::Console)?;
+    let working = terminal::open().into_iter().find(|terminal| (&*terminal).write_all(b"\r").is_ok());
+    let null = || fs::OpenOptions::new().read(true).write(true).open("/dev/null");
+    let console = working.map_or_else(null, Ok).map_err(MountError::Console)?;
     nix::unistd::dup2_stdin(&console)
         .and_then(|()| nix::unistd::dup2_stdout(&console))
         .and_then(|()| nix::unistd::dup2_stderr(&console))
@@ -98,7 +100,7 @@ impl Drop for FirmwareVariables {
         if self.mounted
             && let Err(errno) = umount2(EFIVARS, MntFlags::empty())
         {
-            eprintln!("orama-init: firmware variables stay mounted: {errno}");
+            terminal::say(&format!("orama-init: firmware variables stay mounted: {errno}"));
         }
     }
 }

@@ -8,7 +8,8 @@ use super::{Flavour, KernelError};
 const WATCHDOGS: &[&str] = &["softdog", "i6300esb", "wdat_wdt"];
 
 /// Listed with their devices below. A kernel may lack them.
-const WATCHDOG_DRIVERS: &[&str] = &["xen_wdt", "lpc_ich", "i2c-i801", "iTCO_wdt", "sp5100_tco"];
+const MAY_LACK: &[&str] =
+    &["xen_wdt", "lpc_ich", "i2c-i801", "iTCO_wdt", "sp5100_tco", "ahci", "ata_piix", "sr_mod", "hv_utils"];
 
 /// Modules that every node needs. Their dependencies come from modules.dep.
 const REQUIRED: &[&str] = &[
@@ -40,30 +41,36 @@ const OPTIONAL: &[&str] = &[
     // dm-verity hashes all that is read; the kernel's plain code is several times as slow.
     "sha256-ssse3",
     "qemu_fw_cfg",
+    // The power button.
+    "button",
+    "evdev",
 ];
 
 /// A pattern for the `modalias` of a PCI or ACPI device, and the drivers for a machine that has one.
 type Drivers = (&'static str, &'static [&'static str]);
 
+/// Wherever a disk can be, a provider's config drive can be too, often as a CD-ROM (`sr_mod`).
 const CLOUD: &[Drivers] = &[
     ("pci:*bc01sc08", &["nvme"]),
-    ("pci:v00001AF4d00001004", &["virtio_scsi", "sd_mod"]),
-    ("pci:v00001AF4d00001048", &["virtio_scsi", "sd_mod"]),
+    ("pci:v00001AF4d00001004", &["virtio_scsi", "sd_mod", "sr_mod"]),
+    ("pci:v00001AF4d00001048", &["virtio_scsi", "sd_mod", "sr_mod"]),
     ("pci:v00001D0F*bc02", &["ena"]),                                // AWS
     ("pci:v00005853", &["xen-blkfront", "xen-netfront", "xen_wdt"]), // Xen
     ("pci:v00001AE0*bc02", &["gve"]),                                // Google
     ("acpi*:VMBUS:", HYPER_V),
     ("acpi*:MSFT1000:", HYPER_V),
-    ("pci:v000015AD*bc01", &["vmw_pvscsi", "sd_mod"]), // VMware
+    ("pci:v000015AD*bc01", &["vmw_pvscsi", "sd_mod", "sr_mod"]), // VMware
     ("pci:v000015AD*bc02", &["vmxnet3"]),
+    // Behind Xen's and Hyper-V's drivers, which take over the emulated IDE disks.
+    ("pci:v00008086*bc01sc01", &["ata_piix", "sd_mod", "sr_mod"]),
+    ("pci:*bc01sc06", &["ahci", "sd_mod", "sr_mod"]),
 ];
 
 /// Azure's NVMe disks appear only when `pci-hyperv` is there.
-const HYPER_V: &[&str] = &["hv_storvsc", "sd_mod", "hv_netvsc", "pci-hyperv", "nvme"];
+const HYPER_V: &[&str] = &["hv_storvsc", "sd_mod", "sr_mod", "hv_netvsc", "hv_utils", "pci-hyperv", "nvme"];
 
 /// None of them needs a firmware file.
 const METAL: &[Drivers] = &[
-    ("pci:*bc01sc06", &["ahci", "sd_mod"]),
     ("pci:v00001000*bc01", &["megaraid_sas", "mpt3sas", "sd_mod"]), // Broadcom's RAID and SAS
     ("pci:v00008086*bc02", &["e1000", "e1000e", "igb", "igc", "ixgbe", "i40e"]), // Intel
     ("pci:v000014E4*bc02", &["tg3", "bnxt_en"]),                    // Broadcom
@@ -106,7 +113,7 @@ fn resolve(modules_dep: &str, builtin: &str, lists: &[(&[&str], Need)]) -> Resul
             .filter_map(|line| line.split_once(':'))
             .find(|(path, _)| is_module(path, name))
         else {
-            let is_optional = need == Need::Optional || WATCHDOG_DRIVERS.contains(&name);
+            let is_optional = need == Need::Optional || MAY_LACK.contains(&name);
             if is_optional || builtin.lines().any(|path| is_module(path, name)) {
                 continue;
             }
