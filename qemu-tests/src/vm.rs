@@ -50,6 +50,8 @@ pub enum Start {
     Firmware,
     /// The same with Secure Boot, in setup mode until somebody gives it keys.
     SecureFirmware,
+    /// SeaBIOS, which starts GRUB from the disk.
+    Bios,
     /// QEMU loads the kernel: about 5 s sooner, for runs that are not about firmware.
     Kernel { kernel: PathBuf, initrd: PathBuf, command_line: String },
 }
@@ -113,6 +115,9 @@ pub struct Machine {
     clock_ahead: Duration,
     disk_stalls: bool,
     reboots: bool,
+    has_serial_port: bool,
+    /// Last on QEMU's command line.
+    extra: Vec<String>,
     uplink: Uplink,
     /// QEMU, or `orama-dev machine`.
     running: Option<Process>,
@@ -176,7 +181,7 @@ impl Machine {
         let start = Start::kernel_of(image)?;
         let kernel = match &start {
             Start::Kernel { kernel, .. } => kernel.clone(),
-            Start::Firmware | Start::SecureFirmware => PathBuf::new(),
+            Start::Firmware | Start::SecureFirmware | Start::Bios => PathBuf::new(),
         };
         let machine = Self {
             backend: Backend::current(),
@@ -189,6 +194,8 @@ impl Machine {
             clock_ahead: Duration::ZERO,
             disk_stalls: false,
             reboots: true,
+            has_serial_port: true,
+            extra: Vec::new(),
             uplink: Uplink::Own,
             running: None,
             own_segment: None,
@@ -235,6 +242,16 @@ impl Machine {
     /// From the next power-on a reboot switches it off.
     pub fn never_reboot(&mut self) {
         self.reboots = false;
+    }
+
+    /// From the next power-on, for devices that only one scenario needs.
+    pub fn add_qemu_arguments(&mut self, arguments: impl IntoIterator<Item = impl Into<String>>) {
+        self.extra.extend(arguments.into_iter().map(Into::into));
+    }
+
+    /// From the next power-on its console log stays empty.
+    pub fn remove_serial_port(&mut self) {
+        self.has_serial_port = false;
     }
 
     /// Puts it on a segment with other machines, from the next power-on.
@@ -391,7 +408,7 @@ impl Machine {
         command
             .arg("-chardev")
             .arg(format!("file,id=console,append=on,path={}", self.serial_log().display()));
-        command.args(["-serial", "chardev:console"]);
+        command.args(["-serial", if self.has_serial_port { "chardev:console" } else { "none" }]);
         match &self.start {
             Start::Firmware | Start::SecureFirmware => {
                 let mut code = FIRMWARE_CODE;
@@ -403,6 +420,8 @@ impl Machine {
                 let variables = self.variables();
                 command.arg("-drive").arg(format!("if=pflash,format=raw,file={}", variables.display()));
             }
+            // QEMU's default.
+            Start::Bios => {}
             Start::Kernel { kernel, initrd, command_line } => {
                 command.arg("-kernel").arg(kernel).arg("-initrd").arg(initrd).args(["-append", command_line]);
             }
@@ -413,7 +432,7 @@ impl Machine {
         command.arg("-drive").arg(format!("if=none,id=disk,format=raw,file={}{pace}", disk.display()));
         let Devices { controller, disk, card, .. } = self.devices;
         command.args(controller.into_iter().flat_map(|controller| ["-device", controller]));
-        command.arg("-device").arg(format!("{disk},drive=disk"));
+        command.arg("-device").arg(format!("{disk},drive=disk,bootindex=1"));
         match &self.uplink {
             Uplink::Own => {
                 let mut netdev = "user,id=uplink".to_owned();
@@ -428,6 +447,7 @@ impl Machine {
                 command.arg("-netdev").arg(netdev).arg("-device").arg(device);
             }
         }
+        command.args(&self.extra);
         command
     }
 }

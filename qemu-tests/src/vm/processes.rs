@@ -21,7 +21,8 @@ const BLOCK_BYTES: u64 = 4096;
 
 impl Machine {
     pub(super) fn process_command(&self) -> Result<Command, MachineError> {
-        let unusual = matches!(self.start, Start::SecureFirmware)
+        let unusual = matches!(self.start, Start::SecureFirmware | Start::Bios)
+            || !self.extra.is_empty()
             || self.tpm.is_some()
             || self.memory.is_some()
             || self.disk_stalls

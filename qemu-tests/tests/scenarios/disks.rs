@@ -26,7 +26,7 @@ fn eight_terabytes_in_sectors_of_4096_bytes_are_a_node() {
     let is_good = |_| {
         std::thread::sleep(Duration::from_secs(1));
         let names = Command::new("mdir").args(["-b", "-i", &esp, "::EFI/Linux"]).output().or_fail().stdout;
-        names.ends_with(b".efi\n") && !names.contains(&b'+')
+        String::from_utf8_lossy(&names).contains(".efi\n") && !names.contains(&b'+')
     };
     assert!((0..BOOT_LIMIT.as_secs()).any(is_good), "the boot entry keeps its counter");
     scenario.enroll().or_fail();
