@@ -9,6 +9,7 @@ include configs/oramaos_x86_64_defconfig
 export TARGET_DIR = $(OUT)/target
 export HOST_DIR = $(OUT)/host
 export BINARIES_DIR = $(OUT)/images
+export PATH := $(HOST_DIR)/bin:$(PATH)
 CACHE = $(TARGET)/image/cache
 HOSTAR = ar
 INSTALL = install
@@ -82,6 +83,8 @@ skeleton:
 	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
 	cd $(OUT) && tar -cJf data.tar.xz -C $(BOOT_LOADER) --transform 's,^,usr/lib/systemd/boot/efi/,' systemd-bootx64.efi linuxx64.efi.stub && \
 		ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
+	cd $(OUT) && tar -cJf data.tar.xz -C $(TARGET)/packages usr/lib/grub/i386-pc && ar rc $(ORAMA_BOOT_LOADER_GRUB) data.tar.xz
+	install -D -t $(HOST_DIR)/bin $(TARGET)/packages/usr/bin/grub-mkimage
 
 image:
 	$(foreach hook,$(TARGET_FINALIZE_HOOKS),$($(hook)))
