@@ -32,7 +32,7 @@ pub use data_volume::{
 #[cfg(feature = "stand-in")]
 pub use directory::{CrashPoint, DirectoryVolume};
 pub use early_state::{Dismissed, EarlyState, EarlyStateError, PeerState, PrivateKeyText, WireguardState};
-pub use grow::{GrowError, Growth, grow_data_partition};
+pub use grow::{GrowError, Growth, grow_data_partition, room_for_data};
 pub use held::{
     HELD_FACTS_LIMIT_BYTES, HELD_LIMIT_BYTES, HELD_SECRETS_LIMIT_BYTES, Held, HeldError, HeldIdentity,
     HeldSecret, HoldError,

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use orama_keyshare::VolumeKey;
 
@@ -18,12 +18,13 @@ use crate::program::{Finished, Run};
 use crate::seal::{HELD_TOKEN_TYPE, TOKEN_LIMIT_BYTES};
 use crate::uuid::{uuid_text, version_4};
 use crate::{
-    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Growth, Held, LeaveError,
-    MacKey, MountError, OpenError, Probe, ProbeError, RandomError, RunError, SealedRecord, WriteStateError,
-    grow_data_partition, leaving, mapper, mounting,
+    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Held, LeaveError, MacKey,
+    MountError, OpenError, Probe, ProbeError, RandomError, RunError, SealedRecord, WriteStateError, leaving,
+    mapper, mounting,
 };
 
 mod bound;
+mod growing;
 mod tokens;
 
 /// Name of the opened volume under /dev/mapper.
@@ -35,8 +36,10 @@ pub struct LuksVolume {
     root: PathBuf,
     mapper_name: String,
     programs: Programs,
-    /// Disk and partition number, when formatting may take the rest of the disk.
+    /// Disk and partition number, when the volume may take the rest of the disk.
     grows: Option<(PathBuf, u32)>,
+    /// Whether the table on the disk is known to give the partition the size that the kernel has.
+    partition_is_settled: OnceLock<bool>,
     /// Held by whoever writes the header: a write that is under way must not undo an erasure.
     writing: Mutex<()>,
     binding: Mutex<Binding>,
@@ -53,6 +56,7 @@ impl LuksVolume {
             mapper_name: DEFAULT_MAPPER_NAME.to_owned(),
             programs: Programs::default(),
             grows: None,
+            partition_is_settled: OnceLock::new(),
             writing: Mutex::new(()),
             binding: Mutex::default(),
             tpm_use: Mutex::default(),
@@ -62,13 +66,6 @@ impl LuksVolume {
     /// With helper programs from other places.
     pub fn with_programs(mut self, programs: Programs) -> Self {
         self.programs = programs;
-        self
-    }
-
-    /// The volume is partition `number` (from 1) of `disk` and its last one: [`DataVolume::format`] first moves its
-    /// end to the end of the disk, because an image is small and the disk it was written to is not.
-    pub fn growing(mut self, disk: impl Into<PathBuf>, number: u32) -> Self {
-        self.grows = Some((disk.into(), number));
         self
     }
 
@@ -236,14 +233,7 @@ impl DataVolume for LuksVolume {
         if mapper::find(Path::new("/sys"), &self.mapper_name).map_err(write)?.is_some() {
             return Err(FormatError::InUse { device, mapper: self.mapper_name.clone() });
         }
-        if let Some((disk, number)) = &self.grows {
-            match grow_data_partition(disk, *number).map_err(FormatError::Grow)? {
-                Growth::AlreadyFull => {}
-                Growth::Grown { from_bytes, to_bytes } => {
-                    tracing::info!(%device, from_bytes, to_bytes, "data partition takes the rest of the disk");
-                }
-            }
-        }
+        self.grow_partition().map_err(FormatError::Grow)?;
         let mut random = [0; 16];
         getrandom::fill(&mut random)
             .map_err(|source| FormatError::Random { device: device.clone(), source: RandomError(source) })?;
@@ -278,6 +268,7 @@ impl DataVolume for LuksVolume {
         }
         make_lock_directory(&self.device)
             .map_err(|source| OpenError::LockDirectory { path: LOCK_DIRECTORY.to_owned(), source })?;
+        self.settle_partition();
         let name = &self.mapper_name;
         let arguments = ["open", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device, name];
         self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
@@ -316,11 +307,9 @@ impl DataVolume for LuksVolume {
             Some(mounted) if mounted.device_number == mapping.device_number => Ok(()),
             // Something else is below (a tmpfs of an early boot stage would be our own bug): do not hide it.
             Some(mounted) => Err(MountError::RootTaken { root, other: mounted.source }),
-            None => mounting::mount_ext4(&path, &self.root).map_err(|source| MountError::Mount {
-                device,
-                root,
-                source,
-            }),
+            None => mounting::mount_ext4(&path, &self.root)
+                .map(|()| self.grow_mounted())
+                .map_err(|source| MountError::Mount { device, root, source }),
         }
     }
 

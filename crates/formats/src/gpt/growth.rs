@@ -1,4 +1,4 @@
-//! Plans the writes that extend the last partition to the end of a larger disk.
+//! Plans the writes that extend a partition to the end of a larger disk, or up to a partition that a provider has added.
 //! A power failure after any sector leaves a valid primary table. The caller reads, writes and notifies the kernel.
 
 use super::{
@@ -11,6 +11,11 @@ use crate::number;
 pub const HEAD_BYTES: usize = 2 * 4096 + 2 * ENTRIES_BYTES;
 /// Partitions end at a multiple of this, as they begin.
 const ALIGNMENT_BYTES: u64 = 1 << 20;
+/// cryptsetup opens no partition whose length is not a multiple of the volume's sectors.
+const BLOCK_BYTES: u64 = 4096;
+/// Of an entry's name, and how the names of our own partitions begin, in UTF-16.
+const NAME_AT: usize = 56;
+const OWN_NAME: &[u8] = b"o\0r\0a\0m\0a\0-\0";
 
 const ENTRY_COUNT: usize = 128;
 const ENTRIES_BYTES: usize = ENTRY_COUNT * ENTRY_BYTES;
@@ -52,13 +57,22 @@ pub fn plan(head: &[u8; HEAD_BYTES], disk_bytes: u64, partition: u32) -> Result<
     if old_other >= disk_sectors {
         return Err(TableError::DiskTooSmall { found: disk_sectors, needed: old_other.saturating_add(1) });
     }
-    let entry_at = entry_of(&entries, partition)?;
+    let (entry_at, next_start) = entry_of(&entries, partition)?;
     let (start, end) =
         (number::<8>(&entries, entry_at + FIRST_LBA_AT), number::<8>(&entries, entry_at + LAST_LBA_AT));
-    let (last, second_entries) = (disk_sectors - 1, disk_sectors - 1 - entries_sectors);
-    let new_end = sectors(bytes(second_entries) / ALIGNMENT_BYTES * ALIGNMENT_BYTES).saturating_sub(1);
-    if new_end <= end {
+    let (last, second_entries) = (disk_sectors - 1, disk_sectors.saturating_sub(1 + entries_sectors));
+    let limit = bytes(next_start.min(second_entries)) / ALIGNMENT_BYTES * ALIGNMENT_BYTES;
+    // A provider's tool may have grown it to the disk's last sector. The part of a block that this takes back holds no data.
+    let whole_blocks = sectors(bytes(end + 1 - start) / BLOCK_BYTES * BLOCK_BYTES);
+    let new_end = sectors(limit).max(start + whole_blocks.max(1)) - 1;
+    // Entries in the spare place are left by a power cut, and go back.
+    let is_home = number::<8>(&header, ENTRIES_LBA_AT) == ENTRIES_LBA;
+    if new_end == end && is_home {
         return Ok(None);
+    }
+    let mut used = entries.chunks(ENTRY_BYTES).filter(|entry| is_used(entry));
+    if used.any(|entry| number::<8>(entry, LAST_LBA_AT) >= second_entries) {
+        return Err(TableError::Layout("a partition takes the place of the backup table"));
     }
 
     // A provider's tool may have rewritten the table, and called the spare place usable.
@@ -72,7 +86,6 @@ pub fn plan(head: &[u8; HEAD_BYTES], disk_bytes: u64, partition: u32) -> Result<
     put(&mut header, LAST_USABLE_AT, second_entries - 1);
     header[ENTRIES_CRC_AT..HEADER_BYTES].copy_from_slice(&crc32(&entries).to_le_bytes());
     // Entries are never written where a header points: the first copy moves to a spare place, and back.
-    let is_home = number::<8>(&header, ENTRIES_LBA_AT) == ENTRIES_LBA;
     let spare = is_home.then_some((1, last, ENTRIES_LBA + entries_sectors));
     let mut writes = Vec::new();
     for (own, other, entries_at) in
@@ -84,8 +97,9 @@ pub fn plan(head: &[u8; HEAD_BYTES], disk_bytes: u64, partition: u32) -> Result<
         seal(&mut header);
         writes.extend([(bytes(entries_at), entries.clone()), (bytes(own), header.clone())]);
     }
-    // The protective MBR's only partition covers the disk, as far as 32 bits go.
-    writes.push((446 + 12, u32::try_from(last).unwrap_or(u32::MAX).to_le_bytes().into()));
+    // The protective MBR's only partition covers the disk, as far as 32 bits go. Before the entries go back, which
+    // tells the next attempt that nothing is left to do.
+    writes.insert(writes.len() - 2, (446 + 12, u32::try_from(last).unwrap_or(u32::MAX).to_le_bytes().into()));
     Ok(Some(Plan {
         writes,
         partition_start: bytes(start),
@@ -121,22 +135,30 @@ fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], Tabl
     Ok(entries)
 }
 
-/// Where the entry of a partition (counted from 1) lies, after checking that nothing lies behind the partition.
-fn entry_of(entries: &[u8], partition: u32) -> Result<usize, TableError> {
+/// Where the entry of a partition (counted from 1) lies, and the first sector of what follows the partition. Only
+/// foreign partitions may follow it.
+fn entry_of(entries: &[u8], partition: u32) -> Result<(usize, u64), TableError> {
     let at = |index: usize| index * ENTRY_BYTES;
     let used = |&index: &usize| is_used(&entries[at(index)..]);
     let index = (partition as usize).checked_sub(1).filter(|index| *index < ENTRY_COUNT && used(index));
     let index = index.ok_or(TableError::NoPartition(partition))?;
     let end_of = |index: usize| number::<8>(entries, at(index) + LAST_LBA_AT);
-    if (0..ENTRY_COUNT).filter(used).any(|other| other != index && end_of(other) >= end_of(index)) {
-        return Err(TableError::NotLast(partition));
+    let start_of = |index: usize| number::<8>(entries, at(index) + FIRST_LBA_AT);
+    let (start, mut next_start) = (start_of(index), u64::MAX);
+    for other in (0..ENTRY_COUNT).filter(used).filter(|other| *other != index && end_of(*other) >= start) {
+        if entries[at(other) + NAME_AT..].starts_with(OWN_NAME) {
+            return Err(TableError::NotLast(partition));
+        }
+        if start_of(other) <= end_of(index) {
+            return Err(TableError::Broken("two partitions overlap"));
+        }
+        next_start = next_start.min(start_of(other));
     }
-    let start = number::<8>(entries, at(index) + FIRST_LBA_AT);
     // The bound keeps byte positions within 64 bits.
     if start > end_of(index) || end_of(index) > u64::MAX >> 13 {
         return Err(TableError::Broken("the partition ends before it begins"));
     }
-    Ok(at(index))
+    Ok((at(index), next_start))
 }
 
 /// Sets a header's own checksum.
@@ -150,7 +172,7 @@ fn put(bytes: &mut [u8], at: usize, value: u64) {
     bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
 }
 
-/// CRC-32 of ISO 3309, reflected polynomial 0xedb88320. Bit by bit: it runs over 16 KiB, once in a node's life.
+/// CRC-32 of ISO 3309, reflected polynomial 0xedb88320. Bit by bit: it runs over 16 KiB, once a boot.
 fn crc32(bytes: &[u8]) -> u32 {
     let step = |crc: u32, _| if crc & 1 == 1 { crc >> 1 ^ 0xedb8_8320 } else { crc >> 1 };
     !bytes.iter().fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step))

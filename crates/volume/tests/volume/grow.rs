@@ -1,11 +1,12 @@
-//! Growth of the last partition on disk images, judged by sfdisk.
+//! Growth of the data partition on disk images, judged by sfdisk.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use orama_volume::{GrowError, Growth, TableError, grow_data_partition};
+use orama_volume::{GrowError, Growth, TableError, grow_data_partition, room_for_data};
 
 const MIB: u64 = 1 << 20;
 /// The image's layout in small.
@@ -93,6 +94,56 @@ fn a_disk_of_the_images_size_is_left_alone() {
     // sfdisk fills the last MiB up to the table, the growth would end at a MiB: nothing to gain.
     assert!(matches!(grow_data_partition(&path, 4), Ok(Growth::AlreadyFull)));
     assert!(before == std::fs::read(&path).unwrap());
+}
+
+/// As a provider's tool adds a config drive: after moving the backup table to the disk's end.
+fn add_foreign(path: &Path, start: u64, bytes: u64) {
+    let (moved, said) = sfdisk(&["--relocate", "gpt-bak-std"], path, "");
+    assert!(moved, "{said}");
+    let line = format!("start={}, size={}, name=config-2\n", start / 512, bytes / 512);
+    let (added, said) = sfdisk(&["--quiet", "--append"], path, &line);
+    assert!(added, "{said}");
+    let file = OpenOptions::new().write(true).open(path).unwrap();
+    file.write_all_at(&vec![0x5a; bytes as usize], start).unwrap();
+}
+
+#[test]
+fn the_data_partition_grows_up_to_a_providers_partition_and_leaves_it_whole() {
+    let last_usable = 64 * MIB - 33 * 512;
+    for (foreign, end) in [
+        (vec![(60 * MIB, 3 * MIB)], 60 * MIB),
+        (vec![(last_usable - 2 * MIB, 2 * MIB)], 61 * MIB),
+        (vec![(60 * MIB, MIB), (50 * MIB, MIB)], 50 * MIB),
+    ] {
+        let (_folder, path) = disk(64 * MIB);
+        foreign.iter().for_each(|(start, bytes)| add_foreign(&path, *start, *bytes));
+        let before = partitions(&path);
+        assert_eq!(room_for_data(&path, 4, Path::new("/nonexistent")).unwrap(), end - 21 * MIB);
+        let grown = grow_data_partition(&path, 4).unwrap();
+        assert_eq!(grown, Growth::Grown { from_bytes: 10 * MIB, to_bytes: end - 21 * MIB });
+        let (sound, said) = sfdisk(&["--verify"], &path, "");
+        assert!(sound && said.contains("No errors detected"), "{said}");
+        assert_eq!(partitions(&path)[4..], before[4..]);
+        let bytes = std::fs::read(&path).unwrap();
+        let content = |(start, length): &(u64, u64)| &bytes[*start as usize..][..*length as usize];
+        assert!(foreign.iter().flat_map(content).all(|byte| *byte == 0x5a));
+        // The space behind it is out of reach.
+        OpenOptions::new().write(true).open(&path).unwrap().set_len(128 * MIB).unwrap();
+        assert_eq!(grow_data_partition(&path, 4).unwrap(), Growth::AlreadyFull);
+    }
+}
+
+/// cryptsetup would refuse to open it.
+#[test]
+fn a_partition_that_another_tool_grew_to_the_last_sector_ends_at_a_whole_block() {
+    let (_folder, path) = disk(64 * MIB);
+    assert!(sfdisk(&["--relocate", "gpt-bak-std"], &path, "").0);
+    let from_bytes = 43 * MIB - 33 * 512;
+    let (grown, said) = sfdisk(&["--quiet", "-N", "4"], &path, &format!(",{}\n", from_bytes / 512));
+    assert!(grown, "{said}");
+    let to_bytes = from_bytes / 4096 * 4096;
+    assert_eq!(grow_data_partition(&path, 4).unwrap(), Growth::Grown { from_bytes, to_bytes });
+    assert_eq!(grow_data_partition(&path, 4).unwrap(), Growth::AlreadyFull);
 }
 
 #[test]
