@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 24] = [
+const UNSAFE_FILES: [&str; 25] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "actors/tests/host_one_service/disk.rs",  // the ioctl that stops an ext4 as a power cut would
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
@@ -26,10 +26,11 @@ const UNSAFE_FILES: [&str; 24] = [
     "crates/sandbox/src/sys.rs",              // system calls that nix does not have
     "crates/sandbox/src/trial.rs",            // a traced child with made-up calls
     "crates/sandbox/src/watch/kernel.rs", // ioctls of a seccomp listener, memory of the process that waits
-    "crates/volume/src/grow.rs",          // ioctls of block devices
+    "crates/volume/src/grow.rs",          // ioctls of block devices and of ext4
     "dev/src/machine/devices.rs",         // ioctls of loop devices and of ext4
     "qemu-tests/abuser/src/main.rs",      // does what no service should
     "qemu-tests/src/net.rs",              // pre_exec: children enter a namespace
+    "src/pid1/button.rs",                 // registers an input device with the reactor
     "src/pid1/memory.rs",                 // mallopt
     "src/pid1/time.rs",                   // adjtimex
     "src/pid1/watchdog.rs",               // the watchdog's ioctl

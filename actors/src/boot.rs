@@ -18,11 +18,13 @@ use crate::registry::Registry;
 use crate::services::{StartAll, StartEarly, StopAll};
 use crate::wg::GetWireguard;
 
+mod button;
 pub mod event;
 mod execute;
 pub mod machine;
 pub(crate) mod mesh_state;
 
+pub use button::press_power_button;
 use event::BootEvent;
 use execute::{until_answered, withdraw_shares};
 use machine::{Action, Event, Exit, Phase, RETRY, State, Verdict};

@@ -26,7 +26,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// network is lost, and the next comes 5 s later. A network that takes longer than this is found by those.
 const NETWORK_LIMIT: Duration = Duration::from_secs(30);
 /// How long the announcement of a reboot may hold it up.
-const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl BootActor {
     pub(super) fn probe(&self, context: &mut Context<Self>) {

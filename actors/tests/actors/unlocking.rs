@@ -353,6 +353,20 @@ async fn a_heartbeat_that_arrives_after_the_announcement_of_a_reboot_does_not_ca
     unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
 }
 
+#[actix::test]
+async fn the_power_button_closes_the_volume_and_is_announced() {
+    let guardians = Guardians::start();
+    let base = enrolled(&guardians).await;
+    let node = power_on(base.path(), Options { custody: true, ..Options::without_gateway(guardians.port) });
+    node.wait_for(Phase::Running, SOON).await;
+    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
+    orama_actors::boot::press_power_button(&node.registry).await;
+    until("the node is off", || node.power.0.lock().unwrap().is_some()).await;
+    assert_eq!(node.power.0.lock().unwrap().as_deref(), Some("power off: power button"));
+    assert!(!base.path().join("mounted").exists(), "the volume was closed");
+    unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
+}
+
 async fn reboot(node: &Node) {
     let order = orama_actors::boot::ShutDown { exit: Exit::Reboot, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();

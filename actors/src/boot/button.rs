@@ -1,0 +1,22 @@
+//! What the power button does. Providers press it before they resize, snapshot or restart a machine, so unlike the
+//! command `poweroff` it tells the guardians that the node will be back.
+
+use super::ShutDown;
+use super::execute::{ANNOUNCE_TIMEOUT, until_answered};
+use super::machine::{Exit, Phase};
+use crate::custody::AnnounceReboot;
+use crate::registry::Registry;
+
+/// Returns when the boot actor has taken the request. A volume that is being made is finished first.
+pub async fn press_power_button(registry: &Registry) {
+    loop {
+        let _ = registry.facts.watch().wait_for(|node| node.phase != Phase::Provisioning).await;
+        if !registry.facts.node().phase.is_going_down() {
+            let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, registry.custody.ask(AnnounceReboot)).await;
+        }
+        let request = ShutDown { exit: Exit::PowerOff, why: "power button".into() };
+        if until_answered(|| registry.boot.ask(request.clone())).await.is_ok() {
+            return;
+        }
+    }
+}
