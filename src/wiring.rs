@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use orama_actors::custody::{Record, newcomers};
+use orama_actors::enroll::preflight::{self, Conditions, Survey};
 use orama_actors::enroll::{EnrollMode, EnrollSettings};
 use orama_actors::facts::Facts;
 use orama_actors::health::HealthActor;
-use orama_actors::ports::{Console, Slots};
+use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
@@ -22,6 +23,7 @@ use orama_config::network::Mode;
 use orama_config::statement::Authority;
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
+use orama_volume::Probe;
 use orama_wallet::Address;
 use tokio::sync::watch;
 
@@ -32,6 +34,7 @@ use crate::image::Image;
 use crate::pid1::power::End;
 use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
 use crate::ports::{PowerSwitch, Screen};
+use crate::seed::{Ownership, Seeds};
 use crate::settings::Keeper;
 use crate::timings::Timings;
 use crate::{names, roster, shipping, trial};
@@ -68,11 +71,22 @@ pub async fn run_on(
 
     let system = platform.system()?;
     let running = (system.image.slot, system.root_hash.as_str());
-    let keeper = Keeper::boot(platform.boot_disk(), running, &mut settings.config, facts, &*console);
-    let config = &settings.config;
+    let (disk, config) = (platform.boot_disk(), &mut settings.config);
+    let seeds = Seeds::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
+    let seeded = seeds.configure(config);
+    let keeper = Keeper::boot(disk, running, config, seeded.as_ref(), facts, &*console);
     let (policies, roster) = roster::load(&settings.policies, facts)?;
     let network = platform.network(config, &policies, facts, &console)?;
     let volume = platform.volume(config)?;
+    let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });
+    if let Some(disk) = disk {
+        let is_new = || matches!(volume.data.probe(), Ok(Probe::Blank | Probe::Unfinished { .. }));
+        let listen = (settings.enrollment_address, orama_protocol::ENROLL_PORT).into();
+        let mut ownership = Ownership::of_image(config, disk, running);
+        ownership.settle(seeds, is_new, config, listen, &*console).await?;
+        ownership.verify_at_unlock(facts, volume.data.root(), Arc::clone(&power));
+    }
+    let config = &settings.config;
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
     let actors = Actors {
         registry: registry.clone(),
@@ -80,14 +94,14 @@ pub async fn run_on(
         volume: Arc::clone(&volume.data),
         mesh: Arc::clone(&network.mesh),
         console,
-        power: Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) }),
+        power,
         run: settings.run.clone(),
     };
-    follow_decisions(&actors, owner, &system, keeper, timings);
+    let (uplink, console) = (network.uplink.clone(), Arc::clone(&actors.console));
+    keeper.start(&registry, volume.data.root(), uplink, console, timings.network_trial);
+    follow_decisions(&actors, owner, &system, timings);
     let logs = actors.logs();
-    if let Some(config) = config.logs.clone() {
-        shipping::start(config, &logs, screen.log.clone(), facts.clone());
-    }
+    shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone());
     let launcher = platform.launcher(&policies, facts)?;
     let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
@@ -108,7 +122,8 @@ pub async fn run_on(
         serve_gateway(&actors, uid);
     }
     let enroll = enroll_settings(&settings, &system.image, &network)?;
-    actors.start_workers_with(enroll, settings.mesh_network, config.guardian.port, timings);
+    let survey = survey(platform, &network, preflight::memory_needed(&policies));
+    actors.start_workers_with(enroll, Some(survey), settings.mesh_network, config.guardian.port, timings);
     if let Some(url) = settings.report_url {
         let version = Arc::clone(&system.image.version);
         actors.start("health", &registry.health, move |it| {
@@ -139,14 +154,8 @@ pub async fn run_on(
     end.ok_or_else(|| "cannot shut down: no reboot or power-off was requested".into())
 }
 
-/// What the owner decides after enrollment: statements, settings, and when a release is final.
-fn follow_decisions(
-    actors: &Actors,
-    owner: Option<Address>,
-    system: &System,
-    keeper: Keeper,
-    timings: Timings,
-) {
+/// What the owner decides after enrollment: statements, and when a release is final.
+fn follow_decisions(actors: &Actors, owner: Option<Address>, system: &System, timings: Timings) {
     let (registry, volume_root) = (&actors.registry, actors.volume.root());
     let (facts, record) = (&registry.facts, actors.record.clone());
     facts.statements().attach_with(volume_root, move || {
@@ -161,7 +170,6 @@ fn follow_decisions(
         member_addresses(facts),
         timings.member_check,
     ));
-    keeper.start(registry, volume_root);
     registry.finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), volume_root);
     actix_rt::spawn(registry.finalizer.clone().soak(facts.clone()));
 }
@@ -247,6 +255,17 @@ fn enroll_settings(settings: &Settings, image: &Image, network: &Network) -> Res
         version: image.version.to_string(),
         arch: ARCH.into(),
         addresses: Arc::clone(&network.addresses),
+    })
+}
+
+/// What enrollment checks before it formats. A disk or memory that was enlarged counts after a reboot.
+fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) -> Survey {
+    let (capacity, uplink, clock) = (platform.capacity(), network.uplink.clone(), network.clock.clone());
+    Arc::new(move || Conditions {
+        overlap: uplink.as_ref().and_then(|uplink| uplink.overlap()),
+        clock_is_synchronized: !clock.borrow().starts_with(crate::clock::NOT_SYNCHRONIZED),
+        capacity: capacity.clone(),
+        memory_needed_bytes,
     })
 }
 

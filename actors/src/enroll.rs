@@ -35,6 +35,7 @@ pub mod introduction;
 mod machine;
 mod page;
 pub(crate) mod pinned_tls;
+pub mod preflight;
 mod provisioning;
 mod push;
 mod recovery;
@@ -49,6 +50,7 @@ pub use push::{PushRefused, SealedPush};
 pub use recovery::RecoveryProblem;
 
 use machine::{Action, Event, State};
+use preflight::{OtherClock, Survey, Unfit};
 
 /// Frames to the gateway that may wait: hello, acceptance and a dozen provisioning steps.
 const OUTGOING: usize = 32;
@@ -97,6 +99,8 @@ pub struct EnrollActor {
     recovery_kept: Option<oneshot::Sender<()>>,
     /// Why the gateway was not reached, as last logged.
     last_trouble: String,
+    survey: Option<Survey>,
+    gateway_clock: Option<OtherClock>,
 }
 
 /// What a provisioning starts from.
@@ -111,6 +115,8 @@ struct Agreed {
     first: Option<bool>,
     cluster: Option<String>,
     recovery: Option<recovery::Wish>,
+    /// Whether a peer will make a WireGuard handshake before the volume is formatted.
+    handshake: bool,
 }
 
 pub struct EnrollSettings {
@@ -151,6 +157,10 @@ struct Spoke(GatewayMessage);
 
 #[derive(Message)]
 #[rtype(result = "()")]
+struct Connected(Option<OtherClock>);
+
+#[derive(Message)]
+#[rtype(result = "()")]
 struct BindPage;
 
 impl EnrollActor {
@@ -176,6 +186,8 @@ impl EnrollActor {
             progress: genesis::Progress::default(),
             recovery_kept: None,
             last_trouble: String::new(),
+            survey: None,
+            gateway_clock: None,
         }
     }
 
@@ -183,6 +195,16 @@ impl EnrollActor {
     #[must_use]
     pub fn in_overlay(self, overlay: Ipv4Net) -> Self {
         Self { overlay, ..self }
+    }
+
+    /// Nothing is formatted on a machine that fails the [`preflight`] checks.
+    #[must_use]
+    pub fn checking(self, survey: Option<Survey>) -> Self {
+        Self { survey, ..self }
+    }
+
+    fn preflight(&self, other: Option<OtherClock>) -> Result<(), Unfit> {
+        self.survey.as_ref().map_or(Ok(()), |survey| preflight::judge(survey(), other))
     }
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
@@ -339,7 +361,9 @@ impl EnrollActor {
                 // The mailbox bounds what a gateway can queue up here; a message beyond it is lost, and with it the
                 // enrollment, which the operator repeats.
                 let told = match heard {
-                    socket::Heard::Connected => address.try_send(Happened(Event::Connected)).is_ok(),
+                    socket::Heard::Connected(time) => {
+                        address.try_send(Connected(time.map(OtherClock::says))).is_ok()
+                    }
                     socket::Heard::Message(message) => address.try_send(Spoke(*message)).is_ok(),
                 };
                 if !told {
@@ -382,12 +406,13 @@ impl EnrollActor {
                     .into(),
             );
         }
+        self.preflight(self.gateway_clock).map_err(|unfit| unfit.to_string())?;
         let port = self.settings.wireguard_port;
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
         let own = check::Own { key, port, overlay: self.overlay, owner: self.settings.owner };
         let mut checked = check::check(&config, own).map_err(|error| describe(&error))?;
         let expected = recovery::Expected::now(self.settings.owner, self.overlay);
-        let recovery = recovery.map(|request| recovery::judge(request, &expected, &mut checked)).transpose();
+        let recovery = recovery::wish(config.admission.as_ref(), recovery, &expected, &mut checked);
         let recovery = recovery.map_err(|error| describe(&error))?;
         let agent_token = AgentToken::generate().map_err(|error| describe(&error))?;
         self.agreed = Some(Agreed {
@@ -401,6 +426,7 @@ impl EnrollActor {
             first: config.common_data.then_some(false),
             cluster: checked.cluster,
             recovery,
+            handshake: true,
         });
         Ok(())
     }
@@ -463,6 +489,15 @@ impl Handler<Happened> for EnrollActor {
 
     fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
         self.apply(event, context);
+    }
+}
+
+impl Handler<Connected> for EnrollActor {
+    type Result = ();
+
+    fn handle(&mut self, Connected(clock): Connected, context: &mut Self::Context) {
+        self.gateway_clock = clock;
+        self.apply(Event::Connected, context);
     }
 }
 

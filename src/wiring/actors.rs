@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use orama_actors::boot::BootActor;
 use orama_actors::custody::{CustodyActor, CustodySettings, Record};
+use orama_actors::enroll::preflight::Survey;
 use orama_actors::enroll::{EnrollActor, EnrollSettings};
 use orama_actors::held::HeldShares;
 use orama_actors::ports::{Console, Launcher, Mesh, Power};
@@ -131,12 +132,13 @@ impl Actors {
 
     /// Those that do the work of enrollment, mesh and volume.
     pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
-        self.start_workers_with(enroll, network, guardian_port, Timings::standard());
+        self.start_workers_with(enroll, None, network, guardian_port, Timings::standard());
     }
 
     pub(super) fn start_workers_with(
         &self,
         enroll: EnrollSettings,
+        survey: Option<Survey>,
         network: Ipv4Net,
         guardian_port: u16,
         timings: Timings,
@@ -159,7 +161,9 @@ impl Actors {
         });
         let settings = Arc::new(enroll);
         self.start("enroll", &registry.enroll, move |it| {
-            EnrollActor::new(it.registry, Arc::clone(&settings), it.console).in_overlay(network)
+            EnrollActor::new(it.registry, Arc::clone(&settings), it.console)
+                .in_overlay(network)
+                .checking(survey.clone())
         });
     }
 

@@ -16,11 +16,12 @@ use zeroize::Zeroizing;
 
 use super::genesis_check::{self, Accepted, Expected, GenesisProblem};
 use super::machine::{Event, Phase};
+use super::preflight::{OtherClock, Unfit};
 use super::{Agreed, EnrollActor};
 use crate::supervise::lock;
 use crate::unlock::Keeper;
 
-/// Steps that are kept for whoever asks; provisioning has eight.
+/// Steps that are kept for whoever asks; provisioning has nine.
 const STEPS_MAX: usize = 32;
 
 /// What the page shows of a provisioning that the owner began.
@@ -68,6 +69,16 @@ impl Progress {
 #[rtype(result = "Result<GenesisAccepted, GenesisRefused>")]
 pub struct EnrollGenesis(pub GenesisRequest);
 
+/// The same from a CLI that takes part in the checks before formatting.
+#[derive(Message)]
+#[rtype(result = "Result<GenesisAccepted, GenesisRefused>")]
+pub(super) struct EnrollGenesisChecked {
+    pub request: GenesisRequest,
+    pub clock: Option<OtherClock>,
+    /// Whether it will make a WireGuard handshake when the node asks for one.
+    pub handshake: bool,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum GenesisRefused {
     #[error("this node's image names no owner")]
@@ -76,6 +87,8 @@ pub enum GenesisRefused {
     NotNow,
     #[error(transparent)]
     Problem(GenesisProblem),
+    #[error(transparent)]
+    Unfit(Unfit),
     #[error("cannot seal the agent token")]
     Seal(#[source] SealError),
     #[error("cannot make a secret")]
@@ -99,7 +112,8 @@ impl EnrollActor {
         Some(GenesisOffer { one_time_key, owner: owner.to_string() })
     }
 
-    fn consider_genesis(&mut self, request: &GenesisRequest) -> Result<GenesisAccepted, GenesisRefused> {
+    fn consider_genesis(&mut self, asked: &EnrollGenesisChecked) -> Result<GenesisAccepted, GenesisRefused> {
+        let fitness = self.preflight(asked.clock);
         let owner = self.settings.owner.ok_or(GenesisRefused::NoOwner)?;
         if !matches!(self.state.phase, Phase::Offline | Phase::Greeting | Phase::Waiting) {
             return Err(GenesisRefused::NotNow);
@@ -114,7 +128,9 @@ impl EnrollActor {
             overlay: self.overlay,
             now_unix_seconds: now.as_secs(),
         };
-        let accepted = genesis_check::judge(request, &expected).map_err(GenesisRefused::Problem)?;
+        let accepted = genesis_check::judge(&asked.request, &expected).map_err(GenesisRefused::Problem)?;
+        // Only the owner is told about the machine.
+        fitness.map_err(GenesisRefused::Unfit)?;
         let own = PrivateKey::from_bytes(Zeroizing::new(*key.expose()));
         let agent_token = AgentToken::generate().map_err(GenesisRefused::Token)?;
         let sealed =
@@ -124,7 +140,7 @@ impl EnrollActor {
             wg_public_key: own.public().to_string(),
             agent_token_sealed: sealed_to_text(&sealed),
         };
-        self.agreed = Some(agreed(accepted, own, agent_token)?);
+        self.agreed = Some(Agreed { handshake: asked.handshake, ..agreed(accepted, own, agent_token)? });
         Ok(answer)
     }
 }
@@ -154,6 +170,7 @@ fn agreed(accepted: Accepted, own: PrivateKey, agent_token: AgentToken) -> Resul
         // Its gateway's first list of peers names it, if the owner admits each.
         cluster: None,
         recovery: None,
+        handshake: false,
     })
 }
 
@@ -161,7 +178,15 @@ impl Handler<EnrollGenesis> for EnrollActor {
     type Result = Result<GenesisAccepted, GenesisRefused>;
 
     fn handle(&mut self, EnrollGenesis(request): EnrollGenesis, context: &mut Context<Self>) -> Self::Result {
-        let accepted = self.consider_genesis(&request).inspect_err(|refused| {
+        self.handle(EnrollGenesisChecked { request, clock: None, handshake: false }, context)
+    }
+}
+
+impl Handler<EnrollGenesisChecked> for EnrollActor {
+    type Result = Result<GenesisAccepted, GenesisRefused>;
+
+    fn handle(&mut self, asked: EnrollGenesisChecked, context: &mut Context<Self>) -> Self::Result {
+        let accepted = self.consider_genesis(&asked).inspect_err(|refused| {
             tracing::warn!("genesis enrollment refused: {}", crate::describe(refused));
         })?;
         // Used up: the same statement is a replay from here on, also after a failure.

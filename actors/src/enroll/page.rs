@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::http::header::{self, ContentType};
@@ -12,13 +12,16 @@ use actix_web::middleware::from_fn;
 use actix_web::{App, HttpRequest, HttpResponse, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::enroll::{GATEWAY_PATH, RegistrationCode};
-use orama_protocol::genesis::{GENESIS_ENROLL_PATH, GENESIS_PROGRESS_PATH};
+use orama_protocol::genesis::{
+    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_TIME_HEADER,
+};
 use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody};
 use serde::de::DeserializeOwned;
 
-use super::genesis::Progress;
+use super::genesis::{EnrollGenesisChecked, Progress};
 use super::introduction::{IntroductionRejected, UseGateway};
-use super::{EnrollGenesis, GenesisRefused, PushRefused, SealedPush};
+use super::preflight::OtherClock;
+use super::{GenesisRefused, PushRefused, SealedPush};
 use crate::supervise::{Link, lock};
 
 /// Connections at a time: one operator and a few who look. Whoever comes then still gets in, see [`Connections`].
@@ -112,16 +115,21 @@ fn html(shown: &RegistrationCode) -> String {
 }
 
 async fn genesis(request: HttpRequest, page: web::Data<Page>, body: web::Payload) -> HttpResponse {
+    let seconds =
+        request.headers().get(GENESIS_TIME_HEADER).and_then(|time| time.to_str().ok()?.parse().ok());
+    let clock = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
+    let (clock, handshake) =
+        (clock.map(OtherClock::says), request.headers().contains_key(GENESIS_HANDSHAKE_HEADER));
     let (enroll, request) = match owners_request(&request, &page, body).await {
         Ok(asked) => asked,
         Err(refusal) => return refusal,
     };
-    match enroll.ask(EnrollGenesis(request)).await {
+    match enroll.ask(EnrollGenesisChecked { request, clock, handshake }).await {
         Ok(Ok(accepted)) => HttpResponse::Ok().force_close().json(accepted),
         Ok(Err(refused)) => {
             let status = match &refused {
                 GenesisRefused::NoOwner => StatusCode::NOT_FOUND,
-                GenesisRefused::NotNow => StatusCode::CONFLICT,
+                GenesisRefused::NotNow | GenesisRefused::Unfit(_) => StatusCode::CONFLICT,
                 GenesisRefused::Problem(problem) if problem.is_unauthorized() => StatusCode::UNAUTHORIZED,
                 GenesisRefused::Problem(_) => StatusCode::BAD_REQUEST,
                 GenesisRefused::Seal(_) | GenesisRefused::Random(_) | GenesisRefused::Token(_) => {
@@ -149,6 +157,7 @@ async fn gateway(request: HttpRequest, page: web::Data<Page>, body: web::Payload
                 IntroductionRejected::Signature(_)
                 | IntroductionRejected::Signer(_)
                 | IntroductionRejected::WireguardKey(_)
+                | IntroductionRejected::OtherCluster
                 | IntroductionRejected::Time { .. } => StatusCode::UNAUTHORIZED,
             };
             error(status, &crate::describe(&rejected))

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use orama_protocol::enroll::NodeMessage;
+use orama_protocol::genesis::HANDSHAKE_STEP;
 use tokio::sync::{mpsc, oneshot};
 
 use super::machine::Event;
+use super::preflight::Handshake;
 use super::recovery::Answerer;
 use super::{Agreed, EnrollActor, Links, recovery};
 use crate::boot::event::BootEvent;
@@ -17,7 +19,7 @@ use crate::describe;
 use crate::unlock::{NodeSetup, Provision, Recovered, RecoverySeal};
 use crate::wg::BringUp;
 
-/// Names of steps that may wait for the socket: provisioning has eight.
+/// Names of steps that may wait for the socket: provisioning has nine.
 const STEPS: usize = 16;
 /// How long a new generation waits for the end of a provisioning that its predecessor began: formatting a slow disk
 /// and storing at slow guardians, with room.
@@ -28,6 +30,7 @@ impl EnrollActor {
         let Some(mut agreed) = self.agreed.take() else {
             return self.apply(Event::ProvisioningFailed("the configuration is lost".into()), context);
         };
+        agreed.handshake &= self.survey.is_some();
         let (progress, mut steps) = mpsc::channel::<String>(STEPS);
         let outgoing = self.outgoing.clone();
         let shown = self.progress.clone();
@@ -138,6 +141,7 @@ async fn run(
         first,
         cluster,
         recovery: _,
+        handshake,
     } = agreed;
     let begin = boot::Event::BeginProvisioning { node_id: node_id.clone() };
     match links.boot.ask(BootEvent(begin)).await {
@@ -147,6 +151,7 @@ async fn run(
         Err(error) => return Err(format!("boot actor: {error}")),
     }
     let _ = progress.try_send("bringing up wireguard".into());
+    let handshake = handshake.then(|| Handshake::of(address.addr(), &wireguard));
     let peers = mesh_state::peer_states(&wireguard);
     let listen_port = wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
     let Some(private_key) = wireguard.private_key.take() else { return Err("no WireGuard key".into()) };
@@ -168,6 +173,10 @@ async fn run(
     match links.wg.ask(BringUp(config)).await {
         Ok(result) => result.map_err(|error| describe(&error))?,
         Err(error) => return Err(format!("wireguard actor: {error}")),
+    }
+    if let Some(handshake) = handshake {
+        let _ = progress.try_send(HANDSHAKE_STEP.into());
+        handshake.wait(&links.wg).await?;
     }
     match links.unlock.ask(Provision { setup, progress }).await {
         Ok(result) => result.map_err(|error| describe(&error)),

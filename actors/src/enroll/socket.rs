@@ -1,8 +1,9 @@
 //! One WebSocket to the gateway: TLS to what the image pins, text frames in and out, pings, and every bound. Knows the
 //! frames' JSON and nothing of what they mean.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use actix_web::http::header::{DATE, HttpDate};
 use awc::ws::{CloseCode, Frame, Message};
 use futures_util::{SinkExt, StreamExt};
 use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, ENROLL_SOCKET_PATH, GatewayMessage, NodeMessage};
@@ -27,7 +28,8 @@ const MESSAGES_MAX: u32 = 10_000;
 
 /// What the socket tells its owner.
 pub enum Heard {
-    Connected,
+    /// With the gateway's clock, if it has told it.
+    Connected(Option<SystemTime>),
     Message(Box<GatewayMessage>),
 }
 
@@ -48,11 +50,12 @@ pub async fn converse(
 ) -> String {
     let url = format!("{}{ENROLL_SOCKET_PATH}", gateway_url.trim_end_matches('/'));
     let connect = client.ws(&url).max_frame_size(ENROLL_FRAME_LIMIT_BYTES).connect();
-    let mut socket = match connect.await {
-        Ok((_, socket)) => socket,
+    let (response, mut socket) = match connect.await {
+        Ok(connected) => connected,
         Err(error) => return format!("gateway {gateway_url}: {}", describe(&error)),
     };
-    heard(Heard::Connected);
+    let date = response.headers().get(DATE).and_then(|date| date.to_str().ok()?.parse::<HttpDate>().ok());
+    heard(Heard::Connected(date.map(SystemTime::from)));
     let mut ping = interval(PING_EVERY);
     ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_heard = Instant::now();

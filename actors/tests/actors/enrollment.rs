@@ -1,16 +1,19 @@
 //! Enrollment of a whole node (directory volume, real guardians) by a scripted gateway over real TLS.
 
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
-use crate::support::{Options, power_on, until};
+use crate::support::{Options, power_on, power_on_checking, until};
 use orama_actors::boot::ShutDown;
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::enroll::introduction::UseGateway;
+use orama_actors::enroll::preflight::Conditions;
 use orama_actors::enroll::{EnrollMode, Pin};
 use orama_actors::facts::Scope;
 use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, GatewayIntroduction, GatewayMessage, NodeMessage};
+use orama_volume::DirectoryVolume;
 use orama_wallet::SecretKey;
 use orama_wallet::statement::{self, UtcSeconds};
 
@@ -151,6 +154,30 @@ async fn a_bad_configuration_is_refused_and_the_node_stays_enrollable() {
     assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
     assert!(matches!(socket.heard().await, NodeMessage::Accepted { .. }));
+}
+
+#[actix::test]
+async fn a_machine_that_would_be_stranded_is_refused_until_that_is_fixed() {
+    let (mut gateway, guardians) = (Gateway::start().await, Guardians::start());
+    let base = tempfile::tempdir().unwrap();
+    let overlap = Arc::new(Mutex::new(Some("10.0.0.4 is in the mesh network".to_owned())));
+    let current = Arc::clone(&overlap);
+    let survey = move || Conditions { overlap: current.lock().unwrap().clone(), ..Conditions::default() };
+    let volume = Arc::new(DirectoryVolume::power_on(base.path()).unwrap());
+    let node = power_on_checking(volume, options(&gateway, &guardians), Some(Arc::new(survey)));
+    let mut socket = gateway.socket().await;
+    socket.hello().await;
+    socket.say(&GatewayMessage::Waiting).await;
+    socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
+    let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
+    assert_eq!(Some(reason), overlap.lock().unwrap().take());
+    assert!(!base.path().join("header.json").exists(), "nothing was formatted");
+
+    socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
+    assert!(matches!(socket.heard().await, NodeMessage::Accepted { .. }));
+    socket.say(&GatewayMessage::Registered).await;
+    assert!(matches!(socket.outcome().await, NodeMessage::Provisioned));
+    node.wait_for(Phase::Running, SOON).await;
 }
 
 #[actix::test]

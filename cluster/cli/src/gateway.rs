@@ -174,7 +174,7 @@ impl Client {
 
     fn send(
         &self,
-        method: fn(&Agent, String) -> RequestBuilder<WithBody>,
+        method: impl Fn(&Agent, String) -> RequestBuilder<WithBody>,
         path: &str,
         body: &impl Serialize,
         key: Option<&Redacted>,

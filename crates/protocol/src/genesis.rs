@@ -10,6 +10,12 @@ use crate::states::GenesisState;
 pub const GENESIS_ENROLL_PATH: &str = "/v1/agent/enroll/genesis";
 /// Shows [`GenesisProgress`], on port 9999.
 pub const GENESIS_PROGRESS_PATH: &str = "/v1/agent/enroll/progress";
+/// Optional header of a [`GenesisRequest`]: the operator's clock, in Unix seconds.
+pub const GENESIS_TIME_HEADER: &str = "X-Orama-Time";
+/// Optional header of a [`GenesisRequest`]: the operator's machine will connect by WireGuard at [`HANDSHAKE_STEP`].
+pub const GENESIS_HANDSHAKE_HEADER: &str = "X-Orama-Handshake";
+/// The step of an enrollment in which the node checks that UDP passes, before it formats anything.
+pub const HANDSHAKE_STEP: &str = "waiting for a WireGuard handshake";
 /// Shows [`GenesisKey`], on the agent's API.
 pub const GENESIS_KEY_PATH: &str = "/v1/agent/genesis-key";
 /// Takes [`UnlockRequest`], on the agent's API.

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use orama_actors::boot::machine::Phase;
 use orama_actors::boot::{BootActor, GetStatus, NodeStatus};
 use orama_actors::custody::{CustodyActor, CustodySettings, Record};
+use orama_actors::enroll::preflight::Survey;
 use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings, Pin};
 use orama_actors::held::HeldShares;
 use orama_actors::ports::{Child, Console, LaunchFailure, Launcher, Mesh, MeshFailure, Power};
@@ -197,6 +198,11 @@ pub fn power_on(base: &Path, options: Options) -> Node {
 }
 
 pub fn power_on_with(volume: Arc<dyn DataVolume>, options: Options) -> Node {
+    power_on_checking(volume, options, None)
+}
+
+/// With the checks before formatting.
+pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: Option<Survey>) -> Node {
     let registry = Registry::default();
     if options.network {
         registry.facts.set_network_up();
@@ -237,6 +243,7 @@ pub fn power_on_with(volume: Arc<dyn DataVolume>, options: Options) -> Node {
     supervise("enroll", &registry.enroll, restarts, INTENSITY, escalate, move |_| {
         EnrollActor::new(of_node.clone(), settings.clone(), of_screen.clone())
             .in_overlay("127.0.0.0/24".parse().unwrap())
+            .checking(survey.clone())
     });
     let roster = Arc::new(Roster::default());
     let launch = LaunchThread::start(Arc::new(NoServices), logs.path()).unwrap();

@@ -43,6 +43,18 @@ impl NodeClient {
         self.client.send(Agent::post::<String>, path, body, self.token.as_ref())
     }
 
+    pub fn post_with(
+        &self,
+        path: &str,
+        headers: &[(&str, String)],
+        body: &impl Serialize,
+    ) -> Result<Vec<u8>, CallError> {
+        let post = |agent: &Agent, url: String| {
+            headers.iter().fold(agent.post(url), |request, (name, value)| request.header(*name, value))
+        };
+        self.client.send(post, path, body, self.token.as_ref())
+    }
+
     pub fn put(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
         self.client.send(Agent::put::<String>, path, body, self.token.as_ref())
     }

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::enroll::RegistrationCode;
 use orama_protocol::genesis::{
-    GENESIS_ENROLL_PATH, GENESIS_PROGRESS_PATH, GenesisAccepted, GenesisConfiguration, GenesisOffer,
-    GenesisProgress, GenesisRequest,
+    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_TIME_HEADER,
+    GenesisAccepted, GenesisConfiguration, GenesisOffer, GenesisProgress, GenesisRequest, HANDSHAKE_STEP,
 };
 use orama_protocol::states::GenesisState;
 use orama_protocol::{Redacted, WIREGUARD_PORT};
@@ -19,7 +19,8 @@ use orama_wallet::{Address, SecretKey, open, sealed_from_text};
 use sha2::{Digest as _, Sha256};
 
 use super::super::EnrollArgs;
-use super::super::agent::{NodeAgent, failure};
+use super::super::agent::{NodeAgent, TunnelMode, failure};
+use super::super::claim;
 use super::super::file::{NodeFile, NodeFiles};
 use super::super::recovery::{explain_old_image, keep_genesis_key, own_path, valid_until};
 use super::gateway as own;
@@ -50,11 +51,14 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     let operator_address = args.genesis.operator()?;
     let environment = environment(&args, connection)?;
     let wallet = Wallet::find(&args.genesis.wallet)?;
-    let node =
-        PublicPort { client: NodeClient::enrollment_port(args.node_ip, args.node_port)?, ip: args.node_ip };
+    let node = PublicPort {
+        client: NodeClient::enrollment_port(args.node_ip, args.node_port)?,
+        ip: args.node_ip,
+        checks_udp: args.genesis.tunnel != TunnelMode::Never && (!args.no_wait || args.recovery.is_some()),
+    };
 
     output.progress(&format!("asking {} for its one-time key", args.node_ip));
-    let offer = node.offer()?;
+    let offer = node.offer(claim::front_page(&node.client, &args, &|| wallet.address(), output)?)?;
     let sealing_key = SealingKey::prove(&wallet, Some(&offer.owner), output)?;
     let keys = (&wallet, &sealing_key);
     let recovery = match &args.recovery {
@@ -162,7 +166,7 @@ fn configure(
     file.agent_token = Some(opened(&token_key, &sealed)?);
     files.write(file)?;
     output.progress(&format!("the keys to reach the node are in {}", path.display()));
-    node.follow(output).map_err(undo)?;
+    node.follow(file, output).map_err(undo)?;
     Ok(path)
 }
 
@@ -201,13 +205,15 @@ fn opened(token_key: &SecretKey, sealed: &str) -> Result<Redacted, Failure> {
 struct PublicPort {
     client: NodeClient,
     ip: Ipv4Addr,
+    /// Whether the command goes on to use WireGuard, and so proves that it can before the node is formatted.
+    checks_udp: bool,
 }
 
 impl PublicPort {
-    fn offer(&self) -> Result<Offer, Failure> {
+    fn offer(&self, page: Result<Vec<u8>, CallError>) -> Result<Offer, Failure> {
         let doing = format!("cannot get the one-time key of the node at {}", self.ip);
         let in_mode = "check that an OramaOS node in enrollment mode is at this address";
-        let body = self.client.get("/").map_err(|error| match error {
+        let body = page.map_err(|error| match error {
             CallError::Proxy(_) => error.into_failure(&doing),
             error => failure(error, &doing).next(in_mode),
         })?;
@@ -218,7 +224,7 @@ impl PublicPort {
         else {
             let what = format!("{doing}: its image names no owner's wallet");
             return Err(Failure::new(Exit::Failed, what)
-                .next("build the image with [owner] wallet = \"0x…\" in agent.toml"));
+                .next("give it one with `orama image customize --owner`, and flash it again"));
         };
         let malformed = |error: &dyn std::error::Error| {
             let cause = Failure::because(Exit::Failed, error);
@@ -234,7 +240,10 @@ impl PublicPort {
 
     /// The sealed agent token.
     fn enroll(&self, request: &GenesisRequest, output: &Output) -> Result<String, Failure> {
-        let answer = self.client.post(GENESIS_ENROLL_PATH, request);
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let mut headers = vec![(GENESIS_TIME_HEADER, now.as_secs().to_string())];
+        headers.extend(self.checks_udp.then(|| (GENESIS_HANDSHAKE_HEADER, "1".to_owned())));
+        let answer = self.client.post_with(GENESIS_ENROLL_PATH, &headers, request);
         let decoded = answer.and_then(|body| gateway::decode::<GenesisAccepted>(GENESIS_ENROLL_PATH, &body));
         match decoded {
             Ok(accepted) => Ok(accepted.agent_token_sealed),
@@ -259,13 +268,14 @@ impl PublicPort {
     }
 
     /// Reports progress until the port closes.
-    fn follow(&self, output: &Output) -> Result<(), Failure> {
+    fn follow(&self, file: &NodeFile, output: &Output) -> Result<(), Failure> {
         let mut said = BTreeSet::new();
         let mut misses = 0;
         while misses < MISSES_MAX {
             match self.progress() {
                 Ok(progress) => {
                     misses = 0;
+                    let awaits_handshake = progress.steps.last().is_some_and(|step| step == HANDSHAKE_STEP);
                     for step in progress.steps {
                         let step = text::printable(&step, 200);
                         if said.insert(step.clone()) {
@@ -276,6 +286,10 @@ impl PublicPort {
                         let why = text::printable(progress.why.as_deref().unwrap_or("no reason given"), 500);
                         return Err(Failure::new(Exit::Failed, format!("the node was not enrolled: {why}"))
                             .next("the node is back in enrollment mode: try again"));
+                    }
+                    if awaits_handshake {
+                        // The agent's API is not open yet. The node judges the handshake that this attempt makes.
+                        let _ = NodeAgent::of(file, TunnelMode::Always)?.status();
                     }
                 }
                 Err(_) => misses += 1,
