@@ -28,13 +28,17 @@ fn settings_survive_power_cuts_and_an_update_which_the_owner_then_finalizes() {
     until(|| report(&scenario, &id).release.is_some_and(|release| release.finalized));
 
     let updates = format!("[update]\nwindow = '{WINDOW}'\n");
-    apply(&scenario, &format!("{updates}[node.'{id}'.network.mode.static]\naddress = '198.18.0.9/30'\n"));
-    until(|| report(&scenario, &id).settings.next_network.is_some());
-    for line in ["orama: settings: trying the new network, 198.18.0.9/30", "orama: phase running"] {
-        scenario.machine.power_cut().or_fail();
-        scenario.machine.power_on().or_fail();
-        scenario.machine.wait_for(line, BOOT_LIMIT).or_fail();
-    }
+    let file =
+        write(&scenario, &format!("{updates}[node.'{id}'.network.mode.static]\naddress = '198.18.0.9/30'\n"));
+    as_owner(&scenario, &["config", "apply", &file, "--no-wait"]);
+    // In the middle of the trial, which is then repeated.
+    scenario.machine.wait_for("orama: settings: switching to network 198.18.0.9/30", BOOT_LIMIT).or_fail();
+    scenario.machine.power_cut().or_fail();
+    scenario.machine.power_on().or_fail();
+    scenario
+        .machine
+        .wait_for("orama: settings: switching to network dhcp", BOOT_LIMIT + PROVISION_LIMIT)
+        .or_fail();
     let reverted = |alarms: &[String]| alarms.iter().any(|alarm| alarm.contains("went back to dhcp"));
     scenario.wait_status(&id, "alarmed", PROVISION_LIMIT, |status| reverted(&status.alarms)).or_fail();
     assert_eq!(report(&scenario, &id).settings.update_window.as_deref(), Some(WINDOW));
@@ -64,9 +68,13 @@ fn report(scenario: &Scenario, id: &str) -> NodeStatements {
 }
 
 pub fn apply(scenario: &Scenario, text: &str) {
+    as_owner(scenario, &["config", "apply", &write(scenario, text)]);
+}
+
+fn write(scenario: &Scenario, text: &str) -> String {
     let file = scenario.cluster.folder().join("settings.toml");
     std::fs::write(&file, text).or_fail();
-    as_owner(scenario, &["config", "apply", file.to_str().expect("text")]);
+    file.display().to_string()
 }
 
 /// With the publisher's wallet, which is the owner's.

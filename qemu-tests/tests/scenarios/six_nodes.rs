@@ -41,6 +41,7 @@ fn six_machines_and_a_wallet_are_a_cluster_in_which_none_matters() {
     five_join(&mut six);
     everybody_keeps_everybody_elses_key(&six);
     the_owner_is_needed_no_longer(&mut six, &sealed);
+    crate::network_change::time_a_setting(&six);
     two_die(&mut six);
     the_first_is_replaced(&mut six);
     one_leaves(&mut six);
