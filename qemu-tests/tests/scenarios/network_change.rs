@@ -1,6 +1,7 @@
 //! Networks change on running nodes. One that cuts the first node off reverts and reaches no other; one that works is
 //! taken by all, and survives a power cut.
 
+use std::io::Write as _;
 use std::time::Instant;
 
 use qemu_tests::operator::OperatorError;
@@ -56,7 +57,8 @@ pub fn time_a_setting(cluster: &Six) {
     apply(cluster, "update.window = 'sun 01:00-02:00'\n").or_fail();
     let (seconds, nodes) = (start.elapsed().as_secs_f64(), in_use(cluster).or_fail());
     assert!(nodes.iter().all(|node| node["update_window"] == "sun 01:00-02:00"), "{nodes:?}");
-    cluster.owned.told(&format!("a setting was live on {} nodes after {seconds:.1} s", nodes.len()));
+    // Not `eprintln!`, which the harness hides when the test passes.
+    writeln!(std::io::stderr(), "a setting was live on {} nodes after {seconds:.1} s", nodes.len()).or_fail();
 }
 
 fn apply(cluster: &Six, text: &str) -> Result<Value, OperatorError> {
