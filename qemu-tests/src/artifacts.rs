@@ -57,6 +57,10 @@ pub enum Image {
     LargeSectors,
     /// The small one as the previous release made it: programs and profiles of an earlier commit.
     Previous,
+    /// Guardian, gateway and registry. As the published image, it names no owner, gateway or update server.
+    Generic,
+    /// What comes after that.
+    GenericNext,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -74,7 +78,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 20] = [
+    pub const ALL: [Image; 22] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -95,6 +99,8 @@ impl Image {
         Image::SignedNext,
         Image::LargeSectors,
         Image::Previous,
+        Image::Generic,
+        Image::GenericNext,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -114,6 +120,8 @@ impl Image {
             | Image::ClusterFixed
             | Image::Database
             | Image::DatabaseNext
+            | Image::Generic
+            | Image::GenericNext
             | Image::Abuse
             | Image::Metal
             | Image::UnsignedNext
@@ -163,6 +171,8 @@ impl Artifacts {
             Image::SignedNext => "signed-next.img",
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",
+            Image::Generic => "generic.img",
+            Image::GenericNext => "generic-next.img",
         })
     }
 

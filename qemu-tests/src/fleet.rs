@@ -16,7 +16,7 @@ pub struct Fleet {
     // Dropped in this order: the machines before what they talk to.
     machines: Vec<Machine>,
     pub operator: Operator,
-    _segment: Segment,
+    segment: Segment,
     pub cluster: Cluster,
     folder: PathBuf,
 }
@@ -45,11 +45,16 @@ impl Fleet {
         };
         let machines = (0..machines).map(plugged).collect::<Result<_, _>>()?;
         let operator = Operator::of(&cluster, artifacts)?;
-        Ok(Self { machines, operator, _segment: segment, cluster, folder })
+        Ok(Self { machines, operator, segment, cluster, folder })
     }
 
     pub fn network(&self) -> &Namespace {
         self.cluster.network()
+    }
+
+    /// With these further options of dnsmasq.
+    pub fn restart_dhcp_with(&mut self, options: &[String]) -> Result<(), ScenarioError> {
+        Ok(self.segment.serve_dhcp(self.cluster.network(), &self.folder, options)?)
     }
 
     pub fn folder(&self) -> &std::path::Path {

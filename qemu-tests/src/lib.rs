@@ -4,6 +4,7 @@
 
 pub mod artifacts;
 pub mod backend;
+pub mod button;
 pub mod cluster;
 pub mod disk;
 pub mod dns;

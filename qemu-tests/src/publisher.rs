@@ -73,10 +73,20 @@ impl Publisher {
         let releases = self.folder.join("releases");
         // These are meant to reach a node and fail there.
         let unchecked = matches!(image, Image::Broken | Image::BadPolicy).then_some("--skip-checks");
+        // A generic image names nobody: its nodes trust their owner.
+        let owner = SecretKey::from_bytes(&OWNER).map_err(|error| PublishError::Wallet(error.to_string()))?;
+        let signer =
+            (image == Image::GenericNext).then(|| format!("--signer={}", owner.public_key().address()));
         // Quick rather than small.
         let build = ["release", "build", "--level", "1", "--from"];
         self.run(
-            Command::new(&self.program).args(build).arg(from).arg("--to").arg(&releases).args(unchecked),
+            Command::new(&self.program)
+                .args(build)
+                .arg(from)
+                .arg("--to")
+                .arg(&releases)
+                .args(unchecked)
+                .args(&signer),
         )?;
         let mut sign = Command::new(&self.program);
         sign.args(["release", "sign"]).arg(&releases).args(unchecked);

@@ -51,7 +51,7 @@ pub enum SegmentError {
 /// Lives as long as its DHCP server; the interfaces go with the namespace.
 pub struct Segment {
     ports: Vec<Port>,
-    _dhcp: Process,
+    dhcp: Option<Process>,
 }
 
 impl Segment {
@@ -69,11 +69,24 @@ impl Segment {
             ip(network, &format!("tuntap add dev {interface} mode tap"))?;
             ip(network, &format!("link set {interface} master {BRIDGE} up"))?;
         }
-        let mut dhcp = Process::start("dnsmasq", server(network, folder, &ports), &folder.join("dhcp.log"))?;
-        let log = dhcp.log().to_owned();
+        let mut segment = Self { ports, dhcp: None };
+        segment.serve_dhcp(network, folder, &[])?;
+        Ok(segment)
+    }
+
+    /// Starts the DHCP server, or starts it again, with these further options of dnsmasq.
+    pub fn serve_dhcp(
+        &mut self,
+        network: &Namespace,
+        folder: &Path,
+        more: &[String],
+    ) -> Result<(), SegmentError> {
+        let log = folder.join(if self.dhcp.take().is_some() { "dhcp-again.log" } else { "dhcp.log" });
+        let mut server = server(network, folder, &self.ports);
+        server.args(more);
+        let dhcp = self.dhcp.insert(Process::start("dnsmasq", server, &log)?);
         let ready = || std::fs::read_to_string(&log).is_ok_and(|text| text.contains("sockets bound"));
-        dhcp.wait_until("bound socket", START_LIMIT, ready)?;
-        Ok(Self { ports, _dhcp: dhcp })
+        Ok(dhcp.wait_until("bound socket", START_LIMIT, ready)?)
     }
 
     pub fn port(&self, index: usize) -> Port {
@@ -123,6 +136,26 @@ pub fn drop_packets(network: &Namespace, pairs: &[(Ipv4Addr, Ipv4Addr)]) -> Resu
         network,
         "nft",
         &format!("add table bridge cut; flush table bridge cut; table bridge cut {{ {chain}; }}"),
+    )
+}
+
+/// The host answers at this address too, and forwards for machines whose lease puts no other address on their link.
+pub fn add_router(network: &Namespace, address: &str) -> Result<(), SegmentError> {
+    ip(network, &format!("address add {address}/32 dev {BRIDGE}"))?;
+    let setting = "/proc/sys/net/ipv4/ip_forward";
+    let written = network.run(|| std::fs::write(setting, "1"));
+    written.map_err(|source| SegmentError::Run { arguments: format!("a write to {setting}"), source })
+}
+
+/// As a firewall in front of the host does: it neither sends nor receives WireGuard's packets while `blocked`.
+pub fn block_wireguard(network: &Namespace, blocked: bool) -> Result<(), SegmentError> {
+    let rules = if blocked { "udp sport 51820 drop; udp dport 51820 drop; " } else { "" };
+    let chain = |hook| format!("chain {hook} {{ type filter hook {hook} priority 0; {rules}}}; ");
+    let chains = ["input", "output"].map(chain).concat();
+    run(
+        network,
+        "nft",
+        &format!("add table ip udp_cut; flush table ip udp_cut; table ip udp_cut {{ {chains}}}"),
     )
 }
 

@@ -32,6 +32,9 @@ wallet = \"0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A\"
 url = \"http://10.0.2.2:8480\"
 ";
 
+/// The address that QEMU's own network would lease, with a prefix that shows that it was not leased.
+const STATIC_ADDRESS: &str = "\n[network.mode.static]\naddress = \"10.0.2.15/25\"\ngateway = \"10.0.2.2\"\n";
+
 /// Time comes from the lease, or from nowhere.
 const NO_INTERNET: &str = "\n[time]\nservers = []\n";
 
@@ -57,6 +60,8 @@ const KEEPER: [&str; 2] = ["vault-guardian", "rqlite"];
 /// Services of the image for whole clusters: what nodes are to each other, gateways with their database, and names. Two
 /// processors do not carry a second Raft on six emulated machines.
 const CLUSTER: [&str; 4] = ["vault-guardian", "registry", "gateway", "coredns"];
+
+const GENERIC: [&str; 3] = ["vault-guardian", "registry", "gateway"];
 
 const DATABASE: [&str; 4] = ["vault-guardian", "registry", "gateway", "rqlite"];
 
@@ -210,6 +215,8 @@ fn purpose_of(kind: Kind) -> Purpose {
         | Kind::Metal
         | Kind::Previous
         | Kind::UnsignedNext
+        | Kind::Generic
+        | Kind::GenericNext
         | Kind::SignedNext => Purpose::Test,
     }
 }
@@ -222,6 +229,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let from = previous.as_ref().map_or(&workspace.root, |previous| &previous.source).join("policies");
     let services = match kind {
         Kind::Node | Kind::Twins => None,
+        Kind::Generic | Kind::GenericNext => Some(&GENERIC[..]),
         Kind::Keeper => Some(&KEEPER[..]),
         Kind::Storage => Some(&STORAGE[..]),
         Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
@@ -238,7 +246,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     copy_profiles(&from, &policies, services)?;
     match kind {
         Kind::Twins => add_twins(&from, &policies)?,
-        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => {
+        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed | Kind::Generic | Kind::GenericNext => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
         }
@@ -262,13 +270,11 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
-        Kind::Small
-        | Kind::Previous
-        | Kind::Shipped
-        | Kind::Keeper
-        | Kind::Metal
-        | Kind::UnsignedNext
-        | Kind::SignedNext => &[AGENT_TOML, TEST_OWNER],
+        Kind::Generic | Kind::GenericNext => &[],
+        Kind::Previous => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
+        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::UnsignedNext | Kind::SignedNext => {
+            &[AGENT_TOML, TEST_OWNER]
+        }
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
         Kind::Cluster
         | Kind::ClusterNext
@@ -295,7 +301,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
         agent_fails: matches!(kind, Kind::Broken | Kind::BadPolicy),
         version: match kind {
-            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext | Kind::UnsignedNext => NEXT.into(),
+            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext | Kind::GenericNext | Kind::UnsignedNext => {
+                NEXT.into()
+            }
             Kind::ClusterFixed => FIXED.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),

@@ -11,11 +11,13 @@ use base64::engine::general_purpose::STANDARD;
 use orama_protocol::genesis::{GENESIS_ENROLL_PATH, GenesisKey};
 use orama_wallet::statement::{Admission, Dismissal, Unlock, UnlockKind};
 use orama_wallet::{SecretKey, open, opened_key, sealed_from_text};
+use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, send};
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::{OTHER, OWNER};
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
+use qemu_tests::segment::block_wireguard;
 
 use owner::{Genesis, bring, phase, sealed_key};
 
@@ -28,6 +30,7 @@ fn the_owner_enrolls_a_node_without_a_gateway_and_opens_it_after_each_boot() {
     let line = genesis.machine.wait_for("orama: or, without a gateway", BOOT_LIMIT).or_fail();
     assert!(line.contains(ADDRESS), "{line}");
     strangers_do_not_enroll(&genesis);
+    blocked_udp_formats_nothing(&mut genesis);
     enrollment(&mut genesis);
     for _ in 0..2 {
         genesis.machine.power_cut().or_fail();
@@ -59,6 +62,21 @@ fn strangers_do_not_enroll(genesis: &Genesis) {
     let answer = send(genesis.network(), node::enrollment(), &request, node::PATIENCE).or_fail();
     assert_eq!(answer.status, 401, "{}", answer.text());
     assert_eq!(offer(), before, "a refusal uses nothing up");
+}
+
+fn blocked_udp_formats_nothing(genesis: &mut Genesis) {
+    block_wireguard(genesis.network(), true).or_fail();
+    let refused = genesis.enroll("owner");
+    assert!(refused.code == Some(1) && refused.errors.contains("allow UDP port 51820"), "{refused:?}");
+    let lines = genesis.machine.console().lines_from(0).or_fail();
+    assert!(!lines.iter().any(|line| line.contains("volume formatted")), "{lines:#?}");
+    block_wireguard(genesis.network(), false).or_fail();
+    // Userspace WireGuard comes up only once in a boot; the kernel's lets the operator try again at once.
+    if Backend::current() == Backend::Process {
+        genesis.machine.power_cut().or_fail();
+        genesis.machine.power_on().or_fail();
+        genesis.machine.wait_for("orama: or, without a gateway", BOOT_LIMIT).or_fail();
+    }
 }
 
 fn enrollment(genesis: &mut Genesis) {

@@ -1,6 +1,9 @@
 //! Early state edited while the node was off: the node unlocks, finds out, raises an alarm and starts no service.
+//! Flashing the image again resets it, also with a tool that skips zeros.
 
-use qemu_tests::artifacts::Image;
+use std::process::Command;
+
+use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::disk::Header;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT, Scenario};
@@ -34,4 +37,18 @@ fn edited_early_state_is_an_alarm_and_no_service_starts() {
     for never in ["all services spawned", "service rqlite running", "registration code", "volume formatted"] {
         assert!(!lines.iter().any(|line| line.contains(never)), "{never:?} after the early state was edited");
     }
+    a_sparse_reflash_resets(&mut scenario);
+}
+
+fn a_sparse_reflash_resets(scenario: &mut Scenario) {
+    scenario.machine.power_cut().or_fail();
+    let image = Artifacts::from_environment().or_fail().image(Image::Small).or_fail();
+    let files = [format!("if={}", image.display()), format!("of={}", scenario.machine.disk().display())];
+    let dd = Command::new("dd").args(files).args(["bs=1M", "conv=sparse,notrunc", "status=none"]).status();
+    assert!(dd.or_fail().success());
+    scenario.machine.power_on().or_fail();
+    scenario.wait_enrollment_mode().or_fail();
+    scenario.enroll().or_fail();
+    // Not healthy: its databases wait for the only voter, which this machine was.
+    scenario.machine.wait_for("orama: all services spawned", PROVISION_LIMIT).or_fail();
 }

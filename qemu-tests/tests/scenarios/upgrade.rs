@@ -1,5 +1,6 @@
 //! A node of the previous release is enrolled and gets data. Today's release fails its trial there, after it has opened the
 //! volume and the registry: the previous one runs again with all the data. Then a good one of today's takes the data over.
+//! Only the previous release's image has the node's static address.
 
 use std::time::Duration;
 
@@ -37,8 +38,13 @@ fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_
     publisher.publish(Image::Next).or_fail();
     scenario.operator.look_for_releases(&node.node_id).or_fail();
     scenario.machine.wait_for("orama: rebooting: into release 0.2.0", UPDATE_LIMIT).or_fail();
+    let rebooted = scenario.machine.console().position();
     scenario.machine.wait_for("release 0.2.0 runs for the first time", UPDATE_LIMIT).or_fail();
     runs(&scenario, &node, "0.2.0", "b");
+    let lines = scenario.machine.console().lines_from(rebooted).or_fail();
+    let has =
+        |address: &str| lines.iter().any(|line| line.contains("orama: network:") && line.contains(address));
+    assert!(has("10.0.2.15/25") && !has("10.0.2.15/24"), "{lines:#?}");
     execute(&scenario, &node, "INSERT INTO kept VALUES ('upgraded')");
     assert_eq!(notes(&scenario, &node), ["first", "second", "rolled back", "upgraded"]);
 }
