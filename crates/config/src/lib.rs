@@ -313,10 +313,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Config, ConfigError> {
         let threshold = config.update.threshold;
         return Err(ConfigError::Threshold { path: path.into(), threshold, signers });
     }
-    let is_host = |name: &String| {
-        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
-    };
-    if config.time.servers.len() > TIME_SERVERS_MAX || !config.time.servers.iter().all(is_host) {
+    if !config.time.is_valid() {
         return Err(ConfigError::TimeServers { path: path.into() });
     }
     Ok(config)
