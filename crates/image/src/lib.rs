@@ -52,7 +52,7 @@ pub use workspace::{Folders, FoldersError};
 const BUILD_TIME: u64 = 1_767_225_600;
 
 /// The agent, the tools it runs and their libraries: what every node carries before any service.
-pub const ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES: u64 = 12_000_000;
+pub const ROOTFS_WITHOUT_SERVICES_LIMIT_BYTES: u64 = 14_000_000;
 
 /// A finished image and the parts it was made of.
 #[derive(Debug, Clone)]
