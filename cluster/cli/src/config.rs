@@ -251,7 +251,7 @@ impl Proposal {
     ) -> Result<Self, Failure> {
         let members = members(&after, &gateway)?;
         for (label, _) in members.iter().filter(|(_, nodes)| nodes.is_empty()) {
-            output.warning(&format!("no node has the label {label}; apply again after `orama node label`"));
+            output.warning(&format!("no node has the label {label}; label some, then apply again"));
         }
         let after = after.with_members(members);
         let number = statement::position(&state, Document::KIND)?.0;

@@ -120,7 +120,7 @@ fn by_invite(
             Exit::Unauthorized,
             format!("{doing}: it belongs to {found}, and the invite is from {owner}"),
         )
-        .next(format!("flash an image from `orama image customize --owner {owner}`")));
+        .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
     };
     introduce(args, &shown, gateway, &|_, text| Ok(invitation.sign(text)), output).map_err(|failure| {
         match failure.exit {

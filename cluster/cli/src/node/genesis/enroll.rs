@@ -224,7 +224,7 @@ impl PublicPort {
         else {
             let what = format!("{doing}: its image names no owner's wallet");
             return Err(Failure::new(Exit::Failed, what)
-                .next("give it one with `orama image customize --owner`, and flash it again"));
+                .next("give it one with `orama image customize IMAGE --owner ADDRESS`, and flash it again"));
         };
         let malformed = |error: &dyn std::error::Error| {
             let cause = Failure::because(Exit::Failed, error);
