@@ -13,7 +13,7 @@ use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 use qemu_tests::vm::{PANIC, Start};
 
-/// Fetching, writing and reading back 100 MB under emulation.
+/// Under emulation: fetching, writing and reading back 100 MB, or starting the services and passing the trial.
 const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 
 /// What fetching and writing may cost the agent.
@@ -73,7 +73,7 @@ fn becomes_newer(scenario: &mut Scenario, enrolled: &Enrolled) {
         guardian.resume().or_fail();
     }
     scenario.machine.wait_for("release 0.2.0 runs for the first time", BOOT_LIMIT).or_fail();
-    let status = scenario.operator.wait_release(&enrolled.node_id, "0.2.0", PROVISION_LIMIT).or_fail();
+    let status = scenario.operator.wait_release(&enrolled.node_id, "0.2.0", UPDATE_LIMIT).or_fail();
     assert_eq!((status.slot.as_str(), &status.alarms), ("b", &vec![]));
     let kept =
         scenario.operator.database().or_fail().query(enrolled.address, "SELECT COUNT(*) FROM kept").or_fail();
