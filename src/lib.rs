@@ -17,6 +17,8 @@ mod seed;
 mod settings;
 pub mod shipping;
 pub mod slots;
+#[cfg(test)]
+mod test_disk;
 pub mod timings;
 mod trial;
 pub mod wiring;

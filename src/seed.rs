@@ -61,6 +61,8 @@ pub struct Ownership {
     root_hash: String,
     image: Trusted,
     running: Trusted,
+    /// Why the previous release's owner could not be read, if nothing else names one.
+    import_failure: Option<String>,
 }
 
 impl Ownership {
@@ -73,6 +75,7 @@ impl Ownership {
             root_hash: running.1.into(),
             running: image.clone(),
             image,
+            import_failure: None,
         }
     }
 
@@ -109,7 +112,14 @@ impl Ownership {
             let kept = match recorded.ok().flatten() {
                 Some(record) => record.of(&self.root_hash),
                 None if config.gateway.is_some() => Trusted::default(),
-                None => self.of_previous_release(console).or(named[0].clone()),
+                None => match self.of_previous_release() {
+                    Ok(previous) => previous.or(named[0].clone()),
+                    Err(why) => {
+                        console.line(&format!("seed: {why}"));
+                        self.import_failure = named[0].owner.is_none().then_some(why);
+                        named[0].clone()
+                    }
+                },
             };
             self.running = self.image.clone().or(kept);
         }
@@ -135,6 +145,11 @@ impl Ownership {
     fn verify(&self, file: &Path, power: &dyn Power) -> Result<(), String> {
         let bytes = read_bounded(file, FILE_LIMIT_BYTES).ok();
         let stored: Option<Record> = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        // Recording nobody would be for good. The reboot reads again, and uses up a try of this release's trial.
+        if let (None, Some(why)) = (&stored, &self.import_failure) {
+            power.reboot(why);
+            return Err(why.clone());
+        }
         let recorded = stored.as_ref().map(|record| self.image.clone().or(record.of(&self.root_hash)));
         let trusted = recorded.unwrap_or_else(|| self.running.clone());
         let record = stored.clone().unwrap_or_default().with(&self.root_hash, trusted.clone());
@@ -179,17 +194,14 @@ impl Ownership {
     }
 
     /// A release that recorded nothing has its owner only in its own verified root.
-    fn of_previous_release(&self, console: &dyn Console) -> Trusted {
+    fn of_previous_release(&self) -> Result<Trusted, String> {
         let read = || -> Result<Trusted, Failure> {
             let path = orama_config::PATH;
             let file = orama_slots::previous::read_file(&self.disk, (self.slot, &self.root_hash), path)?;
             let text = String::from_utf8(file.unwrap_or_default())?;
             Ok(Trusted::of_image(&orama_config::parse(Path::new(path), &text)?))
         };
-        read().unwrap_or_else(|error| {
-            console.line(&format!("seed: cannot read the previous release's owner: {}", describe(&*error)));
-            Trusted::default()
-        })
+        read().map_err(|error| format!("cannot read the previous release's owner: {}", describe(&*error)))
     }
 }
 

@@ -12,6 +12,7 @@ use orama_slots::kept;
 use tokio::sync::watch;
 
 use super::*;
+use crate::test_disk::put_previous_release;
 
 const ALICE: &str = "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A";
 const BOB: &str = "0x1563915e194D8CfBA1943570603F7606A3115508";
@@ -88,6 +89,13 @@ impl Machine {
         machine
     }
 
+    /// Enrolled by a release that has its owner only in its image.
+    fn of_previous_release(agent_toml: &str) -> Self {
+        let machine = Self { is_enrolled: true.into(), ..Self::flashed("") };
+        put_previous_release(machine.folder.path(), agent_toml);
+        machine
+    }
+
     fn at(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -117,7 +125,7 @@ impl Machine {
         let seeds = Seeds::read(Some(&self.disk.esp), devices, said);
         let network = seeds.configure(&mut config);
         let is_new = !std::mem::replace(&mut *self.is_enrolled.lock().unwrap(), true);
-        let mut ownership = Ownership::of_image(&config, &self.disk, (Slot::A, agent_toml));
+        let mut ownership = Ownership::of_image(&config, &self.disk, (Slot::B, agent_toml));
         ownership.settle(seeds, || is_new, &mut config, (Ipv4Addr::LOCALHOST, 0).into(), said).await.unwrap();
         if let Err(why) = ownership.verify(&self.at(AGENT_DIRECTORY).join(VOLUME_FILE), said) {
             said.line(&format!("ALARM {why}"));
@@ -223,6 +231,28 @@ fn only_a_release_changes_whom_a_node_trusts_and_a_rollback_undoes_it() {
     let built_in = Machine::flashed("");
     built_in.boot(&owner(ALICE));
     assert_eq!(built_in.boot("").trusts(), [ALICE, ALICE]);
+}
+
+#[test]
+fn a_generic_release_takes_owner_and_signers_from_the_previous_release() {
+    let machine = Machine::of_previous_release(&(owner(ALICE) + &signer(BOB)));
+    machine.attach("iso", owner(BOB), NETWORK);
+    let boot = machine.boot("# 1");
+    assert!(boot.trusts() == [ALICE, BOB] && !boot.said.contains("REBOOT"), "{}", boot.said);
+    fs::write(&machine.disk.rootfs_a, "").unwrap();
+    assert_eq!(machine.boot("# 2").trusts(), [ALICE, BOB]);
+}
+
+#[test]
+fn a_release_that_cannot_read_the_previous_owner_fails_its_boot_and_records_nobody() {
+    let machine = Machine::of_previous_release(&owner(ALICE));
+    let slot = fs::read(&machine.disk.rootfs_a).unwrap();
+    fs::write(&machine.disk.rootfs_a, vec![0; slot.len()]).unwrap();
+    let said = machine.boot("").said;
+    assert!(said.contains("does not match the root hash") && said.contains("REBOOT"), "{said}");
+    fs::write(&machine.disk.rootfs_a, slot).unwrap();
+    let boot = machine.boot("");
+    assert!(boot.trusts() == [ALICE, ALICE] && !boot.said.contains("REBOOT"), "{}", boot.said);
 }
 
 #[test]

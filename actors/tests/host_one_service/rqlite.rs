@@ -346,8 +346,7 @@ async fn the_next_in_turn_begins_what_nobody_has() {
 
 /// Who leads, as this node knows it.
 pub async fn leader(cluster: &Cluster, asked: u8) -> Option<u8> {
-    let nodes: serde_json::Value =
-        serde_json::from_str(&get(cluster.ip(asked), "/nodes?timeout=1s").await?).ok()?;
+    let nodes = get_json(cluster.ip(asked), "/nodes?timeout=1s").await?;
     let leads = |id: &str| nodes[id]["leader"] == true;
     (1..=FIVE).find(|node| leads(&cluster.id(*node)))
 }
