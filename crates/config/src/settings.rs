@@ -6,6 +6,7 @@ pub mod backup;
 mod document;
 mod machine;
 pub mod quotas;
+pub mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -29,6 +30,7 @@ pub struct Settings {
     /// Where and when the cluster backs itself up. Default: no scheduled backups.
     pub backup: Option<backup::Backup>,
     pub quotas: quotas::Quotas,
+    pub services: services::Services,
     pub update: Update,
     pub finalize: Finalize,
     /// Keys of `[network]` in `agent.toml`, except a static address.
@@ -85,6 +87,7 @@ impl Default for Finalize {
 #[serde(default, deny_unknown_fields)]
 pub struct NodeSettings {
     pub quotas: quotas::Quotas,
+    pub services: services::Services,
     pub update: Update,
     pub network: Option<NetworkKeys>,
     #[serde(deserialize_with = "machine::time")]
@@ -98,6 +101,15 @@ impl Settings {
         Document::parse(text, &Document::default())?.strict()
     }
 
+    /// What [`Self::for_node`] would leave of one service.
+    pub fn service_on(&self, node_id: &str, name: &str) -> services::Service {
+        let has = |label: &String| self.members.get(label).is_some_and(|nodes| nodes.contains(node_id));
+        let labels = self.label.iter().filter(|(label, _)| has(label)).map(|(_, tables)| tables);
+        let upper = labels.chain(self.node.get(node_id)).map(|tables| &tables.services);
+        let layers = std::iter::once(&self.services).chain(upper).filter_map(|layer| layer.0.get(name));
+        layers.fold(services::Service::default(), |lower, upper| upper.clone().over(lower))
+    }
+
     /// Folds the tables of one node's labels, in alphabetical order, and then its own into the cluster's.
     pub fn for_node(mut self, node_id: &str, kept: Update) -> Self {
         let (mut labels, members) = (std::mem::take(&mut self.label), std::mem::take(&mut self.members));
@@ -106,6 +118,7 @@ impl Settings {
         self.update = self.update.over(kept);
         for upper in labels.into_values().chain(own) {
             self.quotas = upper.quotas.over(self.quotas);
+            self.services = upper.services.over(self.services);
             self.update = upper.update.over(self.update);
             self.network = self.network.into_iter().chain(upper.network).reduce(NetworkKeys::then);
             self.time = upper.time.or(self.time);

@@ -1,8 +1,8 @@
 //! A service profile: TOML text in, a [`Policy`] out, or an error that names file, line and column.
 //!
-//! Owns the schema, the named syscall sets, the variables, the start order, and what can be said of a policy without
-//! running anything: lints, explanations, differences, scores. It starts nothing and looks at nothing but the policy
-//! files: whether a binary exists or a kernel can do it is the sandbox's business.
+//! Owns the schema, the named syscall sets, the variables, the start order, the seccomp compiler, and what can be said
+//! of a policy without running anything: lints, explanations, differences, scores. It starts nothing and looks at
+//! nothing but the policy files: whether a binary exists or a kernel can do it is the sandbox's business.
 #![forbid(unsafe_code)]
 
 mod backup;
@@ -13,6 +13,7 @@ mod diff;
 mod error;
 mod explain;
 mod fields;
+pub mod filter;
 mod lint;
 mod load;
 mod names;
@@ -40,9 +41,9 @@ pub use cluster_secret::{Common, OtherNode};
 pub use diff::{Change, Direction, diff};
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
-pub use lint::{Finding, Severity, Source, lint, lint_with_upgrade_advice};
+pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
 pub use load::{Loaded, Refused, load_dir, read_bounded};
-pub use names::{Capability, Device, Signal};
+pub use names::{Capability, Device, Signal, is_interpreter};
 pub use patch::{Observed, patch};
 pub use rules::{Action, Comparison, Condition, Denial, Mode, Origin, Rule, Seccomp, Sysno};
 pub use scaling::{Allowance, Scaling};
@@ -85,6 +86,13 @@ impl Policy {
     /// As [`Policy::parse`], but with every error that could be found, in the order of the text. Never empty.
     pub fn check(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<PolicyError>> {
         check::policy(file, text, sets).map(Policy)
+    }
+
+    /// The same rules in another mode.
+    pub fn with_mode(&self, mode: Mode) -> Policy {
+        let mut spec = self.0.clone();
+        spec.seccomp.mode = mode;
+        Policy(spec)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::order::{Node, sort};
 use crate::{MAX_FILE_BYTES, Policy, Sets};
 
 /// Most policy files that are read from one directory.
-const MAX_FILES: usize = 256;
+pub(crate) const MAX_FILES: usize = 256;
 
 /// What a directory holds.
 #[derive(Debug, Default)]
@@ -18,6 +18,10 @@ pub struct Loaded {
     /// In start order. `after` of a policy may name a refused service: its owner decides what that means.
     pub policies: Vec<Policy>,
     pub refused: Vec<Refused>,
+    /// The text of each policy, by service.
+    pub texts: BTreeMap<String, String>,
+    /// The text of each set that could be read, by name.
+    pub sets: BTreeMap<String, String>,
 }
 
 /// A service that stays down, and why.
@@ -42,7 +46,9 @@ struct Good {
 pub fn load_dir(dir: &Path) -> io::Result<Loaded> {
     let files = toml_files(dir)?;
     let sets = Sets::load(&dir.join("sets"));
-    let mut loaded = Loaded::default();
+    let set_files = toml_files(&dir.join("sets")).unwrap_or_default();
+    let set_texts = set_files.iter().filter_map(|file| Some((stem(file), read(file).ok()?)));
+    let mut loaded = Loaded { sets: set_texts.collect(), ..Loaded::default() };
     let mut good: Vec<Good> = Vec::new();
     for (count, file) in files.into_iter().enumerate() {
         let name = file.display().to_string();
@@ -147,7 +153,10 @@ fn place(good: Vec<Good>, loaded: &mut Loaded) {
     let (sorted, stuck) = sort(&nodes);
     let mut by_name: BTreeMap<String, Good> =
         good.into_iter().map(|good| (good.policy.name.clone(), good)).collect();
-    loaded.policies = sorted.iter().filter_map(|name| by_name.remove(name)).map(|good| good.policy).collect();
+    for Good { text, policy, .. } in sorted.iter().filter_map(|name| by_name.remove(name)) {
+        loaded.texts.insert(policy.name.clone(), text);
+        loaded.policies.push(policy);
+    }
     for (service, good) in by_name {
         let cycle = stuck.get(&service).map(String::as_str).unwrap_or("?");
         loaded.refused.push(good.refused(service, "after", &format!("`after` is a cycle: {cycle}")));

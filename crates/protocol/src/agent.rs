@@ -239,6 +239,9 @@ pub struct ServiceStatus {
     pub reason: String,
     /// `audit` or `enforce`.
     pub seccomp: String,
+    /// The revision of its profile that the settings gave it. Absent for the release's profile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<String>,
     /// Number of system calls outside its profile since the agent started.
     #[serde(default)]
     pub refusals: u64,

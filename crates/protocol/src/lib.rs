@@ -21,6 +21,7 @@ pub mod invite;
 pub mod logs;
 pub mod mesh_control;
 pub mod peers;
+pub mod profiles;
 pub mod recovery;
 mod redacted;
 pub mod refusals;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::finalize::{Finalization, NodeRelease};
+use crate::profiles::ProfileInUse;
 use crate::{Redacted, hex};
 
 /// `POST` takes an [`OwnerStatement`] and returns its [`Delivery`].
@@ -112,6 +113,8 @@ pub struct NodeStatements {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub statements: Vec<OwnerStatement>,
     pub settings: SettingsInUse,
+    /// By service. Empty on older releases.
+    pub profiles: BTreeMap<String, ProfileInUse>,
     pub release: Option<NodeRelease>,
 }
 
@@ -132,7 +135,7 @@ pub struct SettingsInUse {
     pub progress: Option<Progress>,
 }
 
-/// How far a node is with a revision of the settings. All but the network takes effect at once.
+/// How far a node is with a revision of the settings. Services report their own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Progress {
     pub sequence: u64,

@@ -9,6 +9,7 @@ use orama_protocol::{Redacted, hex};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
+use super::services::Service;
 use super::{Settings, backup};
 use crate::statement::{self, Authority, BodyError};
 
@@ -19,6 +20,7 @@ const SECRETS: [(&str, &[&str]); 1] = [("backup", backup::SECRETS)];
 const SALT: &str = "salt";
 /// The table of [`Settings::members`].
 const MEMBERS: &str = "members";
+const SERVICES: &str = "services";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -112,6 +114,23 @@ impl Document {
         };
         public.remove(MEMBERS);
         Self { public, secrets: BTreeMap::new() }
+    }
+
+    /// `[services.NAME]` of one part, without the layers below it.
+    pub fn service(&self, scope: &Scope, name: &str) -> Service {
+        let table = self.part(scope).public.get(SERVICES).and_then(|services| services.get(name)).cloned();
+        table.and_then(|table| table.try_into().ok()).unwrap_or_default()
+    }
+
+    /// With `[services.NAME]` of one part replaced, and validated. An empty `service` removes the table.
+    pub fn with_service(&self, scope: &Scope, name: &str, service: &Service) -> Result<Self, SettingsError> {
+        let table = Table::try_from(service).map_err(|error| SettingsError::Invalid(error.to_string()))?;
+        let mut part = self.part(scope).public;
+        let mut services = part.remove(SERVICES).and_then(|it| it.as_table().cloned()).unwrap_or_default();
+        services.remove(name);
+        services.extend((!table.is_empty()).then(|| (name.to_owned(), Value::Table(table))));
+        part.extend((!services.is_empty()).then(|| (SERVICES.to_owned(), Value::Table(services))));
+        Self::parse_part(&part.to_string(), self, scope)
     }
 
     /// The labels that have tables.
