@@ -5,11 +5,13 @@ mod audit;
 pub mod auth;
 mod command;
 mod diagnosis;
+mod files;
 mod genesis;
 mod logs;
 mod metrics;
 mod operator;
 mod peers;
+mod profile;
 mod refusals;
 mod replicas;
 mod statements;
@@ -35,11 +37,13 @@ use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::agent::{LOG_SERVICES, NEEDS_OWNER};
 use orama_protocol::audit::WITNESS_PATH;
+use orama_protocol::backup::AGENT_FILES_PATH;
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::DISMISSAL_PATH;
+use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
@@ -137,6 +141,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .app_data(web::Data::new(sources))
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
+        .app_data(web::Data::new(files::OneAtATime::default()))
         .app_data(
             web::JsonConfig::default()
                 .limit(BODY_LIMIT_BYTES)
@@ -160,6 +165,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(peers::body()))
+        .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(files::body()))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))
         .service(resource("/v1/agent/cluster-secret", Method::GET, peers::cluster_secret))
@@ -168,6 +174,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_SEARCH_PATH, Method::GET, logs::search))
         .service(resource(AGENT_DIAGNOSIS_PATH, Method::GET, diagnosis::diagnosis))
         .service(resource("/v1/agent/refusals", Method::GET, refusals::refusals))
+        .service(resource(AGENT_PROFILE_PATH, Method::GET, profile::profile))
         .service(resource("/v1/agent/metrics", Method::GET, metrics::metrics))
         .service(resource(UNLOCK_PATH, Method::POST, genesis::unlock))
         .service(resource(UNLOCK_CHALLENGE_PATH, Method::GET, genesis::challenge_for_recovery))
@@ -178,7 +185,9 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
 
 /// Names that a request may use: the usual services, and whatever this image has a profile for.
 fn known_service(node: &Node, name: &str) -> bool {
-    name != AGENT && (LOG_SERVICES.contains(&name) || node.registry.facts.services().contains_key(name))
+    let facts = &node.registry.facts;
+    let has_profile = facts.policy(name).is_some() || facts.services().contains_key(name);
+    name != AGENT && (LOG_SERVICES.contains(&name) || has_profile)
 }
 
 fn refuse_name(node: &Node) -> HttpResponse {

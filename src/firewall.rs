@@ -13,6 +13,7 @@ use orama_protocol::agent::FirewallRule;
 use orama_protocol::peers::Reach;
 use orama_protocol::{ENROLL_PORT, GUARDIAN_PORT};
 
+const PROFILES_ALARM: &str = "firewall";
 const ENROLLMENT: &str = "agent: enrollment";
 const OWN: [(&str, Opening); 5] = [
     (ENROLLMENT, Opening::PublicTcp(ENROLL_PORT)),
@@ -43,27 +44,55 @@ struct Entry {
     opening: Opening,
 }
 
+impl Filter {
+    fn follow(&mut self, facts: &Facts, services: &[String]) {
+        self.entries.retain(|entry| !services.contains(&entry.of));
+        let running = services.iter().filter(|name| facts.runs_here(name));
+        self.entries
+            .extend(running.filter_map(|name| facts.policy(name)).flat_map(|policy| entries_of(&policy)));
+    }
+}
+
+fn entries_of(policy: &Policy) -> Vec<Entry> {
+    let orama_policy::Firewall { public_tcp, public_udp, outbound_tcp, outbound_udp } =
+        policy.firewall.clone();
+    let openings = (public_tcp.into_iter().map(Opening::PublicTcp))
+        .chain(public_udp.into_iter().map(Opening::PublicUdp))
+        .chain(outbound_tcp.then_some(Opening::OutboundTcp))
+        .chain(outbound_udp.into_iter().map(Opening::OutboundUdp));
+    openings.map(|opening| Entry { of: policy.name.clone(), uid: policy.uid, opening }).collect()
+}
+
 impl Firewall {
     /// Before any interface is up.
     pub fn raise(policies: &[Arc<Policy>]) -> Result<Self, FirewallError> {
         let firewall = Self::default();
         firewall.change(|Filter { entries, .. }| {
             entries.extend(OWN.map(|(of, opening)| Entry { of: of.into(), uid: ROOT, opening }));
-            for policy in policies {
-                let orama_policy::Firewall { public_tcp, public_udp, outbound_tcp, outbound_udp } =
-                    policy.firewall.clone();
-                let openings = (public_tcp.into_iter().map(Opening::PublicTcp))
-                    .chain(public_udp.into_iter().map(Opening::PublicUdp))
-                    .chain(outbound_tcp.then_some(Opening::OutboundTcp))
-                    .chain(outbound_udp.into_iter().map(Opening::OutboundUdp));
-                entries.extend(openings.map(|opening| Entry {
-                    of: policy.name.clone(),
-                    uid: policy.uid,
-                    opening,
-                }));
-            }
+            entries.extend(policies.iter().flat_map(|policy| entries_of(policy)));
         })?;
         Ok(firewall)
+    }
+
+    /// Keeps the openings of these services at their current profiles, and closes those of one that is turned off.
+    pub async fn follow_profiles(self, facts: Facts, services: Vec<String>) {
+        // It was never raised where the network is another system's.
+        if self.rules().is_empty() {
+            return;
+        }
+        let mut changes = facts.watch_profiles();
+        loop {
+            match self.change(|filter| filter.follow(&facts, &services)) {
+                Ok(()) => facts.clear_alarm(PROFILES_ALARM),
+                Err(error) => {
+                    let why = orama_actors::describe(&error);
+                    facts.set_alarm(PROFILES_ALARM, &format!("{why}; reboot this node"));
+                }
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// The gateway may have chosen another port than the image.
@@ -127,5 +156,54 @@ impl Firewall {
         orama_firewall::apply_limited(INTERFACE, &openings, &next.limits).map_err(FirewallError)?;
         *current = next;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_actors::facts::Identity;
+    use orama_actors::registry::Registry;
+    use orama_actors::revisions::{self, MeshPeers, PROFILE_TRIAL};
+    use orama_config::settings::Document;
+    use orama_config::statement::Authority;
+    use orama_volume::vault::Vault;
+
+    use super::*;
+
+    #[actix_web::test]
+    async fn public_ports_follow_the_stored_revision_and_the_placement() {
+        let (folder, registry) = (tempfile::tempdir().unwrap(), Registry::default());
+        let (root, facts) = (folder.path(), &registry.facts);
+        let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'audit'\n\
+                    firewall.public_tcp = [80, 443]\n";
+        std::fs::write(root.join("app.toml"), text).unwrap();
+        let shipped = crate::roster::shipped(orama_policy::load_dir(root).unwrap(), None);
+        let revision = serde_json::json!({
+            "confirmed": { "base": shipped[0].release.sha256(), "profile": text.replace("80, ", "") },
+        });
+        Vault::at(root).create().unwrap();
+        std::fs::write(root.join("agent/profile-app.json"), revision.to_string()).unwrap();
+        facts.set_identity(Identity {
+            node_id: "node-10.0.0.2".into(),
+            wg_ip: [10, 0, 0, 2].into(),
+            first: None,
+        });
+        facts.statements().attach(root, Authority::Gateway);
+        revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
+
+        let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
+        let mut filter = Filter { entries: vec![own], limits: Vec::new() };
+        let mut has = |ports: &[u16]| {
+            filter.follow(facts, &["app".into()]);
+            filter.entries.iter().map(|entry| entry.opening).eq(ports.iter().copied().map(Opening::PublicTcp))
+        };
+        assert!(has(&[1, 80, 443]));
+        facts.set_volume_ready(true);
+        assert!(has(&[1, 443]));
+        let off = Document::parse("services.app.run = false", &Document::default()).unwrap();
+        facts.statements().accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+        // As at the next boot.
+        facts.set_volume_ready(true);
+        assert!(has(&[1]));
     }
 }

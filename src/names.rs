@@ -14,12 +14,19 @@ pub fn keep(
     services: Vec<String>,
 ) -> Result<impl Future<Output = ()> + use<>, VaultError> {
     ensure_directory(file.parent().unwrap_or(file), 0o755, None)?;
-    let (file, mut changes) = (PathBuf::from(file), facts.watch());
-    let mut written = text(&changes.borrow_and_update(), &services);
+    let (file, mut changes, mut placed) = (PathBuf::from(file), facts.watch(), facts.watch_profiles());
+    let facts = facts.clone();
+    let current = move || text(&facts.node(), &services, |node_id, service| facts.runs_on(node_id, service));
+    let mut written = current();
     write_atomically(&file, written.as_bytes(), 0o644)?;
     Ok(async move {
-        while changes.changed().await.is_ok() {
-            let text = text(&changes.borrow_and_update(), &services);
+        loop {
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                Ok(()) = placed.changed() => {}
+                else => return,
+            }
+            let text = current();
             if text == written {
                 continue;
             }
@@ -33,12 +40,12 @@ pub fn keep(
     })
 }
 
-fn text(node: &NodeFacts, services: &[String]) -> String {
+fn text(node: &NodeFacts, services: &[String], runs_on: impl Fn(&str, &str) -> bool) -> String {
     let mut text = String::from("# written by orama-agent\n127.0.0.1 localhost\n::1 localhost\n");
     let mut line = |address: Ipv4Addr, node_id: &str, is_node: bool, more: &str| {
         // Writing to a String cannot fail.
         let _ = write!(text, "{address} {node_id}.nodes.orama.internal{more}");
-        for service in services.iter().filter(|_| is_node) {
+        for service in services.iter().filter(|service| is_node && runs_on(node_id, service)) {
             let _ = write!(text, " {service}.orama.internal");
         }
         text.push('\n');
@@ -59,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_have_services_and_hosts_have_none() {
+    fn nodes_have_the_services_placed_on_them_and_hosts_have_none() {
         let member = |last: u8, is_node| Member {
             wg_ip: [10, 0, 0, last].into(),
             node_id: format!("node-10.0.0.{last}"),
@@ -68,16 +75,20 @@ mod tests {
         let mut node = Facts::default().node();
         let services = ["olric".to_owned(), "rqlite".to_owned()];
         node.members = vec![member(5, true), member(11, false)];
-        assert_eq!(text(&node, &services), "# written by orama-agent\n127.0.0.1 localhost\n::1 localhost\n");
+        let runs_on = |node_id: &str, service: &str| (node_id, service) != ("node-10.0.0.5", "olric");
+        assert_eq!(
+            text(&node, &services, runs_on),
+            "# written by orama-agent\n127.0.0.1 localhost\n::1 localhost\n"
+        );
         node.identity =
             Some(Identity { node_id: "node-10.0.0.4".into(), wg_ip: [10, 0, 0, 4].into(), first: None });
-        let text = text(&node, &services);
+        let text = text(&node, &services, runs_on);
         let lines: Vec<&str> = text.lines().skip(3).collect();
         assert_eq!(
             lines,
             [
                 "10.0.0.4 node-10.0.0.4.nodes.orama.internal node.orama.internal olric.orama.internal rqlite.orama.internal",
-                "10.0.0.5 node-10.0.0.5.nodes.orama.internal olric.orama.internal rqlite.orama.internal",
+                "10.0.0.5 node-10.0.0.5.nodes.orama.internal rqlite.orama.internal",
                 "10.0.0.11 node-10.0.0.11.nodes.orama.internal",
             ]
         );

@@ -5,15 +5,36 @@ use std::path::Path;
 use std::sync::Arc;
 
 use orama_actors::facts::Facts;
+use orama_actors::revisions::Shipped;
 use orama_actors::service::ServicePlan;
 use orama_actors::services::{RefusedService, Roster};
-use orama_policy::Policy;
+use orama_policy::{Loaded, Policy};
+use orama_protocol::profiles::ReleaseProfile;
+use orama_release::Trust;
 
 /// Reads the profiles of `folder`. Refused ones become alarms. Only a folder that cannot be listed is an error.
 pub fn load(folder: &Path, facts: &Facts) -> std::io::Result<(Vec<Arc<Policy>>, Roster)> {
-    let loaded = orama_policy::load_dir(folder)?;
-    let policies: Vec<Arc<Policy>> = loaded.policies.into_iter().map(Arc::new).collect();
-    let refused = loaded.refused.into_iter().map(|refused| {
+    Ok(of(&orama_policy::load_dir(folder)?, facts))
+}
+
+/// What revisions of these services are judged by. `trust` is who signs releases.
+pub(crate) fn shipped(mut loaded: Loaded, trust: Option<&Trust>) -> Vec<Shipped> {
+    let shipped = loaded.policies.into_iter().map(|policy| Shipped {
+        release: Arc::new(ReleaseProfile {
+            service: policy.name.clone(),
+            text: loaded.texts.remove(&policy.name).unwrap_or_default(),
+            sets: loaded.sets.clone(),
+            signers: trust.iter().flat_map(|trust| &trust.signers).map(ToString::to_string).collect(),
+            threshold: trust.map_or(0, |trust| trust.threshold),
+        }),
+        policy: Arc::new(policy),
+    });
+    shipped.collect()
+}
+
+pub(crate) fn of(loaded: &Loaded, facts: &Facts) -> (Vec<Arc<Policy>>, Roster) {
+    let policies: Vec<Arc<Policy>> = loaded.policies.iter().cloned().map(Arc::new).collect();
+    let refused = loaded.refused.iter().cloned().map(|refused| {
         facts.raise_alarm(&format!("service {}: policy refused: {}", refused.service, refused.reason));
         RefusedService { name: refused.service, reason: refused.reason }
     });
@@ -21,7 +42,7 @@ pub fn load(folder: &Path, facts: &Facts) -> std::io::Result<(Vec<Arc<Policy>>, 
         refused: refused.collect(),
         plans: policies.iter().map(|policy| Arc::new(ServicePlan::from_policy(policy))).collect(),
     };
-    Ok((policies, roster))
+    (policies, roster)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, newcomers};
+use orama_actors::revisions::PROFILE_TRIAL;
 use orama_actors::service::departures::AGREE_LIMIT;
 use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
@@ -30,6 +31,8 @@ pub struct Timings {
     pub trial_check: Duration,
     /// How long peers may take to answer on a new network before the node reverts. Other waits for a network are multiples.
     pub network_trial: Duration,
+    /// How long a service must stay healthy with a new profile on the first node. Its other waits are multiples or parts.
+    pub profile_trial: Duration,
 }
 
 impl Timings {
@@ -46,6 +49,7 @@ impl Timings {
             first_update_check: FIRST_CHECK,
             trial_check: trial::LOOK_EVERY,
             network_trial: settings::NETWORK_TRIAL,
+            profile_trial: PROFILE_TRIAL,
         }
     }
 }

@@ -15,6 +15,7 @@ use orama_actors::facts::Facts;
 use orama_actors::health::HealthActor;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
+use orama_actors::revisions::{self, MeshPeers};
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
 use orama_actors::statements;
@@ -75,7 +76,8 @@ pub async fn run_on(
     let seeds = Seeds::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
     let seeded = seeds.configure(config);
     let keeper = Keeper::boot(disk, running, config, seeded.as_ref(), facts, &*console);
-    let (policies, roster) = roster::load(&settings.policies, facts)?;
+    let profiles = orama_policy::load_dir(&settings.policies)?;
+    let (policies, roster) = roster::of(&profiles, facts);
     let network = platform.network(config, &policies, facts, &console)?;
     let volume = platform.volume(config)?;
     let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });
@@ -110,7 +112,11 @@ pub async fn run_on(
         roster.plans.len(),
         roster.refused.len()
     );
-    let services = roster.plans.iter().map(|plan| plan.name.clone()).collect();
+    let shipped = roster::shipped(profiles, config.trust().as_ref());
+    let peers = MeshPeers(facts.clone());
+    revisions::follow(facts, &registry.services, &shipped, volume.data.root(), peers, timings.profile_trial);
+    let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
+    actix_rt::spawn(network.firewall.clone().follow_profiles(facts.clone(), services.clone()));
     actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);
     let user_of = |service: &str| {
         roster.plans.iter().find(|plan| plan.name == service).map(|plan| platform.service_user(plan.uid))

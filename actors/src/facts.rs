@@ -4,6 +4,7 @@
 
 mod alarms;
 mod decided;
+mod profiles;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -15,6 +16,8 @@ use orama_protocol::agent::{HeldStatus, ServiceStatus, UnlockStatus};
 use orama_protocol::peers::CustodyStatus;
 use tokio::sync::watch;
 
+pub(crate) use self::profiles::Active;
+pub use self::profiles::Profiles;
 use crate::boot::machine::Phase;
 use crate::refusals::RefusalBook;
 use crate::service::Run;
@@ -36,6 +39,7 @@ struct Inner {
     operators: Mutex<Vec<Ipv4Addr>>,
     alarms: Mutex<alarms::Standing>,
     decided: decided::Decided,
+    profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
@@ -134,6 +138,7 @@ impl Default for Facts {
             operators: Mutex::default(),
             alarms: Mutex::default(),
             decided: decided::Decided::default(),
+            profiles: watch::Sender::default(),
             services: Mutex::default(),
             runs: Mutex::default(),
             refusals: RefusalBook::default(),
@@ -272,14 +277,16 @@ impl Facts {
         lock(&self.0.operators).contains(&address)
     }
 
-    /// Every service with its state, refused ones included.
+    /// Every service with its state, refused ones included. One that the settings turned off is left out once it has ended.
     pub fn services(&self) -> BTreeMap<String, ServiceStatus> {
         let mut services = lock(&self.0.services).clone();
+        services.retain(|name, status| status.pid.is_some() || self.runs_here(name));
         let runs = lock(&self.0.runs);
         for (name, status) in &mut services {
             let run = runs.get(name).filter(|run| run.step.is_none());
             status.uptime_seconds = run.map(|run| run.since.elapsed().as_secs());
             status.refusals = self.0.refusals.total(name);
+            status.revision = self.active(name).and_then(|active| active.revision);
         }
         services
     }

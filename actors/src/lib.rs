@@ -17,6 +17,7 @@ pub mod held;
 pub mod ports;
 pub mod refusals;
 pub mod registry;
+pub mod revisions;
 pub mod service;
 pub mod services;
 pub mod shares;

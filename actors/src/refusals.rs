@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use jiff::Timestamp;
 use nix::errno::Errno;
-use orama_policy::{Call, Consequence, Observed, Policy, patch};
+use orama_policy::{Call, Consequence, Observed, Policy, Verdict, patch};
 use orama_protocol::refusals::{Refusal, Refusals};
 use tokio::sync::mpsc;
 
@@ -26,7 +26,7 @@ pub struct RefusalBook(Arc<Inner>);
 #[derive(Default)]
 struct Inner {
     ledger: Mutex<Ledger>,
-    policies: OnceLock<BTreeMap<String, Arc<Policy>>>,
+    policies: Mutex<BTreeMap<String, Arc<Policy>>>,
     news: OnceLock<mpsc::UnboundedSender<Line>>,
 }
 
@@ -50,11 +50,27 @@ pub struct Counter {
 impl RefusalBook {
     /// Names the profiles by which calls are explained, once, and starts the task that writes the log lines.
     pub fn open(&self, policies: &[Arc<Policy>], logs: Logs) {
-        let by_name = policies.iter().map(|policy| (policy.name.clone(), Arc::clone(policy))).collect();
         let (sender, news) = mpsc::unbounded_channel();
-        if self.0.policies.set(by_name).is_ok() && self.0.news.set(sender).is_ok() {
+        if self.0.news.set(sender).is_ok() {
+            policies.iter().cloned().for_each(|policy| self.explain_by(policy));
             actix_rt::spawn(announce(news, logs));
         }
+    }
+
+    /// The service has another profile from now on.
+    pub(crate) fn explain_by(&self, policy: Arc<Policy>) {
+        lock(&self.0.policies).insert(policy.name.clone(), policy);
+    }
+
+    /// Makes room in the service's list: drops the kinds that this profile has a rule for. The counters stay.
+    pub(crate) fn forget_allowed(&self, policy: &Policy) {
+        let is_refused = |call: &Call| matches!(policy.seccomp.judge(call), Verdict::Refused { .. });
+        lock(&self.0.ledger).retain(&policy.name, is_refused);
+    }
+
+    /// The first call since [`RefusalBook::forget_kill`] that was not executed.
+    pub(crate) fn first_blocked(&self, service: &str) -> Option<String> {
+        lock(&self.0.ledger).page(service)?.first_blocked().map(Call::describe)
     }
 
     /// Called on the watcher's thread for every refused call, before the caller is answered or killed. Never waits.
@@ -85,8 +101,8 @@ impl RefusalBook {
         format!("refused system call {}: {}; {why}", kind.call.describe(), action(kind.action))
     }
 
-    fn policy(&self, service: &str) -> Option<&Arc<Policy>> {
-        self.0.policies.get()?.get(service)
+    fn policy(&self, service: &str) -> Option<Arc<Policy>> {
+        lock(&self.0.policies).get(service).cloned()
     }
 
     /// Before a start: see [`RefusalBook::last_kill`].
@@ -145,7 +161,7 @@ impl RefusalBook {
             let seen: Vec<Observed> =
                 kinds.iter().map(|kind| Observed { call: kind.call.clone(), count: kind.count }).collect();
             if let Some(policy) = self.policy(&name) {
-                let text = patch(policy, &seen);
+                let text = patch(&policy, &seen);
                 if !text.is_empty() {
                     answer.patches.insert(name.clone(), text);
                 }
@@ -171,7 +187,7 @@ impl RefusalBook {
             rule: self.rule(service, &kind.call),
             patch: self
                 .policy(service)
-                .map(|policy| patch(policy, std::slice::from_ref(seen)))
+                .map(|policy| patch(&policy, std::slice::from_ref(seen)))
                 .unwrap_or_default(),
         }
     }

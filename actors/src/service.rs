@@ -154,6 +154,11 @@ impl ServiceActor {
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
+        // The order may have been on its way when the settings changed.
+        if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.runs_here(&self.plan.name) {
+            return;
+        }
+        self.follow_profile(&event);
         // Even a failed random number is only jitter lost.
         let jitter = getrandom::u32().unwrap_or(0);
         let (state, actions) =
@@ -183,6 +188,19 @@ impl ServiceActor {
                 "service {}: {}", self.state.phase.state(), self.state.reason
             );
             let _ = self.links.services.tell(ServiceChanged);
+        }
+    }
+
+    /// Between two runs: a process is probed and stopped as the profile that started it says.
+    fn follow_profile(&mut self, event: &Event) {
+        let is_between = match self.state.phase {
+            Phase::Waiting | Phase::Backoff | Phase::Stopped | Phase::Failed => true,
+            Phase::Stopping => matches!(event, Event::Exited(_) | Event::StepDone | Event::SpawnFailed(_)),
+            Phase::Preparing | Phase::Starting | Phase::Running => false,
+        };
+        if is_between && let Some(policy) = self.links.facts.policy(&self.plan.name) {
+            self.plan = Arc::new(ServicePlan::from_policy(&policy));
+            self.links.facts.refusals().explain_by(policy);
         }
     }
 

@@ -138,6 +138,8 @@ pub enum OrderError {
     Refused { name: String, reason: String },
     #[error("service {name} cannot run while the node is {phase}: {reason}")]
     NotNow { name: String, phase: &'static str, reason: String },
+    #[error("service {0} cannot start: the settings turn it off on this node; see `orama service status`")]
+    TurnedOff(String),
     #[error("service {name} cannot be reloaded: {why}")]
     NotReloaded { name: String, why: service::CannotReload },
     #[error("cannot reach the supervisor of service {0}: it is restarting; try again")]
@@ -193,7 +195,8 @@ impl ServicesActor {
 
     /// Tells every service whose turn has come, and the boot actor when all had their chance.
     fn advance(&mut self, context: &mut Context<Self>) {
-        let order = self.order();
+        let mut order = self.order();
+        order.retain(|node| self.to.facts.runs_here(&node.name));
         let Some(Starting { told, heard }) = &mut self.starting else { return };
         let services = self.to.facts.services();
         let settled: BTreeMap<String, bool> = order
@@ -262,6 +265,9 @@ impl ServicesActor {
     /// The link, when services may run at all: never before the volume is mounted and found genuine, but for the one.
     fn startable(&self, name: &str) -> Result<Link<ServiceActor>, OrderError> {
         let link = self.link(name)?;
+        if !self.to.facts.runs_here(name) {
+            return Err(OrderError::TurnedOff(name.into()));
+        }
         let node = self.to.facts.node();
         let early = name == EARLY_SERVICE && node.phase.serves_early();
         if early || node.volume_ready && node.phase.may_run_services() {
@@ -284,6 +290,7 @@ impl Actor for ServicesActor {
                 uptime_seconds: None,
                 reason: refused.reason.clone(),
                 seccomp: String::new(),
+                revision: None,
                 refusals: 0,
                 message: String::new(),
                 last_restart: None,

@@ -40,8 +40,8 @@ impl Unconfined {
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Option<Box<dyn Child>>, Failure> {
-        let policy =
-            self.policies.iter().find(|policy| policy.name == service).ok_or("the service has no profile")?;
+        let shipped = || self.policies.iter().find(|policy| policy.name == service).cloned();
+        let policy = self.facts.policy(service).or_else(shipped).ok_or("the service has no profile")?;
         let variables = self.facts.variables().ok_or("the node has no name yet")?;
         let expand = |template| policy.expand(template, &variables);
         policy.filesystem.writable.iter().try_for_each(|path| std::fs::create_dir_all(self.here(path)))?;

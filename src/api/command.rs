@@ -128,7 +128,7 @@ fn ordered(answer: Result<Result<(), OrderError>, Unavailable>, status: &str) ->
             let code = match &error {
                 OrderError::Unknown(_) => 404,
                 OrderError::NotReloaded { .. } => 400,
-                OrderError::Refused { .. } | OrderError::NotNow { .. } => 409,
+                OrderError::Refused { .. } | OrderError::NotNow { .. } | OrderError::TurnedOff(_) => 409,
                 OrderError::Unavailable(_) => 503,
             };
             refuse(code, error.to_string())

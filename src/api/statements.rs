@@ -63,6 +63,7 @@ pub async fn list(
         report.statements.iter_mut().for_each(|statement| statement.secret = None);
     }
     report.settings = facts.settings_in_use();
+    report.profiles = facts.profiles_in_use();
     let healthy = node.registry.boot.ask(GetStatus).await.is_ok_and(|status| status.healthy);
     match web::block(move || finalizer.release(&facts)).await {
         Ok(Ok(release)) => report.release = Some(NodeRelease { healthy, ..release }),

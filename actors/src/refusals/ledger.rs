@@ -33,6 +33,7 @@ pub struct Page {
     total: u64,
     unlisted: u64,
     last_kill: Option<Call>,
+    first_blocked: Option<Call>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +71,24 @@ impl Ledger {
     /// Before a service is started: a kill that is on record afterwards is one of this run.
     pub fn forget_kill(&mut self, service: &str) {
         if let Some(page) = self.services.get_mut(service) {
-            page.last_kill = None;
+            (page.last_kill, page.first_blocked) = (None, None);
+        }
+    }
+
+    /// Keeps only these kinds in the service's list.
+    pub fn retain(&mut self, service: &str, keep: impl Fn(&Call) -> bool) {
+        let Some(page) = self.services.get_mut(service) else { return };
+        let mut shapes: Vec<(Shape, usize)> = page.by_shape.drain().collect();
+        shapes.sort_by_key(|(_, index)| *index);
+        page.shapes.clear();
+        for ((shape, _), kind) in shapes.into_iter().zip(std::mem::take(&mut page.kinds)) {
+            if keep(&kind.call) {
+                *page.shapes.entry(kind.call.number).or_default() += 1;
+                page.by_shape.insert(shape, page.kinds.len());
+                page.kinds.push(kind);
+            } else {
+                page.unlisted = 0;
+            }
         }
     }
 
@@ -97,6 +115,9 @@ impl Page {
         } else {
             self.add(shape, &mut call, action, now)
         };
+        if action != Consequence::Runs && self.first_blocked.is_none() {
+            clean(self.first_blocked.insert(call.clone()));
+        }
         if action == Consequence::Killed {
             clean(&mut call);
             self.last_kill = Some(call);
@@ -148,6 +169,11 @@ impl Page {
     /// Calls whose kind did not fit.
     pub fn unlisted(&self) -> u64 {
         self.unlisted
+    }
+
+    /// The first call of this run that was not executed.
+    pub fn first_blocked(&self) -> Option<&Call> {
+        self.first_blocked.as_ref()
     }
 
     pub fn last_kill(&self) -> Option<&Call> {
@@ -204,6 +230,21 @@ mod tests {
         ledger.forget_kill("rqlite");
         assert_eq!(ledger.page("rqlite").unwrap().last_kill(), None);
         assert_eq!(ledger.pages().count(), 2);
+    }
+
+    #[test]
+    fn dropping_kinds_makes_room_in_a_full_list_and_keeps_the_others_counting() {
+        let mut ledger = Ledger::default();
+        let record = |ledger: &mut Ledger, number| {
+            ledger.record("app", Call::new(number, [0; 6]), Consequence::Runs, at(1))
+        };
+        let news: Vec<News> =
+            (1000..).take(REFUSAL_KINDS_MAX + 1).map(|number| record(&mut ledger, number)).collect();
+        assert_eq!(news.last(), Some(&News::Full));
+        ledger.retain("app", |call| call.number == 1005);
+        assert_eq!((record(&mut ledger, 1005), record(&mut ledger, 2000)), (News::Known, News::NewKind));
+        let kinds = ledger.page("app").unwrap().kinds().iter().map(|kind| (kind.call.number, kind.count));
+        assert_eq!(kinds.collect::<Vec<_>>(), [(1005, 2), (2000, 1)]);
     }
 
     #[test]

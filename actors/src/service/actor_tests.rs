@@ -434,3 +434,6 @@ mod boxes;
 
 #[path = "health_tests.rs"]
 mod health;
+
+#[path = "revision_tests.rs"]
+mod revisions;

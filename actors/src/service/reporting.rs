@@ -38,6 +38,7 @@ impl ServiceActor {
                 uptime_seconds: None,
                 reason: if problems.is_empty() { self.state.reason.clone() } else { problems.join("; ") },
                 seccomp: self.plan.seccomp.clone(),
+                revision: None,
                 refusals: 0,
                 message: self.message.clone(),
                 last_restart: self.last_restart.clone(),

@@ -54,8 +54,9 @@ impl SandboxLauncher {
         Ok(Self { policies, facts, watcher, limits, volume_root })
     }
 
-    fn ready(&self, service: &str) -> Result<(&Policy, Ready), LaunchFailure> {
-        let policy = self.policies.get(service).ok_or_else(|| LaunchFailure("it has no profile".into()))?;
+    fn ready(&self, service: &str) -> Result<(Arc<Policy>, Ready), LaunchFailure> {
+        let policy = self.facts.policy(service).or_else(|| self.policies.get(service).cloned());
+        let policy = &policy.ok_or_else(|| LaunchFailure("it has no profile".into()))?;
         if !policy.filesystem.writable.is_empty() && !self.facts.node().volume_ready {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
@@ -79,7 +80,7 @@ impl SandboxLauncher {
         let prepared = preparation.prepare().map_err(|error| chain(&error))?;
         replica.hand_over(policy, &variables.node_id).map_err(|error| chain(&error))?;
         lock(&self.limits).limit_disk(policy).map_err(|error| chain(&error))?;
-        Ok((policy, Ready { prepared, joins }))
+        Ok((Arc::clone(policy), Ready { prepared, joins }))
     }
 
     fn common(&self) -> Result<Common, LaunchFailure> {
@@ -121,7 +122,7 @@ impl Launcher for SandboxLauncher {
     ) -> Result<Box<dyn Child>, LaunchFailure> {
         let (policy, ready) = self.ready(service)?;
         let running = ready.prepared.spawn(stdout, stderr).map_err(|error| chain(&error))?;
-        self.watched(policy, ready, running)
+        self.watched(&policy, ready, running)
     }
 
     fn prepare(
@@ -138,7 +139,7 @@ impl Launcher for SandboxLauncher {
             return Ok(None);
         }
         let running = prepared.spawn_step(step, stdout, stderr).map_err(|error| chain(&error))?;
-        self.watched(policy, Ready { joins: None, ..ready }, running).map(Some)
+        self.watched(&policy, Ready { joins: None, ..ready }, running).map(Some)
     }
 
     fn tend(&self) {

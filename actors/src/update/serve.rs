@@ -21,6 +21,7 @@ use super::{Store, chunks, readiness};
 use crate::custody::newcomers;
 use crate::facts::Facts;
 use crate::ports::Slots;
+use crate::revisions;
 
 /// Connections at a time, and of one node, which fetches four pieces at once and asks what there is. Each may have a piece of
 /// 1 MiB in memory, but their pace allows few.
@@ -52,6 +53,7 @@ pub fn serve_node(
         app.app_data(web::Data::new(facts.clone()))
             .app_data(web::Data::from(Arc::clone(&slots)))
             .route(PROGRESS_PATH, web::get().to(settings))
+            .route(&format!("{}/{{service}}", revisions::PEER_PATH), web::get().to(profile))
             .route(readiness::PATH, web::get().to(services))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
     })
@@ -109,6 +111,13 @@ async fn statements(store: web::Data<Store>, volume_root: web::Data<PathBuf>) ->
 
 async fn settings(facts: web::Data<Facts>) -> HttpResponse {
     HttpResponse::Ok().json(facts.settings_in_use().progress)
+}
+
+async fn profile(facts: web::Data<Facts>, service: web::Path<String>) -> HttpResponse {
+    match revisions::for_peers(&facts, &service) {
+        Some(state) => HttpResponse::Ok().json(state),
+        None => HttpResponse::NotFound().finish(),
+    }
 }
 
 async fn services(facts: web::Data<Facts>) -> HttpResponse {

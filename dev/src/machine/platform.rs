@@ -50,6 +50,7 @@ const TIMINGS: Timings = Timings {
     first_update_check: Duration::from_secs(2),
     trial_check: Duration::from_secs(1),
     network_trial: Duration::from_secs(15),
+    profile_trial: Duration::from_secs(6),
 };
 
 struct Processes {

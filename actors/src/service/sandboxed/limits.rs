@@ -141,6 +141,13 @@ impl Limits {
             self.divided = None;
             return;
         }
+        for policy in &mut self.policies {
+            let Some(now) = self.facts.policy(&policy.name) else { continue };
+            if (now.filesystem.disk_bytes, now.scaling) != (policy.filesystem.disk_bytes, policy.scaling) {
+                self.divided = None;
+            }
+            *policy = now;
+        }
         let quotas = self.facts.settings().quotas.clone();
         if self.divided.as_ref().is_some_and(|(known, _)| *known == quotas) {
             return;

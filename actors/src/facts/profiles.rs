@@ -1,0 +1,123 @@
+//! Which profile each service has now, and on which nodes it runs. Written by [`crate::revisions`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use orama_config::settings::services::mode_name;
+use orama_policy::Policy;
+use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
+use tokio::sync::watch;
+
+use super::Facts;
+use crate::revisions::Placement;
+
+#[derive(Default)]
+pub struct Profiles {
+    services: BTreeMap<String, Entry>,
+    placement: Placement,
+}
+
+struct Entry {
+    release: Arc<ReleaseProfile>,
+    active: Active,
+    /// Without what `active` and the placement say.
+    progress: ProfileInUse,
+}
+
+/// The profile with which a service starts.
+#[derive(Clone)]
+pub(crate) struct Active {
+    pub policy: Arc<Policy>,
+    /// `None`: the release's text.
+    pub revision: Option<String>,
+}
+
+impl Active {
+    pub fn mode(&self) -> &'static str {
+        mode_name(self.policy.seccomp.mode)
+    }
+
+    pub fn is(&self, other: &Self) -> bool {
+        self.revision == other.revision && self.mode() == other.mode()
+    }
+}
+
+impl Facts {
+    /// Changes with a service's profile and with the placement.
+    pub fn watch_profiles(&self) -> watch::Receiver<Profiles> {
+        self.0.profiles.subscribe()
+    }
+
+    /// What the service's next start uses. `None` where profiles do not follow the settings.
+    pub fn policy(&self, service: &str) -> Option<Arc<Policy>> {
+        self.active(service).map(|active| active.policy)
+    }
+
+    pub fn release_profile(&self, service: &str) -> Option<Arc<ReleaseProfile>> {
+        self.0.profiles.borrow().services.get(service).map(|entry| Arc::clone(&entry.release))
+    }
+
+    pub fn runs_on(&self, node_id: &str, service: &str) -> bool {
+        self.0.profiles.borrow().placement.runs_on(node_id, service)
+    }
+
+    pub fn runs_here(&self, service: &str) -> bool {
+        let variables = self.variables();
+        variables.is_none_or(|variables| self.runs_on(&variables.node_id, service))
+    }
+
+    pub fn profiles_in_use(&self) -> BTreeMap<String, ProfileInUse> {
+        let node_id = self.variables().map(|variables| variables.node_id).unwrap_or_default();
+        let profiles = self.0.profiles.borrow();
+        let report = |(name, entry): (&String, &Entry)| {
+            let in_use = ProfileInUse {
+                run: profiles.placement.runs_on(&node_id, name),
+                mode: entry.active.mode().into(),
+                revision: entry.active.revision.clone(),
+                ..entry.progress.clone()
+            };
+            (name.clone(), in_use)
+        };
+        profiles.services.iter().map(report).collect()
+    }
+
+    pub(crate) fn active(&self, service: &str) -> Option<Active> {
+        self.0.profiles.borrow().services.get(service).map(|entry| entry.active.clone())
+    }
+
+    pub(crate) fn add_profile(&self, release: Arc<ReleaseProfile>, active: Active) {
+        let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
+        self.0.profiles.send_modify(|profiles| {
+            profiles.services.insert(release.service.clone(), Entry { release, active, progress });
+        });
+    }
+
+    pub(crate) fn set_active(&self, active: Active) {
+        self.0.profiles.send_modify(|profiles| {
+            if let Some(entry) = profiles.services.get_mut(&active.policy.name) {
+                entry.active = active;
+            }
+        });
+    }
+
+    pub(crate) fn set_progress(
+        &self,
+        service: &str,
+        sequence: u64,
+        change: ProfileChange,
+        detail: Option<String>,
+    ) {
+        self.0.profiles.send_if_modified(|profiles| {
+            if let Some(Entry { progress, .. }) = profiles.services.get_mut(service) {
+                (progress.sequence, progress.change, progress.detail) = (sequence, change, detail);
+            }
+            false
+        });
+    }
+
+    pub(crate) fn set_placement(&self, placement: Placement) {
+        self.0.profiles.send_if_modified(|profiles| {
+            std::mem::replace(&mut profiles.placement, placement) != profiles.placement
+        });
+    }
+}

@@ -1,0 +1,297 @@
+//! Settings that place, revise and enforce services, on nodes with real actors and children that ask each other directly.
+
+use std::cell::RefCell;
+use std::fs;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use orama_config::settings::Document;
+use orama_config::statement::Authority;
+use orama_policy::{Call, Consequence, Policy, Sets};
+use orama_protocol::node_id;
+use orama_protocol::profiles::ProfileChange::{self, Done, Refused, Reverted, Stopped, Trying, Waiting};
+use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
+use orama_release::Hash;
+use orama_volume::vault::Vault;
+
+use super::*;
+use crate::revisions::{Answer, Peers, Shipped, follow, for_peers};
+use crate::services::StartService;
+
+const APP: &str = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\ncgroup.pids = 32\n\
+                   seccomp.mode = 'audit'\nseccomp.sets = ['base']\n";
+const ENFORCE: &str = "[services.app]\nmode = 'enforce'\n";
+const FILE: &str = "agent/profile-app.json";
+const SHORT: Duration = Duration::from_millis(300);
+/// A trial that does not pass before the test has failed.
+const LONG: Duration = Duration::from_secs(40);
+
+type Mesh = Rc<RefCell<BTreeMap<Ipv4Addr, Facts>>>;
+
+struct Others(Mesh, Ipv4Addr);
+
+impl Peers for Others {
+    fn others(&self) -> Option<Vec<Ipv4Addr>> {
+        Some(self.0.borrow().keys().copied().filter(|node| *node != self.1).collect())
+    }
+
+    async fn ask(&self, node: Ipv4Addr, service: &str) -> Answer {
+        for_peers(&self.0.borrow()[&node], service).map_or(Answer::Absent, Answer::At)
+    }
+}
+
+struct Node {
+    house: House,
+    volume: tempfile::TempDir,
+}
+
+fn shipped(text: &str) -> Shipped {
+    let policy = Policy::parse("shipped.toml", text, &Sets::builtin()).unwrap();
+    let sets = Sets::BUILTIN.iter().map(|(name, text)| ((*name).into(), (*text).into())).collect();
+    let release =
+        ReleaseProfile { service: policy.name.clone(), text: text.into(), sets, ..Default::default() };
+    Shipped { policy: Arc::new(policy), release: Arc::new(release) }
+}
+
+/// Settings with this profile in place of [`APP`], enforced.
+fn revision(text: &str) -> String {
+    format!("{ENFORCE}base = '{}'\nprofile = \"\"\"\n{text}\"\"\"\n", Hash::of(APP.as_bytes()))
+}
+
+async fn until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + SOON;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "{what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn cluster(nodes: u8, profile: &str, limit: Duration) -> Vec<Node> {
+    let (mesh, mut all) = (Mesh::default(), Vec::new());
+    for last in 1..=nodes {
+        all.push(Node::boot(&mesh, last, profile, limit, None).await);
+    }
+    all
+}
+
+impl Node {
+    /// With the services `app` and `other`, and with the files of the `before` node.
+    async fn boot(mesh: &Mesh, last: u8, profile: &str, limit: Duration, before: Option<&Node>) -> Self {
+        let volume = tempfile::tempdir().unwrap();
+        Vault::at(volume.path()).create().unwrap();
+        for file in [FILE, "agent/statements/settings.json"] {
+            if let Some(old) = before.map(|node| node.path(file)).filter(|old| old.exists()) {
+                fs::create_dir_all(volume.path().join(file).parent().unwrap()).unwrap();
+                fs::copy(old, volume.path().join(file)).unwrap();
+            }
+        }
+        let sleep: &[&str] = &["/bin/sleep", "60"];
+        let plans = vec![plan("app", &[]), plan("other", &[])];
+        let house = house_in(BootPhase::Running, false, plans, &[("app", sleep), ("other", sleep)]);
+        let (Registry { facts, services, .. }, wg_ip) = (&house.registry, Ipv4Addr::new(10, 0, 0, last));
+        facts.set_identity(Identity { node_id: node_id(wg_ip), wg_ip, first: None });
+        facts.statements().attach(volume.path(), Authority::Gateway);
+        mesh.borrow_mut().insert(wg_ip, facts.clone());
+        let all = [shipped(profile), shipped(&APP.replace("app", "other"))];
+        follow(facts, services, &all, volume.path(), Others(Rc::clone(mesh), wg_ip), limit);
+        facts.set_volume_ready(true);
+        house.start().await;
+        house.running("other").await;
+        if facts.runs_here("app") {
+            house.running("app").await;
+        }
+        Self { house, volume }
+    }
+
+    /// Alone, and with this release's profile.
+    async fn reboot(&self, profile: &str, limit: Duration) -> Self {
+        let last = self.facts().node().identity.unwrap().wg_ip.octets()[3];
+        Self::boot(&Mesh::default(), last, profile, limit, Some(self)).await
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.volume.path().join(file)
+    }
+
+    fn facts(&self) -> &Facts {
+        &self.house.registry.facts
+    }
+
+    fn app(&self) -> ServiceStatus {
+        self.facts().services()["app"].clone()
+    }
+
+    fn in_use(&self) -> ProfileInUse {
+        self.facts().profiles_in_use()["app"].clone()
+    }
+
+    fn has_alarm(&self) -> bool {
+        self.facts().alarms().iter().any(|alarm| alarm.name == "profile-app")
+    }
+
+    async fn hears(&self, sequence: u64, settings: &str) {
+        let members = [("cache".to_owned(), vec!["node-10.0.0.2".to_owned()])];
+        let document = Document::parse(settings, &Document::default()).unwrap().with_members(members.into());
+        self.facts().statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
+    }
+
+    /// Returns the detail.
+    async fn reaches(&self, sequence: u64, change: ProfileChange) -> String {
+        let is_there = || (self.in_use().sequence, self.in_use().change) == (sequence, change);
+        until(&format!("{change:?} at {sequence}"), is_there).await;
+        self.in_use().detail.unwrap_or_default()
+    }
+
+    async fn waits_for(&self, what: &str) {
+        until(what, || self.in_use().detail.is_some_and(|detail| detail.contains(what))).await;
+        assert_eq!((self.in_use().change, self.app().restarts), (Waiting, 0));
+    }
+
+    async fn runs_in(&self, mode: &str) {
+        self.house.wait("app", |status| status.healthy && status.seccomp == mode).await;
+    }
+}
+
+#[actix::test]
+async fn nodes_take_turns_and_restart_only_that_service() {
+    let (nodes, settings) = (cluster(3, APP, SHORT).await, revision(&APP.replace("32", "16")));
+    for node in &nodes[1..] {
+        node.hears(1, &settings).await;
+        node.waits_for("waiting for node-10.0.0.1").await;
+    }
+    nodes[0].hears(1, &settings).await;
+    until("all are done", || {
+        let on_trial = |node: &&Node| node.in_use().change == Trying && node.app().revision.is_some();
+        assert!(nodes.iter().filter(on_trial).count() <= 1);
+        nodes.iter().all(|node| node.in_use().sequence == 1 && node.in_use().change == Done)
+    })
+    .await;
+    for node in &nodes {
+        let (app, other) = (node.app(), &node.facts().services()["other"]);
+        assert_eq!((app.seccomp.as_str(), app.restarts, other.restarts), ("enforce", 1, 0));
+        assert!(app.revision.is_some() && app.revision == node.in_use().revision);
+        assert_eq!(node.facts().policy("app").unwrap().cgroup.pids, Some(16));
+    }
+}
+
+#[actix::test]
+async fn a_blocked_call_reverts_and_reaches_no_other_node_even_after_a_reboot() {
+    let nodes = cluster(2, APP, LONG).await;
+    let refuse = |consequence| nodes[0].facts().refusals().record("app", Call::new(41, [0; 6]), consequence);
+    refuse(Consequence::Errno(1));
+    for node in &nodes {
+        node.hears(1, ENFORCE).await;
+    }
+    nodes[0].runs_in("enforce").await;
+    refuse(Consequence::Runs);
+    assert_eq!(nodes[0].facts().refusals().first_blocked("app"), None, "old and audited calls do not count");
+    refuse(Consequence::Errno(1));
+    assert!(nodes[0].reaches(1, Reverted).await.starts_with("refused system call socket"));
+    nodes[0].runs_in("audit").await;
+    assert!(nodes[0].has_alarm());
+    assert!(nodes[1].reaches(1, Stopped).await.contains("node-10.0.0.1"));
+    assert_eq!((nodes[1].app().restarts, nodes[1].app().seccomp.as_str()), (0, "audit"));
+
+    let node = nodes[0].reboot(APP, SHORT).await;
+    node.reaches(1, Reverted).await;
+    assert_eq!(node.app().restarts, 0);
+    node.hears(2, ENFORCE).await;
+    node.reaches(2, Done).await;
+    assert!(node.app().seccomp == "enforce" && !node.has_alarm());
+}
+
+#[actix::test]
+async fn a_profile_that_is_never_ready_reverts_and_a_looser_one_is_never_tried() {
+    let node = cluster(1, APP, SHORT).await.remove(0);
+    node.hears(1, &revision(&APP.replace("32", "64"))).await;
+    assert!(node.reaches(1, Refused).await.contains("32 -> 64"));
+    assert!(node.has_alarm() && node.app().restarts == 0);
+
+    let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let probe =
+        format!("readiness = {{ http = 'http://{}/', timeout_seconds = 1 }}\n", mute.local_addr().unwrap());
+    node.hears(2, &revision(&format!("{APP}{probe}"))).await;
+    assert_eq!(node.reaches(2, Reverted).await, "not ready within 1 s");
+    node.runs_in("audit").await;
+    assert_eq!(node.app().revision, None);
+}
+
+#[actix::test]
+async fn a_revision_is_kept_only_after_its_trial_and_then_through_updates_and_rollbacks() {
+    let state = |node: &Node| (node.facts().policy("app").unwrap().cgroup.pids.unwrap(), node.app().restarts);
+    let node = cluster(1, APP, LONG).await.remove(0);
+    node.hears(1, &revision(&APP.replace("32", "16"))).await;
+    node.runs_in("enforce").await;
+    assert!(!node.path(FILE).exists());
+
+    let node = node.reboot(APP, SHORT).await;
+    node.reaches(1, Done).await;
+    assert_eq!(state(&node), (16, 1), "after the power cut it starts as before, and tries again");
+    let updated = node.reboot(&APP.replace("32", "24"), SHORT).await;
+    assert!(updated.reaches(1, Done).await.contains("another release"));
+    assert_eq!((state(&updated), updated.app().seccomp.as_str()), ((24, 0), "enforce"));
+    let node = updated.reboot(APP, SHORT).await;
+    node.reaches(1, Done).await;
+    assert_eq!(state(&node), (16, 0));
+
+    fs::write(node.path(FILE), "{\"confirmed\":{\"mo").unwrap();
+    let node = node.reboot(APP, SHORT).await;
+    node.reaches(1, Done).await;
+    assert_eq!(state(&node), (16, 1));
+    node.hears(2, "[services]").await;
+    node.reaches(2, Done).await;
+    assert_eq!((state(&node), node.app().seccomp.as_str()), ((32, 2), "audit"));
+}
+
+#[actix::test]
+async fn a_failed_write_is_an_alarm_until_it_succeeds() {
+    let node = cluster(1, APP, SHORT).await.remove(0);
+    let temporary = node.path("agent/.profile-app.json.new");
+    fs::create_dir(&temporary).unwrap();
+    node.hears(1, ENFORCE).await;
+    assert!(node.reaches(1, Done).await.contains("would repeat the trial"));
+    assert!(node.has_alarm() && !node.path(FILE).exists());
+    fs::remove_dir(&temporary).unwrap();
+    until("it is stored", || !node.has_alarm()).await;
+    assert!(node.path(FILE).exists() && node.app().restarts == 1);
+}
+
+#[actix::test]
+async fn a_voter_waits_for_its_quorum_and_a_stopped_service_stays_stopped() {
+    let nodes = cluster(3, &format!("{APP}cluster.join = ['--join']\n"), SHORT).await;
+    let services = |index: usize| &nodes[index].house.registry.services;
+    for index in [0, 2] {
+        services(index).ask(StopService { name: "app".into() }).await.unwrap().unwrap();
+    }
+    nodes[0].hears(1, ENFORCE).await;
+    nodes[0].waits_for("app is stopped").await;
+    services(0).ask(StartService { name: "app".into() }).await.unwrap().unwrap();
+    nodes[0].waits_for("would lose quorum, as it is not healthy on node-10.0.0.3").await;
+    services(2).ask(StartService { name: "app".into() }).await.unwrap().unwrap();
+    nodes[0].reaches(1, Done).await;
+
+    nodes[1].hears(2, "[services.app]\nrun = false").await;
+    assert!(nodes[1].reaches(2, Refused).await.contains("cannot turn off app"));
+    assert!(nodes[1].in_use().run && nodes[1].app().healthy);
+}
+
+#[actix::test]
+async fn a_service_runs_only_on_its_label_also_after_a_reboot() {
+    let nodes = cluster(2, APP, SHORT).await;
+    let pid = nodes[0].app().pid.unwrap();
+    for node in &nodes {
+        node.hears(1, "[services.app]\nrun = false\n[label.cache.services.app]\nrun = true").await;
+        node.reaches(1, Done).await;
+    }
+    until("it has left the status", || !nodes[0].facts().services().contains_key("app")).await;
+    assert!(!alive(pid) && !nodes[0].in_use().run);
+    assert!(nodes[1].app().healthy && !nodes[1].facts().runs_on("node-10.0.0.1", "app"));
+
+    let node = nodes[0].reboot(APP, SHORT).await;
+    let started = node.house.registry.services.ask(StartService { name: "app".into() }).await.unwrap();
+    assert_eq!(started, Err(OrderError::TurnedOff("app".into())));
+    assert!(node.facts().run("app").is_none());
+    node.hears(2, "[services.ap]\nmode = 'enforce'").await;
+    node.runs_in("audit").await;
+    assert!(node.facts().node().alarms.iter().any(|alarm| alarm.contains("name ap, which is no service")));
+}
