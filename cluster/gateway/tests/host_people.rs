@@ -22,10 +22,12 @@ fn run_services(member: &Member) {
         json!({ "state": "running", "healthy": true, "pid": 1, "restarts": restarts, "uptime_seconds": uptime,
             "reason": reason, "seccomp": "enforce" })
     };
+    let mut rqlite = service(5400, 1, "killed by SIGKILL");
+    (rqlite["seccomp"], rqlite["revision"]) = (json!("audit"), json!("0123456789ab"));
     member.reports(json!({
         "uptime_seconds": 273_600, "disk_percent": 41, "secure_boot": true, "tpm": "sealed", "clock": "synchronized",
         "agent": { "version": "1", "rss_bytes": 9 << 20, "root_processes": 1, "actor_restarts": {} },
-        "services": { "gateway": service(273_500, 0, ""), "rqlite": service(5400, 1, "killed by SIGKILL"),
+        "services": { "gateway": service(273_500, 0, ""), "rqlite": rqlite,
             "vault-guardian": service(273_560, 0, "") },
         "os_update": { "state": "fetching", "checked_seconds_ago": 240,
             "target": { "version": "1.3.0", "sequence": 2, "sha256": "ab" } },

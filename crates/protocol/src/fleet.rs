@@ -55,11 +55,14 @@ pub fn row(node: &NodeReport) -> [String; 6] {
         _ if is_well(node) => "healthy",
         _ => node.phase.as_str(),
     };
-    let services = match node.unhealthy_services.as_slice() {
+    let mut services: String = match node.unhealthy_services.as_slice() {
         _ if !node.reachable => "-".into(),
         [] => "all healthy".into(),
         down => format!("unhealthy: {}", down.join(", ")),
     };
+    for (name, it) in &node.profiles {
+        services += &format!("; {name}: {}", profile(&it.mode, it.revision.as_deref()));
+    }
     let key = match &node.custody {
         None => "-".into(),
         Some(custody) if custody.keeper == Keeper::Guardians && custody.warnings.is_empty() => {
@@ -69,6 +72,11 @@ pub fn row(node: &NodeReport) -> [String; 6] {
     };
     let up = node.uptime_seconds.map_or_else(|| "-".into(), span);
     [format!("{}{name}", node.node_id), state.into(), up, node.version.clone(), key, services]
+}
+
+/// `audit`, or `enforce, revision 0123456789ab`.
+pub fn profile(mode: &str, revision: Option<&str>) -> String {
+    revision.map_or_else(|| mode.to_owned(), |revision| format!("{mode}, revision {revision}"))
 }
 
 /// Who holds a node's key and how many of them are reachable, in one line.

@@ -527,6 +527,17 @@ pub struct NodeReport {
     /// Why each unhealthy service does not serve.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub service_reasons: BTreeMap<String, String>,
+    /// The services that are in audit mode or have a revised profile. All others enforce the release's.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub profiles: BTreeMap<String, ProfileReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProfileReport {
+    /// `audit` or `enforce`.
+    pub mode: String,
+    /// Null for the release's profile.
+    pub revision: Option<String>,
 }
 
 impl NodeReport {

@@ -128,6 +128,10 @@ fn render_services(shown: &mut String, status: &Status) {
         &rows,
     ));
     for (name, service) in &status.services {
+        if let Some(revision) = &service.revision {
+            let (name, revision) = (printable(name, 32), printable(revision, 64));
+            shown.push_str(&format!("{name} uses revision {revision} of its profile\n"));
+        }
         if let Some(LastRestart { cause, at, .. }) = &service.last_restart {
             let (name, at, cause) = (printable(name, 32), printable(at, 32), printable(cause, WORDS));
             shown.push_str(&format!("{name} was last restarted at {at}: {cause}\n"));
@@ -242,6 +246,7 @@ mod tests {
                     uptime_seconds: None,
                     reason: "volume is closed".into(),
                     seccomp: "audit".into(),
+                    revision: Some("0123456789ab".into()),
                     refusals: 4,
                     message: "soon".into(),
                     last_restart: Some(LastRestart {
@@ -282,6 +287,7 @@ ALARM    early state was edited
 
 SERVICE  STATE    HEALTHY  PID  RESTARTS  UP  SECCOMP  REFUSED  REASON
 rqlite   waiting  NO       -    0         -   audit    4        volume is closed; message: soon
+rqlite uses revision 0123456789ab of its profile
 rqlite was last restarted at 12:00: exit code 1
 "
         );

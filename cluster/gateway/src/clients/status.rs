@@ -7,6 +7,7 @@ use std::time::Duration;
 use orama_protocol::GUARDIAN_PORT;
 use orama_protocol::agent::Status;
 use orama_protocol::alarms::NamedAlarm;
+use orama_protocol::gateway::ProfileReport;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateStatus};
@@ -70,6 +71,20 @@ pub fn service_reasons(status: &Status) -> BTreeMap<String, String> {
         unhealthy.take(ITEMS).map(|(name, service)| (name.clone(), service.reason.clone())).collect();
     reasons.values_mut().for_each(|reason| tame(reason, WORDS));
     reasons
+}
+
+/// The services that are in audit mode or have a revised profile.
+pub fn profiles(status: &Status) -> BTreeMap<String, ProfileReport> {
+    let word = |text: &String| {
+        let mut text = text.clone();
+        tame(&mut text, VERSION);
+        text
+    };
+    let unusual = status.services.iter().filter(|(_, it)| it.seccomp == "audit" || it.revision.is_some());
+    let reports = unusual.take(ITEMS).map(|(name, it)| {
+        (word(name), ProfileReport { mode: word(&it.seccomp), revision: it.revision.as_ref().map(word) })
+    });
+    reports.collect()
 }
 
 /// The node has left enrollment behind: its volume is committed before any other of these phases.

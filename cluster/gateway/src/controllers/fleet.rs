@@ -246,6 +246,7 @@ impl Fleet {
                 report.healthy = status.healthy;
                 report.alarms = status::alarms(&status);
                 report.service_reasons = status::service_reasons(&status);
+                report.profiles = status::profiles(&status);
                 report.version = status.version;
                 report.disk_percent = status.disk_percent;
                 report.os_update = status.os_update;

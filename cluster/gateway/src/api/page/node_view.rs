@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use orama_protocol::agent::{ServiceStatus, Status};
-use orama_protocol::fleet::{is_well, key, row, span};
+use orama_protocol::fleet::{is_well, key, profile, row, span};
 use orama_protocol::gateway::{FleetReport, NodeReport};
 use orama_protocol::logs::{GREP_LIMIT_BYTES, LogExcerpt, LogQuery};
 use orama_protocol::peers::CustodyHolder;
@@ -11,7 +11,8 @@ use super::node::{Details, Metrics};
 use super::view;
 use crate::registry::Operator;
 
-const SERVICE_COLUMNS: [&str; 7] = ["STATE", "UP", "RESTARTS", "MEMORY", "CPU TIME", "DISK", "DETAIL"];
+const SERVICE_COLUMNS: [&str; 8] =
+    ["STATE", "PROFILE", "UP", "RESTARTS", "MEMORY", "CPU TIME", "DISK", "DETAIL"];
 
 pub fn show(
     operator: &Operator,
@@ -65,6 +66,7 @@ fn services(status: &Status, metrics: &Metrics) -> Markup {
             metric("disk_limit_bytes").map(|limit| format!(" of {}", size(limit))).unwrap_or_default();
         [
             Some(service.state.to_string()),
+            Some(profile(&service.seccomp, service.revision.as_deref())),
             service.uptime_seconds.map(span),
             Some(service.restarts.to_string()),
             metric("memory_bytes").map(size),
