@@ -1,10 +1,11 @@
-//! The operator's calls to one node: status, command, logs, refusals and metrics pass through to its agent.
+//! The operator's calls to one node: status, command, logs, refusals, profiles and metrics pass through to its agent.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 
 use orama_protocol::agent::{Action, CommandRequest, LogLines};
 
+use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::{ErrorBody, empty_is_absent};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -67,6 +68,15 @@ pub(super) struct LogsQuery {
     /// Each line begins with when it was written.
     #[serde(default)]
     timestamps: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ProfileQuery {
+    #[schemars(pattern("^[A-Za-z0-9.-]{1,64}$"))]
+    node_id: String,
+    #[schemars(pattern("^[a-z0-9-]{1,32}$"))]
+    service: String,
 }
 
 pub async fn status(
@@ -150,6 +160,17 @@ pub async fn refusals(
     let service = service_name(asked.service.as_deref())?;
     let node = find(&registry, asked.node_id, asked.wg_ip).await?;
     pass(agents.ask(&node, Ask::Get(&format!("/v1/agent/refusals?service={service}")), None).await)
+}
+
+pub async fn profile(
+    registry: web::Data<Registry>,
+    agents: web::Data<Agents>,
+    request: HttpRequest,
+) -> Result<HttpResponse, ApiError> {
+    let asked: ProfileQuery = request::query(&request)?;
+    let service = service_name(Some(asked.service.as_str()))?;
+    let node = find(&registry, Some(asked.node_id), None).await?;
+    pass(agents.ask(&node, Ask::Get(&format!("{AGENT_PROFILE_PATH}?service={service}")), None).await)
 }
 
 pub async fn metrics(

@@ -15,6 +15,7 @@ use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, Pla
 use orama_protocol::gateway::*;
 use orama_protocol::invite::*;
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
+use orama_protocol::profiles::{NODE_PROFILE_PATH, ReleaseProfile};
 use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout, SEALING_KEY_PATH, SealingKeyChoice};
 use orama_protocol::refusals::Refusals;
 use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
@@ -25,7 +26,7 @@ use orama_protocol::statement::{
 use orama_protocol::update::{ROLLBACK_PATH, RollbackRequest};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::node::{LogsQuery, NodeQuery, RefusalsQuery};
+use super::node::{LogsQuery, NodeQuery, ProfileQuery, RefusalsQuery};
 use super::{
     Access, adopt, alarm_heartbeat, alarm_targets, alarms, audit, backup, certificate, cluster, description,
     diagnosis, dismissal, enroll, events, fleet, invite, label, leave, metrics, node, operator, replicas,
@@ -118,6 +119,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET NODE_DIAGNOSIS_PATH, READ, diagnosis::examine[diagnosis::DiagnosisQuery]() -> [Diagnosis];
     /// List system calls that profiles did not allow
     GET "/v1/node/refusals", READ, node::refusals[RefusalsQuery]() -> [Refusals];
+    /// Get a service's profile in a node's release, with its sets and the release signers
+    GET NODE_PROFILE_PATH, READ, node::profile[ProfileQuery]() -> [ReleaseProfile];
     /// Get a node's Prometheus metrics
     GET "/v1/node/metrics", READ, node::metrics[NodeQuery]() -> [] "text/plain";
     /// Adopt a node that its owner's wallet enrolled

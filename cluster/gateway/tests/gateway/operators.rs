@@ -254,6 +254,7 @@ async fn refusals_and_metrics_are_the_agents_answers() {
     for (asked, expected) in [
         (format!("refusals?node_id={node_id}"), "/v1/agent/refusals?service=all"),
         (format!("refusals?node_id={node_id}&service=ledger"), "/v1/agent/refusals?service=ledger"),
+        (format!("profile?node_id={node_id}&service=ledger"), "/v1/agent/profile?service=ledger"),
         (format!("metrics?node_id={node_id}"), "/v1/agent/metrics"),
     ] {
         gateway.get(&format!("/v1/node/{asked}")).await;
@@ -264,9 +265,13 @@ async fn refusals_and_metrics_are_the_agents_answers() {
     let (status, body) = gateway.get(&format!("/v1/node/refusals?node_id={node_id}&service=nothing")).await;
     assert!(status == 400 && is_error(&body), "the agent knows its services: {status} {body}");
     agent.heard();
-    for asked in
-        ["refusals?service=../x", "refusals?lines=3", "refusals?service=a%26b", "metrics?service=rqlite"]
-    {
+    for asked in [
+        "refusals?service=../x",
+        "refusals?lines=3",
+        "refusals?service=a%26b",
+        "profile?service=a%26b",
+        "metrics?service=rqlite",
+    ] {
         let (status, body) = gateway.get(&format!("/v1/node/{asked}&node_id={node_id}")).await;
         assert!(status == 400 && is_error(&body), "{asked}: {status} {body}");
     }
