@@ -3,7 +3,9 @@
 
 mod history;
 mod progress;
+pub mod services;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -12,16 +14,18 @@ use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
 use orama_config::statement::Authority;
 use orama_protocol::gateway::FleetReport;
-use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement};
+use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
+use orama_release::Hash;
 use serde_json::json;
 
+use self::services::Review;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::node::{Node, several};
 use crate::output::Output;
-use crate::wallet::WalletArgs;
+use crate::wallet::{Wallet, WalletArgs};
 use crate::{bounded, fleet, statement, text};
 
 /// With its comments, which are not sent.
@@ -64,10 +68,10 @@ pub enum ConfigCommand {
 pub struct Part {
     /// Only the tables of this label, written without the prefix `label.LABEL`.
     #[arg(long, value_name = "LABEL", conflicts_with = "node")]
-    label: Option<String>,
+    pub label: Option<String>,
     /// Only the tables of the node with this id, name or mesh address, written without the prefix `node."ID"`.
     #[arg(long, value_name = "NODE")]
-    node: Option<String>,
+    pub node: Option<String>,
 }
 
 #[derive(Args)]
@@ -91,32 +95,36 @@ pub struct ApplyArgs {
 pub struct ChangeArgs {
     /// Only validate the settings and show what would change.
     #[arg(long)]
-    dry_run: bool,
-    /// Return when the nodes have the settings, without waiting until they have changed their networks.
+    pub dry_run: bool,
+    /// Return when the nodes have the settings, without waiting until they have changed their networks and services.
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
-    consent: Consent,
+    pub consent: Consent,
     #[command(flatten)]
-    wallet: WalletArgs,
+    pub wallet: WalletArgs,
 }
 
 /// The cluster's settings, and what is to replace them.
-struct Proposal {
+pub struct Proposal {
     gateway: Gateway,
     state: ClusterStatements,
     changes: Vec<Change>,
+    review: Review,
     draft: OwnerStatement,
 }
 
 pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let wallet = OnceCell::new();
     match command {
         ConfigCommand::Get { part, revision } => get(&connection.with_key()?, &part, revision, output),
         ConfigCommand::Diff(source) => read(&source, connection, output).map(|it| it.show(output)),
-        ConfigCommand::Apply(args) => read(&args.source, connection, output)?.apply(&args.change, output),
+        ConfigCommand::Apply(args) => {
+            read(&args.source, connection, output)?.apply(&args.change, &wallet, output)
+        }
         ConfigCommand::History(part) => history::list(&connection.with_key()?, &part, output),
         ConfigCommand::Revert { revision, part, change } => {
-            history::revert(connection.with_key()?, revision, &part, output)?.apply(&change, output)
+            history::revert(connection.with_key()?, revision, &part, output)?.apply(&change, &wallet, output)
         }
         ConfigCommand::Status => progress::status(&connection.with_key()?, output),
     }
@@ -124,7 +132,7 @@ pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> 
 
 impl Part {
     /// An id needs no node: the tables of one that has left can still be removed.
-    fn scope(&self, gateway: &Gateway) -> Result<Scope, Failure> {
+    pub fn scope(&self, gateway: &Gateway) -> Result<Scope, Failure> {
         let is_id = |name: &str| name.strip_prefix("node-").is_some_and(|it| it.parse::<Ipv4Addr>().is_ok());
         Ok(match (&self.label, &self.node) {
             (Some(label), _) => Scope::Label(label.clone()),
@@ -145,7 +153,7 @@ fn document(state: &ClusterStatements) -> Result<Document, Failure> {
     Ok(document.map_err(|error| Failure::because(Exit::Failed, &error))?.unwrap_or_default())
 }
 
-fn sequence(state: &ClusterStatements) -> u64 {
+pub fn sequence(state: &ClusterStatements) -> u64 {
     state.latest(Document::KIND).map_or(0, |latest| latest.sequence)
 }
 
@@ -161,20 +169,22 @@ fn verified(state: &ClusterStatements, statement: &OwnerStatement) -> Result<Doc
     Document::of(statement).map_err(|error| Failure::because(Exit::Failed, &error))
 }
 
-/// The settings that a file of this scope changes.
-fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
-    match state.latest(Document::KIND) {
-        Some(latest) if *scope != Scope::Cluster => verified(state, latest),
-        Some(_) | None => document(state),
-    }
+/// The current settings, for a command that changes only some of them.
+pub fn signed(state: &ClusterStatements) -> Result<Document, Failure> {
+    state.latest(Document::KIND).map_or_else(|| Ok(Document::default()), |latest| verified(state, latest))
 }
 
-fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {
+/// The settings that a file of this scope changes.
+fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
+    if *scope == Scope::Cluster { document(state) } else { signed(state) }
+}
+
+pub fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {
     several::current_report(gateway).map_err(|error| error.into_failure("cannot list the nodes"))
 }
 
 /// The nodes that have each of the document's labels now.
-fn members(document: &Document, gateway: &Gateway) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+pub fn members(document: &Document, gateway: &Gateway) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     let labels = document.labels();
     if labels.is_empty() {
         return Ok(BTreeMap::new());
@@ -243,7 +253,7 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
 }
 
 impl Proposal {
-    fn new(
+    pub fn new(
         gateway: Gateway,
         state: ClusterStatements,
         after: Document,
@@ -257,41 +267,70 @@ impl Proposal {
         let number = statement::position(&state, Document::KIND)?.0;
         let draft =
             after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
-        warn_of_unknown_nodes(&after.lenient().0, &state, output);
-        Ok(Self { changes: document(&state)?.changes(&after), gateway, state, draft })
+        let before = document(&state)?;
+        let (changes, old, new) = (before.changes(&after), before.lenient().0, after.lenient().0);
+        warn_of_unknown_nodes(&new, &state, output);
+        let review = Review::new(&gateway, &state, [&old, &new], changes.is_empty(), output)?;
+        Ok(Self { gateway, state, changes, review, draft })
     }
 
     fn show(&self, output: &Output) {
-        let listed = lines(&self.changes).join("\n");
+        let listed = [lines(&self.changes), self.review.lines.clone()].concat().join("\n");
         let human = if listed.is_empty() { "nothing would change" } else { &listed };
-        output.answer(&json!({ "changes": self.changes }), human);
+        let Review { lines: services, unsigned, .. } = &self.review;
+        unsigned.iter().for_each(|why| output.warning(why));
+        output.answer(&json!({ "changes": self.changes, "services": services, "unsigned": unsigned }), human);
     }
 
-    fn apply(self, args: &ChangeArgs, output: &Output) -> Result<(), Failure> {
+    pub fn apply(self, args: &ChangeArgs, wallet: &OnceCell<Wallet>, output: &Output) -> Result<(), Failure> {
         if args.dry_run {
             self.show(output);
             return Ok(());
         }
-        let Self { gateway, state, changes, draft } = self;
+        let Self { gateway, state, changes, review, draft } = self;
+        let follow_services = |delivery: &Delivery| {
+            if args.no_wait { Ok(()) } else { review.follow(&gateway, delivery, output) }
+        };
         if changes.is_empty()
+            && !review.retries
             && !has_diverged(&state)
             && progress::failures(&state, sequence(&state)).is_empty()
         {
             let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
-            return progress::report(&changes, delivery, "nothing changes", Ok(()), output);
+            let ended = delivery.as_ref().map_or(Ok(()), follow_services);
+            return progress::report(&changes, delivery, "nothing changes", ended, output);
         }
-        lines(&changes).iter().for_each(|change| output.progress(change));
+        lines(&changes).iter().chain(&review.lines).for_each(|change| output.progress(change));
+        if let Some(why) = &review.unsigned {
+            return Err(Failure::new(Exit::Unauthorized, why)
+                .next("make this change with a command that collects them: see `orama service --help`"));
+        }
         args.consent.ask("the settings of every node are replaced")?;
-        let owner = statement::position(&state, Document::KIND)?.1;
-        let delivery =
-            statement::send(&gateway, &statement::sign_draft(draft, owner, &args.wallet, output)?)?;
+        let statement = match statement::position(&state, Document::KIND)?.1 {
+            Some(owner) => {
+                statement::signed(draft, Wallet::find_once(&args.wallet, wallet)?, &owner, output)?
+            }
+            None => draft,
+        };
+        let delivery = statement::send(&gateway, &statement)?;
         let networks = if args.no_wait { Ok(()) } else { progress::follow(&gateway, &delivery, output) };
-        progress::report(&changes, Some(delivery), "applied", networks, output)
+        let ended = networks.and_then(|()| follow_services(&delivery));
+        progress::report(&changes, Some(delivery), "applied", ended, output)
     }
 }
 
 fn lines(changes: &[Change]) -> Vec<String> {
-    changes.iter().map(|change| text::printable(&change.to_string(), 1000)).collect()
+    let line = |Change { key, from, to }: &Change| {
+        // A profile would fill the screen; the review says what it changes.
+        let is_long =
+            key.contains("services.") && (key.ends_with(".profile") || key.ends_with(".signatures"));
+        let shown = |value: &Option<String>| match value {
+            Some(value) if is_long => Some(format!("<text {:.8}>", Hash::of(value.as_bytes()).to_string())),
+            value => value.clone(),
+        };
+        text::printable(&Change { key: key.clone(), from: shown(from), to: shown(to) }.to_string(), 1000)
+    };
+    changes.iter().map(line).collect()
 }
 
 /// Text that was copied from a web page often has one, and no editor shows it. `line` counts from 1.

@@ -33,6 +33,7 @@ mod policy;
 mod reference;
 mod release;
 mod secret;
+mod service;
 mod statement;
 mod status;
 mod suggest;
@@ -85,6 +86,9 @@ enum Command {
     /// Shows and changes the cluster's settings: network, time, logs, updates, holds, quotas and backups.
     #[command(subcommand)]
     Config(config::ConfigCommand),
+    /// Places services on nodes, and rolls out their modes and revised profiles without a release.
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
     /// Backs up and restores the registry and the data of services.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -243,6 +247,7 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Audit(command) => audit::run(command, &connection.with_key()?, output)?,
         Command::Bundle(args) => bundle::run(&args, &connection.with_key()?, output)?,
         Command::Config(command) => config::run(command, connection, output)?,
+        Command::Service(command) => service::run(command, connection, output)?,
         Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => archive::unpack(&args, output)?,

@@ -58,15 +58,6 @@ pub fn sign<B: Body>(
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     let (statement, owner) = next(gateway, body)?;
-    sign_draft(statement, owner, wallet, output)
-}
-
-pub fn sign_draft(
-    statement: OwnerStatement,
-    owner: Option<Address>,
-    wallet: &WalletArgs,
-    output: &Output,
-) -> Result<OwnerStatement, Failure> {
     match owner {
         Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, output),
         None => Ok(statement),
@@ -156,7 +147,7 @@ fn new_cluster_id() -> Result<String, Failure> {
     Ok(orama_protocol::hex(&random::<8>()?))
 }
 
-fn signed(
+pub fn signed(
     mut statement: OwnerStatement,
     wallet: &Wallet,
     owner: &Address,

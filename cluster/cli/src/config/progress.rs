@@ -35,43 +35,56 @@ pub fn failures(state: &ClusterStatements, sequence: u64) -> Vec<String> {
     lines
 }
 
-/// Waits until the nodes that have the settings use them. The gateway may be on a node that is cut off for a while.
+/// Waits until the nodes that have the settings use their networks.
 pub fn follow(gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
     let reached = delivery.nodes.iter().filter(|(_, receipt)| receipt.has);
     // With the last line about each.
     let mut open: BTreeMap<&String, Option<String>> = reached.map(|(id, _)| (id, None)).collect();
-    let mut end = Instant::now() + NODE_LIMIT;
+    wait(gateway, delivery.sequence, |state| {
+        if let Some(first) = failures(state, delivery.sequence).first() {
+            let revert = suggest::command(&["config", "revert"]);
+            return Err(Failure::new(Exit::Failed, format!("cannot change the network of {first}"))
+                .next(format!("the other settings apply; correct the file, or run `{revert}`")));
+        }
+        open.retain(|id, said| {
+            let node = state.nodes.get(*id);
+            node.is_none_or(|node| !is_finished(id, &node.settings, delivery.sequence, said, output))
+        });
+        Ok(open.keys().map(|id| (*id).clone()).collect())
+    })
+}
+
+/// Polls until `unfinished_nodes` names none. The gateway may be on a node that is cut off for a while.
+pub fn wait(
+    gateway: &Gateway,
+    revision: u64,
+    mut unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
+) -> Result<(), Failure> {
+    let (mut open, mut end) = (Vec::new(), Instant::now() + NODE_LIMIT);
     loop {
         let read = gateway.get(STATEMENTS_PATH);
         match read.and_then(|body| gateway::decode::<ClusterStatements>(STATEMENTS_PATH, &body)) {
-            Ok(state) if sequence(&state) > delivery.sequence => {
+            Ok(state) if sequence(&state) > revision => {
                 return Err(unfinished("another revision has replaced them"));
             }
             Ok(state) => {
-                if let Some(first) = failures(&state, delivery.sequence).first() {
-                    let revert = suggest::command(&["config", "revert"]);
-                    return Err(Failure::new(Exit::Failed, format!("cannot change the network of {first}"))
-                        .next(format!("the other settings apply; correct the file, or run `{revert}`")));
+                let now = unfinished_nodes(&state)?;
+                if now.is_empty() {
+                    return Ok(());
                 }
-                let before = open.len();
-                open.retain(|id, said| {
-                    let node = state.nodes.get(*id);
-                    node.is_none_or(|node| !is_finished(id, &node.settings, delivery.sequence, said, output))
-                });
-                if open.len() < before {
+                if now.len() < open.len() {
                     end = Instant::now() + NODE_LIMIT;
                 }
+                open = now;
             }
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(error.into_failure("the settings are stored, but cannot be followed")),
         }
-        match open.keys().next() {
-            None => return Ok(()),
-            Some(id) if Instant::now() > end => {
-                return Err(unfinished(&format!("{} does not use them yet", text::printable(id, 64))));
-            }
-            Some(_) => std::thread::sleep(PAUSE),
+        if Instant::now() > end {
+            let id = open.first().map_or("a node", String::as_str);
+            return Err(unfinished(&format!("{} does not use them yet", text::printable(id, 64))));
         }
+        std::thread::sleep(PAUSE);
     }
 }
 
@@ -107,17 +120,18 @@ fn next_step(in_use: &SettingsInUse) -> Option<String> {
 
 fn unfinished(why: &str) -> Failure {
     Failure::new(Exit::Unfinished, format!("the settings are stored, but {why}")).next(format!(
-        "nodes catch up by themselves; check with `{}`",
-        suggest::command(&["config", "status"])
+        "nodes catch up by themselves; check with `{}` and `{}`",
+        suggest::command(&["config", "status"]),
+        suggest::command(&["service", "status"])
     ))
 }
 
-/// `networks` is how the change of networks ended.
+/// `ended` is the result of changing networks and services.
 pub fn report(
     changes: &[Change],
     delivery: Option<Delivery>,
     verdict: &str,
-    networks: Result<(), Failure>,
+    ended: Result<(), Failure>,
     output: &Output,
 ) -> Result<(), Failure> {
     let (sequence, nodes) = delivery.map(|delivery| (delivery.sequence, delivery.nodes)).unwrap_or_default();
@@ -132,7 +146,7 @@ pub fn report(
     };
     let json = json!({ "sequence": sequence, "changes": changes, "nodes": nodes });
     output.answer(&json, &[vec![summary], missing].concat().join("\n"));
-    networks?;
+    ended?;
     if have == all {
         return Ok(());
     }

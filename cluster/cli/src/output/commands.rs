@@ -7,7 +7,7 @@ use crate::suggest;
 mod tests;
 
 /// The subcommands that act on a cluster.
-const CLUSTER_COMMANDS: [&str; 11] = [
+const CLUSTER_COMMANDS: [&str; 12] = [
     "alarms",
     "audit",
     "bundle",
@@ -18,10 +18,12 @@ const CLUSTER_COMMANDS: [&str; 11] = [
     "node",
     "operator",
     "secret",
+    "service",
     "status",
 ];
-/// A command with one of these selects its own cluster, or creates one.
-const SELECTORS: [&str; 5] = [" --env ", " --gateway ", " --ca ", " --api-key-file ", " enroll --genesis"];
+/// A command with one of these selects its own cluster, creates one, or needs none.
+const SELECTORS: [&str; 6] =
+    [" service sign ", " --env ", " --gateway ", " --ca ", " --api-key-file ", " enroll --genesis"];
 
 /// Adds the flags that select this run's cluster to each `orama …` in the text that lacks them.
 pub fn on_this_cluster(text: &str) -> String {

@@ -23,6 +23,7 @@ mod release_checks;
 mod replicas;
 mod scripting;
 mod sealing;
+mod service;
 mod support;
 mod tls;
 mod update;

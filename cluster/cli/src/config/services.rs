@@ -1,0 +1,213 @@
+//! What new settings do to services: judged with the nodes' own check before they are signed, and followed afterwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use orama_config::settings::Settings;
+use orama_config::settings::services::{Resolved, Service};
+use orama_policy::{Change, Direction, diff};
+use orama_protocol::profiles::{NODE_PROFILE_PATH, ProfileChange, ProfileInUse, ReleaseProfile};
+use orama_protocol::statement::{ClusterStatements, Delivery};
+
+use super::progress;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, Gateway};
+use crate::output::Output;
+use crate::suggest;
+use crate::text::printable;
+
+/// Nodes that a heading names; the rest are counted.
+const NAMED_NODES: usize = 5;
+
+/// Nodes with the same release of a service, whose settings for it change in the same way.
+pub struct Group {
+    nodes: Vec<String>,
+    pub release: ReleaseProfile,
+    before: Service,
+    pub after: Service,
+}
+
+#[derive(Default)]
+pub struct Review {
+    /// The changes, for the operator.
+    pub lines: Vec<String>,
+    /// Why nodes would refuse for lack of signatures.
+    pub unsigned: Option<String>,
+    /// Node ids and services.
+    followed: BTreeSet<(String, String)>,
+    /// Whether a rollout has failed, which a new revision of the settings tries again.
+    pub retries: bool,
+}
+
+pub fn release_profile(gateway: &Gateway, node_id: &str, name: &str) -> Result<ReleaseProfile, Failure> {
+    let path = format!("{NODE_PROFILE_PATH}?node_id={node_id}&service={name}");
+    let answer = gateway.get(&path).and_then(|body| gateway::decode(&path, &body));
+    let doing = printable(&format!("cannot get the profile of {name} from {node_id}"), 200);
+    // The name is part of what signers approve, so it is not the node's to choose.
+    answer.map(|it| ReleaseProfile { service: name.into(), ..it }).map_err(|error| error.into_failure(&doing))
+}
+
+/// The nodes that answered and whose release has this service.
+pub fn holders<'a>(state: &'a ClusterStatements, name: &str) -> Vec<(&'a String, &'a ProfileInUse)> {
+    state.nodes.iter().filter_map(|(id, node)| Some((id, node.profiles.get(name)?))).collect()
+}
+
+/// Only nodes whose settings change. One that does not answer is assumed to run the same release as the first that does.
+pub fn groups(
+    gateway: &Gateway,
+    state: &ClusterStatements,
+    name: &str,
+    [old, new]: [&Settings; 2],
+) -> Result<Vec<Group>, Failure> {
+    let holders = holders(state, name);
+    let Some(first) = holders.first().copied() else { return Ok(Vec::new()) };
+    let answered = holders.iter().map(|holder| (holder.0, *holder));
+    let mut groups: Vec<Group> = Vec::new();
+    for (id, (source, in_use)) in answered.chain(state.silent.keys().map(|id| (id, first))) {
+        let (before, after) = (old.service_on(id, name), new.service_on(id, name));
+        if before == after {
+            continue;
+        }
+        let is_same =
+            |it: &&mut Group| it.before == before && it.after == after && it.release.sha256() == in_use.base;
+        match groups.iter_mut().find(is_same) {
+            Some(group) => group.nodes.push(id.clone()),
+            None => {
+                let release = release_profile(gateway, source, name)?;
+                groups.push(Group { nodes: vec![id.clone()], release, before, after });
+            }
+        }
+    }
+    Ok(groups)
+}
+
+/// The node's own check, except for signatures.
+pub fn resolve(service: &Service, release: &ReleaseProfile, cluster: &str) -> Result<Resolved, Failure> {
+    let resolved = service.resolve(release, cluster);
+    resolved.and_then(|it| service.check_placement(&it.policy).map(|()| it)).map_err(|why| {
+        Failure::new(Exit::Usage, printable(&format!("nodes would refuse this: {why}"), 1000))
+            .next("correct the profile or the settings; nothing was changed")
+    })
+}
+
+pub fn change_lines(changes: &[Change]) -> impl Iterator<Item = String> {
+    changes.iter().map(|change| {
+        let mark = match change.direction {
+            Direction::Gained => '+',
+            Direction::Lost => '-',
+            Direction::Changed => '~',
+        };
+        format!("  {mark} {}: {}", change.subject, printable(&change.text, 2000))
+    })
+}
+
+fn names(settings: &Settings) -> impl Iterator<Item = &String> {
+    let parts = settings.label.values().chain(settings.node.values());
+    settings.services.0.keys().chain(parts.flat_map(|part| part.services.0.keys()))
+}
+
+impl Review {
+    /// If the settings are `unchanged`, it covers the rollouts that have not succeeded yet.
+    pub fn new(
+        gateway: &Gateway,
+        state: &ClusterStatements,
+        [old, new]: [&Settings; 2],
+        unchanged: bool,
+        output: &Output,
+    ) -> Result<Self, Failure> {
+        let mut review = Self::default();
+        for name in names(old).chain(names(new)).collect::<BTreeSet<_>>() {
+            let (holders, groups) = (holders(state, name), groups(gateway, state, name, [old, new])?);
+            if holders.is_empty() && names(new).any(|known| known == name) {
+                output.warning(&format!(
+                    "no node has a service {name}; its settings wait for a release that has"
+                ));
+            }
+            let has_failed = holders.iter().any(|(_, it)| it.change == ProfileChange::Reverted);
+            if has_failed && groups.is_empty() {
+                output.warning(&format!("the last rollout of {name} failed, and new settings try it again"));
+            }
+            review.retries |= has_failed;
+            let open = holders.iter().filter(|(_, it)| unchanged && it.change != ProfileChange::Done);
+            review.followed.extend(open.map(|(id, _)| ((*id).clone(), name.clone())));
+            for group in groups {
+                review.add(&group, &state.cluster, output)?;
+            }
+        }
+        Ok(review)
+    }
+
+    fn add(&mut self, group: &Group, cluster: &str, output: &Output) -> Result<(), Failure> {
+        let Group { nodes, release, before, after } = group;
+        let (name, wanted) = (&release.service, resolve(after, release, cluster)?);
+        let mut named = printable(&nodes[..nodes.len().min(NAMED_NODES)].join(", "), 200);
+        if nodes.len() > NAMED_NODES {
+            named += &format!(" and {} more", nodes.len() - NAMED_NODES);
+        }
+        if wanted.superseded {
+            output
+                .warning(&format!("the revision of {name} is for another release; it is ignored on {named}"));
+        }
+        self.lines.push(format!("{name} on {named}:"));
+        if before.run.unwrap_or(true) != after.run.unwrap_or(true) {
+            self.lines.push(if after.run == Some(false) { "  stops" } else { "  starts" }.into());
+        }
+        let earlier = before.resolve(release, cluster).map(|earlier| diff(&earlier.policy, &wanted.policy));
+        self.lines.extend(change_lines(earlier.as_ref().unwrap_or(&wanted.changes)));
+        let is_only_placed = *before == Service { run: before.run, ..after.clone() };
+        if !is_only_placed && let Err(why) = wanted.check_signatures(release, &after.signatures) {
+            self.unsigned = Some(printable(&why, 1000));
+        }
+        self.followed.extend(nodes.iter().map(|id| (id.clone(), name.clone())));
+        Ok(())
+    }
+
+    /// Waits until the nodes that have the settings have taken on their changes, and prints each step once.
+    pub fn follow(&self, gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
+        let reached = self.followed.iter().filter(|(id, _)| delivery.nodes.get(id).is_some_and(|it| it.has));
+        // With the last line about each.
+        let mut open: BTreeMap<_, _> = reached.map(|pair| (pair, String::new())).collect();
+        if open.is_empty() {
+            return Ok(());
+        }
+        progress::wait(gateway, delivery.sequence, |state| {
+            let mut failed = Vec::new();
+            open.retain(|(id, name), said| {
+                let in_use = state.nodes.get(id).and_then(|node| node.profiles.get(name));
+                let Some(in_use) = in_use.filter(|it| it.sequence >= delivery.sequence) else { return true };
+                let step = match in_use.change {
+                    ProfileChange::Waiting => "waits for its turn".to_owned(),
+                    ProfileChange::Trying => "is on trial".to_owned(),
+                    ProfileChange::Done if !in_use.run => "is off".to_owned(),
+                    ProfileChange::Done => format!("runs in {} mode, {}", in_use.mode, revision(in_use)),
+                    ProfileChange::Reverted | ProfileChange::Refused | ProfileChange::Stopped => {
+                        failed.push((in_use.change == ProfileChange::Stopped, failure(id, name, in_use)));
+                        return true;
+                    }
+                };
+                if *said != step {
+                    output.progress(&printable(&format!("{id}: {name} {step}"), 300));
+                    *said = step;
+                }
+                in_use.change != ProfileChange::Done
+            });
+            // A node that was stopped only points at the one that reverted.
+            match failed.into_iter().min_by_key(|(is_stopped, _)| *is_stopped) {
+                Some((_, failure)) => Err(failure),
+                None => Ok(open.keys().map(|(id, _)| id.clone()).collect()),
+            }
+        })
+    }
+}
+
+fn revision(in_use: &ProfileInUse) -> String {
+    in_use.revision.as_ref().map_or_else(|| "the release's profile".into(), |it| format!("revision {it}"))
+}
+
+fn failure(id: &str, name: &str, in_use: &ProfileInUse) -> Failure {
+    let (state, why) = (in_use.change.as_str(), in_use.detail.as_deref().unwrap_or("no reason was given"));
+    let status = suggest::command(&["service", "status", name]);
+    let revert = suggest::command(&["config", "revert"]);
+    Failure::new(Exit::Failed, printable(&format!("cannot roll out {name}: {id} {state}: {why}"), 1000)).next(
+        format!("see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`"),
+    )
+}

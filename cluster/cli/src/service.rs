@@ -1,0 +1,329 @@
+//! `orama service`: where a service runs, its mode and its profile, on a running cluster. Each change edits one
+//! `[services.NAME]` table of the settings; `config` checks, signs, sends and follows it.
+
+mod approvals;
+mod inspect;
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand, ValueEnum};
+use orama_config::settings::services::{Service, portable};
+use orama_config::settings::{Scope, Settings, SettingsError};
+use orama_policy::{Mode, Policy, Sets};
+use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
+use orama_protocol::statement::ClusterStatements;
+
+use self::approvals::ApprovalArgs;
+use crate::config::services::{groups, holders, release_profile};
+use crate::config::{self, ChangeArgs, Part, Proposal};
+use crate::connection::Connection;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::text::printable;
+use crate::{fleet, statement, suggest};
+
+const EXIT_CODES: &str = "\
+Exit codes: 0 every node has the change, 1 a node reverted or refused it, 2 the change is invalid, 4 signatures are
+missing, 5 no node has the service, 6 a node is off or has not finished.";
+
+#[derive(Subcommand)]
+pub enum ServiceCommand {
+    /// Shows each node's mode and profile revision, and how far a rollout is.
+    Status {
+        /// Only this service.
+        service: Option<String>,
+    },
+    /// Prints the profile that the settings give a service, as a file for `refusals` and `apply`.
+    Profile {
+        /// The name of the service.
+        service: String,
+        /// Print the release's profile, without any revision.
+        #[arg(long)]
+        release: bool,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Merges the system calls that all nodes refused a service, and prints the rules that its profile lacks.
+    ///
+    /// Append them to the file and fill in each `why`. Exits with 6 if the refusals of a node are missing.
+    Refusals {
+        /// The service's profile.
+        file: PathBuf,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Rolls out a revised profile, one node at a time. Only that service restarts, and a node reverts if it fails.
+    #[command(after_help = EXIT_CODES)]
+    Apply {
+        /// The revised profile.
+        file: PathBuf,
+        /// The mode to run it in [default: the file's].
+        #[arg(long)]
+        mode: Option<ModeArg>,
+        #[command(flatten)]
+        rollout: Rollout,
+    },
+    /// Switches a service between audit and enforce mode, one node at a time.
+    #[command(after_help = EXIT_CODES)]
+    Mode {
+        /// The name of the service.
+        service: String,
+        /// What happens to system calls outside the profile.
+        mode: ModeArg,
+        #[command(flatten)]
+        rollout: Rollout,
+    },
+    /// Removes the mode and the revised profile of a service from the settings.
+    Reset {
+        /// The name of the service.
+        service: String,
+        #[command(flatten)]
+        rollout: Rollout,
+    },
+    /// Runs a service on these nodes. A label overrides the cluster, and a node its labels.
+    Enable(Placement),
+    /// Stops running a service on these nodes, and keeps its data.
+    Disable(Placement),
+    /// Shows a profile that is looser than its release, and approves it as a release signer; needs no cluster.
+    Sign(approvals::SignArgs),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum ModeArg {
+    /// They run, and are recorded.
+    Audit,
+    /// They are refused.
+    Enforce,
+}
+
+impl From<ModeArg> for Mode {
+    fn from(mode: ModeArg) -> Self {
+        match mode {
+            ModeArg::Audit => Self::Audit,
+            ModeArg::Enforce => Self::Enforce,
+        }
+    }
+}
+
+#[derive(Args)]
+pub struct Nodes {
+    /// Only the nodes with this label.
+    #[arg(long, value_name = "LABEL", conflicts_with = "node")]
+    label: Option<String>,
+    /// Only the node with this id, name or mesh address.
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+#[derive(Args)]
+pub struct Placement {
+    /// The name of the service.
+    service: String,
+    #[command(flatten)]
+    nodes: Nodes,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+#[derive(Args)]
+pub struct Rollout {
+    #[command(flatten)]
+    nodes: Nodes,
+    #[command(flatten)]
+    approval: ApprovalArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let reading = |nodes: &Nodes| Cluster::open(connection, nodes, statement::state);
+    let changing = |it: &Rollout| Cluster::open(connection, &it.nodes, statement::state_with_secrets);
+    match command {
+        ServiceCommand::Status { service } => {
+            inspect::status(&reading(&Nodes { label: None, node: None })?, service.as_deref(), output)
+        }
+        ServiceCommand::Profile { service, release, nodes } => {
+            inspect::profile(&reading(&nodes)?, &service, release, output)
+        }
+        ServiceCommand::Refusals { file, nodes } => {
+            let profile = ProfileFile::read(&file)?;
+            inspect::refusals(&reading(&nodes)?, &profile, output)
+        }
+        ServiceCommand::Apply { file, mode, rollout } => {
+            let profile = ProfileFile::read(&file)?;
+            changing(&rollout)?.apply(&profile, mode.map(Mode::from), &rollout, output)
+        }
+        ServiceCommand::Mode { service, mode, rollout } => {
+            let cluster = changing(&rollout)?;
+            cluster.holders(&service)?;
+            cluster.change(&service, &rollout, |old| Service { mode: Some(mode.into()), ..old }, output)
+        }
+        ServiceCommand::Reset { service, rollout } => {
+            let reset = |old: Service| Service { mode: None, base: None, profile: None, ..old };
+            changing(&rollout)?.change(&service, &rollout, reset, output)
+        }
+        ServiceCommand::Enable(args) => place(&args, true, connection, output),
+        ServiceCommand::Disable(args) => place(&args, false, connection, output),
+        ServiceCommand::Sign(args) => approvals::sign(&args, output),
+    }
+}
+
+/// Needs no signers, and leaves their signatures as they are.
+fn place(args: &Placement, run: bool, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let Cluster { gateway, state, scope, .. } =
+        Cluster::open(connection, &args.nodes, statement::state_with_secrets)?;
+    let current = config::signed(&state)?;
+    let service = Service { run: Some(run), ..current.service(&scope, &args.service) };
+    let after = current.with_service(&scope, &args.service, &service).map_err(invalid)?;
+    Proposal::new(gateway, state, after, output)?.apply(&args.change, &OnceCell::new(), output)
+}
+
+fn invalid(error: SettingsError) -> Failure {
+    Failure::new(Exit::Usage, printable(&format!("nodes would refuse this: {error}"), 1000))
+        .next("nothing was changed")
+}
+
+/// An operator's profile, whose sets are those of the nodes' release.
+struct ProfileFile<'a> {
+    path: &'a Path,
+    name: String,
+    text: String,
+}
+
+impl<'a> ProfileFile<'a> {
+    fn read(path: &'a Path) -> Result<Self, Failure> {
+        let text = orama_policy::read_bounded(path)
+            .map_err(|why| Failure::new(Exit::Usage, format!("cannot read {}: {why}", path.display())))?;
+        let table = text.parse::<toml::Table>().unwrap_or_default();
+        let name = table.get("name").and_then(toml::Value::as_str).unwrap_or_default().to_owned();
+        let file = Self { path, name, text };
+        if file.name.is_empty() {
+            // For its error, which names the line.
+            file.parse(&ReleaseProfile::default())?;
+        }
+        Ok(file)
+    }
+
+    fn parse(&self, release: &ReleaseProfile) -> Result<Policy, Failure> {
+        let mut sets = Sets::none();
+        for (name, text) in &release.sets {
+            sets.insert(name, &format!("sets/{name}.toml"), text);
+        }
+        Policy::parse(&self.path.display().to_string(), &self.text, &sets).map_err(|error| {
+            let check = suggest::local_command(&["policy", "check", &crate::policy::operand(self.path)]);
+            Failure::new(Exit::Usage, printable(&error.to_string(), 1000))
+                .next(format!("run `{check}` to list all errors; only the sets of the nodes' release count"))
+        })
+    }
+}
+
+/// The cluster's settings and nodes, and which of them a command is about.
+struct Cluster {
+    gateway: Gateway,
+    state: ClusterStatements,
+    scope: Scope,
+    /// Ids, also of nodes that do not answer.
+    selected: Vec<String>,
+}
+
+impl Cluster {
+    fn open(
+        connection: &Connection,
+        nodes: &Nodes,
+        read: fn(&Gateway) -> Result<ClusterStatements, Failure>,
+    ) -> Result<Self, Failure> {
+        let gateway = connection.with_key()?;
+        let state = read(&gateway)?;
+        let scope = Part { label: nodes.label.clone(), node: nodes.node.clone() }.scope(&gateway)?;
+        let selected = match &scope {
+            Scope::Cluster => state.nodes.keys().chain(state.silent.keys()).cloned().collect(),
+            Scope::Node(id) => vec![id.clone()],
+            Scope::Label(label) => {
+                let report = config::nodes(&gateway)?;
+                let labelled = fleet::nodes(&report).filter(|node| node.labels.contains(label));
+                labelled.map(|node| node.node_id.clone()).collect()
+            }
+        };
+        Ok(Self { gateway, state, scope, selected })
+    }
+
+    /// The selected nodes that answered and have this service. Never empty.
+    fn holders(&self, name: &str) -> Result<Vec<(&String, &ProfileInUse)>, Failure> {
+        let mut found = holders(&self.state, name);
+        found.retain(|(id, _)| self.selected.contains(id));
+        if found.is_empty() {
+            let what =
+                format!("cannot find the service {}: no selected node reports it", printable(name, 64));
+            return Err(Failure::new(Exit::NotFound, what).next(
+                "`orama service status` lists the services; nodes on an older release need an update",
+            ));
+        }
+        Ok(found)
+    }
+
+    fn apply(
+        self,
+        file: &ProfileFile<'_>,
+        mode: Option<Mode>,
+        rollout: &Rollout,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        let (name, holders) = (&file.name, self.holders(&file.name)?);
+        let (first, in_use) = holders[0];
+        if let Some((other, _)) = holders.iter().find(|(_, other)| other.base != in_use.base) {
+            let what = format!("cannot revise {name}: {first} and {other} run different releases of it");
+            return Err(Failure::new(Exit::Failed, printable(&what, 300))
+                .next("finish the update first, or select nodes with --label or --node"));
+        }
+        let release = release_profile(&self.gateway, first, name)?;
+        let own_mode = file.parse(&release)?.seccomp.mode;
+        let plain = |text: &str| portable(text).map(|text| format!("{}\n", text.trim_end()));
+        let text = plain(&file.text).map_err(|why| {
+            Failure::new(Exit::Usage, format!("cannot apply {}: {why}", file.path.display()))
+        })?;
+        // For a label or a node, a missing key would mean the cluster's mode or revision, not the file's.
+        let is_whole = self.scope == Scope::Cluster;
+        let mode = mode.or((!is_whole).then_some(own_mode));
+        let is_shipped = is_whole && plain(&release.text).as_ref() == Ok(&text);
+        let (base, profile) = (!is_shipped).then(|| (release.sha256(), text)).unzip();
+        self.change(name, rollout, |old| Service { mode, base, profile, ..old }, output)
+    }
+
+    /// Replaces the service's table in the selected part of the settings, with the signatures that it then needs.
+    fn change(
+        self,
+        name: &str,
+        rollout: &Rollout,
+        edit: impl FnOnce(Service) -> Service,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        let Self { gateway, state, scope, .. } = self;
+        let current = config::signed(&state)?;
+        let with = |service: &Service| current.with_service(&scope, name, service).map_err(invalid);
+        let mut service = edit(current.service(&scope, name));
+        let earlier = std::mem::take(&mut service.signatures);
+        let unsigned = with(&service)?;
+        let members = config::members(&unsigned, &gateway)?;
+        let (old, new) = (current.lenient().0, unsigned.with_members(members).lenient().0);
+        if scope == Scope::Cluster {
+            warn_of_overrides(&new, name, output);
+        }
+        let (groups, wallet) = (groups(&gateway, &state, name, [&old, &new])?, OnceCell::new());
+        service.signatures = approvals::collect(&state.cluster, groups, earlier, rollout, &wallet, output)?;
+        Proposal::new(gateway, state, with(&service)?, output)?.apply(&rollout.change, &wallet, output)
+    }
+}
+
+fn warn_of_overrides(settings: &Settings, name: &str, output: &Output) {
+    for (flag, parts) in [("--label", &settings.label), ("--node", &settings.node)] {
+        for (part, tables) in parts {
+            if tables.services.0.get(name).is_some_and(|own| own.mode.is_some() || own.profile.is_some()) {
+                let words = ["service", "reset", name, flag, part.as_str()];
+                let reset = suggest::command(&words);
+                output.warning(&format!("{part} keeps its own mode or profile of {name} until `{reset}`"));
+            }
+        }
+    }
+}
