@@ -7,7 +7,7 @@ mod source;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// `package`, and whether it needs a C compiler, as in `crates/image/src/services.rs`.
+/// `package`, and whether it needs a C compiler, as in `services/MODULE.toml`.
 pub fn built(module: &Path, package: &str, (cgo, tags): (bool, &str), program: PathBuf) -> PathBuf {
     // `cargo xtask test` has compiled them for the images.
     let compiled = std::env::var_os("ORAMA_TEST_SERVICES").unwrap_or_default();

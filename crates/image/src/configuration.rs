@@ -1,4 +1,4 @@
-//! /etc/orama of an image: the agent's configuration, the service profiles, and the files that profiles read.
+//! /etc/orama of an image: the agent's and the gateway's configuration, and the service profiles.
 //! Users' files are installed as UTF-8 with LF, however their editor saved them.
 
 use std::fs;
@@ -10,8 +10,6 @@ use toml::{Table, Value};
 
 use super::inputs::ImageOptions;
 
-/// Files that are the same on every node, below image/ and below /etc/orama/.
-pub const SERVICE_FILES: [&str; 3] = ["coredns/Corefile", "coredns/orama.internal", "olric/olric.yaml"];
 const GATEWAY_TOML: &str = "/etc/orama/gateway.toml";
 const DEFAULT_GATEWAY_TOML: &str = include_str!("../../../image/gateway.toml");
 const GATEWAY_PROGRAM: &str = "/opt/orama/bin/orama-gateway";
@@ -34,9 +32,6 @@ pub fn install(options: &ImageOptions, root: &Path) -> Result<(), ConfigurationE
     write(&orama.join("agent.toml"), &read(&options.agent_toml_file())?)?;
     if let Some(authority) = &options.gateway_ca {
         write(&orama.join("gateway-ca.pem"), &read(authority)?)?;
-    }
-    for file in SERVICE_FILES {
-        write(&orama.join(file), &read(&options.workspace.join("image").join(file))?)?;
     }
     for (from, to) in [("", "policies"), ("sets", "policies/sets")] {
         for path in toml_files(&options.policies_folder().join(from))? {
@@ -103,7 +98,7 @@ fn profiles(orama: &Path) -> Vec<(PathBuf, Table)> {
 }
 
 /// Sorted. A folder that does not exist has none.
-fn toml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigurationError> {
+pub fn toml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigurationError> {
     let listed = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = match listed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

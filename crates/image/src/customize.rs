@@ -23,7 +23,7 @@ use toml::{Table, Value};
 use self::qcow2::Qcow2;
 use super::disk::{self, Format};
 
-type Cause = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Args, Debug, Clone, Default)]
 pub struct Customize {
@@ -202,13 +202,11 @@ fn judge(text: &str, image: &orama_config::Config) -> Result<Vec<String>, Custom
 fn inspect(image: &File) -> Result<Found, Cause> {
     let disk = Disk::open(image)?;
     let (esp, root) = (disk.partition(PARTITION_NAMES[0])?, disk.partition(PARTITION_NAMES[1])?);
-    // A download that broke off would otherwise fail only at the provider. A qcow2 file ends with the backup GPT.
-    let end = disk.qcow2.as_ref().map_or(disk.partition(PARTITION_NAMES[3])?.bytes.end, |qcow2| qcow2.bytes);
-    disk.read_at(&mut [0], end - 1).map_err(|_| "it is truncated; download it again")?;
+    disk.check_length()?;
     let config = previous::read_root_file(&|buffer, at| root.read_at(buffer, at), orama_config::PATH)?;
     let seed = kept::read_file(&esp, seed::FILE)?.unwrap_or_default();
     Ok(Found {
-        format: if disk.qcow2.is_some() { Format::Qcow2 } else { Format::Raw },
+        format: disk.format(),
         config: orama_config::parse(Path::new(orama_config::PATH), str::from_utf8(&config)?)?,
         seed: orama_files::read_secret_from(seed.as_slice(), seed::LIMIT_BYTES)?.parse()?,
     })
@@ -235,7 +233,7 @@ fn write(image: &File, seed: &str, (from, to): (Format, Format), path: &Path) ->
 }
 
 /// Most of a raw image is holes, which `io::copy` would fill.
-fn copy_sparse(mut from: &File, mut to: &File) -> io::Result<()> {
+pub(super) fn copy_sparse(mut from: &File, mut to: &File) -> io::Result<()> {
     to.set_len(from.metadata()?.len())?;
     let mut end = 0;
     loop {
@@ -250,18 +248,18 @@ fn copy_sparse(mut from: &File, mut to: &File) -> io::Result<()> {
     }
 }
 
-struct Disk<'f> {
+pub(super) struct Disk<'f> {
     file: &'f File,
     qcow2: Option<Qcow2<'f>>,
 }
 
-struct Partition<'d> {
+pub(super) struct Partition<'d> {
     disk: &'d Disk<'d>,
     bytes: Range<u64>,
 }
 
 impl<'f> Disk<'f> {
-    fn open(file: &'f File) -> io::Result<Self> {
+    pub fn open(file: &'f File) -> io::Result<Self> {
         if !file.metadata()?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
@@ -275,7 +273,18 @@ impl<'f> Disk<'f> {
         }
     }
 
-    fn partition(&self, name: &str) -> Result<Partition<'_>, Cause> {
+    pub fn format(&self) -> Format {
+        if self.qcow2.is_some() { Format::Qcow2 } else { Format::Raw }
+    }
+
+    /// A download that broke off would otherwise fail only at the provider. A qcow2 file ends with the backup GPT.
+    pub fn check_length(&self) -> Result<(), Cause> {
+        let end =
+            self.qcow2.as_ref().map_or(self.partition(PARTITION_NAMES[3])?.bytes.end, |qcow2| qcow2.bytes);
+        self.read_at(&mut [0], end - 1).map_err(|_| "it is truncated; download it again".into())
+    }
+
+    pub fn partition(&self, name: &str) -> Result<Partition<'_>, Cause> {
         let bytes = orama_formats::gpt::partition_named(|buffer, at| self.read_at(buffer, at), name)?;
         Ok(Partition { disk: self, bytes: bytes.ok_or_else(|| format!("it has no partition {name}"))? })
     }

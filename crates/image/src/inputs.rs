@@ -10,6 +10,7 @@ use super::disk::{Format, Sectors};
 use super::kernel::Flavour;
 use super::programs::Purpose;
 use super::secure_boot::Signer;
+use super::ship::ServiceArguments;
 
 /// The options that describe an image.
 #[derive(Args, Debug, Clone)]
@@ -26,6 +27,8 @@ pub struct ImageArguments {
     /// Service profiles to install [default: those of OramaOS]
     #[arg(long, value_name = "FOLDER")]
     pub policies: Option<PathBuf>,
+    #[command(flatten)]
+    pub services: ServiceArguments,
     /// Output folder [default: target/image in a checkout, otherwise oramaos-image]
     #[arg(long, value_name = "FOLDER")]
     pub out: Option<PathBuf>,
@@ -95,6 +98,7 @@ pub struct ImageOptions {
     pub gateway_ca: Option<PathBuf>,
     pub gateway_toml: Option<PathBuf>,
     pub policies: Option<PathBuf>,
+    pub services: ServiceArguments,
     pub out: Option<PathBuf>,
     pub version: String,
     pub with_services: bool,
@@ -129,6 +133,15 @@ pub enum InputsError {
     NotAFolder { path: PathBuf },
 }
 
+pub(super) fn check_version(version: &str) -> Result<(), InputsError> {
+    let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'~');
+    let starts_well = version.as_bytes().first().is_some_and(u8::is_ascii_digit);
+    if !starts_well || version.len() > 32 || !version.bytes().all(known) {
+        return Err(InputsError::Version { version: version.into() });
+    }
+    Ok(())
+}
+
 impl ImageArguments {
     /// The options for this workspace and target folder.
     pub fn options(mut self, workspace: &Path, target: &Path) -> ImageOptions {
@@ -140,6 +153,7 @@ impl ImageArguments {
             gateway_ca: self.gateway_ca,
             gateway_toml: self.gateway_toml,
             policies: self.policies,
+            services: self.services,
             out: self.out,
             version: self.version,
             with_services: !self.without_services,
@@ -167,6 +181,7 @@ impl ImageOptions {
             gateway_ca: None,
             gateway_toml: None,
             policies: None,
+            services: ServiceArguments::default(),
             out: None,
             version: env!("CARGO_PKG_VERSION").into(),
             with_services: true,
@@ -208,12 +223,7 @@ impl ImageOptions {
 
     /// Refuses early what would fail late or, worse, boot.
     pub(super) fn validate(&self) -> Result<(), InputsError> {
-        let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'~');
-        let version = &self.version;
-        let starts_well = version.as_bytes().first().is_some_and(u8::is_ascii_digit);
-        if !starts_well || version.len() > 32 || !version.bytes().all(known) {
-            return Err(InputsError::Version { version: version.clone() });
-        }
+        check_version(&self.version)?;
         // LUKS2 with 1 MiB of metadata twice and an ext4 that is worth having need this much.
         if !(32..=1 << 20).contains(&self.data_mib) {
             return Err(InputsError::DataSize { mib: self.data_mib });
@@ -229,8 +239,10 @@ impl ImageOptions {
                 return Err(InputsError::NotAFile { path: path.clone() });
             }
         }
-        let folders = [&self.policies, system_root, boot_loader];
-        if let Some(path) = folders.into_iter().flatten().find(|path| !path.is_dir()) {
+        let folders = [&self.policies, system_root, boot_loader, &self.services.libraries];
+        if let Some(path) =
+            folders.into_iter().flatten().chain(&self.services.folders).find(|path| !path.is_dir())
+        {
             return Err(InputsError::NotAFolder { path: path.clone() });
         }
         if !self.agent_fails {

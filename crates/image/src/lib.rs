@@ -12,6 +12,7 @@ mod configuration;
 mod customize;
 mod disk;
 mod elf;
+mod extend;
 mod initramfs;
 mod inputs;
 mod kernel;
@@ -20,11 +21,13 @@ mod manifest;
 mod parts;
 mod profiles;
 mod programs;
+mod published;
 mod request;
 mod rootfs;
 mod sbom;
 mod secure_boot;
 mod services;
+mod ship;
 pub mod tool;
 mod uki;
 mod workspace;
@@ -40,12 +43,14 @@ use orama_slots::disk::BootDisk;
 pub use backports::{BackportsError, mirror};
 pub use customize::{Customize, CustomizeError, Customized};
 pub use disk::{Format, Sectors};
+pub use extend::{ExtendError, Extended, Extension};
 pub use inputs::{ImageArguments, ImageOptions};
 pub use kernel::{Flavour, source as kernel_source};
 pub use manifest::Artifact;
 pub use programs::Purpose;
 pub use request::{Request, RequestError};
 pub use secure_boot::Signer;
+pub use ship::ServiceArguments;
 pub use workspace::{Folders, FoldersError};
 
 /// Every time stamp in an image: 2026-01-01T00:00:00Z, in seconds since 1970.
@@ -90,6 +95,8 @@ pub enum ImageError {
     Profiles(#[from] profiles::ProfilesError),
     #[error("cannot build the services of the image")]
     Services(#[from] services::ServicesError),
+    #[error(transparent)]
+    Ship(#[from] ship::ShipError),
     #[error("cannot prepare the kernel")]
     Kernel(#[from] kernel::KernelError),
     #[error("cannot make the root file system")]
@@ -209,11 +216,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
 
     let tree = rootfs::Tree { options, agent: &programs.agent, binaries: &binaries };
     let rootfs = out.join("rootfs.squashfs");
-    let verified = rootfs::make(&tree, &work, &rootfs)?;
-    match options.purpose == Purpose::Test && wanted.contains(programs::ABUSER) {
-        true => listing::check_with(&rootfs, programs::ABUSER)?,
-        false => listing::check(&rootfs)?,
-    }
+    let (verified, shipment) = rootfs::make(&tree, &work, &rootfs)?;
+    listing::check(&rootfs, &shipment.paths)?;
     if !options.agent_fails {
         orama_config::root::load(&work.join("rootfs"))
             .map_err(|error| ImageError::Configuration(error.into()))?;
@@ -231,7 +235,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     let parts = uki::Parts {
         os_release: &rootfs::os_release(options),
         cmdline: &cmdline,
-        kernel,
+        kernel: &kernel.vmlinuz,
+        kernel_release: &kernel.release,
         initrd: &initrd,
         boot_loader: &options.boot_loader_folder(),
     };
@@ -264,7 +269,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         options.formats.iter().map(|format| disk::convert(&disk, *format)).collect::<Result<_, _>>()?;
     steps.done("disk");
 
-    let mut notes = kernel.notes.clone();
+    let mut notes = [kernel.notes.clone(), shipment.notes.clone()].concat();
     if bios.is_none() {
         notes.push(
             "the disk boots only by UEFI: BIOS boot needs GRUB (grub-pc-bin) and 512-byte sectors".into(),
@@ -299,6 +304,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
             root: &work.join("rootfs"),
             kernel: kernel.package.as_ref(),
             prebuilt: &options.prebuilt,
+            shipment: &shipment,
         };
         sbom::write(&contents, &image.folder)?;
     }

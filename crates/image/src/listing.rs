@@ -1,7 +1,8 @@
 //! What a root file system may hold, path by path, and the check of a finished one. A file that is not
-//! named here cannot be shipped by accident: adding one means adding it here, in sight of a reviewer.
+//! named here, or by a service's profile, cannot be shipped by accident.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use super::tool::{ToolError, run, tool};
 
@@ -10,8 +11,6 @@ pub const FOLDERS: &[&str] = &[
     "dev",
     "etc",
     "etc/orama",
-    "etc/orama/coredns",
-    "etc/orama/olric",
     "etc/orama/policies",
     "etc/orama/policies/sets",
     "etc/ssl",
@@ -31,30 +30,15 @@ pub const FOLDERS: &[&str] = &[
 ];
 
 /// Programs and the loader, all 0755.
-pub const PROGRAMS: &[&str] = &[
-    LOADER,
-    "opt/orama/bin/coredns",
-    "opt/orama/bin/ipfs",
-    "opt/orama/bin/ipfs-cluster-service",
-    "opt/orama/bin/olric-server",
-    "opt/orama/bin/orama-gateway",
-    "opt/orama/bin/rqlited",
-    "opt/orama/bin/vault-guardian",
-    "sbin/orama-agent",
-    "usr/sbin/cryptsetup",
-    "usr/sbin/e2fsck",
-    "usr/sbin/mkfs.ext4",
-];
+pub const PROGRAMS: &[&str] =
+    &[LOADER, "sbin/orama-agent", "usr/sbin/cryptsetup", "usr/sbin/e2fsck", "usr/sbin/mkfs.ext4"];
 
 /// Plain files, all 0644.
 pub const FILES: &[&str] = &[
     "etc/group",
     "etc/orama/agent.toml",
-    "etc/orama/coredns/Corefile",
-    "etc/orama/coredns/orama.internal",
     "etc/orama/gateway-ca.pem",
     "etc/orama/gateway.toml",
-    "etc/orama/olric/olric.yaml",
     "etc/os-release",
     "etc/passwd",
     "etc/ssl/certs/ca-certificates.crt",
@@ -118,28 +102,20 @@ pub enum ListingError {
 }
 
 /// Lists a finished root file system (the verity tree behind it does not matter) and refuses anything
-/// that is not allowed above: other paths, other modes, other owners, set-id bits, devices.
-pub fn check(squashfs: &Path) -> Result<(), ListingError> {
-    check_text(&run(tool("unsquashfs").arg("-lln").arg(squashfs))?)
-}
-
-/// [`check`] for an image of tests, which has this one program more. No option of `cargo xtask image` leads here.
-pub fn check_with(squashfs: &Path, program: &str) -> Result<(), ListingError> {
-    let listing = run(tool("unsquashfs").arg("-lln").arg(squashfs))?;
-    let path = format!(" squashfs-root/opt/orama/bin/{program}");
-    let rest: Vec<&str> = listing.lines().filter(|line| !line.ends_with(&path)).collect();
-    check_text(&rest.join("\n"))
+/// that is neither allowed above nor among the `services`' paths: other paths, modes and owners, set-id bits, devices.
+pub fn check(squashfs: &Path, services: &BTreeSet<PathBuf>) -> Result<(), ListingError> {
+    check_text(&run(tool("unsquashfs").arg("-lln").arg(squashfs))?, services)
 }
 
 /// [`check`] on the text of `unsquashfs -lln`.
-pub fn check_text(listing: &str) -> Result<(), ListingError> {
+fn check_text(listing: &str, services: &BTreeSet<PathBuf>) -> Result<(), ListingError> {
     let mut refused = Vec::new();
     let mut seen = Vec::new();
     for line in listing.lines().filter(|line| !line.is_empty()) {
         match parse(line) {
             None => refused.push(format!("unreadable line {line:?}")),
             Some(entry) => {
-                refused.extend(objection(&entry).map(|why| format!("/{}: {why}", entry.path)));
+                refused.extend(objection(&entry, services).map(|why| format!("/{}: {why}", entry.path)));
                 seen.push(entry.path);
             }
         }
@@ -170,7 +146,7 @@ fn parse(line: &str) -> Option<Entry<'_>> {
     Some(Entry { mode, owner, path: path.trim_start_matches('/'), target })
 }
 
-fn objection(entry: &Entry<'_>) -> Option<String> {
+fn objection(entry: &Entry<'_>, services: &BTreeSet<PathBuf>) -> Option<String> {
     let Entry { mode, owner, path, target } = *entry;
     if owner != "0/0" {
         return Some(format!("owned by {owner}"));
@@ -189,6 +165,8 @@ fn objection(entry: &Entry<'_>) -> Option<String> {
             return Some(format!("links to {}, not {expected}", target.unwrap_or("nothing")));
         }
         "lrwxrwxrwx"
+    } else if services.contains(&Path::new("/").join(path)) {
+        ["drwxr-xr-x", "-rwxr-xr-x"].into_iter().find(|plain| *plain == mode).unwrap_or("-rw-r--r--")
     } else {
         return Some("not in the list of what an image may hold".into());
     };
@@ -223,6 +201,10 @@ lrwxrwxrwx 0/0                28 2026-01-01 00:00 squashfs-root/etc/resolv.conf 
 -rwxr-xr-x 0/0            225720 2026-01-01 00:00 squashfs-root/usr/sbin/cryptsetup
 -rwxr-xr-x 0/0            141904 2026-01-01 00:00 squashfs-root/usr/sbin/mkfs.ext4
 ";
+
+    fn check_text(listing: &str) -> Result<(), ListingError> {
+        super::check_text(listing, &["/usr/bin/served".into()].into())
+    }
 
     fn refused(line: &str) -> String {
         check_text(&format!("{GOOD}{line}\n")).unwrap_err().to_string()
@@ -265,6 +247,8 @@ lrwxrwxrwx 0/0                28 2026-01-01 00:00 squashfs-root/etc/resolv.conf 
         assert!(
             refused(&format!("lrwxrwxrwx 0/0 1 {at}/etc/resolv.conf -> /tmp/x")).contains("links to /tmp/x")
         );
+        check_text(&format!("{GOOD}-rwxr-xr-x 0/0 1 {at}/usr/bin/served")).unwrap();
+        assert!(refused(&format!("lrwxrwxrwx 0/0 1 {at}/usr/bin/served -> /tmp/x")).contains("mode"));
         assert!(refused("who knows what").contains("unreadable"));
     }
 

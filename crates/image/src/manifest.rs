@@ -10,6 +10,8 @@ use sha2::{Digest, Sha256};
 
 use super::Image;
 
+pub const FILE: &str = "manifest.json";
+
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     #[error("cannot read {}", path.display())]
@@ -59,13 +61,28 @@ pub fn write(
         artifacts: &artifacts,
         notes: &image.notes,
     };
-    let path = image.folder.join("manifest.json");
-    let written = serde_json::to_vec_pretty(&manifest).map_err(io::Error::from).and_then(|mut text| {
+    save(&manifest, &image.folder)?;
+    Ok(artifacts)
+}
+
+/// For an image that extends a published one, of which only these files are known.
+pub fn write_short(
+    version: &str,
+    root_hash: &str,
+    files: [&Path; 2],
+    folder: &Path,
+) -> Result<(), ManifestError> {
+    let artifacts = files.into_iter().map(artifact).collect::<Result<Vec<_>, _>>()?;
+    save(&serde_json::json!({ "version": version, "root_hash": root_hash, "artifacts": artifacts }), folder)
+}
+
+fn save(manifest: &impl Serialize, folder: &Path) -> Result<(), ManifestError> {
+    let path = folder.join(FILE);
+    let written = serde_json::to_vec_pretty(manifest).map_err(io::Error::from).and_then(|mut text| {
         text.push(b'\n');
         fs::write(&path, text)
     });
-    written.map_err(|source| ManifestError::Write { path, source })?;
-    Ok(artifacts)
+    written.map_err(|source| ManifestError::Write { path, source })
 }
 
 fn artifact(path: &Path) -> Result<Artifact, ManifestError> {

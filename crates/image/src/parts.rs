@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum as _;
 
 use super::bios::{self, BiosError};
-use super::configuration::SERVICE_FILES;
 use super::inputs::{ImageOptions, Prebuilt};
 use super::kernel::{self, Flavour, Kernel, KernelError};
 use super::rootfs::SYSTEM_PROGRAMS;
@@ -69,9 +68,7 @@ pub fn export(options: &ImageOptions, parts: &Parts, image: &Image, to: &Path) -
     for (name, installed) in SYSTEM_PROGRAMS {
         copy(&built.join(installed), &root.join("usr/sbin").join(name))?;
     }
-    for name in SERVICE_FILES.into_iter().chain(["agent.toml"]) {
-        copy(&options.workspace.join("image").join(name), &to.join("image").join(name))?;
-    }
+    copy(&options.workspace.join("image"), &to.join("image"))?;
     copy(&options.policies_folder(), &to.join("policies"))?;
     for name in ["systemd-bootx64.efi", "linuxx64.efi.stub"] {
         copy(&options.boot_loader_folder().join(name), &to.join("boot-loader").join(name))?;
@@ -106,7 +103,7 @@ fn export_kernel(kernel: &Kernel, to: &Path, root: &Path) -> Result<(), ExportEr
 }
 
 /// A file, or a folder with all below it.
-fn copy(from: &Path, to: &Path) -> Result<(), ExportError> {
+pub fn copy(from: &Path, to: &Path) -> Result<(), ExportError> {
     let failed = |source| ExportError::Write { path: to.into(), source };
     if !from.is_dir() {
         return fs::create_dir_all(to.with_file_name(""))

@@ -17,7 +17,7 @@ const STATIC: &str = "-Ctarget-feature=+crt-static";
 /// Of the workspace's Cargo.toml.
 const RELEASE_PROFILE: &str = "image";
 /// The program of the scenario about abuse: only images for tests can have it.
-pub const ABUSER: &str = "orama-abuser";
+const ABUSER: &str = "orama-abuser";
 
 /// Boots an image as processes; in no image itself.
 const PROCESS_BACKEND: &str = "orama-dev";

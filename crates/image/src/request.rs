@@ -12,7 +12,7 @@ use super::workspace::{Folders, FoldersError};
 use super::{Image, ImageError, Parts, tool};
 
 /// The output folder outside a checkout.
-const OUT: &str = "oramaos-image";
+pub(super) const OUT: &str = "oramaos-image";
 
 #[derive(Args, Debug, Clone)]
 pub struct Request {
@@ -23,7 +23,7 @@ pub struct Request {
     #[arg(long, value_name = "FOLDER")]
     source: Option<PathBuf>,
     /// Also write the parts of the image into this new folder, for --parts
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", conflicts_with = "folders")]
     export_parts: Option<PathBuf>,
     #[command(flatten)]
     image: ImageArguments,
@@ -57,6 +57,7 @@ impl RequestError {
     pub fn is_usage(&self) -> bool {
         match self {
             Self::NoInputs | Self::NoParts(_) | Self::NoSource(_) | Self::Exists(_) => true,
+            Self::Image(ImageError::Ship(error)) => error.is_usage(),
             Self::Image(error) => matches!(error, ImageError::Inputs(_)),
             Self::Tools { .. } | Self::Workspace(_) | Self::Export(_) => false,
         }
@@ -165,6 +166,7 @@ impl Request {
 
 /// Names all missing programs at once, with the Debian packages that have them.
 fn check_tools(options: &ImageOptions, exists: impl Fn(&str) -> bool) -> Result<(), RequestError> {
+    const BOOT_LOADER: &str = "systemd-boot";
     let compiles = options.prebuilt.system_root.is_none();
     let (fetches, signs) = (options.prebuilt.kernel.is_none(), options.secure_boot.is_some());
     let converts = options.formats.iter().any(|format| *format != Format::Raw);
@@ -186,22 +188,32 @@ fn check_tools(options: &ImageOptions, exists: impl Fn(&str) -> bool) -> Result<
         (compiles, "mke2fs", "e2fsprogs"),
         (compiles && options.with_services, "patch", "patch"),
     ];
-    let lacking = tools.into_iter().filter(|(is_needed, program, _)| *is_needed && !exists(program));
-    let (mut missing, mut packages): (Vec<_>, BTreeSet<_>) =
-        lacking.map(|(_, program, package)| (program, package)).unzip();
-    if !options.boot_loader_folder().is_dir() {
-        missing.push("systemd-boot");
-        packages.insert("systemd-boot-efi");
-    }
+    let has_boot_loader = options.boot_loader_folder().is_dir();
+    let tools = [&tools[..], &[(!has_boot_loader, BOOT_LOADER, "systemd-boot-efi")]].concat();
+    let others = [
+        (fetches, "apt-get", "build on Debian 12, or pass --parts from the release archive"),
+        (compiles && variable("CARGO").is_none(), "cargo", "install Rust from https://rustup.rs"),
+        (compiles && options.with_services, "go", "install Go from https://go.dev/dl"),
+    ];
+    require(&tools, &others, |program| program != BOOT_LOADER && exists(program))
+}
+
+/// Whether a program is needed, its name, and its Debian package or another way to get it.
+type Need = (bool, &'static str, &'static str);
+
+pub(super) fn require(
+    tools: &[Need],
+    others: &[Need],
+    exists: impl Fn(&str) -> bool,
+) -> Result<(), RequestError> {
+    let lacking = tools.iter().filter(|(is_needed, program, _)| *is_needed && !exists(program));
+    let (mut missing, packages): (Vec<_>, BTreeSet<_>) =
+        lacking.map(|(_, program, package)| (*program, *package)).unzip();
     let packages = Vec::from_iter(packages).join(" ");
     let mut next = Vec::from_iter(
         (!missing.is_empty()).then(|| format!("on Debian, run `sudo apt-get install {packages}`")),
     );
-    for (is_needed, program, step) in [
-        (fetches, "apt-get", "build on Debian 12, or pass --parts from the release archive"),
-        (compiles && variable("CARGO").is_none(), "cargo", "install Rust from https://rustup.rs"),
-        (compiles && options.with_services, "go", "install Go from https://go.dev/dl"),
-    ] {
+    for &(is_needed, program, step) in others {
         if is_needed && !exists(program) {
             missing.push(program);
             next.push(step.into());

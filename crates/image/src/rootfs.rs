@@ -7,15 +7,17 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use super::BUILD_TIME;
+use orama_config::root::below;
+
 use super::configuration::{self, ConfigurationError};
 use super::elf::{self, ElfError};
 use super::inputs::ImageOptions;
 use super::listing::{FOLDERS, LIBRARY_FOLDER, LINKS, LOADER};
 use super::manifest::sha256;
-use super::profiles::{self, ProfilesError};
 use super::programs::Purpose;
+use super::ship::{self, POLICIES, Shipment};
 use super::tool::{ToolError, run, tool};
+use super::{BUILD_TIME, ImageError};
 
 const BLOCK_BYTES: u64 = 4096;
 
@@ -52,8 +54,8 @@ pub enum RootfsError {
     Missing { root: PathBuf, name: String },
     #[error(transparent)]
     Configuration(#[from] ConfigurationError),
-    #[error("cannot read the users of the profiles")]
-    Users(#[from] ProfilesError),
+    #[error("cannot gather the files of the services")]
+    Gather(#[from] super::parts::ExportError),
     #[error("cannot format a test volume with the image's own programs")]
     CannotFormat(#[source] ToolError),
     #[error("cannot run the image's agent")]
@@ -70,6 +72,7 @@ pub enum RootfsError {
 pub struct Tree<'a> {
     pub options: &'a ImageOptions,
     pub agent: &'a Path,
+    /// The programs of the services of OramaOS.
     pub binaries: &'a [PathBuf],
 }
 
@@ -78,7 +81,7 @@ pub struct Verified {
     pub root_hash: String,
     pub salt: String,
     pub data_blocks: u64,
-    /// Compressed size of everything but /opt/orama/bin: what a download has of it. Only releases are held to a limit.
+    /// Compressed size of everything but the services: what a download has of it. Only releases are held to a limit.
     pub bytes_without_services: Option<u64>,
 }
 
@@ -101,23 +104,27 @@ fn source_date(options: &ImageOptions) -> u64 {
     date.filter(|date| (BUILD_TIME..=now).contains(date)).unwrap_or(BUILD_TIME)
 }
 
-/// Packs the tree into `to` with its hash tree behind.
-pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<Verified, RootfsError> {
+/// Lays the tree out in `work`/rootfs, and packs it into `to` with its hash tree behind.
+pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<(Verified, Shipment), ImageError> {
     let root = work.join("rootfs");
     tree.lay_out(&root)?;
-    let verified = pack_and_hash(&root, to)?;
-    if tree.options.purpose == Purpose::Test {
-        return Ok(verified);
-    }
+    let is_release = tree.options.purpose == Purpose::Release;
+    let bytes_without_services = is_release.then(|| try_out(tree.agent, &root, work)).transpose()?;
+    let shipment = tree.services(&root, &work.join("services"))?;
+    Ok((Verified { bytes_without_services, ..pack_and_hash(&root, to)? }, shipment))
+}
+
+/// Runs the programs of a root without services, and returns its compressed size.
+fn try_out(agent: &Path, root: &Path, work: &Path) -> Result<u64, RootfsError> {
     // Anywhere but on a node it says so, and fails. A toolchain that cannot link statically makes it crash.
-    match run(&mut tool(tree.agent)) {
+    match run(&mut tool(agent)) {
         Err(ToolError::Failed { status, .. }) if status.code() == Some(1) => {}
         other => drop(other.map_err(RootfsError::Agent)?),
     }
-    try_formatting(&root, &work.join("volume"))?;
+    try_formatting(root, &work.join("volume"))?;
     let bare = work.join("without-services.squashfs");
-    pack(&root, &bare, &["-comp", "zstd", "-e", "opt/orama/bin"])?;
-    Ok(Verified { bytes_without_services: Some(size(&bare)?), ..verified })
+    pack(root, &bare, &["-comp", "zstd"])?;
+    size(&bare)
 }
 
 /// With the image's loader and libraries: what fails here would fail on a node, when it is enrolled.
@@ -175,12 +182,6 @@ impl Tree<'_> {
 
     fn programs(&self, root: &Path) -> Result<(), RootfsError> {
         install_program(self.agent, &root.join("sbin/orama-agent"))?;
-        for binary in self.binaries {
-            install_program(
-                binary,
-                &root.join("opt/orama/bin").join(binary.file_name().unwrap_or_default()),
-            )?;
-        }
         let mut wanted: BTreeSet<String> = LOADED_BY_NAME.map(String::from).into();
         for (name, to) in SYSTEM_PROGRAMS {
             wanted.extend(install_program(&find(self.options, name)?, &root.join(to))?.needed);
@@ -189,10 +190,42 @@ impl Tree<'_> {
         install_libraries(self.options, wanted, &root.join(LIBRARY_FOLDER))
     }
 
+    /// The services of OramaOS, from a tree like that of a `--service` which is made in `staged`, and then those.
+    fn services(&self, root: &Path, staged: &Path) -> Result<Shipment, ImageError> {
+        self.stage(staged)?;
+        let (mut shipment, folder) = (Shipment::new(root), below(root, Path::new(POLICIES)));
+        let loaded =
+            orama_policy::load_dir(&folder).map_err(|source| RootfsError::Read { path: folder, source })?;
+        shipment.write_accounts()?;
+        for policy in &loaded.policies {
+            match self.options.with_services || below(staged, &policy.binary).exists() {
+                true => drop(shipment.furnish(policy, ship::Tree(staged), None)?),
+                false => drop(shipment.put_named(policy, ship::Tree(staged))?),
+            }
+        }
+        shipment.add_folders(&self.options.services)?;
+        fs::remove_dir_all(staged).map_err(|source| RootfsError::Write { path: staged.into(), source })?;
+        Ok(shipment)
+    }
+
+    /// The programs, and each folder of image/ below /etc/orama.
+    fn stage(&self, staged: &Path) -> Result<(), RootfsError> {
+        let (programs, files) = (staged.join("opt/orama/bin"), self.options.workspace.join("image"));
+        fs::create_dir_all(&programs)
+            .map_err(|source| RootfsError::Write { path: programs.clone(), source })?;
+        for from in self.binaries {
+            let to = programs.join(from.file_name().unwrap_or_default());
+            let linked = from.canonicalize().and_then(|from| fs::hard_link(from, &to));
+            linked.or_else(|_| install(from, &to, 0o755))?;
+        }
+        let entries = fs::read_dir(&files).map_err(|source| RootfsError::Read { path: files, source })?;
+        for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
+            super::parts::copy(&entry.path(), &staged.join("etc/orama").join(entry.file_name()))?;
+        }
+        Ok(())
+    }
+
     fn configuration(&self, root: &Path) -> Result<(), RootfsError> {
-        let (passwd, group) = profiles::accounts(&self.options.policies_folder())?;
-        write(&root.join("etc/passwd"), &passwd)?;
-        write(&root.join("etc/group"), &group)?;
         install(&find(self.options, "ca-certificates.crt")?, &root.join(CERTIFICATES), 0o644)?;
         let os_release_path = root.join("etc/os-release");
         write(&os_release_path, &os_release(self.options))?;
@@ -289,5 +322,30 @@ mod tests {
         fs::create_dir(root.path().join("sbin")).unwrap();
         symlink(ours, root.path().join("sbin/cryptsetup")).unwrap();
         assert!(find(&options, "cryptsetup").unwrap_err().to_string().ends_with("has no cryptsetup"));
+    }
+
+    #[test]
+    fn the_shipped_profiles_find_their_files_and_a_missing_program_is_named() {
+        let (folder, workspace) =
+            (tempfile::tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+        let services = |name: &str, with_services, binaries: &[PathBuf]| {
+            let options = &ImageOptions { with_services, ..ImageOptions::new(&workspace, folder.path()) };
+            let root = folder.path().join(name);
+            FOLDERS.iter().for_each(|name| fs::create_dir_all(root.join(name)).unwrap());
+            fs::write(root.join("lib/libc.so.6"), "").unwrap();
+            configuration::install(options, &root).unwrap();
+            let tree = Tree { options, agent: Path::new(""), binaries };
+            tree.services(&root, &root.with_extension("staged")).map(|_| configuration::notes(options, &root))
+        };
+        let names = crate::profiles::programs(&workspace.join("policies")).unwrap();
+        let programs = Vec::from_iter(names.iter().map(|name| folder.path().join(name)));
+        programs.iter().for_each(|to| install(Path::new("/usr/bin/true"), to, 0o755).unwrap());
+        assert_eq!(services("all", true, &programs).unwrap(), [""; 0]);
+        let said = services("one-less", true, &programs[1..]).unwrap_err().to_string();
+        assert!(
+            said.contains("/opt/orama/bin/coredns: profile coredns runs it, but it is missing"),
+            "{said}"
+        );
+        assert_eq!(services("without", false, &programs[1..]).unwrap(), [""; 0]);
     }
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::inputs::Prebuilt;
+use super::ship::Shipment;
 use super::tool::{ToolError, run, tool};
 use crate::workspace::cargo;
 
@@ -28,13 +29,22 @@ pub enum SbomError {
 }
 
 /// One thing that the image has.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Component {
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Component {
     /// A package URL, which names and tells it apart everywhere.
     purl: String,
     name: String,
     version: String,
     license: Option<String>,
+}
+
+impl Component {
+    /// A program or library that nothing but its SHA-256 identifies.
+    pub fn file(name: &str, sha256: &[u8; 32]) -> Self {
+        let digest = base16ct::lower::encode_string(sha256);
+        let purl = format!("pkg:generic/{}?checksum=sha256:{digest}", name.replace('+', "%2B"));
+        Self { purl, name: name.into(), version: format!("sha256:{digest}"), license: None }
+    }
 }
 
 /// What is asked.
@@ -50,6 +60,7 @@ pub struct Contents<'a> {
     /// Debian's name and version of the kernel's package.
     pub kernel: Option<&'a (String, String)>,
     pub prebuilt: &'a Prebuilt,
+    pub shipment: &'a Shipment,
 }
 
 /// Writes the file into the image's folder.
@@ -59,8 +70,9 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
         None => compiled(contents)?,
     };
     if contents.prebuilt.system_root.is_none() {
-        all.extend(debian(contents.root)?);
+        all.extend(debian(contents.root, &contents.shipment.paths)?);
     }
+    all.extend(contents.shipment.components.iter().cloned());
     all.extend(contents.kernel.map(|(name, version)| debian_package(name, version)));
     if let Some(path) = &contents.prebuilt.packages {
         let text =
@@ -72,8 +84,21 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
             license: None,
         }));
     }
-    let path = folder.join(FILE);
-    let text = format!("{:#}\n", document(contents.version, &all));
+    save(contents.version, &all, folder)
+}
+
+/// Writes the file of an image that adds components to a published one.
+pub fn extend(
+    published: Option<&Value>,
+    version: &str,
+    added: &BTreeSet<Component>,
+    folder: &Path,
+) -> Result<(), SbomError> {
+    save(version, &published.into_iter().flat_map(components).chain(added.iter().cloned()).collect(), folder)
+}
+
+fn save(version: &str, components: &BTreeSet<Component>, folder: &Path) -> Result<(), SbomError> {
+    let (path, text) = (folder.join(FILE), format!("{:#}\n", document(version, components)));
     fs::write(&path, text).map_err(|source| SbomError::Write { path, source })
 }
 
@@ -89,14 +114,17 @@ fn compiled(contents: &Contents<'_>) -> Result<BTreeSet<Component>, SbomError> {
 fn inherited(path: &Path, with_services: bool) -> Result<BTreeSet<Component>, SbomError> {
     let read = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice::<Value>(&bytes)?));
     let document = read.map_err(|source| SbomError::Read { path: path.into(), source })?;
+    let all = components(&document).filter(|component| !component.name.starts_with("linux-image-"));
+    Ok(all.filter(|component| with_services || !component.purl.starts_with("pkg:golang/")).collect())
+}
+
+fn components(document: &Value) -> impl Iterator<Item = Component> {
     let component = |value: &Value| {
         let text = |pointer| value.pointer(pointer)?.as_str().map(str::to_owned);
         let license = text("/licenses/0/expression");
         Some(Component { purl: text("/purl")?, name: text("/name")?, version: text("/version")?, license })
     };
-    let all = document["components"].as_array().into_iter().flatten().filter_map(component);
-    let all = all.filter(|component| !component.name.starts_with("linux-image-"));
-    Ok(all.filter(|component| with_services || !component.purl.starts_with("pkg:golang/")).collect())
+    document["components"].as_array().into_iter().flatten().filter_map(component)
 }
 
 fn document(version: &str, components: &BTreeSet<Component>) -> Value {
@@ -185,14 +213,18 @@ fn modules(text: &str) -> BTreeSet<Component> {
     text.lines().filter_map(module).collect()
 }
 
-/// The packages that libraries and programs of the root come from.
-fn debian(root: &Path) -> Result<BTreeSet<Component>, SbomError> {
+/// The packages that libraries and programs of the root come from, except those of `services`.
+fn debian(root: &Path, services: &BTreeSet<PathBuf>) -> Result<BTreeSet<Component>, SbomError> {
     let mut found = BTreeSet::new();
     for folder in ["usr/sbin", super::listing::LIBRARY_FOLDER] {
         let path = root.join(folder);
         let read = |source| SbomError::Read { path: path.clone(), source };
         for entry in fs::read_dir(&path).map_err(read)? {
-            let name = entry.map_err(read)?.file_name().to_string_lossy().replace("mkfs.ext4", "mke2fs");
+            let name = entry.map_err(read)?.file_name();
+            if services.contains(&Path::new("/").join(folder).join(&name)) {
+                continue;
+            }
+            let name = name.to_string_lossy().replace("mkfs.ext4", "mke2fs");
             let owner = run(tool("dpkg-query").args(["--search", &format!("*/{name}")]))?;
             let package = owner.lines().next().and_then(|line| line.split(": ").next()).unwrap_or_default();
             let asked = ["--show", "--showformat", "${Package} ${Version}\n", package];
@@ -208,7 +240,7 @@ fn debian(root: &Path) -> Result<BTreeSet<Component>, SbomError> {
     Ok(found)
 }
 
-fn debian_package(name: &str, version: &str) -> Component {
+pub fn debian_package(name: &str, version: &str) -> Component {
     let purl = format!("pkg:deb/debian/{name}@{}", version.replace('+', "%2B").replace(':', "%3A"));
     Component { purl, name: name.into(), version: version.into(), license: None }
 }

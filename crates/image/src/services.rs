@@ -1,5 +1,5 @@
-//! Services that are other projects' programs, each from its pinned Go module in services/. A binary is
-//! built again only when the module, the toolchain or the flags changed.
+//! Services that are other projects' programs, each from its pinned Go module in services/ and the build
+//! facts in services/MODULE.toml. A binary is built again only when the module, the toolchain or the flags changed.
 
 #[path = "../../../services/source.rs"]
 mod source;
@@ -9,72 +9,30 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
+use super::configuration;
 use super::tool::{ToolError, run, run_visibly, tool};
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Service {
-    /// Folder below services/.
-    module: &'static str,
-    binary: &'static str,
-    package: &'static str,
+    /// The folder with the name of the file.
+    #[serde(skip)]
+    module: PathBuf,
+    binary: String,
+    package: String,
+    #[serde(default)]
     cgo: bool,
-    tags: &'static str,
-    ldflags: &'static str,
+    tags: String,
+    /// Follow [`LDFLAGS`].
+    #[serde(default)]
+    ldflags: String,
 }
 
-/// Static, stripped and the same on every builder.
+/// Stripped, and the same on every builder.
 const LDFLAGS: &str = "-s -w -buildid=";
-
-/// The largest of them.
-const IPFS: usize = 2;
-
-/// Versions are those of each go.mod. rqlited shows the one in its flags: move both together.
-const SERVICES: [Service; 5] = [
-    Service {
-        module: "rqlite",
-        binary: "rqlited",
-        package: "github.com/rqlite/rqlite/v8/cmd/rqlited",
-        cgo: true,
-        tags: "osusergo,netgo,sqlite_omit_load_extension",
-        ldflags: "-s -w -buildid= -X github.com/rqlite/rqlite/v8/cmd.Version=v8.36.0 -extldflags -static",
-    },
-    Service {
-        module: "olric",
-        binary: "olric-server",
-        // The server is Olric's; that the nodes of a cluster find each other is ours.
-        package: ".",
-        cgo: false,
-        tags: "osusergo,netgo",
-        ldflags: LDFLAGS,
-    },
-    Service {
-        module: "ipfs",
-        binary: "ipfs",
-        package: "github.com/ipfs/kubo/cmd/ipfs",
-        cgo: false,
-        // It never mounts anything on a node.
-        tags: "osusergo,netgo,nofuse",
-        ldflags: LDFLAGS,
-    },
-    Service {
-        module: "ipfs-cluster",
-        binary: "ipfs-cluster-service",
-        package: "github.com/ipfs-cluster/ipfs-cluster/cmd/ipfs-cluster-service",
-        cgo: false,
-        tags: "osusergo,netgo",
-        ldflags: LDFLAGS,
-    },
-    Service {
-        module: "coredns",
-        binary: "coredns",
-        // Its list of plugins is ours.
-        package: ".",
-        cgo: false,
-        tags: "osusergo,netgo",
-        ldflags: LDFLAGS,
-    },
-];
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServicesError {
@@ -85,12 +43,26 @@ pub enum ServicesError {
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
     #[error("cannot patch the source of {binary}")]
-    Patch { binary: &'static str, source: io::Error },
+    Patch { binary: String, source: io::Error },
     #[error("cannot compile {binary}")]
-    Build { binary: &'static str, source: ToolError },
+    Build { binary: String, source: ToolError },
 }
 
-/// Builds those of `wanted` that are services of this file, as far as they changed, and gives their paths.
+fn services(workspace: &Path) -> Result<Vec<Service>, ServicesError> {
+    let folder = workspace.join("services");
+    let files = configuration::toml_files(&folder)
+        .map_err(|error| ServicesError::Read { path: folder, source: io::Error::other(error) })?;
+    files.iter().map(|path| read(path)).collect()
+}
+
+fn read(path: &Path) -> Result<Service, ServicesError> {
+    let parsed = fs::read_to_string(path).and_then(|text| toml::from_str(&text).map_err(io::Error::other));
+    let service: Service = parsed.map_err(|source| ServicesError::Read { path: path.into(), source })?;
+    let ldflags = format!("{LDFLAGS} {}", service.ldflags).trim_end().to_owned();
+    Ok(Service { module: path.with_extension(""), ldflags, ..service })
+}
+
+/// Builds those of `wanted` that are Go services, as far as they changed, and gives their paths.
 pub fn build(
     workspace: &Path,
     cache: &Path,
@@ -98,20 +70,19 @@ pub fn build(
 ) -> Result<Vec<PathBuf>, ServicesError> {
     let folder = cache.join("services");
     fs::create_dir_all(&folder).map_err(|source| ServicesError::Write { path: folder.clone(), source })?;
-    let wanted = SERVICES.iter().filter(|service| wanted.contains(service.binary));
-    wanted.map(|service| build_one(service, workspace, &folder)).collect()
+    let wanted = services(workspace)?.into_iter().filter(|service| wanted.contains(&service.binary));
+    wanted.map(|service| build_one(&service, &folder)).collect()
 }
 
-fn build_one(service: &Service, workspace: &Path, folder: &Path) -> Result<PathBuf, ServicesError> {
-    let module = workspace.join("services").join(service.module);
-    let binary = folder.join(service.binary);
+fn build_one(service: &Service, folder: &Path) -> Result<PathBuf, ServicesError> {
+    let binary = folder.join(&service.binary);
     let stamp_file = folder.join(format!("{}.stamp", service.binary));
-    let stamp = stamp(service, &module)?;
+    let stamp = stamp(service, &service.module)?;
     if binary.is_file() && fs::read_to_string(&stamp_file).is_ok_and(|old| old == stamp) {
         return Ok(binary);
     }
     eprintln!("image: compiling {} from source", service.binary);
-    compile(service, &patched(service, &module, &binary.with_extension("source"))?, &binary)?;
+    compile(service, &patched(service, &binary.with_extension("source"))?, &binary)?;
     fs::write(&stamp_file, stamp).map_err(|source| ServicesError::Write { path: stamp_file, source })?;
     Ok(binary)
 }
@@ -119,9 +90,9 @@ fn build_one(service: &Service, workspace: &Path, folder: &Path) -> Result<PathB
 /// Where to build, and Go's flag for it.
 type Source = (PathBuf, &'static str);
 
-fn patched(service: &Service, module: &Path, scratch: &Path) -> Result<Source, ServicesError> {
-    source::prepared(module, scratch)
-        .map_err(|source| ServicesError::Patch { binary: service.binary, source })
+fn patched(service: &Service, scratch: &Path) -> Result<Source, ServicesError> {
+    source::prepared(&service.module, scratch)
+        .map_err(|source| ServicesError::Patch { binary: service.binary.clone(), source })
 }
 
 fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<(), ServicesError> {
@@ -130,9 +101,9 @@ fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<
         .env("CGO_ENABLED", if service.cgo { "1" } else { "0" })
         .env_remove("GOFLAGS")
         .args(["build", mode]);
-    go.args(["-trimpath", "-buildvcs=false", "-tags", service.tags, "-ldflags", service.ldflags, "-o"]);
-    go.arg(binary).arg(service.package);
-    run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary, source })
+    go.args(["-trimpath", "-buildvcs=false", "-tags", &service.tags, "-ldflags", &service.ldflags, "-o"]);
+    go.arg(binary).arg(&service.package);
+    run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary.clone(), source })
 }
 
 /// The largest service from a copy of its source, before and after a fix of three lines in the middle of it: for who measures
@@ -140,10 +111,10 @@ fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<
 pub fn before_and_after_a_fix(workspace: &Path, cache: &Path) -> Result<[PathBuf; 2], ServicesError> {
     const FIX: &str =
         "\nfunc init() {\n\tif len(logging.GetSubsystems()) > 1<<20 {\n\t\tpanic(\"too many\")\n\t}\n}\n";
-    let service = &SERVICES[IPFS];
+    let service = &read(&workspace.join("services/ipfs.toml"))?;
     let folder = cache.join("fixed");
-    let source = patched(service, &workspace.join("services").join(service.module), &folder.join("source"))?;
-    let [before, after] = ["before", "after"].map(|state| folder.join(state).join(service.binary));
+    let source = patched(service, &folder.join("source"))?;
+    let [before, after] = ["before", "after"].map(|state| folder.join(state).join(&service.binary));
     compile(service, &source, &before)?;
     let path = source.0.join("vendor/github.com/ipfs/kubo/core/core.go");
     let text =
@@ -157,7 +128,7 @@ pub fn before_and_after_a_fix(workspace: &Path, cache: &Path) -> Result<[PathBuf
 fn stamp(service: &Service, module: &Path) -> Result<String, ServicesError> {
     let version = run(tool("go").current_dir(module).arg("version")).map_err(ServicesError::Toolchain)?;
     let mut hash = Sha256::new();
-    for text in [version.as_str(), service.package, service.tags, service.ldflags] {
+    for text in [&version, &service.package, &service.tags, &service.ldflags] {
         hash.update(text);
         hash.update([0]);
     }

@@ -57,7 +57,7 @@ fn build(text: &str) -> Built {
     let at = |name: &str| folder.path().join(name);
     let squashfs = at("rootfs.squashfs");
     let verified = rootfs::pack_and_hash(&tree(folder.path(), text), &squashfs).unwrap();
-    listing::check(&squashfs).unwrap();
+    listing::check(&squashfs, &[].into()).unwrap();
     let root = VerityRoot {
         root_hash: verified.root_hash.clone(),
         salt: verified.salt,
@@ -82,7 +82,8 @@ fn build(text: &str) -> Built {
     let parts = uki::Parts {
         os_release: "ID=oramaos\n",
         cmdline: &cmdline,
-        kernel: &kernel,
+        kernel: &kernel.vmlinuz,
+        kernel_release: &kernel.release,
         initrd: &at("initrd"),
         boot_loader,
     };
@@ -123,7 +124,7 @@ fn a_shell_or_a_set_id_program_in_the_packed_tree_is_refused() {
     fs::set_permissions(root.join("usr/sbin/cryptsetup"), fs::Permissions::from_mode(0o4755)).unwrap();
     let squashfs = folder.path().join("rootfs.squashfs");
     rootfs::pack_and_hash(&root, &squashfs).unwrap();
-    let error = listing::check(&squashfs).unwrap_err().to_string();
+    let error = listing::check(&squashfs, &[].into()).unwrap_err().to_string();
     assert!(error.contains("/sbin/sh: not in the list"), "{error}");
     assert!(error.contains("/usr/sbin/cryptsetup: set-id bit"), "{error}");
 }

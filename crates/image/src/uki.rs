@@ -9,7 +9,6 @@ use orama_formats::pe;
 use orama_slots::bios::{SECTION_BYTES, SECTION_OFFSET};
 
 use super::bios;
-use super::kernel::Kernel;
 use super::rootfs::Verified;
 use super::tool::{ToolError, run, tool};
 
@@ -44,7 +43,8 @@ pub enum UkiError {
 pub struct Parts<'a> {
     pub os_release: &'a str,
     pub cmdline: &'a str,
-    pub kernel: &'a Kernel,
+    pub kernel: &'a Path,
+    pub kernel_release: &'a str,
     pub initrd: &'a Path,
     /// Folder of the stub.
     pub boot_loader: &'a Path,
@@ -52,8 +52,26 @@ pub struct Parts<'a> {
 
 /// Names no slot: the same image starts from both.
 pub fn command_line(root: &Verified) -> String {
+    with_root(FIXED_WORDS, root)
+}
+
+/// A command line that boots this root in place of any that it names.
+pub fn with_root(cmdline: &str, root: &Verified) -> String {
     let Verified { root_hash, salt, data_blocks, .. } = root;
-    format!("orama.verity={root_hash}:{salt}:{data_blocks} {FIXED_WORDS}")
+    let others = Vec::from_iter(cmdline.split_whitespace().filter(|word| !word.starts_with("orama.verity=")));
+    format!("orama.verity={root_hash}:{salt}:{data_blocks} {}", others.join(" "))
+}
+
+/// Writes the stub of an unsigned image into `folder`, which then serves as [`Parts::boot_loader`].
+pub fn recover_stub(uki: &[u8], folder: &Path) -> Result<(), UkiError> {
+    let path = folder.join(STUB);
+    fs::write(&path, uki).map_err(|source| UkiError::Write { path: path.clone(), source })?;
+    let added = [".bios", ".osrel", ".cmdline", ".uname", ".linux", ".initrd"];
+    run(tool("objcopy")
+        .arg("--preserve-dates")
+        .args(added.map(|name| format!("--remove-section={name}")))
+        .arg(path))?;
+    Ok(())
 }
 
 /// Writes the image to `to`; `work` is a folder for its sections.
@@ -71,8 +89,8 @@ pub fn make(parts: &Parts<'_>, work: &Path, to: &Path) -> Result<(), UkiError> {
         (".bios", section("bios", &for_grub)?),
         (".osrel", section("osrel", parts.os_release.as_bytes())?),
         (".cmdline", section("cmdline", parts.cmdline.as_bytes())?),
-        (".uname", section("uname", parts.kernel.release.as_bytes())?),
-        (".linux", parts.kernel.vmlinuz.clone()),
+        (".uname", section("uname", parts.kernel_release.as_bytes())?),
+        (".linux", parts.kernel.to_path_buf()),
         (".initrd", parts.initrd.to_path_buf()),
     ];
     let stub = parts.boot_loader.join(STUB);

@@ -192,3 +192,13 @@ pub(crate) fn constant(text: &str) -> Result<u64, &str> {
 pub(crate) fn find<T: Copy>(list: &[(&'static str, T)], name: &str) -> Option<T> {
     list.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
 }
+
+/// Whether this is the file name of a shell or an interpreter, with or without a version.
+pub fn is_interpreter(name: &str) -> bool {
+    const NAMES: [&str; 26] = [
+        "ash", "awk", "bash", "busybox", "csh", "dash", "env", "fish", "gawk", "ksh", "lua", "luajit",
+        "mawk", "mksh", "node", "nodejs", "perl", "php", "python", "rbash", "ruby", "sh", "tclsh", "tcsh",
+        "toybox", "zsh",
+    ];
+    NAMES.contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
+}

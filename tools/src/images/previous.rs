@@ -36,6 +36,7 @@ impl Previous {
         if !folder.exists() {
             export(workspace, &folder).map_err(PreviousError::Export)?;
         }
+        copy_build_facts(&workspace.root, &folder.join("source")).map_err(PreviousError::Export)?;
         Ok(Self { source: folder.join("source"), target: folder.join("target") })
     }
 
@@ -66,6 +67,17 @@ impl Previous {
         cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
         run(&mut cargo).and_then(|()| fs::write(done, "")).map_err(PreviousError::Compile)
     }
+}
+
+/// That commit has them in its Rust code, and today's builder reads them from files.
+fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from.join("services"))? {
+        let name = Path::new("services").join(entry?.file_name());
+        if name.extension().is_some_and(|extension| extension == "toml") {
+            fs::copy(from.join(&name), to.join(&name))?;
+        }
+    }
+    Ok(())
 }
 
 /// The folder appears whole or not at all.

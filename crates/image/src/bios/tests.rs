@@ -8,7 +8,6 @@ use orama_slots::esp::Esp;
 use sha2::{Digest, Sha256};
 
 use super::*;
-use crate::kernel::Kernel;
 use crate::{Folders, disk, uki};
 
 const OPTIONS: &str = "orama.verity=aa:bb:1 console=ttyS0,115200";
@@ -92,13 +91,8 @@ impl Machine {
         let parts = uki::Parts {
             os_release: &format!("IMAGE_VERSION={version}\n"),
             cmdline: OPTIONS,
-            kernel: &Kernel {
-                vmlinuz: vmlinuz.clone(),
-                release: "1".into(),
-                package: None,
-                modules: vec![],
-                notes: vec![],
-            },
+            kernel: &vmlinuz,
+            kernel_release: "1",
             initrd: &vmlinuz,
             boot_loader: &self.options.boot_loader_folder(),
         };

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use crate::fields::MAX_ENTRIES;
 use crate::lint::{Findings, Profile, Severity};
+use crate::names::is_interpreter;
 use crate::rules::{Action, Mode};
 use crate::spec::{Probe, Readiness};
 
@@ -16,11 +18,6 @@ const SECRETS: [(&str, &str); 8] = [
     ("/root", "the administrator's files"),
     ("/home", "users' files"),
     ("/opt/orama/.orama/agent", "the agent's keys"),
-];
-/// Programs that do what they are told; a version may follow the name.
-const INTERPRETERS: [&str; 21] = [
-    "ash", "awk", "bash", "busybox", "dash", "env", "fish", "gawk", "ksh", "lua", "luajit", "node", "nodejs",
-    "perl", "php", "python", "ruby", "sh", "tclsh", "toybox", "zsh",
 ];
 /// Group numbers below are the system's own (Debian: disk, shadow, adm …).
 const FIRST_FREE_GROUP: u32 = 1000;
@@ -37,7 +34,7 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
 fn program(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
     let name = policy.binary.file_name().unwrap_or_default().to_string_lossy();
-    if INTERPRETERS.contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.')) {
+    if is_interpreter(&name) {
         let what = format!("`{name}` is an interpreter: an attacker can use it to run arbitrary code");
         list.warn(
             "interpreter",
@@ -45,6 +42,12 @@ fn program(list: &mut Findings<'_>, profile: &Profile<'_>) {
             what,
             "set `binary` to the service's own executable; nodes have no shell",
         );
+    }
+    // Not an error, as nodes have always run such a profile.
+    if let Some(name) = raw.environment.keys().nth(MAX_ENTRIES) {
+        let what =
+            format!("only the first {MAX_ENTRIES} variables by name are set, and this is not one of them");
+        list.warn("too-many-variables", name.span(), what, "move settings into a [[file]]");
     }
     if let Some(gid) = &raw.user.get_ref().gid
         && policy.gid != policy.uid
