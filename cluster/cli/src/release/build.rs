@@ -7,7 +7,7 @@ use clap::Args;
 use orama_release::make::{Effort, Folder, Plan, build};
 use serde_json::json;
 
-use super::contents::{self, CheckArgs, Settings};
+use super::contents::{CheckArgs, Settings};
 use super::{TrustArgs, changes, failed, how_to_sign, inside, now};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -54,7 +54,7 @@ pub struct BuildArgs {
     #[arg(long, value_name = "LEVEL", default_value_t = 19, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
     /// Accept another owner, channel or flavour than the previous release has, or the loss of its update URL, its Secure
-    /// Boot signature or a service's program.
+    /// Boot signature or a service.
     #[arg(long)]
     allow_changes: bool,
     #[command(flatten)]
@@ -107,28 +107,17 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
 
 /// Reports the settings that differ from the newest published release that a node could load, and refuses dangerous ones.
 fn compare(folder: &Folder, new: &Settings, allow_changes: bool, output: &Output) -> Result<(), Failure> {
-    for release in folder.releases().map_err(|error| failed(&error))? {
-        let version = &release.manifest.version;
-        let content = folder.content(&release.manifest).map_err(|error| failed(&error))?;
-        let old = match contents::of(&content) {
-            Ok(old) => old,
-            Err(why) => {
-                output.progress(&format!("warning: cannot compare with {version}: {}", why.what()));
-                continue;
-            }
-        };
-        let changes = changes::between(&old, new);
-        changes.iter().for_each(|change| output.progress(&format!("changed since {version}: {change}")));
-        let dangerous: Vec<String> =
-            changes.iter().filter(|change| change.is_dangerous()).map(ToString::to_string).collect();
-        if dangerous.is_empty() || allow_changes {
-            break;
-        }
-        let what = format!("cannot release this image after {version}: it changes {}", dangerous.join("; "));
-        return Err(Failure::new(Exit::Failed, what)
-            .next("rebuild it with the options and agent.toml of that release, or pass --allow-changes"));
+    let Some((version, changes)) = changes::since_published(folder, new, output)? else { return Ok(()) };
+    changes.iter().for_each(|change| output.progress(&format!("changed since {version}: {change}")));
+    let dangerous: Vec<String> =
+        changes.iter().filter(|change| change.is_dangerous()).map(ToString::to_string).collect();
+    if dangerous.is_empty() || allow_changes {
+        return Ok(());
     }
-    Ok(())
+    let what = format!("cannot release this image after {version}: it changes {}", dangerous.join("; "));
+    Err(Failure::new(Exit::Failed, what).next(
+        "rebuild it with the options, services and agent.toml of that release, or pass --allow-changes",
+    ))
 }
 
 fn sbom(folder: &Path) -> Result<Option<String>, Failure> {

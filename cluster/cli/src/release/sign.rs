@@ -6,7 +6,7 @@ use orama_wallet::Signature;
 use serde_json::json;
 
 use super::contents::CheckArgs;
-use super::{FolderArg, failed, unsigned, verify};
+use super::{FolderArg, changes, failed, unsigned, verify};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
@@ -31,7 +31,10 @@ pub fn execute(args: &SignArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
     let release = unsigned(&args.folder, args.version.as_deref())?;
     let (version, sha256) = (&release.manifest.version, release.latest.sha256);
-    verify::contents(&folder, &release.manifest, &args.checks, output)?;
+    if let Some(settings) = verify::contents(&folder, &release.manifest, &args.checks, output)? {
+        // A signer need not be who built it, and must also learn of dropped services.
+        changes::since_published(&folder, &settings, output)?;
+    }
     let signature = match &args.signature {
         Some(signature) => signature.to_string(),
         None => {

@@ -7,7 +7,7 @@ use orama_release::Manifest;
 use orama_release::make::Folder;
 use serde_json::json;
 
-use super::contents::CheckArgs;
+use super::contents::{CheckArgs, Settings};
 use super::tool::temporary;
 use super::{FolderArg, TrustArgs, failed, image, inside, now, unsigned};
 use crate::failure::{Exit, Failure};
@@ -31,19 +31,20 @@ pub struct VerifyArgs {
 }
 
 /// Everything but the signatures: each download leads to an image that matches the manifest and would run.
+/// Returns its settings, if they were read.
 pub fn contents(
     folder: &Folder,
     manifest: &Manifest,
     checks: &CheckArgs,
     output: &Output,
-) -> Result<(), Failure> {
+) -> Result<Option<Settings>, Failure> {
     let content = folder
         .check(manifest, now(), &|step| output.progress(step))
         .map_err(|error| Failure::because(Exit::Failed, &error))?;
     let root = temporary(content.root())?;
     inside::check_version(root.path(), content.uki(), &manifest.version)?;
     inside::trust(root.path(), Some(manifest.trust.clone()), output)?;
-    checks.check(content.root(), content.uki(), &manifest.arch, output).map(drop)
+    checks.check(content.root(), content.uki(), &manifest.arch, output)
 }
 
 pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {

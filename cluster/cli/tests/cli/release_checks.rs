@@ -1,5 +1,6 @@
 //! `orama release` refuses what a node could not boot, load or update from, and renews and signs without the usual wallet.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use orama_wallet::SecretKey;
@@ -142,4 +143,23 @@ fn an_expired_release_is_renewed_and_signed_again() {
     assert_eq!(verify().code, 0);
     let next = build(&place, &image(&place, "1.0.1", &owned_by(&owner)), &["--json"]);
     assert_eq!(answer(&next)["manifest"]["previous"], answer(&renewed)["sha256"]);
+}
+
+#[test]
+fn a_dropped_service_needs_a_flag_and_each_signer_is_told() {
+    let (place, owner) = (Orama::new(), address(0x11));
+    let root = tree(&place, "1.0.0", &owned_by(&owner));
+    let profile =
+        "version = 1\nname = 'a'\nbinary = '/bin/program'\nuser.uid = 2001\nseccomp.mode = 'audit'\n";
+    std::fs::write(root.join("etc/orama/policies/a.toml"), profile).unwrap();
+    std::fs::set_permissions(root.join("bin/program"), PermissionsExt::from_mode(0o755)).unwrap();
+    let first = build(&place, &folder(&place, "1.0.0", &pack(&root)), &["--json"]);
+    assert_eq!(sign(&place, &first, 0x11).code, 0);
+
+    let (without, words) =
+        (image(&place, "1.1.0", &owned_by(&owner)), "drops the service a, which 1.0.0 has");
+    let ran = build(&place, &without, &[]);
+    assert!(ran.code == 1 && ran.err.contains(words) && ran.err.contains("--allow-changes"), "{ran:?}");
+    let ran = sign(&place, &build(&place, &without, &["--allow-changes", "--json"]), 0x11);
+    assert!(ran.code == 0 && ran.err.contains(words), "{ran:?}");
 }
