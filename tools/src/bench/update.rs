@@ -4,6 +4,7 @@
 mod beside;
 mod install;
 mod others;
+mod service;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +19,7 @@ use orama_wallet::SecretKey;
 
 use super::as_shipped;
 use super::samples::{aim, busy};
-use crate::image::{self, Image, ImageError, ImageOptions};
+use crate::image::{self, ExtendError, Image, ImageError, ImageOptions};
 use crate::images::{self, ImagesError};
 use crate::setup::{self, For, SetupError};
 use crate::workspace::{Workspace, WorkspaceError};
@@ -51,6 +52,8 @@ pub enum UpdateError {
     Images(#[from] ImagesError),
     #[error("cannot build an image")]
     Image(#[from] ImageError),
+    #[error("cannot add a service")]
+    Extend(#[from] ExtendError),
     #[error("cannot build a release")]
     Build(#[from] BuildError),
     #[error("cannot use a release")]
@@ -94,10 +97,10 @@ pub fn run(arguments: &Arguments) -> Result<(), UpdateError> {
     let third = third?;
 
     let releases = Folder::new(&folder.join("releases"));
-    let running = publish(&releases, &old, "1.0.0", arguments.level)?;
-    let manifest = publish(&releases, &new, "1.0.1", arguments.level)?;
+    let running = publish(&releases, [&old.rootfs, &old.uki], "1.0.0", arguments.level)?;
+    let manifest = publish(&releases, [&new.rootfs, &new.uki], "1.0.1", arguments.level)?;
     let manifest_bytes = releases.latest()?.latest.size;
-    let later = publish(&releases, &third, "1.0.2", arguments.level)?;
+    let later = publish(&releases, [&third.rootfs, &third.uki], "1.0.2", arguments.level)?;
     let cost = |recipe: &RecipeFile| recipe.fetched_bytes + recipe.bytes + manifest_bytes;
     let before = |manifest: &Manifest| manifest.recipes.iter().find(|recipe| recipe.base.is_some()).cloned();
     let whole = manifest.recipes.iter().find(|recipe| recipe.base.is_none());
@@ -129,6 +132,7 @@ pub fn run(arguments: &Arguments) -> Result<(), UpdateError> {
     let disk = image::partitions_for_bench(&old, &folder)?;
     let node = install::Node { disk, running, releases };
     install::measure(&folder, &node, &manifest, (whole, fix), &mut missed)?;
+    service::measure(&workspace, (&node.releases, &third), (&folder, arguments.level), &mut missed)?;
     let rqlited = image::service_for_bench(&workspace.root, &workspace.target, "rqlited")?;
     beside::measure(&workspace, &rqlited, &folder, &mut missed)?;
     if missed.is_empty() { Ok(()) } else { Err(UpdateError::Missed(missed.join("; "))) }
@@ -171,7 +175,12 @@ fn fixed_agent(workspace: &Workspace, to: &Path) -> Result<PathBuf, UpdateError>
 }
 
 /// Signed by nobody in particular: only published releases are compared with.
-fn publish(folder: &Folder, image: &Image, version: &str, level: i32) -> Result<Manifest, UpdateError> {
+fn publish(
+    folder: &Folder,
+    [rootfs, uki]: [&Path; 2],
+    version: &str,
+    level: i32,
+) -> Result<Manifest, UpdateError> {
     let signer = SecretKey::from_bytes(&[7; 32])
         .map_err(|error| UpdateError::Failed("a wallet".into(), error.to_string()))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -188,7 +197,7 @@ fn publish(folder: &Folder, image: &Image, version: &str, level: i32) -> Result<
         effort: Effort { level, ..Effort::default() },
     };
     let say = |step: &str| println!("{version}: {step}");
-    let (latest, manifest) = build(folder, read(&image.rootfs)?, &read(&image.uki)?, plan, &say)?;
+    let (latest, manifest) = build(folder, read(rootfs)?, &read(uki)?, plan, &say)?;
     folder.sign(version, signer.sign(&latest.sha256.to_string()).to_string())?;
     Ok(manifest)
 }
