@@ -90,13 +90,19 @@ const PACKAGES: [(For, &[&str]); 4] = [
 ];
 
 /// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
-const UNPACKED: [(For, &[&str]); 3] = [
+const UNPACKED: [(For, &[&str]); 6] = [
     // Installing the first upgrades all of systemd to the same version, and the others belong to the machine's own boot.
     (For::Image, &["systemd-boot-efi", "grub-common", "grub-pc-bin"]),
     // A receiver of logs. Installing it enables a system service.
     (For::Test, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
+    // A service that reads /sys and /proc. Installing it enables it.
+    (For::Test, &["prometheus-node-exporter"]),
+    // The service of the profile tutorial. Installing it enables it.
+    (For::Test, &["redis-server", "redis-tools", "libatomic1", "libjemalloc2", "liblzf1"]),
+    // systemd-analyze, which `policy draft` is compared with.
+    (For::Test, &["systemd", "libsystemd-shared", "libapparmor1", "libip4tc2"]),
     // systemd-nspawn. Installing it upgrades systemd too.
-    (For::Bench, &["systemd-container", "libsystemd-shared"]),
+    (For::Bench, &["systemd-container"]),
 ];
 
 /// `rclone serve s3` is the tests' S3 server. Debian 12's rclone is too old to have it.

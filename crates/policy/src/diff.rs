@@ -202,8 +202,20 @@ fn files(changes: &mut Changes, before: &Filesystem, after: &Filesystem) {
     changes.subject = "files";
     let under = |path: &Path, roots: &[PathBuf]| roots.iter().any(|root| path.starts_with(root));
     for (from, to, direction) in [(before, after, Direction::Gained), (after, before, Direction::Lost)] {
-        // The sizes are compared below.
-        let Filesystem { writable, readable, libraries, devices, tmp_bytes: _, disk_bytes: _ } = to;
+        let Filesystem {
+            writable,
+            readable,
+            libraries,
+            devices,
+            // These are compared below.
+            host_sys: _,
+            host_proc: _,
+            tmp_bytes: _,
+            disk_bytes: _,
+        } = to;
+        for grant in to.host_grants().iter().filter(|grant| !from.host_grants().contains(grant)) {
+            changes.add(direction, format!("may read {grant}"));
+        }
         for path in writable.iter().filter(|path| !under(path, &from.writable)) {
             changes.add(direction, format!("may write to {}", path.display()));
         }

@@ -16,8 +16,17 @@ pub(crate) const MAX_ENTRIES: usize = 256;
 const MAX_SECONDS: u64 = 86_400;
 /// Longest path in bytes (PATH_MAX of the kernel, without the NUL).
 const MAX_PATH: usize = 4095;
-/// Trees that the sandbox makes itself: nothing of the host's is shown there.
-const RESERVED: [&str; 4] = ["/proc", "/sys", "/dev", "/tmp"];
+/// Longest file name in bytes (NAME_MAX).
+const MAX_NAME: usize = 255;
+/// Longest argument or environment entry in bytes (MAX_ARG_STRLEN, without the NUL).
+const MAX_ARGUMENT: usize = 131_071;
+/// Trees of which a profile cannot list a part, and why.
+const RESERVED: [(&str, &str); 4] = [
+    ("/proc", "the sandbox makes its own; `host_proc = true` in [filesystem] adds the machine-wide files"),
+    ("/sys", "the sandbox has none; `host_sys = true` in [filesystem] shows it read-only"),
+    ("/dev", "the sandbox makes its own"),
+    ("/tmp", "the sandbox makes its own"),
+];
 
 /// The entries of a list, of which too many are an error at the first one too many.
 pub(crate) fn bounded<'l>(
@@ -55,6 +64,8 @@ fn path(report: &mut Report<'_>, field: &str, text: &Spanned<String>) -> PathBuf
         Some("contains a NUL byte")
     } else if written.len() > MAX_PATH {
         Some("is too long")
+    } else if written.split('/').any(|name| name.len() > MAX_NAME) {
+        Some("has a file name longer than 255 bytes")
     } else if !path.is_absolute() {
         Some("must be absolute")
     } else if path.components().any(|part| part == Component::ParentDir) {
@@ -80,8 +91,8 @@ fn path(report: &mut Report<'_>, field: &str, text: &Spanned<String>) -> PathBuf
 /// A path of the host that the service sees.
 pub(crate) fn shown_path(report: &mut Report<'_>, field: &str, text: &Spanned<String>) -> PathBuf {
     let path = path(report, field, text);
-    if let Some(reserved) = RESERVED.iter().find(|reserved| path.starts_with(Path::new(reserved))) {
-        let what = format!("`{field}` cannot be below {reserved}: the sandbox makes its own");
+    if let Some((reserved, why)) = RESERVED.iter().find(|(tree, _)| path.starts_with(Path::new(tree))) {
+        let what = format!("`{field}` cannot be below {reserved}: {why}");
         report.add(text.span(), what);
     }
     path
@@ -133,6 +144,10 @@ pub(crate) fn one_of<T: Copy>(
 
 pub(crate) fn template(report: &mut Report<'_>, text: &Spanned<String>, has_data: bool) -> Template {
     let template = private_template(report, text, has_data);
+    if text.get_ref().len() > MAX_ARGUMENT {
+        let what = format!("longer than the {MAX_ARGUMENT} bytes that the kernel passes to a program");
+        report.add_with(text.span(), what, "write it into a [[file]] and name that".to_owned());
+    }
     if template.variables().any(Variable::is_private) {
         let hint = "others can read what stands here; write it into a [[file]] and name that".to_owned();
         report.add_with(text.span(), "a secret that only private files may hold", hint);

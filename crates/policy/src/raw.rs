@@ -311,6 +311,10 @@ pub(crate) struct Filesystem {
     #[serde(default)]
     #[schemars(schema_with = "schema::devices")]
     pub devices: Option<Vec<Text>>,
+    /// Shows the machine's /sys read-only, without the file systems mounted below it. Default false.
+    pub host_sys: Option<bool>,
+    /// Shows the machine-wide files of /proc read-only. Other users' processes stay hidden. Default false.
+    pub host_proc: Option<bool>,
 }
 
 #[derive(Deserialize, Default, JsonSchema)]

@@ -201,6 +201,19 @@ pub struct Filesystem {
     /// Most that its uid may own on the data volume; `None` = 80 % of it. Enforced on nodes, by a quota.
     pub disk_bytes: Option<u64>,
     pub devices: Vec<Device>,
+    /// The machine's /sys, read-only and without the mounts below it.
+    pub host_sys: bool,
+    /// The machine-wide files of /proc, read-only. Other users' processes stay hidden.
+    pub host_proc: bool,
+}
+
+impl Filesystem {
+    /// What it may read of the kernel's file systems.
+    pub(crate) fn host_grants(&self) -> Vec<&'static str> {
+        let grants =
+            [(self.host_sys, "the machine's /sys"), (self.host_proc, "the machine-wide files of /proc")];
+        grants.into_iter().filter_map(|(granted, what)| granted.then_some(what)).collect()
+    }
 }
 
 /// The mount namespace is not here: it cannot be turned off.

@@ -5,9 +5,10 @@ use std::ffi::{CStr, c_char, c_void};
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
+use nix::mount::MsFlags;
+
 use crate::error::Stage;
 use crate::sys::{MOVE_MOUNT_F_EMPTY_PATH, raw};
-use crate::template::{PROC_FLAGS, PROC_OPTIONS};
 
 /// `_LINUX_CAPABILITY_VERSION_3`
 const CAPABILITY_VERSION: u32 = 0x2008_0522;
@@ -22,8 +23,8 @@ pub(crate) struct Plan<'a> {
     pub own_network: bool,
     /// A detached tmpfs for /tmp.
     pub tmp: RawFd,
-    /// In a PID namespace of its own: /proc is of that.
-    pub own_proc: bool,
+    /// In a PID namespace of its own: /proc is of that, with these flags and options.
+    pub own_proc: Option<(MsFlags, &'a CStr)>,
     pub work_dir: &'a CStr,
     /// For 0, 1 and 2; all three are above 2.
     pub stdio: [RawFd; 3],
@@ -171,10 +172,9 @@ unsafe fn complete_root(plan: &Plan<'_>) {
         let empty = c"".as_ptr() as usize;
         let args = [plan.tmp as usize, empty, libc::AT_FDCWD as usize, tmp, MOVE_MOUNT_F_EMPTY_PATH, 0];
         step(plan, Stage::AttachTmp, 0, libc::SYS_move_mount, args);
-        if plan.own_proc {
+        if let Some((flags, options)) = plan.own_proc {
             let (proc, place) = (c"proc".as_ptr() as usize, c"/proc".as_ptr() as usize);
-            let flags = PROC_FLAGS.bits() as usize;
-            let args = [proc, place, proc, flags, PROC_OPTIONS.as_ptr() as usize, 0];
+            let args = [proc, place, proc, flags.bits() as usize, options.as_ptr() as usize, 0];
             step(plan, Stage::Proc, 0, libc::SYS_mount, args);
         }
         let work_dir = plan.work_dir.as_ptr() as usize;

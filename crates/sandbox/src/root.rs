@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{OFlag, openat};
+use nix::mount::MsFlags;
 use nix::sys::socket::sockopt::PassCred;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, bind, setsockopt, socket};
 use nix::sys::stat::{FileStat, Mode, SFlag, fstat, mknodat, stat};
@@ -79,6 +80,7 @@ pub(crate) struct View {
     devices: Vec<Device>,
     tmp_options: [(&'static CStr, CString); 5],
     notify: bool,
+    host_proc: bool,
 }
 
 impl View {
@@ -96,6 +98,7 @@ impl View {
             devices: spec.filesystem.devices.clone(),
             tmp_options: tmp_options(spec),
             notify: matches!(spec.readiness, Readiness::Notify { .. }),
+            host_proc: spec.filesystem.host_proc,
         };
         let listed: BTreeSet<&PathBuf> =
             spec.filesystem.readable.iter().chain(&spec.filesystem.writable).collect();
@@ -125,6 +128,10 @@ impl View {
         }
         for path in &spec.filesystem.libraries {
             view.show(path, path, Rights::Map, true)?;
+        }
+        if spec.filesystem.host_sys {
+            // One mount, like everything shown: cgroups, EFI variables and pstore are others, and stay hidden.
+            view.show(Path::new("/sys"), Path::new("/sys"), Rights::Read, true)?;
         }
         for path in &spec.filesystem.writable {
             view.show(path, &backing(data, path), Rights::Write, true)?;
@@ -180,6 +187,16 @@ impl View {
         rights.push((Rights::Devices, false));
         sys::set_mount_attributes(root.as_fd(), MOUNT_ATTR_RDONLY, 0).map_err(skeleton)?;
         Ok(Root { root, mounts, rights, notify })
+    }
+
+    /// Flags and options with which its /proc is mounted.
+    pub(crate) fn proc(&self) -> (MsFlags, &'static CStr) {
+        let quiet = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+        match self.host_proc {
+            // Without Landlock, CAP_NET_ADMIN would be enough to write to /proc/sys/net.
+            true => (quiet | MsFlags::MS_RDONLY, c"hidepid=invisible"),
+            false => (quiet, c"subset=pid,hidepid=invisible"),
+        }
     }
 
     /// The private /tmp of one start.

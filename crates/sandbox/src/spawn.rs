@@ -108,7 +108,7 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
         hostname: prepared.hostname.as_deref(),
         own_network: prepared.namespaces.net,
         tmp: tmp.as_raw_fd(),
-        own_proc: prepared.namespaces.pid,
+        own_proc: prepared.namespaces.pid.then(|| prepared.view.proc()),
         work_dir: &prepared.work_dir,
         stdio: stdio.each_ref().map(AsRawFd::as_raw_fd),
         rlimits: &prepared.rlimits,
@@ -224,13 +224,29 @@ impl Prepared {
         match stage {
             Stage::WorkDir => Some(self.work_dir.to_string_lossy().into_owned()),
             Stage::Exec => Some(self.binary.to_string_lossy().into_owned()),
-            Stage::Rlimit => self.rlimits.get(index).map(|(resource, _)| format!("number {resource}")),
+            Stage::Rlimit => {
+                self.rlimits.get(index).map(|(resource, limit)| rlimit_field(*resource, limit.rlim_max))
+            }
             Stage::Uid => Some(self.uid.to_string()),
             Stage::Gid => Some(self.gid.to_string()),
             Stage::Stdio | Stage::BoundingSet | Stage::Ambient => Some(index.to_string()),
             _ => None,
         }
     }
+}
+
+/// A resource limit as the profile writes it.
+fn rlimit_field(resource: u32, value: u64) -> String {
+    let field = match resource {
+        libc::RLIMIT_NOFILE => "nofile",
+        libc::RLIMIT_NPROC => "nproc",
+        libc::RLIMIT_CORE => "core_bytes",
+        libc::RLIMIT_MEMLOCK => "memlock_bytes",
+        libc::RLIMIT_FSIZE => "fsize_bytes",
+        libc::RLIMIT_STACK => "stack_bytes",
+        other => return format!("number {other}"),
+    };
+    format!("[rlimits] {field} = {value}")
 }
 
 /// A duplicate above the standard descriptors.
@@ -352,5 +368,13 @@ impl Drop for Stack {
     fn drop(&mut self) {
         // SAFETY: our own mapping, of this size; the child has left it.
         unsafe { libc::munmap(self.base, STACK_BYTES + PAGE_BYTES) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_resource_limit_is_named_as_in_the_profile() {
+        assert_eq!(super::rlimit_field(7, 65_535), "[rlimits] nofile = 65535");
     }
 }

@@ -21,8 +21,6 @@ use crate::sys;
 /// A directory that every system has, over which the new root is mounted for a moment, in a namespace where
 /// nobody else is.
 const STAGING: &CStr = c"/tmp";
-pub(crate) const PROC_OPTIONS: &CStr = c"subset=pid,hidepid=invisible";
-pub(crate) const PROC_FLAGS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
 /// A service's namespace. Dropping it unmounts it, unless a start still uses a copy.
 pub(crate) struct Template {
@@ -89,7 +87,8 @@ impl Template {
         }
         fchdir(&root.root).map_err(|errno| at(Stage::EnterRoot, None)(errno.into()))?;
         if !own_proc {
-            mount(Some(c"proc"), c"proc", Some(c"proc"), PROC_FLAGS, Some(PROC_OPTIONS))
+            let (flags, options) = view.proc();
+            mount(Some(c"proc"), c"proc", Some(c"proc"), flags, Some(options))
                 .map_err(|errno| at(Stage::Proc, None)(errno.into()))?;
         }
         // Old root on top of the new one, then off: no directory for it is needed.

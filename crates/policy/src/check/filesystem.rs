@@ -32,7 +32,8 @@ pub(super) fn filesystem(report: &mut Report<'_>, raw: &raw::Filesystem) -> File
     let tmp_bytes = number(report, "tmp_bytes", &raw.tmp_bytes, 4096..=1 << 40, DEFAULT_TMP_BYTES);
     let disk_bytes =
         raw.disk_bytes.as_ref().map(|_| number(report, "disk_bytes", &raw.disk_bytes, 1 << 16..=1 << 50, 0));
-    Filesystem { writable, readable, libraries, tmp_bytes, disk_bytes, devices }
+    let (host_sys, host_proc) = (raw.host_sys == Some(true), raw.host_proc == Some(true));
+    Filesystem { writable, readable, libraries, tmp_bytes, disk_bytes, devices, host_sys, host_proc }
 }
 
 /// What lies inside a writable path can be replaced by the service, with a symlink for instance: nothing of the

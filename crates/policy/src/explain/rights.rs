@@ -32,6 +32,7 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
     if !filesystem.libraries.is_empty() {
         lines.push(format!("may load libraries from {}", shown(&filesystem.libraries)));
     }
+    lines.extend(filesystem.host_grants().iter().map(|grant| format!("may read {grant}")));
     let devices: Vec<&str> = filesystem.devices.iter().map(|device| device.name()).collect();
     lines.push(format!("has a private /tmp of {}, cleared when it exits", size(filesystem.tmp_bytes)));
     lines.push(format!(
@@ -39,7 +40,8 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
          processes in /proc",
         listed(&devices)
     ));
-    lines.push("sees nothing else: no other service's files, no /sys, no /home, no disk".to_owned());
+    let sys = if filesystem.host_sys { "" } else { " no /sys," };
+    lines.push(format!("sees nothing else: no other service's files,{sys} no /home, no disk"));
     lines
 }
 

@@ -82,12 +82,22 @@ fn writable(spec: &Spec) -> Check {
 
 fn readable(spec: &Spec) -> Check {
     let paths: Vec<&PathBuf> = spec.filesystem.readable.iter().chain(&spec.filesystem.libraries).collect();
-    let (openness, state) = match paths.iter().find(|path| is_wide(path)) {
-        Some(wide) => (10, format!("all of {}", wide.display())),
-        None if paths.is_empty() => (0, "nothing beyond what every service sees".to_owned()),
-        None => (1, format!("{} listed", paths.len())),
+    let wide = paths.iter().find(|path| is_wide(path));
+    let listed = match wide {
+        Some(wide) => Some((10, format!("all of {}", wide.display()))),
+        None => (!paths.is_empty()).then(|| (1, format!("{} listed", paths.len()))),
     };
-    let remedy = if openness > 1 { "list files, not trees" } else { "" };
+    // They tell an intruder the hardware, the kernel's settings and how busy the other services are.
+    let grants = spec.filesystem.host_grants().into_iter().map(|grant| (4, grant.to_owned()));
+    let (shares, states): (Vec<u32>, Vec<String>) = listed.into_iter().chain(grants).unzip();
+    let openness: u32 = shares.iter().sum();
+    let state =
+        if openness == 0 { "nothing beyond what every service sees".to_owned() } else { states.join(", ") };
+    let remedy = match wide {
+        Some(_) => "list files, not trees",
+        None if openness > 1 => "without `host_sys` and `host_proc`, unless it monitors the machine",
+        None => "",
+    };
     check(("readable", "Readable paths", 4), openness, state, remedy)
 }
 

@@ -193,6 +193,25 @@ fn differences_are_of_meaning() {
     check("io_uring_setup", "connect", &[], &["connect"]);
 }
 
+#[test]
+fn host_grants_are_explained_gained_and_scored() {
+    let says = |policy: &Policy, text: &str| {
+        explain(policy).iter().flat_map(|section| &section.lines).any(|line| line.text.contains(text))
+    };
+    for (key, words) in [
+        ("host_sys", "may read the machine's /sys"),
+        ("host_proc", "may read the machine-wide files of /proc"),
+    ] {
+        let granted = format!("{key} = true\n[seccomp]");
+        check("[seccomp]", &granted, &[words], &[]);
+        check("[seccomp]", &format!("{key} = false\n[seccomp]"), &[], &[]);
+        let (base, granted) = (parse(BASE), parse(&BASE.replace("[seccomp]", &granted)));
+        assert!(says(&granted, words) && !says(&base, words), "{key}");
+        assert_eq!(says(&granted, "no /sys"), key != "host_sys");
+        assert!(score(&granted).tenths() > score(&base).tenths(), "{key}");
+    }
+}
+
 /// In mode audit a denial is all that keeps a call from running.
 #[test]
 fn a_denial_that_goes_is_a_gain_where_nothing_else_refuses() {

@@ -24,6 +24,8 @@ pub struct Rig {
     name: String,
     /// TOML sections beside those that every policy of ours has.
     pub sections: String,
+    /// Further lines of [filesystem].
+    pub filesystem: String,
     pub readable: Vec<PathBuf>,
     pub libraries: Vec<PathBuf>,
     pub seccomp: String,
@@ -79,6 +81,7 @@ impl Rig {
             uid: 61_000 + number,
             name: format!("probe-{pid}-{number}"),
             sections: String::new(),
+            filesystem: String::new(),
             readable: Vec::new(),
             libraries: Vec::new(),
             seccomp: AUDIT.to_owned(),
@@ -101,12 +104,13 @@ impl Rig {
              environment = {{ PLACE = \"${{data}}\", NODE = \"${{node_id}} ${{wg_ip}}\" }}\n\
              user = {{ uid = {uid} }}\n{sections}\n\
              [filesystem]\nwritable = [\"{folder}/data\"]\nreadable = {readable:?}\n\
-             libraries = {libraries:?}\ntmp_bytes = {tmp}\n\
+             libraries = {libraries:?}\ntmp_bytes = {tmp}\n{filesystem}\n\
              [seccomp]\n{seccomp}\n",
             name = self.name,
             folder = self.folder.display(),
             uid = self.uid,
             sections = self.sections,
+            filesystem = self.filesystem,
             readable = self.readable,
             libraries = self.libraries,
             tmp = self.tmp_bytes,

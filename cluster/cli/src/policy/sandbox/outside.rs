@@ -1,7 +1,7 @@
 //! What a service reaches for beyond its sandbox, without a system call being refused: files of this machine that it is
 //! not shown, and programs that it cannot execute. Looked up while the call waits, through the service's own root.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -26,6 +26,10 @@ pub struct Outside {
     known: BTreeSet<String>,
     /// On this machine, and not in the sandbox.
     files: BTreeSet<PathBuf>,
+    /// Those of them that it reached through a symbolic link, by the path that it used. `readable` follows no links.
+    links: BTreeMap<PathBuf, PathBuf>,
+    /// By the key of [filesystem] that would show them: what it looked for in /sys and /proc.
+    grants: BTreeMap<&'static str, BTreeSet<String>>,
     /// What it wanted to execute.
     programs: BTreeSet<String>,
     bound: BTreeSet<u16>,
@@ -102,6 +106,20 @@ impl Outside {
         for file in &files {
             words.push_str(&format!("#   {:?},\n", text::printable(&file.to_string_lossy(), 600)));
         }
+        for (used, file) in &self.links {
+            let [used, file] = [used, file].map(|path| text::printable(&path.to_string_lossy(), 600));
+            words.push_str(&format!(
+                "# It opened {used}, which leads through a symbolic link: configure it to open {file}.\n"
+            ));
+        }
+        for (key, paths) in &self.grants {
+            let first: Vec<String> = paths.iter().take(MANY).map(|path| text::printable(path, 200)).collect();
+            let more = if paths.len() > MANY { " and more" } else { "" };
+            words.push_str(&format!(
+                "# It looked for {}{more}.\n# Most programs do without; else set `{key} = true` in [filesystem].\n",
+                first.join(", ")
+            ));
+        }
         for program in &self.programs {
             words.push_str(&format!("# {}\n", Missed::Program(program.clone()).in_words()));
         }
@@ -123,6 +141,7 @@ impl Outside {
     pub fn as_json(&self) -> serde_json::Value {
         json!({
             "files": self.files(),
+            "grants": self.grants,
             "programs": self.programs,
             "bound_ports": self.bound,
             "connected_ports": self.connected,
@@ -141,10 +160,26 @@ impl Outside {
             return (!is_own && self.programs.insert(path.to_owned()))
                 .then(|| Missed::Program(path.to_owned()));
         }
+        if let Some(key) = grant_for(path) {
+            if fs::symlink_metadata(&inside).is_err() && fs::symlink_metadata(path).is_ok() {
+                self.grants.entry(key).or_default().insert(path.to_owned());
+            }
+            return None;
+        }
         let is_hidden = !OWN.iter().any(|own| Path::new(path).starts_with(own))
             && fs::symlink_metadata(&inside).is_err()
             && fs::symlink_metadata(path).is_ok();
-        (is_hidden && self.files.insert(PathBuf::from(path))).then(|| Missed::File(path.to_owned()))
+        // The one spelling that a profile accepts: no doubled slash, no `..` and no link.
+        let file = is_hidden.then(|| fs::canonicalize(path).ok()).flatten()?;
+        if file.parent().is_none() || OWN.iter().any(|own| file.starts_with(own)) {
+            return None;
+        }
+        let used: PathBuf = Path::new(path).components().collect();
+        if used.ancestors().any(Path::is_symlink) {
+            self.links.insert(used, file.clone());
+        }
+        let shown = file.to_string_lossy().into_owned();
+        self.files.insert(file).then_some(Missed::File(shown))
     }
 
     pub fn programs(&self) -> &BTreeSet<String> {
@@ -171,6 +206,16 @@ impl Outside {
     }
 }
 
+/// The grant that shows a path. None shows another process.
+fn grant_for(path: &str) -> Option<&'static str> {
+    let mut parts = path.split('/').filter(|part| !part.is_empty());
+    match (parts.next()?, parts.next()) {
+        ("sys", _) if !path.starts_with("/sys/fs/cgroup") => Some("host_sys"),
+        ("proc", Some(name)) if name.parse::<u32>().is_err() && !name.ends_with("self") => Some("host_proc"),
+        _ => None,
+    }
+}
+
 fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
@@ -189,6 +234,38 @@ mod tests {
         check(&["/etc/a", "/etc/b", "/etc/c", "/etc/d"], &["/etc/a", "/etc/b", "/etc/c", "/etc/d"]);
         check(&["/srv/x/a", "/srv/x/b", "/srv/x/c", "/srv/y"], &["/srv/x", "/srv/y"]);
         check(&["/srv/x", "/srv/x/a"], &["/srv/x"]);
+    }
+
+    #[test]
+    fn suggested_paths_are_spelt_as_a_profile_needs_them() {
+        // Not below /tmp, of which the sandbox has its own.
+        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
+        let place = fs::canonicalize(folder.path()).unwrap().display().to_string();
+        fs::create_dir(format!("{place}/sub")).unwrap();
+        fs::write(format!("{place}/file"), "").unwrap();
+        std::os::unix::fs::symlink("file", format!("{place}/link")).unwrap();
+        for used in ["/{}/file", "{}/.//file", "{}/sub/../file", "{}/link"] {
+            let mut outside = Outside::default();
+            let missed = outside.missed(u32::MAX, &used.replace("{}", &place), false);
+            assert_eq!(missed, Some(Missed::File(format!("{place}/file"))), "{used}");
+            let comments = outside.as_comments();
+            assert!(comments.contains(&format!("#   \"{place}/file\",")), "{comments}");
+            assert_eq!(comments.contains("symbolic link"), used.ends_with("link"), "{comments}");
+        }
+    }
+
+    #[test]
+    fn files_of_the_kernel_lead_to_their_grant() {
+        let comments = |path: &str| {
+            let mut outside = Outside::default();
+            assert_eq!(outside.missed(u32::MAX, path, false), None);
+            outside.as_comments()
+        };
+        assert!(comments("/sys").contains("`host_sys = true`"));
+        assert!(comments("/proc/meminfo").contains("`host_proc = true`"));
+        for path in ["/proc/1/stat", "/proc/self/stat", "/proc/none", "/sys/fs/cgroup"] {
+            assert_eq!(comments(path), "", "{path}");
+        }
     }
 
     #[test]
