@@ -1,5 +1,8 @@
 //! `orama policy learn` and `test` as root on this machine: what a program did becomes a patch with which it runs.
 
+#[path = "host_policy_learn/systemd.rs"]
+mod systemd;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -1,30 +1,35 @@
-//! `orama policy draft`: a first profile from the systemd unit of a service. Reads the unit and prints the profile;
-//! `unit` makes one from the other.
+//! `orama policy draft`: a first profile from the systemd unit of a service. Each setting is translated as systemd reads
+//! it, or is named in a comment.
+//!
+//! `source` reads the files and `syntax` their text; `unit`, `command` and `folders` translate the settings into a
+//! `profile::Draft`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use orama_files::read_text;
 use serde_json::json;
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::Output;
 
+mod command;
+mod folders;
+mod profile;
+mod source;
+mod syntax;
 mod unit;
-
-/// Largest unit that is read, in bytes. Real ones have 1 to 6 KiB, with all their comments.
-const MAX_UNIT_BYTES: u64 = 16 << 10;
 
 #[derive(Args)]
 #[command(after_help = "\
-Example:
+Examples:
+  orama policy draft package/lib/systemd/system/redis-server.service --uid 3002 > redis.toml
   systemctl cat redis-server > redis.service
-  orama policy draft redis.service --uid 3002 > redis.toml
+  orama policy draft redis.service --uid 3002 --root=/ > redis.toml
 
 Exit codes: 0 success, 2 the unit cannot be read or does not start a long-running service.")]
 pub struct DraftArgs {
-    /// Unit file, including its drop-ins, as `systemctl cat` prints it.
+    /// Unit file, or the output of `systemctl cat`.
     #[arg(value_name = "UNIT")]
     unit: PathBuf,
     /// User ID of the service on a node; must be unique among the profiles.
@@ -33,16 +38,22 @@ pub struct DraftArgs {
     /// Service name [default: the unit's file name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Unpacked package, or `/`, with the unit's drop-ins, environment files and program [default: the tree whose
+    /// systemd/system directory holds UNIT, if any].
+    #[arg(long, value_name = "DIR")]
+    root: Option<PathBuf>,
+    /// Instance of a template unit: the value of `%i`.
+    #[arg(long, value_name = "NAME")]
+    instance: Option<String>,
 }
 
 pub fn execute(args: &DraftArgs, output: &Output) -> Result<ExitCode, Failure> {
-    let text = read_text(&args.unit, MAX_UNIT_BYTES).map_err(|error| {
-        Failure::new(Exit::Usage, format!("cannot read {}: {error}", args.unit.display()))
-            .next("save the unit with `systemctl cat NAME > FILE`")
-    })?;
+    let source = source::Source::read(&args.unit, args.root.as_deref(), args.instance.as_deref())?;
     let name = args.name.clone().unwrap_or_else(|| name_of(&args.unit));
-    let profile = unit::profile(&text, &name, args.uid)?;
-    output.answer(&json!({ "profile": profile }), &profile);
+    let draft = unit::translate(source, &name, args.uid)?;
+    let profile = draft.text();
+    output.answer(&json!({ "profile": profile, "todo": draft.todo }), &profile);
+    draft.todo.iter().for_each(|todo| output.warning(todo));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,6 +2,24 @@ use proptest::prelude::*;
 
 use super::*;
 
+fn profile(unit: &str, name: &str, uid: u32) -> Result<String, Failure> {
+    translate(Source::parse(&format!("{name}.service"), unit), name, uid).map(|draft| draft.text())
+}
+
+/// Drafts these settings. Each expected text must be in the profile or, after a `!`, must not.
+fn check(service: &str, expect: &[&str]) {
+    let start = if service.contains("ExecStart=") { "" } else { "ExecStart=/bin/x" };
+    let profile = profile(&format!("[Service]\n{start}\n{service}\n"), "x", 3002).expect(service);
+    for text in expect {
+        let absent = text.strip_prefix('!');
+        assert_eq!(
+            profile.contains(absent.unwrap_or(text)),
+            absent.is_none(),
+            "{text}\n{service}\n{profile}"
+        );
+    }
+}
+
 /// Every kind of setting once.
 const UNIT: &str = r#"# /usr/lib/systemd/system/keeper.service
 [Unit]
@@ -36,22 +54,31 @@ ExecStart=
 ExecStart=@/usr/bin/keeper keeperd --port=${PORT} $OPTIONS \
 # between two lines
     --data /var/lib/keeper/db --old /var/lib/keeper2 --log=/var/log/keeper \
-    --cost '5$$' --percent 5%% --id %i $MORE
+    --cost '5$$' --percent 5%% --id %m $MORE
 "#;
 
-const PROFILE: &str = r#"version = 1
+const PROFILE: &str = r#"# TODO: EnvironmentFile /etc/default/keeper was not read, so arguments and environment may be incomplete: pass --root with the unpacked package, or `--root /`
+# TODO: the unit names /x.so, which is not in the sandbox: if it is a file, move it to a writable path or /tmp, or list it as readable
+# TODO: ExecStart sets argv[0] to `keeperd`, and a profile cannot: check that it runs without
+# TODO: ExecStart has a specifier that is not translated in `%m`: replace it
+# TODO: the unit names /var/lib/keeper2, which is not in the sandbox: if it is a file, move it to a writable path or /tmp, or list it as readable
+version = 1
 name = "keeper"
 description = "keeps things"
 binary = "/usr/bin/keeper"
-arguments = ["--port=7000", "-v", "two words", "--data", "${data}/db", "--old", "/var/lib/keeper2", "--log=${data}", "--cost", "5$$", "--percent", "5%", "--id", "%i"]
+# The program must not be a script; with --root, `draft` checks that.
+arguments = ["--port=7000", "-v", "two words", "--data", "${data}/db", "--old", "/var/lib/keeper2", "--log=/opt/orama/.orama/data/keeper.var-log-keeper", "--cost", "5$$", "--percent", "5%", "--id", "%m"]
 
 [user]
 uid = 3002
+# systemd starts it as root. Remove any option that makes it switch users.
 
 [environment]
+CONFIGURATION_DIRECTORY = "/etc/keeper"
+HOME = "${data}"
 OPTIONS = "-v 'two words'"
 PORT = "7000"
-HOME = "${data}"
+STATE_DIRECTORY = "${data}"
 
 [[prepare]]
 arguments = ["init", "--data", "${data}"]
@@ -67,9 +94,12 @@ grace_seconds = 90
 signal = "SIGHUP"
 
 [filesystem]
-# Its configuration must name this folder in place of /var/lib/keeper, /var/log/keeper.
-writable = ["/opt/orama/.orama/data/keeper"]
+writable = ["/opt/orama/.orama/data/keeper", "/opt/orama/.orama/data/keeper.var-log-keeper"]
+# Its configuration must name ${data} in place of /var/lib/keeper.
+# Its configuration must name /opt/orama/.orama/data/keeper.var-log-keeper in place of /var/log/keeper.
 readable = ["/etc/keeper"]
+# host_sys = true     # if it reads /sys
+# host_proc = true    # if it reads /proc/meminfo, /proc/stat and the like
 
 [capabilities]
 ambient = ["CAP_NET_BIND_SERVICE"]
@@ -86,16 +116,14 @@ mode = "audit"
 sets = ["base", "files", "network"]
 # SystemCallFilter is left out: it is far wider than what `learn` finds.
 
-# not taken over: ReadWritePaths=/etc/keeper
-# not taken over: Environment=LD_PRELOAD=/x.so (`LD_PRELOAD` cannot be an environment variable here)
-# not taken over: ExecStart=%i (the specifier is still in the arguments)
-# not taken over: ExecStart=$MORE (no Environment sets it)
-# not taken over: ExecStartPre=-/usr/bin/keeper check
-# not taken over: ExecStartPre=/bin/mkdir -p /run/keeper
-# not taken over: TasksMax=10%
-# not taken over: AmbientCapabilities=CAP_SYS_ADMIN (`CAP_SYS_ADMIN` is never given: it is equivalent to root)
-# not taken over: EnvironmentFile=-/etc/default/keeper
-# not taken over: ProtectSystem=strict
+# not translated: ReadWritePaths=/etc/keeper (it cannot be written on a node)
+# not translated: Environment=LD_PRELOAD=/x.so (`LD_PRELOAD` cannot be an environment variable here)
+# not translated: ExecStart=$MORE (nothing sets it, so it is empty)
+# not translated: ExecStartPre=-/usr/bin/keeper check (a step must not fail)
+# not translated: ExecStartPre=/bin/mkdir -p /run/keeper (a step runs the service's own program)
+# not translated: TasksMax=10%
+# not translated: AmbientCapabilities=CAP_SYS_ADMIN (`CAP_SYS_ADMIN` is never given: it is equivalent to root)
+# not translated: ProtectSystem=strict
 "#;
 
 #[test]
@@ -110,6 +138,7 @@ fn what_has_no_profile_is_refused() {
         ("Type=oneshot\nExecStart=/bin/x", "does its work and ends"),
         ("ExecStop=/bin/x", "one ExecStart, not 0"),
         ("ExecStart=/bin/x\nExecStart=/bin/y", "one ExecStart, not 2"),
+        ("ExecStart=/bin/x ; /bin/y", "one ExecStart, not 2"),
         ("ExecStart=x", "`binary` must be absolute"),
         ("ExecStart=/bin/x 'open", "a quote in ExecStart"),
         ("ExecStart=/opt/orama/.orama/data/x/x\nStateDirectory=x", "could replace its binary"),
@@ -129,7 +158,7 @@ fn the_last_one_counts() {
     for line in ["memory_bytes = 2147483648", "signal = \"SIGHUP\"", "readable = [\"/etc/x\"]"] {
         assert!(profile.lines().any(|known| known == line), "{line}: {profile}");
     }
-    assert!(profile.contains("# not taken over: ExecReload=/bin/x -t") && !profile.contains("net = true"));
+    assert!(profile.contains("# not translated: ExecReload=/bin/x -t") && !profile.contains("net = true"));
 }
 
 #[test]
@@ -138,6 +167,10 @@ fn the_network_goes_with_the_unit() {
         ("", true),
         ("RestrictAddressFamilies=AF_UNIX AF_INET", true),
         ("RestrictAddressFamilies=~AF_PACKET", true),
+        ("RestrictAddressFamilies=~AF_INET6", true),
+        ("RestrictAddressFamilies=AF_UNIX\nRestrictAddressFamilies=", true),
+        ("RestrictAddressFamilies=AF_UNIX AF_INET\nRestrictAddressFamilies=~AF_INET", false),
+        ("RestrictAddressFamilies=none", false),
         ("RestrictAddressFamilies=AF_UNIX", false),
         ("RestrictAddressFamilies=~AF_INET AF_INET6", false),
         // No assignment, and one of another section: both change nothing.
@@ -152,17 +185,67 @@ fn the_network_goes_with_the_unit() {
 }
 
 #[test]
-fn words_are_those_of_systemd() {
-    for (value, expect) in [
-        (r#"a  "b c" 'd "e"' "#, &["a", "b c", r#"d "e""#][..]),
-        (r#"--x="y z" '' \"a\s\\ \x20\n"#, &["--x=y z", "", r#""a \"#, r"\x20\n"]),
-    ] {
-        assert_eq!(words(value).expect(value), expect);
-    }
-    assert_eq!(words("a 'b"), None);
+fn no_capability_is_granted_that_the_unit_withholds() {
+    let (none, raw) = ("!ambient = ", "ambient = [\"CAP_NET_RAW\"]");
+    let both = "AmbientCapabilities=CAP_NET_RAW cap_net_admin";
+    check(
+        "AmbientCapabilities=~CAP_NET_RAW CAP_NET_ADMIN",
+        &[none, "translated: AmbientCapabilities=~CAP_NET_RAW"],
+    );
+    check(&format!("{both}\nAmbientCapabilities=~CAP_NET_ADMIN"), &[raw]);
+    check(&format!("{both}\nAmbientCapabilities=~12"), &[none, "translated: AmbientCapabilities=~12"]);
+    check(&format!("{both}\nAmbientCapabilities=\nAmbientCapabilities=CAP_NET_RAW CAP_NET_RAW"), &[raw]);
+    check(&format!("{both}\nCapabilityBoundingSet=~CAP_NET_ADMIN"), &[raw]);
+    check(&format!("{both}\nCapabilityBoundingSet="), &[none, "CapabilityBoundingSet lacks it"]);
+}
+
+#[test]
+fn folders_stay_apart() {
+    check(
+        "StateDirectory=a b a/c\nExecStart=/bin/x /var/lib/a/f -d/var/lib/b/ x/var/lib/a /var/lib/a/../z",
+        &[
+            r#"["${data}/f", "-d/opt/orama/.orama/data/x.var-lib-b/", "x/var/lib/a", "/var/lib/a/../z"]"#,
+            r#"STATE_DIRECTORY = "${data}:/opt/orama/.orama/data/x.var-lib-b:${data}/c""#,
+            "# TODO: the unit names /var/lib/a/../z",
+            "it moves with /var/lib/a",
+        ],
+    );
+    check(
+        "LogsDirectory=x\nRuntimeDirectory=x\nReadWriteDirectories=-/var/lib/x /proc/irq\n\
+         ExecStart=/bin/x /var/lib/x unix:///var/run/x/s http://var/lib/x /dev/null",
+        &[
+            r#"["${data}", "unix:///tmp/s", "http://var/lib/x", "/dev/null"]"#,
+            "!TODO",
+            "=/proc/irq (it cannot",
+        ],
+    );
+    check("ExecStart=/bin/x --sysfs=/sys /proc", &["set `host_sys`", "set `host_proc`", "!\nhost_"]);
+}
+
+#[test]
+fn command_lines_mean_what_they_mean_to_systemd() {
+    check("Environment=A=1\nExecStart=/bin/x $${A} ${A} \\; ';'", &[r#"["$${A}", "1", ";", ";"]"#, "!TODO"]);
+    check("Environment=A=1\nExecStart=:/bin/x $A ${A}", &[r#"["$$A", "$${A}"]"#]);
+    check("Environment=A=1 B=2\nUnsetEnvironment=A B=3\nExecStart=/bin/x $A $B", &[r#"["2"]"#, "!A = "]);
+    check(
+        "Environment=A=1 B=\\q C=3",
+        &["A = \"1\"", "!C = ", "# TODO: Environment is not translated from `B="],
+    );
+    check("ExecStart=/bin/x $USER", &["# TODO: ExecStart uses $USER"]);
+    check("ExecStart=/bin/sh -c 'exec x'", &["# TODO: /bin/sh is an interpreter"]);
+    check("ExecStartPre=@-/bin/x x init\nExecStartPre=/bin/x a ; /bin/x b", &["![[prepare]]"]);
+    check("ExecReload=+/bin/kill -s USR1 $MAINPID", &["signal = \"SIGUSR1\""]);
+    check("Type=notify-reload\nType=\nReloadSignal=SIGUSR2", &["notify = true", "signal = \"SIGUSR2\""]);
+    check("[Unit]\nRequires=x.socket", &["# TODO: Requires=x.socket"]);
+    let large =
+        format!("[Service]\nEnvironment=A={}\nExecStart=/bin/x {}", "a".repeat(999), "${A}".repeat(999));
+    assert!(profile(&large, "x", 3002).expect_err("too large").what().contains("expands to more than"));
 }
 
 proptest! {
+    // Each case drafts several profiles, and each draft is parsed a dozen times.
+    #![proptest_config(ProptestConfig::with_cases(128))]
+
     /// Only what a parser accepts is printed; anything else would be a failure of ours.
     #[test]
     fn any_text_is_refused_or_gives_a_profile(
@@ -170,6 +253,7 @@ proptest! {
             prop::sample::select(vec![
                 "Type", "Environment", "ExecStartPre", "ExecReload", "StateDirectory", "ReadWritePaths",
                 "ConfigurationDirectory", "LimitNOFILE", "MemoryMax", "TasksMax", "CPUQuota", "KillSignal",
+                "RuntimeDirectory", "CapabilityBoundingSet", "EnvironmentFile",
                 "TimeoutStopSec", "AmbientCapabilities", "RestrictAddressFamilies", "Description",
             ]),
             "(?s)(notify|forking|[A-Z]=|/etc/|/var/|/bin/x |[0-9]{1,20}[KMGTs%]?|)([ -~\t\u{0}\r\n\u{85}\u{2028}äé]|\\$\\{?A|/|%[SE%]){0,12}",
@@ -188,7 +272,7 @@ proptest! {
 
     #[test]
     fn no_value_leaves_its_comment(before in "(?s)[^=\n]{0,20}", after in "(?s).{0,20}") {
-        for key in ["Restart", "MemoryMax", "Environment", "ReadWritePaths=/etc/x", "Type=forking\nX"] {
+        for key in ["Restart", "MemoryMax", "Environment", "WorkingDirectory=/etc/x", "Sockets", "Type=forking\nX"] {
             let unit = format!("[Service]\nExecStart=/bin/x\n{key}={before}ESCAPED=1{after}");
             let Ok(profile) = profile(&unit, "x", 3002) else { continue };
             let outside = profile.lines().find(|line| line.contains("ESCAPED") && !line.starts_with('#'));
