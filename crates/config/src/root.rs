@@ -49,10 +49,12 @@ pub fn load(root: &Path) -> Result<Loaded, RootError> {
 pub fn profiles(path: &Path) -> Result<Vec<orama_policy::Policy>, RootError> {
     let loaded =
         orama_policy::load_dir(path).map_err(|source| RootError::Profiles { path: path.into(), source })?;
-    if loaded.refused.is_empty() {
-        return Ok(loaded.policies);
-    }
-    Err(RootError::Refused(loaded.refused.into_iter().map(|refused| refused.reason).collect()))
+    let unconfirmed = loaded.policies.iter().filter_map(|policy| {
+        orama_policy::filter::confirm(&policy.seccomp).err().map(|error| format!("{}: {error}", policy.name))
+    });
+    let refused: Vec<String> =
+        loaded.refused.into_iter().map(|refused| refused.reason).chain(unconfirmed).collect();
+    if refused.is_empty() { Ok(loaded.policies) } else { Err(RootError::Refused(refused)) }
 }
 
 /// Where a path of the image is.

@@ -5,6 +5,9 @@ use std::ops::Range;
 
 use crate::{MAX_FILE_BYTES, outline, schema};
 
+/// Most errors that are reported for one file. Each costs a search for its line and for what was meant.
+const MAX_ERRORS: usize = 100;
+
 /// One thing that is wrong with a policy or set file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyError {
@@ -51,6 +54,11 @@ impl<'a> Report<'a> {
         self.errors.len()
     }
 
+    /// Further errors would be dropped, so there is no point in looking for them.
+    pub(crate) fn is_full(&self) -> bool {
+        self.errors.len() >= MAX_ERRORS
+    }
+
     pub(crate) fn line(&self, at: usize) -> u32 {
         position(self.text, at).0
     }
@@ -64,6 +72,9 @@ impl<'a> Report<'a> {
     }
 
     fn push(&mut self, span: Range<usize>, what: String, suggestion: Option<String>) {
+        if self.is_full() {
+            return;
+        }
         let (line, column) = position(self.text, span.start);
         let width = width(self.text, &span);
         let error = PolicyError { file: self.file.to_owned(), line, column, width, what, suggestion };

@@ -7,9 +7,6 @@ use toml::de::{DeTable, DeValue};
 
 use crate::error::{Report, did_you_mean};
 
-/// Most errors that are told of one file.
-const MAX_ERRORS: usize = 100;
-
 /// Adds everything that keeps `text` from being what `schema` describes. Nothing when it is no TOML at all.
 pub(crate) fn errors(report: &mut Report<'_>, schema: &Value, text: &str) {
     if let Ok(root) = DeTable::parse(text) {
@@ -34,8 +31,7 @@ impl<'a> Outline<'a, '_, '_> {
     fn table(&mut self, path: &str, schema: &'a Value, table: &DeTable<'_>, span: std::ops::Range<usize>) {
         let fields = schema.get("properties").and_then(Value::as_object);
         for (key, value) in table {
-            // Each costs a search for what was meant; nobody reads thousands.
-            if self.report.count() >= MAX_ERRORS {
+            if self.report.is_full() {
                 return;
             }
             let name = key.get_ref().as_ref();

@@ -1,4 +1,4 @@
-//! Seccomp rules as a policy states them, and their validation. Compiling them to BPF is the sandbox's part.
+//! Seccomp rules as a policy states them, and their validation. `filter` compiles them to BPF.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -253,6 +253,7 @@ fn calls(report: &mut Report<'_>, list: &[Spanned<String>], whole: std::ops::Ran
                 report.add(name.span(), format!("`{number}` is listed twice"));
             }
             Ok(number) => found.push(number),
+            Err(_) if report.is_full() => break,
             Err(_) => {
                 let what = format!("unknown syscall `{}`", name.get_ref());
                 match did_you_mean(name.get_ref(), Sysno::iter().map(|known| known.name())) {
@@ -367,6 +368,7 @@ fn number(report: &mut Report<'_>, value: &raw::Number, span: std::ops::Range<us
         }
         raw::Number::Name(name) => match names::constant(name) {
             Ok(number) => Some(number),
+            Err(_) if report.is_full() => None,
             Err(unknown) => {
                 let hint = did_you_mean(unknown, names::constants())
                     .unwrap_or_else(|| "use the number of the kernel's header".to_owned());

@@ -42,6 +42,8 @@ pub enum PrepareError {
     },
     #[error("the seccomp filter has {instructions} instructions, the kernel's limit is {limit}")]
     FilterTooLarge { instructions: usize, limit: usize },
+    #[error(transparent)]
+    FilterUnconfirmed(orama_policy::filter::FilterError),
     #[error("[landlock] mode = \"require\", and this kernel lacks {missing}")]
     Landlock { missing: String },
     #[error("cannot get a random number")]

@@ -1,9 +1,12 @@
-//! `[seccomp]`: mode, sets, rules.
+//! `[seccomp]`: mode, sets, rules, and whether they fit the kernel's limit.
 
 use crate::error::{Report, did_you_mean};
 use crate::fields::{MAX_ENTRIES, one_of};
 use crate::rules::{self, Action, Mode, Seccomp};
-use crate::{Sets, raw};
+use crate::{Sets, filter, raw};
+
+const NO_SETS: &str = "a node reads sets only from sets/ beside its profiles: copy them there, or check single files \
+                       against the built-in sets";
 
 pub(super) fn seccomp(report: &mut Report<'_>, raw: &raw::Seccomp, sets: &Sets) -> Seccomp {
     let modes = [("audit", Mode::Audit), ("enforce", Mode::Enforce)];
@@ -20,14 +23,25 @@ pub(super) fn seccomp(report: &mut Report<'_>, raw: &raw::Seccomp, sets: &Sets) 
             Some(Ok(rules)) => allow.extend_from_slice(rules),
             Some(Err(reason)) => report.add(name.span(), format!("set is broken: {reason}")),
             None => {
-                let hint = did_you_mean(name.get_ref(), sets.names())
-                    .unwrap_or_else(|| "no such file in sets/".to_owned());
+                let hint = match sets.names().next() {
+                    Some(_) => did_you_mean(name.get_ref(), sets.names()),
+                    None => Some(NO_SETS.to_owned()),
+                };
+                let hint = hint.unwrap_or_else(|| "no such file in sets/".to_owned());
                 report.add_with(name.span(), format!("unknown set `{}`", name.get_ref()), hint);
             }
         }
     }
     allow.extend(rules::allow(report, None, &raw.allow));
-    Seccomp { mode, default_action: default_action(report, raw), allow, deny: rules::deny(report, &raw.deny) }
+    let default_action = default_action(report, raw);
+    let seccomp = Seccomp { mode, default_action, allow, deny: rules::deny(report, &raw.deny) };
+    // Rules with errors may have lost their conditions.
+    if report.count() == 0
+        && let Err(error) = filter::fits(&seccomp)
+    {
+        report.add(raw.mode.span(), error.to_string());
+    }
+    seccomp
 }
 
 fn default_action(report: &mut Report<'_>, raw: &raw::Seccomp) -> Action {

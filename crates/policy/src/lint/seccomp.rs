@@ -5,12 +5,12 @@ use std::ops::Range;
 use crate::spanned::Spanned;
 
 use crate::call::classes::danger;
-use crate::lint::{Findings, Profile};
+use crate::lint::{Findings, Profile, Severity};
 use crate::patch::UNEXPLAINED;
-use crate::raw;
 use crate::rules::{Rule, Sysno};
 use crate::space::Space;
 use crate::verdict::{WRITE_AND_EXECUTE, surely};
+use crate::{filter, raw};
 
 /// Calls that mean very different things by their arguments, and what the argument decides.
 const MANY_FACES: [(Sysno, &str); 6] = [
@@ -23,6 +23,9 @@ const MANY_FACES: [(Sysno, &str); 6] = [
 ];
 
 pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
+    if let Err(error) = filter::confirm(&profile.policy.seccomp) {
+        list.add((Severity::Error, "invalid"), profile.raw.seccomp.mode.span(), error.to_string(), "");
+    }
     unused_sets(list, profile);
     let rules = &profile.policy.seccomp.allow;
     for (of_entry, entry) in own(profile) {

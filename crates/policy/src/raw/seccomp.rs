@@ -96,10 +96,11 @@ impl Values {
 }
 
 impl Allow {
-    /// How many rules this makes: one for each combination of listed values.
+    /// How many rules this makes: one for each combination of listed values. An empty list, which is an error, counts
+    /// as one value, so that it cannot hide the length of the others.
     pub(crate) fn alternatives(&self) -> usize {
         let counts = self.arguments.iter().map(|argument| argument.get_ref().value.get_ref().all().len());
-        counts.fold(1, usize::saturating_mul)
+        counts.fold(1, |product: usize, count| product.saturating_mul(count.max(1)))
     }
 }
 

@@ -99,7 +99,14 @@ fn what_would_break_the_box_is_refused() {
     check(
         "\"/data/probe\"",
         "\"/proc/sys\"",
-        "p.toml:8:13: `writable` cannot be below /proc: the sandbox makes its own",
+        "p.toml:8:13: `writable` cannot be below /proc: the sandbox makes its own; `host_proc = true` in \
+         [filesystem] adds the machine-wide files",
+    );
+    check(
+        "\"/data/probe\"",
+        "\"/sys/class\"",
+        "p.toml:8:13: `writable` cannot be below /sys: the sandbox has none; `host_sys = true` in \
+         [filesystem] shows it read-only",
     );
     check(
         "\"/data/probe\"",
@@ -252,6 +259,37 @@ fn lists_of_values_have_bounds() {
     );
     let nine = "{ index = 0, value = [1, 2, 3, 4, 5, 6, 7, 8, 9] }, { index = 1, value = [1, 2, 3, 4, 5, 6, 7, 8, 9] }";
     check_section(&rule(nine), "p.toml:13:1: more than 64 combinations of values");
+}
+
+#[test]
+fn what_the_kernel_would_refuse_is_an_error() {
+    let rule = |at: usize| {
+        let wide = |index| format!("{{ index = {index}, value = {at}, bits = 64 }}");
+        let arguments = [0, 1, 2].map(wide).join(", ");
+        format!("[[seccomp.allow]]\nsyscalls = [\"kill\"]\nwhy = \"x\"\narguments = [{arguments}]\n")
+    };
+    let with = |count: usize| errors(&format!("{GOOD}{}", (0..count).map(rule).collect::<String>()));
+    // Too large for one program of seccompiler, and it has always fitted ours.
+    assert_eq!(with(300), [""; 0]);
+    assert!(with(400)[0].starts_with("p.toml:11:8: the seccomp filter needs at least 52"), "{:?}", with(400));
+    check(
+        "\"/opt/probe\"",
+        &format!("\"/{}\"", "x".repeat(256)),
+        "p.toml:3:10: `binary` has a file name longer than 255 bytes",
+    );
+    assert!(errors(&GOOD.replace("-a", &"a".repeat(131_072)))[0].contains("longer than the 131071 bytes"));
+}
+
+#[test]
+fn long_lists_take_bounded_work() {
+    let rule = |syscalls: &[String], arguments: &str| {
+        format!("[[seccomp.allow]]\nsyscalls = {syscalls:?}\nwhy = \"x\"\narguments = [{arguments}]\n")
+    };
+    let misspelt: Vec<String> = (0..60_000).map(|at| format!("reed{at}")).collect();
+    assert_eq!(errors(&format!("{GOOD}{}", rule(&misspelt, ""))).len(), 100);
+    // The product of these lengths is zero, after 10^12 combinations.
+    let list = format!("{{ index = 0, value = {:?} }}, ", [1; 1000]).repeat(4) + "{ index = 1, value = [] }";
+    check_section(&rule(&["kill".to_owned()], &list), "p.toml:13:1: more than 64 combinations of values");
 }
 
 #[test]

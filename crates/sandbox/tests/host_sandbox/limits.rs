@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use orama_sandbox::{Variables, prepare_in};
+use orama_sandbox::{Filter, Variables, prepare_in};
 
 use crate::rig::{Rig, has_controller, killed_by};
 
@@ -40,6 +40,21 @@ fn a_base_outside_the_cgroup_hierarchy_is_refused_and_not_made() {
     let error = prepare_in(&base, &rig.policy(&["report"]), &variables).err().expect("refused");
     assert_eq!(error.to_string(), format!("{} is not in a cgroup v2 hierarchy", base.display()));
     assert!(!base.exists());
+}
+
+#[test]
+fn the_kernel_takes_the_largest_filter_that_a_profile_may_have() {
+    let rule = |conditions: String| {
+        format!("\n[[seccomp.allow]]\nsyscalls = ['acct']\nwhy = 'x'\narguments = [{conditions}]")
+    };
+    let mut rig = Rig::new();
+    let room =
+        |rig: &Rig| 4096 - Filter::compile(&rig.policy(&[]).seccomp).expect("fits").instructions().len();
+    // 65 instructions each, and a margin for the longer jumps of the search.
+    rig.seccomp += &rule("{ index = 0, value = 1, bits = 64 },".repeat(16)).repeat(room(&rig) / 65 - 1);
+    rig.seccomp += &rule("{ index = 0, value = 1 }".to_owned()).repeat(room(&rig) / 3);
+    assert!(room(&rig) < 3);
+    assert_eq!(rig.run(&["eat", "1"]).stdout, "eaten\n");
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! BPF code for a table of calls: the gate, a binary search over ranges of call numbers, argument comparisons.
-//! Codes and offsets are those of linux/filter.h and struct seccomp_data.
+//! Codes and offsets are those of linux/filter.h and linux/seccomp.h.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use libc::sock_filter;
-use orama_policy::{Comparison, Condition};
+use super::{FilterError, Instruction, MAX_INSTRUCTIONS};
+use crate::rules::{Comparison, Condition};
+use crate::verdict::X32_BIT;
 
 pub(super) const LOAD: u16 = 0x20; // BPF_LD | BPF_W | BPF_ABS
 pub(super) const AND: u16 = 0x54; // BPF_ALU | BPF_AND | BPF_K
@@ -18,49 +20,66 @@ const DATA_NUMBER: u32 = 0;
 const DATA_ARCH: u32 = 4;
 /// Of argument 0; eight bytes each, the low word first.
 const DATA_ARGS: u32 = 16;
-const AUDIT_ARCH_X86_64: u32 = 0xc000_003e;
-/// What a call outside the table meets: the holder of the listener decides.
-const REFUSED: u32 = libc::SECCOMP_RET_USER_NOTIF;
-/// A call of the x32 architecture.
-const X32_BIT: u32 = 0x4000_0000;
+pub(super) const AUDIT_ARCH_X86_64: u32 = 0xc000_003e;
+pub(super) const ALLOW: u32 = 0x7fff_0000; // SECCOMP_RET_ALLOW
+pub(super) const REFUSE: u32 = 0x7fc0_0000; // SECCOMP_RET_USER_NOTIF: the holder of the listener decides
+pub(super) const ERRNO: u32 = 0x0005_0000; // SECCOMP_RET_ERRNO, with the number in the lower 16 bits
+const KILL: u32 = 0x8000_0000; // SECCOMP_RET_KILL_PROCESS
 
 /// What one call meets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Leaf {
+pub(super) enum Leaf<'r> {
     Allow,
     Errno(u32),
     /// Allowed when all conditions of one alternative hold, else refused.
-    AllowIf(Vec<Vec<Condition>>),
+    AllowIf(Vec<Cow<'r, [Condition]>>),
     /// Allowed when the condition holds, else as the other says.
-    First(Condition, Option<Box<Leaf>>),
+    First(Condition, Option<Box<Leaf<'r>>>),
 }
 
-fn op(code: u16, jt: u8, jf: u8, k: u32) -> sock_filter {
-    sock_filter { code, jt, jf, k }
+impl Leaf<'_> {
+    fn alternatives(&self) -> usize {
+        match self {
+            Leaf::Allow | Leaf::Errno(_) => 0,
+            Leaf::AllowIf(alternatives) => alternatives.len(),
+            Leaf::First(_, otherwise) => 1 + otherwise.as_deref().map_or(0, Leaf::alternatives),
+        }
+    }
+}
+
+fn op(code: u16, jt: u8, jf: u8, k: u32) -> Instruction {
+    Instruction { code, jt, jf, k }
 }
 
 /// The whole program.
-pub(super) fn program(leaves: &BTreeMap<u32, Leaf>) -> Vec<sock_filter> {
+pub(super) fn program(leaves: &BTreeMap<u32, Leaf<'_>>) -> Result<Vec<Instruction>, FilterError> {
+    let fits = |instructions: usize| match instructions {
+        0..=MAX_INSTRUCTIONS => Ok(()),
+        _ => Err(FilterError::TooLarge { instructions }),
+    };
+    let ranges = ranges(leaves);
+    // Bounds the work: an alternative takes at least a load, a jump and a return.
+    fits(ranges.iter().filter_map(|range| range.leaf).map(|leaf| 3 * leaf.alternatives()).sum())?;
     let mut code = vec![
         op(LOAD, 0, 0, DATA_ARCH),
         op(EQUAL, 1, 0, AUDIT_ARCH_X86_64),
-        op(RETURN, 0, 0, libc::SECCOMP_RET_KILL_PROCESS),
+        op(RETURN, 0, 0, KILL),
         op(LOAD, 0, 0, DATA_NUMBER),
         op(ANY_BIT, 0, 1, X32_BIT),
-        op(RETURN, 0, 0, libc::SECCOMP_RET_KILL_PROCESS),
+        op(RETURN, 0, 0, KILL),
     ];
-    code.extend(search(&ranges(leaves)));
-    code
+    code.extend(search(&ranges));
+    fits(code.len()).map(|()| code)
 }
 
 /// From this number on until the next range begins; `None` = refused.
 struct Range<'a> {
     from: u32,
-    leaf: Option<&'a Leaf>,
+    leaf: Option<&'a Leaf<'a>>,
 }
 
 /// Neighbours that meet the same share a range.
-fn ranges(leaves: &BTreeMap<u32, Leaf>) -> Vec<Range<'_>> {
+fn ranges<'a>(leaves: &'a BTreeMap<u32, Leaf<'a>>) -> Vec<Range<'a>> {
     let mut ranges = vec![Range { from: 0, leaf: None }];
     let mut next = 0;
     let mut begin = |from: u32, leaf| match ranges.last_mut() {
@@ -80,7 +99,7 @@ fn ranges(leaves: &BTreeMap<u32, Leaf>) -> Vec<Range<'_>> {
 }
 
 /// The call number is in the accumulator; every path ends in a return.
-fn search(ranges: &[Range<'_>]) -> Vec<sock_filter> {
+fn search(ranges: &[Range<'_>]) -> Vec<Instruction> {
     if let [only] = ranges {
         return leaf(only.leaf);
     }
@@ -97,15 +116,14 @@ fn search(ranges: &[Range<'_>]) -> Vec<sock_filter> {
     code
 }
 
-fn leaf(meets: Option<&Leaf>) -> Vec<sock_filter> {
-    let errno = |errno: u32| libc::SECCOMP_RET_ERRNO | errno & libc::SECCOMP_RET_DATA;
+fn leaf(meets: Option<&Leaf<'_>>) -> Vec<Instruction> {
     match meets {
-        None => vec![op(RETURN, 0, 0, REFUSED)],
-        Some(Leaf::Allow) => vec![op(RETURN, 0, 0, libc::SECCOMP_RET_ALLOW)],
-        Some(Leaf::Errno(number)) => vec![op(RETURN, 0, 0, errno(*number))],
+        None => vec![op(RETURN, 0, 0, REFUSE)],
+        Some(Leaf::Allow) => vec![op(RETURN, 0, 0, ALLOW)],
+        Some(Leaf::Errno(number)) => vec![op(RETURN, 0, 0, ERRNO | (number & 0xffff))],
         Some(Leaf::AllowIf(alternatives)) => {
-            let mut code: Vec<sock_filter> = alternatives.iter().flat_map(|all| alternative(all)).collect();
-            code.push(op(RETURN, 0, 0, REFUSED));
+            let mut code: Vec<Instruction> = alternatives.iter().flat_map(|all| alternative(all)).collect();
+            code.push(op(RETURN, 0, 0, REFUSE));
             code
         }
         Some(Leaf::First(condition, otherwise)) => {
@@ -128,14 +146,14 @@ enum To {
 }
 
 /// Returns "allow" when all conditions hold, else runs on behind its end.
-fn alternative(conditions: &[Condition]) -> Vec<sock_filter> {
+fn alternative(conditions: &[Condition]) -> Vec<Instruction> {
     let steps: Vec<Vec<(u16, u32, To, To)>> = conditions.iter().map(condition).collect();
     let length: usize = steps.iter().map(Vec::len).sum::<usize>() + 1;
     let mut code = Vec::with_capacity(length);
     for step in &steps {
         let end = code.len() + step.len();
         for (code_, k, yes, no) in step {
-            // At most six conditions of at most five instructions: all jumps are short.
+            // At most 17 conditions of at most six instructions: all jumps are short.
             let distance = |to: To| match to {
                 To::Here => 0,
                 To::Holds => (end - code.len() - 1) as u8,
@@ -144,7 +162,7 @@ fn alternative(conditions: &[Condition]) -> Vec<sock_filter> {
             code.push(op(*code_, distance(*yes), distance(*no), *k));
         }
     }
-    code.push(op(RETURN, 0, 0, libc::SECCOMP_RET_ALLOW));
+    code.push(op(RETURN, 0, 0, ALLOW));
     code
 }
 
