@@ -64,15 +64,20 @@ pub struct Source {
 
 /// Checks each file, and the files against each other. Findings are ordered by file, then by position.
 pub fn lint(sources: &[Source]) -> Vec<Finding> {
-    findings(sources, |_, _| ())
+    findings(sources, |_, _| (), false)
 }
 
 /// Like [`lint`], and also reports where a profile may rely on a default that a later release has tightened.
 pub fn lint_with_upgrade_advice(sources: &[Source]) -> Vec<Finding> {
-    findings(sources, upgrade::lint)
+    findings(sources, upgrade::lint, false)
 }
 
-fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>)) -> Vec<Finding> {
+/// Like [`lint_with_upgrade_advice`], for all the profiles of a node: whatever [`crate::load_dir`] refuses is an error.
+pub fn lint_directory(sources: &[Source]) -> Vec<Finding> {
+    findings(sources, upgrade::lint, true)
+}
+
+fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>), complete: bool) -> Vec<Finding> {
     let texts: Vec<_> = sources.iter().map(text).collect();
     let mut findings = Vec::new();
     let mut good = Vec::new();
@@ -94,7 +99,9 @@ fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>)) -> Ve
         findings.push(list.found);
     }
     let places: Vec<&str> = sources.iter().map(|source| source.file.as_str()).collect();
-    for finding in across::lint(&good) {
+    // A profile with errors may be the one that `after` names.
+    let all_parsed = good.len() == sources.iter().filter(|source| source.set.is_none()).count();
+    for finding in across::lint(&good, complete && all_parsed) {
         if let Some(at) = places.iter().position(|file| *file == finding.file) {
             findings[at].push(finding);
         }

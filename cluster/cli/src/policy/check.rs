@@ -1,18 +1,24 @@
 //! `orama policy check`: reports errors and lints in profiles, each with its source line.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use orama_policy::{Finding, MAX_FILE_BYTES, Severity, Source, lint_with_upgrade_advice};
+use orama_policy::{
+    Finding, MAX_FILE_BYTES, Sets, Severity, Source, lint_directory, lint_with_upgrade_advice,
+};
 use serde_json::json;
 
 use super::SetsFrom;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text::printable;
+
+#[cfg(all(test, feature = "sandbox", target_os = "linux", target_arch = "x86_64"))]
+mod tests;
 
 /// Longest source line shown, in characters.
 const SHOWN_LINE: usize = 160;
@@ -23,6 +29,9 @@ Examples:
   orama policy check policies                 check every profile and set in a directory
   orama policy check ledger.toml --strict     fail on warnings too, for CI
   orama policy check --json policies          print each finding with its file, line, column, severity, code
+
+A directory is read as a node reads it: its sets come only from its own `sets` directory or --sets, and `after` must
+name one of the checked profiles.
 
 Also reports where a profile may rely on a default that has since been tightened: [firewall], execve, nofile and
 rqlite's password. Notes never fail the check.
@@ -41,13 +50,7 @@ pub struct CheckArgs {
 }
 
 pub fn execute(args: &CheckArgs, output: &Output) -> Result<ExitCode, Failure> {
-    let mut sources = Vec::new();
-    for path in &args.files {
-        for file in files_of(path)? {
-            sources.push(source(&file, &args.sets)?);
-        }
-    }
-    let findings = lint_with_upgrade_advice(&sources);
+    let (sources, findings) = check(&args.files, &args.sets)?;
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
     let (errors, warnings) = (count(Severity::Error), count(Severity::Warning));
     let good = errors == 0 && (warnings == 0 || !args.strict);
@@ -60,10 +63,29 @@ pub fn execute(args: &CheckArgs, output: &Output) -> Result<ExitCode, Failure> {
         "warnings": warnings,
         "findings": findings.iter().map(to_json).collect::<Vec<_>>(),
     });
-    let mut human: String = findings.iter().map(|finding| shown(finding, &sources)).collect();
+    let texts: BTreeMap<&str, String> = sources.iter().map(|source| (&*source.file, text(source))).collect();
+    let mut human: String = findings.iter().map(|finding| shown(finding, &texts)).collect();
     human.push_str(&summary);
     output.answer(&answer, &human);
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::from(Exit::Failed as u8) })
+}
+
+fn check(paths: &[PathBuf], from: &SetsFrom) -> Result<(Vec<Source>, Vec<Finding>), Failure> {
+    let mut sources = Vec::new();
+    for path in paths {
+        let files = files_of(path)?;
+        // A node has no built-in sets to fall back on.
+        let sets = match from.folder {
+            None if path.is_dir() => Sets::load(&path.join("sets")),
+            _ => from.for_file(path)?,
+        };
+        for file in files {
+            sources.push(source(&file, sets.clone())?);
+        }
+    }
+    let is_directory = paths.iter().any(|path| path.is_dir());
+    let findings = if is_directory { lint_directory(&sources) } else { lint_with_upgrade_advice(&sources) };
+    Ok((sources, findings))
 }
 
 /// Expands a directory to its profiles, followed by its sets.
@@ -98,7 +120,7 @@ fn toml_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn source(file: &Path, sets: &SetsFrom) -> Result<Source, Failure> {
+fn source(file: &Path, sets: Sets) -> Result<Source, Failure> {
     let unreadable = |error: std::io::Error| {
         Failure::new(Exit::Usage, format!("cannot read {}: {error}", file.display()))
             .next("check the path and its permissions")
@@ -112,16 +134,16 @@ fn source(file: &Path, sets: &SetsFrom) -> Result<Source, Failure> {
     File::open(file).map_err(unreadable)?.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
     let in_sets = file.parent().and_then(Path::file_name).is_some_and(|name| name == "sets");
     let stem = file.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-    Ok(Source {
-        file: file.display().to_string(),
-        bytes,
-        sets: sets.for_file(file)?,
-        set: stem.filter(|_| in_sets),
-    })
+    Ok(Source { file: file.display().to_string(), bytes, sets, set: stem.filter(|_| in_sets) })
+}
+
+fn text(source: &Source) -> String {
+    let decoded = orama_files::read_secret_from(source.bytes.as_slice(), MAX_FILE_BYTES as u64);
+    decoded.as_deref().map_or_else(|_| String::from_utf8_lossy(&source.bytes), Into::into).into_owned()
 }
 
 /// Renders the finding, its marked source line and the suggested fix.
-fn shown(finding: &Finding, sources: &[Source]) -> String {
+fn shown(finding: &Finding, texts: &BTreeMap<&str, String>) -> String {
     let Finding { file, line, column, message, .. } = finding;
     let mut text = format!(
         "{}:{line}:{column}: {}: {} [{}]\n",
@@ -130,14 +152,9 @@ fn shown(finding: &Finding, sources: &[Source]) -> String {
         printable(message, 1000),
         finding.code
     );
-    let source = sources.iter().find(|source| source.file == *file);
-    let written = source.and_then(|source| {
-        let decoded = orama_files::read_secret_from(source.bytes.as_slice(), MAX_FILE_BYTES as u64);
-        let lines = decoded.as_deref().map_or_else(|_| String::from_utf8_lossy(&source.bytes), Into::into);
-        lines.lines().nth(*line as usize - 1).map(str::to_owned)
-    });
+    let written = texts.get(file.as_str()).and_then(|text| text.lines().nth(*line as usize - 1));
     if let Some(written) = written.filter(|written| !written.trim().is_empty()) {
-        text.push_str(&marked(&written, *line, *column, finding.width));
+        text.push_str(&marked(written, *line, *column, finding.width));
     }
     if let Some(suggestion) = &finding.suggestion {
         text.push_str(&format!("   = {}\n", printable(suggestion, 1000)));
@@ -148,7 +165,9 @@ fn shown(finding: &Finding, sources: &[Source]) -> String {
 
 /// The source line with its number, and carets under what is meant; a long line is cut around them.
 fn marked(written: &str, line: u32, column: u32, width: u32) -> String {
-    let characters: Vec<char> = written.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    // The line may be a megabyte long.
+    let needed = written.chars().take(column as usize + SHOWN_LINE);
+    let characters: Vec<char> = needed.map(|c| if c.is_control() { ' ' } else { c }).collect();
     let at = (column as usize - 1).min(characters.len());
     let from = at.saturating_sub(SHOWN_LINE / 2);
     let to = characters.len().min(from + SHOWN_LINE);

@@ -7,15 +7,22 @@ use crate::spanned::Spanned;
 
 use crate::error::did_you_mean;
 use crate::lint::{Finding, Findings, Profile, Severity};
+use crate::load::MAX_FILES;
 use crate::order::{Node, sort};
 
-pub(super) fn lint(profiles: &[Profile<'_>]) -> Vec<Finding> {
+/// `complete`: a node would have these profiles and no others.
+pub(super) fn lint(profiles: &[Profile<'_>], complete: bool) -> Vec<Finding> {
     let mut found = Vec::new();
     for (index, profile) in profiles.iter().enumerate() {
         let mut list = Findings::new(profile.file, profile.text);
         twice(&mut list, profile, &profiles[..index]);
-        if profiles.len() > 1 {
-            unknown_dependencies(&mut list, profile, profiles);
+        if complete || profiles.len() > 1 {
+            let severity = if complete { Severity::Error } else { Severity::Warning };
+            unknown_dependencies(&mut list, profile, profiles, severity);
+        }
+        if complete && index == MAX_FILES {
+            let what = format!("a node reads at most {MAX_FILES} profiles");
+            list.add((Severity::Error, "invalid"), 0..0, what, "remove some");
         }
         found.extend(list.found);
     }
@@ -47,7 +54,12 @@ fn twice(list: &mut Findings<'_>, profile: &Profile<'_>, others: &[Profile<'_>])
     }
 }
 
-fn unknown_dependencies(list: &mut Findings<'_>, profile: &Profile<'_>, all: &[Profile<'_>]) {
+fn unknown_dependencies(
+    list: &mut Findings<'_>,
+    profile: &Profile<'_>,
+    all: &[Profile<'_>],
+    severity: Severity,
+) {
     let known = || all.iter().map(|profile| profile.policy.name.as_str());
     for dependency in &profile.raw.after {
         let name = dependency.get_ref();
@@ -55,7 +67,7 @@ fn unknown_dependencies(list: &mut Findings<'_>, profile: &Profile<'_>, all: &[P
             let hint = did_you_mean(name, known())
                 .unwrap_or_else(|| "a node without that service refuses this one".to_owned());
             let what = format!("`after` names `{name}`, which none of these files defines");
-            list.warn("unknown-dependency", dependency.span(), what, hint);
+            list.add((severity, "unknown-dependency"), dependency.span(), what, hint);
         }
     }
 }

@@ -49,6 +49,13 @@ fn rule(line: &str) -> String {
 }
 
 #[test]
+fn variables_that_a_node_would_drop_are_named() {
+    let variables = |count: usize| (0..count).map(|at| format!("V{at:03} = \"\"\n")).collect::<String>();
+    check_section(&format!("[environment]\n{}", variables(256)), &[]);
+    check_section(&format!("[environment]\n{}", variables(257)), &["270:1 too-many-variables"]);
+}
+
+#[test]
 fn nothing_is_found_in_a_good_profile_nor_in_those_in_use() {
     assert_eq!(found(GOOD), [""; 0]);
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies");
