@@ -1,6 +1,6 @@
 //! `cargo xtask bench spawn`: what the sandbox costs. Starts of a static program that ends at once, against a bare
 //! process and against other sandboxes, interleaved; then the throughput of real services inside against outside.
-//! Prints the aims beside what was measured; fails when one is missed.
+//! Prints the aims beside what was measured; fails when one is missed.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,7 +16,7 @@ use crate::workspace::{Workspace, WorkspaceError, cargo};
 use crate::{host, workspace};
 
 /// Ours against a bare process, at most.
-const AGAINST_BARE: f64 = 2.0;
+const AGAINST_BARE: f64 = 1.8;
 /// Bubblewrap against ours, at least.
 const AGAINST_BUBBLEWRAP: f64 = 3.0;
 /// What the profile may cost a service of its throughput.
