@@ -3,6 +3,8 @@
 
 #[path = "host_one_service/agent.rs"]
 mod agent;
+#[path = "host_one_service/archive.rs"]
+mod archive;
 #[path = "host_one_service/cluster.rs"]
 mod cluster;
 #[path = "host_one_service/disk.rs"]

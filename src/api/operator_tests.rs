@@ -53,6 +53,7 @@ async fn a_node_file_alone_changes_nothing_and_gets_no_secret() {
         ("POST", "/v1/agent/command", r#"{"action":"reboot"}"#),
         ("POST", "/v1/agent/command", r#"{"action":"leave"}"#),
         ("POST", "/v1/agent/update", "{}"),
+        ("POST", "/v1/agent/files?service=redis&step=read", ""),
         ("POST", "/v1/agent/c%6fmmand", r#"{"action":"stop"}"#),
     ] {
         assert!(is_refused(&node, FILE, request).await, "{request:?}");

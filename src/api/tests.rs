@@ -112,6 +112,7 @@ async fn check(node: &Node, method: &str, path: &str, body: &str, expect: u16, s
 async fn paths_methods_and_bodies_are_checked() {
     let node = node_with_token(Scope::Full);
     check(&node, "GET", "/v1/agent/nothing", "", 404, "no such path").await;
+    check(&node, "POST", "/v1/agent/files?service=../a&step=pack", "", 409, "no such service").await;
     for (method, path) in ROUTES {
         let other = if method == "GET" { "POST" } else { "GET" };
         check(&node, other, path, "", 405, "not a method").await;

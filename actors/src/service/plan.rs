@@ -116,6 +116,10 @@ impl ServicePlan {
                 content_port: backup.content_port,
                 export: backup.export.clone(),
                 import: backup.import.clone(),
+                folder: policy
+                    .data_dir()
+                    .filter(|_| backup.format == orama_policy::BackupFormat::Files)
+                    .map(|path| path.display().to_string()),
             }),
             seccomp: match policy.seccomp.mode {
                 Mode::Audit => "audit".into(),

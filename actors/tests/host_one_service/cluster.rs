@@ -152,6 +152,10 @@ impl Cluster {
         self.running.borrow_mut().get_mut(&node).expect("it was started").try_wait().unwrap().is_some()
     }
 
+    pub fn is_started(&self, node: u8) -> bool {
+        self.running.borrow().contains_key(&node)
+    }
+
     /// Kills it. Unsynced writes survive; see `Disk::cut_power`.
     pub fn cut(&self, node: u8) {
         let mut process = self.running.borrow_mut().remove(&node).expect("it runs");

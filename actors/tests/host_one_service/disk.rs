@@ -55,7 +55,9 @@ impl<'a> Disk<'a> {
         // SAFETY: the descriptor is open, and the kernel reads one u32 from a pointer that is valid for the call.
         unsafe { ext4_shutdown(root.as_raw_fd(), &mut (keeps as u32)) }.unwrap();
         drop(root);
-        self.cluster.cut(self.node);
+        if self.cluster.is_started(self.node) {
+            self.cluster.cut(self.node);
+        }
         umount2(&self.mount_point, MntFlags::MNT_DETACH).unwrap();
         // Another test's child may hold the descriptor for a moment, and with it the loop device. A copy gets a new one.
         let copy = NamedTempFile::new_in(TEMPORARY).unwrap();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read, Result};
 
 use orama_config::statement::{self, Authority};
-use orama_protocol::backup::{BackupKey, BackupList, Part, Summary};
+use orama_protocol::backup::{BackupKey, BackupList, Part, Summary, split_part};
 use orama_protocol::statement::OwnerStatement;
 use orama_wallet::{Address, SecretKey, Signature};
 use serde::{Deserialize, Serialize};
@@ -106,7 +106,7 @@ impl Backup {
         if manifest.version != VERSION {
             return Err(invalid(format!("its format {} needs a newer release", manifest.version)));
         }
-        if manifest.id != id || !manifest.parts.iter().all(|part| is_part_name(&part.name)) {
+        if manifest.id != id || !manifest.parts.iter().all(|part| is_part_name(split_part(&part.name).0)) {
             return Err(invalid("its manifest belongs to another backup"));
         }
         Ok(Self { manifest, key })

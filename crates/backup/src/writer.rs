@@ -166,6 +166,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// How many parts are stored.
+    pub fn parts(&self) -> usize {
+        self.manifest.parts.len()
+    }
+
     /// Records that something is missing. The text is not encrypted.
     pub fn gap(&mut self, what: String) {
         self.manifest.gaps.push(what);

@@ -1,5 +1,5 @@
 //! The `[backup]` section: how the gateway exports and imports a service's data. It names ports and paths only, as
-//! the gateway always connects to the node's mesh address.
+//! the gateway always connects to the node's mesh address. A service without an export has its files copied.
 
 use std::fmt;
 use std::num::NonZeroU16;
@@ -13,6 +13,7 @@ const PATH_LIMIT_BYTES: usize = 200;
 #[serde(try_from = "Section")]
 pub struct Backup {
     pub format: BackupFormat,
+    /// 0 for [`BackupFormat::Files`].
     pub port: u16,
     pub content_port: Option<u16>,
     pub export: Option<String>,
@@ -28,6 +29,8 @@ pub enum BackupFormat {
     IpfsCluster,
     /// Whatever `export` returns and `import` accepts.
     Http,
+    /// The data folder on each node, copied while the service is stopped.
+    Files,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -36,7 +39,7 @@ struct Section {
     /// How the data is exported and imported.
     format: BackupFormat,
     /// Port of the service's HTTP API on the mesh address. The gateway logs in as `gateway`, with ${secret}.
-    port: NonZeroU16,
+    port: Option<NonZeroU16>,
     /// For ipfs-cluster: the port of kubo's RPC API.
     content_port: Option<NonZeroU16>,
     /// For http: the path from which a GET returns all data.
@@ -51,6 +54,7 @@ impl BackupFormat {
             Self::Rqlite => "rqlite",
             Self::IpfsCluster => "ipfs-cluster",
             Self::Http => "http",
+            Self::Files => "files",
         }
     }
 }
@@ -60,6 +64,7 @@ impl TryFrom<Section> for Backup {
 
     fn try_from(Section { format, port, content_port, export, import }: Section) -> Result<Self, String> {
         for (key, given, needed) in [
+            ("port", port.is_some(), format != BackupFormat::Files),
             ("content_port", content_port.is_some(), format == BackupFormat::IpfsCluster),
             ("export", export.is_some(), format == BackupFormat::Http),
             ("import", import.is_some(), format == BackupFormat::Http),
@@ -80,12 +85,21 @@ impl TryFrom<Section> for Backup {
                  ASCII characters without spaces or variables"
             ));
         }
-        Ok(Self { format, port: port.get(), content_port: content_port.map(NonZeroU16::get), export, import })
+        Ok(Self {
+            format,
+            port: port.map_or(0, NonZeroU16::get),
+            content_port: content_port.map(NonZeroU16::get),
+            export,
+            import,
+        })
     }
 }
 
 impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.format == BackupFormat::Files {
+            return f.write_str("as files");
+        }
         write!(f, "as {} on port {}", self.format.name(), self.port)?;
         if let Some(port) = self.content_port {
             write!(f, ", with content from port {port}")?;
@@ -112,11 +126,25 @@ mod tests {
             ("format = 'http'; port = 1; export = '/'", "needs `import`"),
             ("format = 'http'; port = 1; export = 'http://${wg_ip}/'; import = '/'", "must be paths"),
             ("format = 'http'; port = 1; export = '/a b'; import = '/'", "must be paths"),
+            ("format = 'rqlite'", "needs `port`"),
+            ("format = 'files'; port = 1", "takes no `port`"),
             ("format = 'rqlite'; port = 0", "nonzero"),
             ("format = 'sqlite'; port = 1", "unknown variant"),
         ] {
             let found = parse(text).unwrap_err().to_string();
             assert!(found.contains(error), "{text}: {found}");
         }
+    }
+
+    #[test]
+    fn files_are_one_folder_that_no_other_node_shares() {
+        let is_valid = |rest: &str| {
+            let head = "version = 1\nname = 'a'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'";
+            let text = format!("{head}\nbackup = {{ format = 'files' }}\n{rest}");
+            crate::Policy::parse("a.toml", &text, &crate::Sets::builtin()).is_ok()
+        };
+        assert!(is_valid("filesystem.writable = ['/data/a']"));
+        assert!(!is_valid("") && !is_valid("filesystem.writable = ['/data/a', '/data/b']"));
+        assert!(!is_valid("filesystem.writable = ['/data/a']\ncluster.join = ['--join']"));
     }
 }

@@ -40,6 +40,12 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
             format!("the service could replace its binary, which lies in writable `{}`", outer.display());
         report.add(raw.binary.span(), what);
     }
+    let copies_files = raw.backup.as_ref().is_some_and(|backup| backup.format == crate::BackupFormat::Files);
+    if copies_files && (filesystem.writable.len() != 1 || !raw.cluster.join.is_empty()) {
+        let what =
+            "[backup] with format \"files\" needs exactly one writable path, and no `join` in [cluster]";
+        report.add(raw.name.span(), what);
+    }
     Spec {
         description: raw.description,
         binary,

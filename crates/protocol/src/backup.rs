@@ -2,6 +2,7 @@
 //! Both leave the gateway only encrypted to the owner. The stored format belongs to `orama-backup`.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,11 @@ pub const RESTORE_BEGIN_PATH: &str = "/v1/backup/restore";
 pub const RESTORE_PART_PATH: &str = "/v1/backup/restore/part";
 pub const RESTORE_SWITCH_PATH: &str = "/v1/backup/restore/switch";
 pub const RESTORE_CANCEL_PATH: &str = "/v1/backup/restore/cancel";
+pub const AGENT_FILES_PATH: &str = "/v1/agent/files";
+/// The format of a part that is the data folder of a service on one node, as a tar file.
+pub const FILES_FORMAT: &str = "files";
+/// Most of such a tar file in one request to an agent or its response.
+pub const FILES_PIECE_BYTES: usize = 4 << 20;
 /// Name and format of the part that holds the [`Dump`].
 pub const REGISTRY_PART: &str = "registry";
 /// The file with the [`Dump`]. A gateway that finds it beside its store takes it in, and removes it.
@@ -62,12 +68,53 @@ pub enum Cell {
 /// The `[backup]` section of a service's profile, as its node reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Declared {
-    /// `rqlite`, `ipfs-cluster` or `http`.
+    /// `rqlite`, `ipfs-cluster`, `http` or `files`.
     pub format: String,
+    /// 0 for `files`.
     pub port: u16,
     pub content_port: Option<u16>,
     pub export: Option<String>,
     pub import: Option<String>,
+    /// For `files`: the data folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+}
+
+/// The query of [`AGENT_FILES_PATH`].
+#[derive(Clone, Debug, Deserialize)]
+pub struct FilesQuery {
+    pub service: String,
+    pub step: FilesStep,
+    /// For `read` and `write`.
+    #[serde(default)]
+    pub offset: u64,
+    /// For `check` and `switch`: that of the tar file.
+    #[serde(default)]
+    pub sha256: String,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FilesStep {
+    /// Copies the data to a tar file while the service is stopped, and returns a [`Part`].
+    Pack,
+    Read,
+    Write,
+    Check,
+    /// Replaces the data with the tar file's content while the service is stopped.
+    Switch,
+    Discard,
+}
+
+/// The name of the part with the files that `service` has on the node with this mesh address.
+pub fn node_part(service: &str, node: Ipv4Addr) -> String {
+    format!("{service}_{node}")
+}
+
+/// The service of any part, and the node of a [`node_part`].
+pub fn split_part(name: &str) -> (&str, Option<Ipv4Addr>) {
+    let of_node = name.split_once('_').and_then(|(service, node)| Some((service, Some(node.parse().ok()?))));
+    of_node.unwrap_or((name, None))
 }
 
 /// The owner's statement that backups are encrypted to `recipient`, and are genuine if `signer` signed them.
@@ -89,7 +136,7 @@ impl Body for BackupKey {
 /// One encrypted object of a backup. Size and hash are those of the plaintext.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Part {
-    /// `registry`, or a service.
+    /// `registry`, a service, or `SERVICE_ADDRESS` for the files of a service on one node.
     pub name: String,
     /// `registry`, or the format of the service's profile.
     pub format: String,

@@ -4,6 +4,7 @@
 //!
 //! Does not restart, probe or log anything: that is the ServiceActor's part.
 
+mod archive;
 mod cgroup;
 mod child;
 mod datadir;
@@ -21,6 +22,7 @@ mod template;
 pub mod trial;
 mod watch;
 
+pub use archive::{Archive, GoOn};
 pub use cgroup::Cgroup;
 pub use datadir::write_private;
 pub use error::{PrepareError, SpawnError, Stage};

@@ -2,13 +2,15 @@
 //! gateway, and the gateway switches once all are staged.
 
 use std::io::{self, Read};
+use std::net::Ipv4Addr;
 
 use clap::Args;
 use orama_backup::age::Identity;
 use orama_backup::{Digest, context, pins};
 use orama_protocol::backup::{
     BackupStatus, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH, RESTORE_PART_PATH,
-    RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
+    RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest, node_part,
+    split_part,
 };
 use serde_json::json;
 
@@ -33,9 +35,12 @@ const DOING: &str = "cannot restore";
 pub struct RestoreArgs {
     #[command(flatten)]
     choice: ChoiceArgs,
-    /// Restore only this service, or `registry`; repeatable. A cluster's own registry is restored only if named here.
+    /// Restore only this service, its files of one node (`SERVICE_ADDRESS`), or `registry`; repeatable. A cluster's own registry is restored only if named here.
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
+    /// Put the files of the one node that --only names onto the node with this mesh address.
+    #[arg(long, value_name = "ADDRESS", requires = "only")]
+    onto: Option<Ipv4Addr>,
     #[command(flatten)]
     consent: Consent,
 }
@@ -68,8 +73,9 @@ impl Stager<'_> {
         content.error.map_or(sent.map_err(Stop::Gateway), |error| Err(context(what)(error).into()))
     }
 
-    fn part(&mut self, chosen: &Chosen, identity: &Identity, part: &Part) -> Result<(), Stop> {
-        let (backup, source, query) = (&chosen.backup, &*chosen.source, format!("part={}", part.name));
+    /// `name` is the part's name in the owner's statement.
+    fn part(&mut self, chosen: &Chosen, identity: &Identity, part: &Part, name: &str) -> Result<(), Stop> {
+        let (backup, source, query) = (&chosen.backup, &*chosen.source, format!("part={name}"));
         if part.format != pins::FORMAT {
             return self.send(
                 &part.name,
@@ -150,7 +156,8 @@ impl RestoreArgs {
     fn parts(&self, chosen: &Chosen, from_other_cluster: bool) -> Result<Vec<Part>, Failure> {
         let manifest = &chosen.backup.manifest;
         let names = Vec::from_iter(manifest.parts.iter().map(|part| &*part.name));
-        if let Some(unknown) = self.only.iter().find(|name| !names.contains(&name.as_str())) {
+        let selects = |only: &str, name: &str| only == name || only == split_part(name).0;
+        if let Some(unknown) = self.only.iter().find(|only| !names.iter().any(|name| selects(only, name))) {
             let what =
                 format!("{DOING} {}: backup {} has no such part", text::printable(unknown, 64), manifest.id);
             return Err(Failure::new(Exit::NotFound, what).next(format!("choose from {}", names.join(", "))));
@@ -163,7 +170,7 @@ impl RestoreArgs {
         }
         let wanted = |part: &&Part| match self.only.is_empty() {
             true => from_other_cluster || part.name != REGISTRY_PART,
-            false => self.only.contains(&part.name),
+            false => self.only.iter().any(|only| selects(only, &part.name)),
         };
         let parts = Vec::from_iter(manifest.parts.iter().filter(wanted).cloned());
         if parts.is_empty() {
@@ -174,6 +181,20 @@ impl RestoreArgs {
             .next("add --only registry to replace it"));
         }
         Ok(parts)
+    }
+
+    /// The parts under the names that say where they go.
+    fn targets(&self, parts: &[Part]) -> Result<Vec<Part>, Failure> {
+        match (self.onto, parts) {
+            (None, _) => Ok(parts.into()),
+            (Some(node), [part]) if split_part(&part.name).1.is_some() => {
+                Ok(vec![Part { name: node_part(split_part(&part.name).0, node), ..part.clone() }])
+            }
+            (Some(_), _) => {
+                Err(Failure::new(Exit::Usage, format!("{DOING}: --onto takes the files of one node"))
+                    .next("name them as `orama backup list` does, such as --only redis_10.0.0.2"))
+            }
+        }
     }
 }
 
@@ -214,8 +235,9 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         )));
     }
     let parts = args.parts(&chosen, from_other_cluster)?;
+    let targets = args.targets(&parts)?;
     let identity = chosen.identity()?;
-    let consequences = Vec::from_iter(parts.iter().map(|part| consequence(part, from_other_cluster)));
+    let consequences = Vec::from_iter(targets.iter().map(|part| consequence(part, from_other_cluster)));
     args.consent.ask(&format!("restoring {origin} as of {}: {}", summary.at, consequences.join("; ")))?;
     summary
         .gaps
@@ -227,8 +249,11 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     let restored = if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {
         Restored::from([(REGISTRY_PART.into(), ON_HOLD.into())])
     } else {
-        let stage = |stager: &mut Stager<'_>, part: &Part| stager.part(&chosen, &identity, part);
-        carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, parts), output, stage)?
+        let stage = |stager: &mut Stager<'_>, target: &Part| {
+            let stored = if args.onto.is_some() { &parts[0] } else { target };
+            stager.part(&chosen, &identity, stored, &target.name)
+        };
+        carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, targets), output, stage)?
     };
     let mut lines = vec![format!("restored backup {} into {}", summary.id, gateway.cluster())];
     lines.extend(restored.iter().map(|(name, how)| text::printable(&format!("  {name}: {how}"), 500)));

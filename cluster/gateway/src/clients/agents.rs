@@ -50,6 +50,10 @@ impl Agents {
         Self { client: transport::client(config.overlay.address, timeout), port, timeout }
     }
 
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// `limit` is for callers that cannot wait as long as the configuration says.
     pub async fn ask(&self, node: &Node, ask: Ask<'_>, limit: Option<Duration>) -> Result<Reply, AskError> {
         self.ask_for(node, ask, limit.map_or(self.timeout, |limit| limit.min(self.timeout))).await

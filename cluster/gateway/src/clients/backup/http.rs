@@ -26,7 +26,8 @@ const CHUNK_BYTES: usize = 64 * 1024;
 pub struct Endpoint {
     own: Ipv4Addr,
     pub address: SocketAddrV4,
-    authorization: Option<Redacted>,
+    /// Scheme and credentials.
+    authorization: Option<(&'static str, Redacted)>,
     patience: Duration,
 }
 
@@ -47,7 +48,12 @@ impl Endpoint {
     pub fn with_password(self, password: &str) -> Self {
         let pair = Zeroizing::new(format!("gateway:{password}"));
         let encoded = Redacted::new(base64::engine::general_purpose::STANDARD.encode(pair.as_bytes()));
-        Self { authorization: Some(encoded), ..self }
+        Self { authorization: Some(("Basic", encoded)), ..self }
+    }
+
+    /// For an agent.
+    pub fn with_token(self, token: &str) -> Self {
+        Self { authorization: Some(("Bearer", Redacted::new(token.into()))), ..self }
     }
 
     pub fn with_patience(&self, patience: Duration) -> Self {
@@ -89,9 +95,9 @@ impl Endpoint {
         head.push_str(&format!(
             "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n"
         ));
-        head.extend(
-            self.authorization.iter().flat_map(|pair| ["Authorization: Basic ", pair.expose(), "\r\n"]),
-        );
+        if let Some((scheme, credentials)) = &self.authorization {
+            head.extend(["Authorization: ", *scheme, " ", credentials.expose(), "\r\n"]);
+        }
         head.push_str("\r\n");
         let connect = || {
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;

@@ -6,11 +6,12 @@ use std::time::Instant;
 
 use orama_backup::pins::Pin;
 use orama_backup::{Content, PutError, Writer};
-use orama_protocol::backup::{Dump, REGISTRY_PART, Summary};
+use orama_protocol::backup::{Dump, FILES_FORMAT, REGISTRY_PART, Summary, node_part};
 use zeroize::Zeroizing;
 
 use super::job::{Job, Spool};
 use super::services::{Driver, Services};
+use crate::clients::backup::files::Folder;
 use crate::clients::backup::ipfs::{Peer, STAGED};
 use crate::clients::backup::{LONG_PATIENCE, first_of};
 
@@ -18,6 +19,8 @@ use crate::clients::backup::{LONG_PATIENCE, first_of};
 const PINSETS: usize = 3;
 /// A node whose connections fail this often in a row is skipped, as each may take a minute.
 const FAILURES_MAX: usize = 20;
+/// Parts of a backup, so that its manifest and the statement of its restore stay within their limits.
+const PARTS_MAX: usize = 500;
 
 type Put = std::result::Result<(), PutError>;
 
@@ -37,6 +40,9 @@ impl Export<'_> {
         let services = self.services;
         if services.nodes > 0 && services.unreachable == services.nodes {
             self.writer.gap("all services: no node is reachable".into());
+        }
+        for name in &services.out_of_reach {
+            self.writer.gap(format!("{name}: no node that runs it is reachable"));
         }
         for (name, service) in &services.by_name {
             self.job.say(format!("backing up {name}"));
@@ -72,7 +78,39 @@ impl Export<'_> {
                 self.writer.part(name, format, self.job.watch(name, body.map_err(PutError::Source)?))
             }
             Driver::Ipfs(peers) => self.pins(name, &peers),
+            Driver::Files(folders) => self.folders(name, &folders),
         }
+    }
+
+    /// One node after the other, so that the service is stopped on only one at a time.
+    fn folders(&mut self, name: &str, folders: &[Folder]) -> Put {
+        let mut missing = self.services.unreachable + self.services.by_name[name].differing;
+        for folder in folders {
+            self.job.check().map_err(PutError::Sink)?;
+            let part = node_part(name, *folder.agent.address.ip());
+            let data = match self.writer.parts() < PARTS_MAX {
+                true => folder.export(),
+                false => Err(Error::other(format!("a backup holds at most {PARTS_MAX} parts"))),
+            };
+            let data = data.map_err(PutError::Source);
+            let stored =
+                data.and_then(|data| self.writer.part(&part, FILES_FORMAT, self.job.watch(&part, data)));
+            if let Err(error) = folder.discard() {
+                self.report(&format!("cannot delete the copy of {part}: {error}"));
+            }
+            match stored {
+                Ok(()) => {}
+                Err(PutError::Source(error)) => {
+                    self.report(&format!("cannot export {part}: {error}"));
+                    missing += 1;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if missing > 0 {
+            self.writer.gap(format!("{name}: its files on up to {missing} nodes"));
+        }
+        Ok(())
     }
 
     fn pins(&mut self, name: &str, peers: &[Peer]) -> Put {

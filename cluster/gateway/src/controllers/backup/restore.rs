@@ -7,13 +7,14 @@ use std::io::{Error, ErrorKind, Read, Result, Seek as _};
 
 use orama_backup::pins::Pin;
 use orama_backup::{Checked, context};
-use orama_protocol::backup::{Dump, Part, REGISTRY_PART, Restore, Restored};
+use orama_protocol::backup::{Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, split_part};
 use zeroize::Zeroizing;
 
 use super::Backups;
 use super::job::Job;
 use super::pins::{self, StagedPins};
 use super::services::{Driver, Services};
+use crate::clients::backup::files::Folder;
 use crate::clients::backup::rqlite::Database;
 use crate::clients::backup::{Endpoint, LONG_PATIENCE, first_of};
 
@@ -24,6 +25,7 @@ const DUMP_LIMIT_BYTES: u64 = 8 << 20;
 enum Staged {
     Pins(StagedPins),
     Http { nodes: Vec<Endpoint>, export: String, import: String, file: File },
+    Files(Folder),
     Rqlite(Database),
     Registry(Dump),
 }
@@ -32,7 +34,7 @@ impl Staged {
     fn rank(&self) -> u8 {
         match self {
             Self::Pins(_) => 0,
-            Self::Http { .. } => 1,
+            Self::Http { .. } | Self::Files(_) => 1,
             Self::Rqlite(_) => 2,
             Self::Registry(_) => 3,
         }
@@ -56,6 +58,10 @@ impl Session {
             return Err(refused("the statement names no part".into()));
         }
         for Part { name, format, .. } in order.parts.iter().filter(|part| part.name != REGISTRY_PART) {
+            if format == FILES_FORMAT {
+                services.folder(name).map_err(context(format!("cannot restore {name}")))?;
+                continue;
+            }
             let driver = services.driver(name, format).map_err(context(format!("cannot restore {name}")))?;
             let unknown = services.by_name[name].differing + if finalized { 0 } else { services.unreachable };
             if matches!(driver, Driver::Rqlite(_)) && unknown > 0 {
@@ -100,7 +106,11 @@ impl Session {
                 .map_err(|error| refused(error.to_string()))?;
             Staged::Registry(dump)
         } else {
-            match self.services.driver(name, &part.format)? {
+            match self.services.driver(split_part(name).0, &part.format)? {
+                Driver::Files(_) => {
+                    let folder = self.services.folder(name)?;
+                    folder.stage(part, data).map(|()| Staged::Files(folder))?
+                }
                 Driver::Rqlite(database) => database.stage(&mut data).map(|()| Staged::Rqlite(database))?,
                 Driver::Ipfs(peers) => Staged::Pins(StagedPins::new(job, peers, data)?),
                 Driver::Http { nodes, export, import } => {
@@ -164,6 +174,9 @@ impl Session {
                 exported.map_err(context("it accepted the data, but its export is not the backup"))?;
                 Ok(format!("{} bytes, read back identical", part.bytes))
             }
+            Staged::Files(folder) => {
+                folder.switch(part).map(|()| format!("{} bytes, their hash checked on the node", part.bytes))
+            }
             Staged::Rqlite(database) => {
                 database.switch(part)?;
                 let how = match drain(Checked::new(job.watch("verifying", database.export()?), part)) {
@@ -196,6 +209,9 @@ pub fn discard(job: &Job, services: &Services) -> Result<()> {
         Ok(Driver::Rqlite(database)) => database.discard(),
         Ok(Driver::Ipfs(peers)) => {
             Vec::from_iter(peers.iter().map(|peer| pins::discard(job, peer))).into_iter().collect()
+        }
+        Ok(Driver::Files(folders)) => {
+            Vec::from_iter(folders.iter().map(Folder::discard)).into_iter().collect()
         }
         Ok(Driver::Http { .. }) | Err(_) => Ok(()),
     };

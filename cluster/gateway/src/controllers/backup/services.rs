@@ -1,24 +1,26 @@
 //! Which services declare a backup, and where they run, from the status of every node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use orama_config::settings::Settings;
 use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::agent::Status;
-use orama_protocol::backup::{Declared, REGISTRY_PART};
+use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
 
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
+use crate::clients::backup::files::Folder;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::rqlite::Database;
 use crate::clients::sql::SqlError;
 use crate::clients::status;
-use crate::node::Role;
+use crate::node::{Node, Role};
 use crate::registry::{Blocking as _, Registry};
 
 const STATUS_LIMIT: Duration = Duration::from_secs(10);
@@ -28,7 +30,13 @@ const SERVICES_MAX: usize = 64;
 pub enum Driver {
     Rqlite(Database),
     Ipfs(Vec<Peer>),
-    Http { nodes: Vec<Endpoint>, export: String, import: String },
+    Http {
+        nodes: Vec<Endpoint>,
+        export: String,
+        import: String,
+    },
+    /// One for each node that runs the service.
+    Files(Vec<Folder>),
 }
 
 pub struct Service {
@@ -44,8 +52,11 @@ pub struct Service {
 #[derive(Default)]
 pub struct Services {
     pub by_name: BTreeMap<String, Service>,
+    agents: BTreeMap<Ipv4Addr, Endpoint>,
     pub nodes: usize,
     pub unreachable: usize,
+    /// Services that only unreachable nodes run, so that nothing is known of their backup.
+    pub out_of_reach: BTreeSet<String>,
     /// Each node has databases of its own, as in clusters from before replicated state.
     pub separate: bool,
 }
@@ -57,9 +68,11 @@ impl Services {
         own: Ipv4Addr,
     ) -> std::result::Result<Self, SqlError> {
         let read = |registry: &Registry| {
-            Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?))
+            // A restore does not need them, and a backup reads them again.
+            let settings = registry.settings().unwrap_or_default();
+            Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?, settings))
         };
-        let (mut nodes, secret, common) = registry.store(read).await?;
+        let (mut nodes, secret, common, settings) = registry.store(read).await?;
         nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
         let answers = join_all(nodes.iter().map(|node| status::agent(agents, node, STATUS_LIMIT))).await;
         let statuses: Vec<(Ipv4Addr, Status)> =
@@ -81,8 +94,16 @@ impl Services {
             by_name
                 .insert(name.clone(), Service { declared, nodes, differing: differing.len(), password, own });
         }
+        let agent = |node: &Node| {
+            let agent = Endpoint::new(own, SocketAddrV4::new(node.wg_ip, agents.port()));
+            Some((node.wg_ip, agent.with_token(node.agent_token.as_ref()?.expose())))
+        };
+        let agents = nodes.iter().filter_map(agent).collect();
+        let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);
+        let reachable = Vec::from_iter(nodes.iter().map(|node| (node.node_id.as_str(), answered(node))));
+        let out_of_reach = out_of_reach(&settings, &reachable);
         let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
-        Ok(Self { by_name, nodes, unreachable, separate: !common && nodes > 1 })
+        Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, separate: !common && nodes > 1 })
     }
 
     /// The driver of a service that declares this format.
@@ -90,13 +111,41 @@ impl Services {
         let service = self.by_name.get(name).filter(|service| service.format() == format);
         let missing =
             || Error::other(format!("no reachable node has {name} with the backup format {format}"));
-        match service.ok_or_else(missing)?.driver()? {
+        let service = service.ok_or_else(missing)?;
+        if format == FILES_FORMAT {
+            let agents = service.nodes.iter().filter_map(|node| self.agents.get(node));
+            let folder = |agent: &Endpoint| Folder { agent: agent.clone(), service: name.into() };
+            return Ok(Driver::Files(agents.map(folder).collect()));
+        }
+        match service.driver()? {
             Driver::Rqlite(_) | Driver::Http { .. } if self.separate => {
                 Err(Error::other("each node of this cluster keeps data of its own, which is not supported"))
             }
             driver => Ok(driver),
         }
     }
+
+    /// Where a part in the format `files` belongs.
+    pub fn folder(&self, part: &str) -> Result<Folder> {
+        let (name, node) = split_part(part);
+        let Driver::Files(folders) = self.driver(name, FILES_FORMAT)? else { unreachable!("by its format") };
+        folders.into_iter().find(|folder| Some(*folder.agent.address.ip()) == node).ok_or_else(|| {
+            Error::other(format!(
+                "no reachable node with that address runs {name}; choose the other parts with --only, \
+                 or another node for this one with --onto"
+            ))
+        })
+    }
+}
+
+/// `nodes` are ids, and whether each is reachable.
+fn out_of_reach(settings: &Settings, nodes: &[(&str, bool)]) -> BTreeSet<String> {
+    let Some((first, _)) = nodes.iter().find(|(_, reachable)| *reachable) else { return BTreeSet::new() };
+    let runs = |name: &str, reachable: bool| {
+        nodes.iter().any(|(id, is)| *is == reachable && settings.service_on(id, name).run != Some(false))
+    };
+    let named = settings.clone().for_node(first, Default::default()).services.0.into_keys();
+    named.filter(|name| runs(name, false) && !runs(name, true)).collect()
 }
 
 impl Service {
@@ -106,7 +155,7 @@ impl Service {
 
     fn driver(&self) -> Result<Driver> {
         let at = |node: &Ipv4Addr, port| Endpoint::new(self.own, SocketAddrV4::new(*node, port));
-        let Declared { format, port, content_port, export, import } = self.declared.clone();
+        let Declared { format, port, content_port, export, import, .. } = self.declared.clone();
         let nodes =
             self.nodes.iter().map(|node| at(node, port).with_password(self.password.expose())).collect();
         match (&*format, content_port, export.zip(import)) {
@@ -118,5 +167,22 @@ impl Service {
             ("http", _, Some((export, import))) => Ok(Driver::Http { nodes, export, import }),
             _ => Err(Error::other("this gateway does not know its backup format; update the gateway")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_whose_nodes_are_all_unreachable_is_missed() {
+        let text = "services.redis.run = false\nnode.'node-10.0.0.2'.services.redis.run = true\n\
+                    services.unused.run = false\nservices.everywhere.mode = 'enforce'";
+        let settings = Settings::parse(text).unwrap();
+        let missed = |first: bool, second: bool| {
+            Vec::from_iter(out_of_reach(&settings, &[("node-10.0.0.1", first), ("node-10.0.0.2", second)]))
+        };
+        assert_eq!(missed(true, false), ["redis"]);
+        assert!(missed(true, true).is_empty() && missed(false, true).is_empty());
     }
 }

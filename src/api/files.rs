@@ -1,0 +1,180 @@
+//! `POST /v1/agent/files`: one step in the backup or restore of a service's data folder. The service is stopped only
+//! while its files are copied on the volume; the gateway moves the copy in pieces while it runs.
+
+use std::io::{Error, ErrorKind, Result};
+use std::path::PathBuf;
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use orama_actors::facts::Facts;
+use orama_actors::services::{RestartServiceBecause, StartService, StopService};
+use orama_protocol::agent::ServiceState;
+use orama_protocol::backup::{FILES_FORMAT, FILES_PIECE_BYTES, FilesQuery, FilesStep, Part};
+use orama_sandbox::{Archive, GoOn};
+use orama_volume::vault::AGENT_DIRECTORY;
+
+use super::auth::Gate;
+use super::{Node, refuse};
+
+/// A step may hold one of the API's few blocking threads for minutes.
+#[derive(Default)]
+pub struct OneAtATime(tokio::sync::Mutex<()>);
+
+pub fn body() -> web::PayloadConfig {
+    web::PayloadConfig::new(FILES_PIECE_BYTES)
+}
+
+pub async fn files(
+    request: HttpRequest,
+    gate: web::Data<Gate>,
+    node: web::Data<Node>,
+    turn: web::Data<OneAtATime>,
+    query: web::Query<FilesQuery>,
+    piece: web::Bytes,
+) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    // To its end, whoever hangs up: a service that was stopped must be started again.
+    let step = actix_web::rt::spawn(async move {
+        let _turn = turn.0.try_lock().map_err(|_| Error::other("another copy is being made; try again"))?;
+        let query = query.into_inner();
+        Folder::of(&node, &query.service)?.step(query, piece).await
+    });
+    match step.await.map_err(Error::other).and_then(|done| done) {
+        Ok(bytes) => HttpResponse::Ok().body(bytes),
+        Err(error) => refuse(409, error.to_string()),
+    }
+}
+
+struct Folder<'a> {
+    node: &'a Node,
+    name: String,
+    data: PathBuf,
+}
+
+fn state(facts: &Facts, name: &str) -> Option<ServiceState> {
+    facts.services().get(name).map(|service| service.state)
+}
+
+fn is_up(state: Option<ServiceState>) -> bool {
+    use ServiceState::{Backoff, Preparing, Running, Starting};
+    matches!(state, Some(Preparing | Starting | Running | Backoff))
+}
+
+impl<'a> Folder<'a> {
+    /// The name is looked up before it becomes part of a path.
+    fn of(node: &'a Node, name: &str) -> Result<Self> {
+        let declared = node.registry.facts.services().remove(name).and_then(|service| service.backup);
+        match declared.and_then(|declared| declared.folder).map(PathBuf::from) {
+            Some(data) if data.starts_with(&node.volume_root) => Ok(Self { node, name: name.into(), data }),
+            Some(_) => Err(Error::other("the service's data folder is not on the volume")),
+            None => Err(Error::other("this node has no such service with the backup format `files`")),
+        }
+    }
+
+    async fn step(&self, query: FilesQuery, piece: web::Bytes) -> Result<Vec<u8>> {
+        let (FilesQuery { step, offset, sha256, .. }, data) = (query, self.data.clone());
+        let was = state(&self.node.registry.facts, &self.name);
+        let (services, name) = (&self.node.registry.services, self.name.clone());
+        match step {
+            FilesStep::Pack => {
+                let packed = self.while_stopped(move |archive, go_on| archive.pack(&data, go_on)).await;
+                if is_up(was) {
+                    self.report(services.ask(StartService { name }).await);
+                }
+                packed?;
+                return Ok(serde_json::to_vec(&self.part().await?)?);
+            }
+            FilesStep::Read => {
+                return self.work(false, move |archive, _| archive.read(offset, FILES_PIECE_BYTES)).await;
+            }
+            FilesStep::Write => self.work(false, move |archive, _| archive.write(offset, &piece)).await?,
+            FilesStep::Check => self.check(&sha256).await?,
+            FilesStep::Switch => {
+                self.check(&sha256).await?;
+                let was = state(&self.node.registry.facts, &self.name);
+                let replaced = self.while_stopped(move |archive, go_on| archive.replace(&data, go_on)).await;
+                // Before the start, as what is left counts against the service's quota.
+                let discarded = self.work(false, |archive, _| archive.discard()).await;
+                // A restart, as one that began at the moment of the switch may see the old folder.
+                let is_up_again = is_up(state(&self.node.registry.facts, &name));
+                if is_up(was) || is_up_again || was == Some(ServiceState::Failed) {
+                    let why = "restoring a backup".into();
+                    self.report(services.ask(RestartServiceBecause { name, why }).await);
+                }
+                replaced?;
+                tracing::info!(service = %self.name, "replaced the service's data with a backup");
+                discarded.map_err(|error| {
+                    Error::other(format!("it has switched, but the old data is left: {error}"))
+                })?;
+            }
+            FilesStep::Discard => self.work(false, |archive, _| archive.discard()).await?,
+        }
+        Ok(b"{}".into())
+    }
+
+    async fn part(&self) -> Result<Part> {
+        let (bytes, sha256) = self.work(false, |archive, go_on| archive.digest(go_on)).await?;
+        let sha256 = base16ct::lower::encode_string(&sha256);
+        Ok(Part { name: self.name.clone(), format: FILES_FORMAT.into(), bytes, sha256 })
+    }
+
+    async fn check(&self, sha256: &str) -> Result<()> {
+        if self.part().await?.sha256 != sha256 {
+            return Err(Error::other("the staged archive is not the backup: its SHA-256 differs"));
+        }
+        let data = self.data.clone();
+        self.work(false, move |archive, _| archive.rehearse(&data)).await
+    }
+
+    async fn while_stopped(
+        &self,
+        work: impl FnOnce(&Archive, GoOn<'_>) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        if is_up(state(&self.node.registry.facts, &self.name)) {
+            let stopped = self.node.registry.services.ask(StopService { name: self.name.clone() }).await;
+            stopped.map_err(Error::other)?.map_err(Error::other)?;
+        }
+        self.work(true, work).await
+    }
+
+    /// Nothing keeps the service from being started or the node from rebooting meanwhile: the work ends instead.
+    async fn work<T: Send + 'static>(
+        &self,
+        needs_stop: bool,
+        work: impl FnOnce(&Archive, GoOn<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (facts, name) = (self.node.registry.facts.clone(), self.name.clone());
+        let archive = Archive(self.node.volume_root.join(AGENT_DIRECTORY).join(format!("files-{name}")));
+        let go_on = move || {
+            let (node, state) = (facts.node(), state(&facts, &name));
+            if !node.volume_ready || !node.phase.may_run_services() {
+                return Err(Error::other(format!("the node is {}", node.phase.name())));
+            }
+            match needs_stop && (is_up(state) || state == Some(ServiceState::Stopping)) {
+                true => Err(Error::other("the service was started during the copy; try again")),
+                false => Ok(()),
+            }
+        };
+        let done = web::block(move || {
+            go_on()?;
+            work(&archive, &go_on).map_err(|error| match error.kind() {
+                ErrorKind::NotFound => {
+                    Error::other(format!("nothing is staged, or the service has not run here yet: {error}"))
+                }
+                _ => error,
+            })
+        });
+        done.await.map_err(Error::other)?
+    }
+
+    fn report<A: std::fmt::Display, B: std::fmt::Display>(
+        &self,
+        started: std::result::Result<std::result::Result<(), A>, B>,
+    ) {
+        let started = started.map_err(|error| error.to_string());
+        if let Err(why) = started.and_then(|started| started.map_err(|error| error.to_string())) {
+            tracing::error!(service = %self.name, "cannot start the service after copying its data: {why}");
+        }
+    }
+}
