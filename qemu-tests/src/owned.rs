@@ -59,6 +59,8 @@ impl OwnedCluster {
         let command = arguments.join(" ");
         let mut orama = self.fleet.network().command(&self.program);
         orama.arg("--json").args(arguments).env_clear().env("XDG_CONFIG_HOME", self.fleet.folder());
+        // Building an image or a release takes tools.
+        orama.env("PATH", "/usr/bin:/usr/sbin");
         orama.envs(self.access.iter().map(|(name, value)| (*name, value))).stdin(Stdio::null());
         let output = match orama.output() {
             Ok(output) => output,
