@@ -39,6 +39,8 @@ pub struct Selection {
     pub go_vet: bool,
     /// Unit tests with this in their name.
     pub unit: Option<String>,
+    /// Simulations among them try more seeds.
+    pub all_seeds: bool,
     pub rows: Vec<Planned>,
     /// What `--full` would add.
     pub left: Vec<Planned>,
@@ -70,6 +72,7 @@ impl Selection {
         // The name of a row is meant before a part of some unit test's name.
         if matches!(tier, Tier::All | Tier::Unit) && (only.is_none() || selection == Self::default()) {
             selection.unit = Some(only.unwrap_or("").to_owned());
+            selection.all_seeds = full;
         }
         Ok(selection)
     }
@@ -148,6 +151,7 @@ mod tests {
         let [gate, full] = [false, true].map(|full| selected(Tier::All, None, full));
         assert!(gate.rustfmt && gate.clippy && gate.go_vet && gate.unit.is_some());
         assert_eq!(full.left, []);
+        assert!(full.all_seeds && !gate.all_seeds);
         assert_eq!(gate.rows.len() + gate.left.len(), full.rows.len());
         assert!(names(&gate.rows).contains(&"demo_cluster") && names(&gate.left).contains(&"host_image"));
         assert_eq!(full.targets().len(), Workspace::find().unwrap().separate_tests().len());

@@ -77,7 +77,7 @@ fn prepare<'a>(
             report.add(Row::step("build", "programs and tests", began, Ok(())));
         }
         if let Some(name) = &selection.unit {
-            report.add(unit::run(workspace, &unit, name));
+            report.add(unit::run(workspace, &unit, name, selection.all_seeds));
         }
         Ok::<_, BuildError>(separate)
     };

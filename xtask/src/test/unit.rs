@@ -14,7 +14,7 @@ use super::{Count, Row, Tier, processors};
 const LIMIT: Duration = Duration::from_secs(15 * 60);
 
 /// Runs the tests that have `name` in theirs. What a program printed is shown when it ends.
-pub fn run(workspace: &Workspace, executables: &[Executable], name: &str) -> Row {
+pub fn run(workspace: &Workspace, executables: &[Executable], name: &str, all_seeds: bool) -> Row {
     let began = Instant::now();
     let filter = Some(name).filter(|name| !name.is_empty());
     // The last one is the next: large programs tend to run long.
@@ -36,6 +36,7 @@ pub fn run(workspace: &Workspace, executables: &[Executable], name: &str) -> Row
                         executable.source.strip_prefix(&workspace.root).unwrap_or(&executable.source);
                     let mut command = Command::new(&executable.path);
                     command.current_dir(&executable.folder).env("CARGO_MANIFEST_DIR", &executable.folder);
+                    command.envs(all_seeds.then_some(("ORAMA_TEST_FULL", "1")));
                     // They wait more than they compute.
                     command.arg(format!("--test-threads={}", 2 * processors())).args(filter);
                     run(&source.display().to_string(), command);

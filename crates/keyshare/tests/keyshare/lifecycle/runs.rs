@@ -21,8 +21,9 @@ struct Plan {
 const SMALL: Plan = Plan { start: 6, most: 9, incidents: 25, limit: 400_000 };
 const LARGE: Plan = Plan { start: 40, most: 50, incidents: 8, limit: 6_000_000 };
 
-/// Seeds of the normal tests.
-const SMALL_SEEDS: u64 = 2_000;
+/// Seeds of the gate, and of `cargo xtask test --full`.
+const SMALL_SEEDS: u64 = 400;
+const SMALL_SEEDS_FULL: u64 = 2_000;
 const LARGE_SEEDS: u64 = 4;
 /// Longer than a member has to be silent to be split around, with every pause that there is.
 const CALM: Duration = Duration::from_secs(3 * 3600);
@@ -332,7 +333,8 @@ fn a_guardian_that_comes_and_goes_keeps_no_old_split_alive() {
 
 #[test]
 fn small_clusters() {
-    seeds(SMALL_SEEDS, &SMALL, "small");
+    let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
+    seeds(if is_full { SMALL_SEEDS_FULL } else { SMALL_SEEDS }, &SMALL, "small");
 }
 
 #[test]
