@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{ApiError, dismissal, lookup, node, request};
 use crate::clients::agents::Agents;
+use crate::controllers::alarms::Alarms;
 use crate::controllers::budget::{Budget, Disruption};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::leave::FinishError;
@@ -24,6 +25,7 @@ pub async fn order(
     _: request::NoQuery,
     registry: web::Data<Registry>,
     membership: web::Data<Membership>,
+    alarms: web::Data<Alarms>,
     budget: web::Data<Budget>,
     agents: web::Data<Agents>,
     payload: web::Payload,
@@ -62,7 +64,12 @@ pub async fn order(
     tracing::info!(node_id = node.node_id, ?how, wait, "node is leaving");
     if !wait {
         match membership.finish_leave(&agents, &node).await {
-            Ok(()) => return Ok(removed(&node)),
+            Ok(()) => {
+                if asked.force && node.role == Role::Agent {
+                    shut_out(&membership, &alarms, &agents, &node).await;
+                }
+                return Ok(removed(&node));
+            }
             Err(FinishError::LastCopy(_)) => {}
             Err(FinishError::Mesh(error)) => {
                 return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
@@ -78,6 +85,22 @@ pub async fn order(
             return Ok(HttpResponse::Accepted().json(membership.leave_progress(&node, Some(leaving)).await?));
         }
         sleep(LOOK).await;
+    }
+}
+
+/// A node that was forced out may boot the moment its removal is reported, and must not get its shares then. Guardians on
+/// nodes delete them only after the list that drops it.
+async fn shut_out(
+    membership: &web::Data<Membership>,
+    alarms: &web::Data<Alarms>,
+    agents: &Agents,
+    node: &Node,
+) {
+    if let Err(error) = membership.send_lists(agents).await {
+        tracing::warn!(%error, "cannot send peer lists yet");
+    }
+    if let Err(error) = alarms.deliver_revocation(&node.node_id).await {
+        tracing::warn!(%error, "cannot have the guardians delete a removed node's shares yet");
     }
 }
 

@@ -167,6 +167,21 @@ impl Alarms {
                 tracing::warn!(node_id = node.node_id, %error, "cannot finish a revocation yet");
             }
         }
+        self.tell_open_revocations(guardians, &known).await
+    }
+
+    /// Has the guardians delete the shares of this removed node now. The rounds repeat it for those that do not confirm.
+    pub async fn deliver_revocation(self: &Arc<Self>, node_id: &str) -> Result<(), SqlError> {
+        let mut known = self.registry.store(Known::read).await?;
+        known.revocations.retain(|revocation| revocation.node_id == node_id);
+        self.tell_open_revocations(&Guardians::new(self.own), &known).await
+    }
+
+    async fn tell_open_revocations(
+        self: &Arc<Self>,
+        guardians: &Guardians,
+        known: &Known,
+    ) -> Result<(), SqlError> {
         let everybody = known.guardians();
         for revocation in &known.revocations {
             let open = everybody.iter().filter(|(node, _)| !revocation.told.contains(&node.node_id));

@@ -156,10 +156,8 @@ async fn a_node_that_was_forced_out_gets_no_shares_and_can_still_be_revoked() {
     assert_eq!((status.as_u16(), &body["status"]), (200, &json!("removed")), "{body}");
     let expected = json!({ "owner": "a".repeat(64), "decision": "revoke" });
     for guardian in &guardians[..2] {
-        eventually("the guardians are told", async || {
-            decisions(guardian).into_iter().find(|(_, decision)| *decision == expected)
-        })
-        .await;
+        let is_told = decisions(guardian).iter().any(|(_, decision)| *decision == expected);
+        assert!(is_told, "the removal was reported before the guardians knew of it");
     }
     assert!(gateway.registry().expelled().unwrap().is_empty(), "nodes may keep the peer while they need it");
     let (status, body) = gateway.post("/v1/node/revoke", json!({ "node_id": node_id })).await;

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web::Bytes;
+use futures_util::{StreamExt as _, stream};
 use orama_protocol::gateway::{LeaveProgress, LeaveWait};
 use orama_protocol::peers::{CustodyStatus, LEAVE_LIMIT};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::Membership;
 use super::cluster::Cluster;
 use super::seen::Seen;
-use super::visit::VISIT_LIMIT;
+use super::visit::{self, VISIT_LIMIT};
+use super::{AT_ONCE, ListError, Membership};
 use crate::clients::agents::{Agents, Ask, AskError};
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
@@ -121,6 +122,22 @@ impl Membership {
             since: leaving.map(|leaving| rfc3339(leaving.since)),
             waiting_for,
         })
+    }
+
+    /// Sends every node its list now. Best effort: the rounds repeat it for those that do not take it.
+    pub async fn send_lists(self: &Arc<Self>, agents: &Agents) -> Result<(), ListError> {
+        let Some(mesh) = self.mesh.clone() else { return Ok(()) };
+        let cluster = self.store(Self::cluster).await?;
+        if self.store(|this| this.registry.restored()).await?.is_some() {
+            return Ok(());
+        }
+        let own = self.blocking(move |_| Ok::<_, ListError>(mesh.show()?)).await?;
+        let everybody = cluster.everybody(&self.own_host(&own, &cluster)?);
+        let nodes = cluster.agents().filter(|node| node.confirmed_at.is_some());
+        let lists = nodes.filter_map(|node| Some((node, cluster.list_for(&node.node_id, &everybody).ok()?)));
+        let send = |(node, list)| async move { drop(visit::tell(agents, node, &list).await) };
+        stream::iter(lists).for_each_concurrent(AT_ONCE, send).await;
+        Ok(())
     }
 
     /// The node removes those that left before it from its services first, while it still has a vote; so it must know of them.

@@ -62,7 +62,7 @@ async fn redirect(agents: &Agents, node: &Node, endpoints: Vec<PeerEndpoint>) {
     }
 }
 
-async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
+pub async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
     let body = match serde_json::to_vec(list) {
         Ok(body) => Bytes::from(body),
         Err(error) => return Outcome::Failed(error.to_string()),
