@@ -129,7 +129,7 @@ impl Gateway {
 
     /// Gets with an invite token in place of the API key.
     pub fn get_with_invite(&self, path: &str, token: &Redacted) -> Result<Vec<u8>, CallError> {
-        self.client.get(path, Some(token))
+        failover::after_election(|| self.client.get(path, Some(token)))
     }
 
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
@@ -145,7 +145,7 @@ impl Gateway {
         token: &Redacted,
     ) -> Result<Vec<u8>, CallError> {
         self.check_unambiguous()?;
-        self.client.send(Agent::post::<String>, path, body, Some(token))
+        failover::after_election(|| self.client.send(Agent::post::<String>, path, body, Some(token)))
     }
 }
 

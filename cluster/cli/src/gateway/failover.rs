@@ -15,6 +15,8 @@ use crate::text;
 
 /// How long a refused request is repeated: as long as a change of leader takes.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The same for an enrollment. The previous one may have added a voter that is still starting, and two voters need both.
+const ENROLLMENT_PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long the other gateways, which are asked at once, have to answer.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
@@ -79,6 +81,23 @@ impl Client {
         });
         *searched = Some(Instant::now());
         found.inspect(|index| route.prefer(*index)).is_some()
+    }
+}
+
+/// Repeats a request of an enrollment while the registry has no leader. An invite works once, so none is carried out twice.
+pub(super) fn after_election(call: impl Fn() -> Result<Vec<u8>, CallError>) -> Result<Vec<u8>, CallError> {
+    static WARNED: Once = Once::new();
+    let began = Instant::now();
+    loop {
+        match call() {
+            Err(CallError::Status { status: 503, error, .. })
+                if error.contains("the registry has no leader") && began.elapsed() < ENROLLMENT_PATIENCE =>
+            {
+                WARNED.call_once(|| crate::warn("the registry has no leader; waiting for one"));
+                std::thread::sleep(PAUSE);
+            }
+            answer => return answer,
+        }
     }
 }
 

@@ -92,6 +92,20 @@ fn a_degraded_report_without_the_node_is_no_failed_enrollment() {
 }
 
 #[test]
+fn an_enrollment_waits_for_a_leader_but_for_no_other_outage() {
+    let run = |why: &'static str| {
+        let gateway = FakeGateway::start(move |_: &Request, before| match before {
+            0 | 1 => error(503, why),
+            _ => ok(ENROLLED),
+        });
+        let flags = ["--token", TOKEN, "--code", "7K3M9QXZ", "--no-wait"];
+        (Orama::new().at(&gateway, &enroll("9999", &flags)).code == 0, gateway.requests().len())
+    };
+    assert_eq!(run("the registry has no leader; try again in a moment"), (true, 3));
+    assert_eq!(run("the mesh has no free address"), (false, 1));
+}
+
+#[test]
 fn the_token_may_come_from_a_file_or_stdin_and_the_code_from_the_console() {
     let gateway = gateway(vec![]);
     let orama = Orama::new();
