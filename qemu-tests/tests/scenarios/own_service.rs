@@ -11,6 +11,7 @@ use orama_protocol::gateway::ServiceSecret;
 use orama_protocol::update::UpdateState;
 use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, send};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::{OWNER, OwnedCluster};
@@ -20,12 +21,12 @@ use qemu_tests::resp::{self, Answer};
 use qemu_tests::vm::Start;
 use serde_json::Value;
 
+use crate::providers::unlock;
+
 const TUTORIAL: &str = include_str!("../../../docs/operate/profiles.md");
-const NODE: &str = "node-10.0.0.1";
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 const UPDATE_URL: &str = "http://10.0.2.2:8480";
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Fetching, writing and reading back a release, and the reboot.
+/// Fetching, writing and reading back a release.
 const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 /// Makes the backup larger than one piece of its way between agent and gateway.
 const LARGE_BYTES: usize = orama_protocol::backup::FILES_PIECE_BYTES + 1;
@@ -40,7 +41,9 @@ const REDIS: &[&str] = &[
 #[test]
 fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_and_a_restore() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "own-service", Image::Generic, 1).or_fail();
+    // Three emulated machines would take half an hour.
+    let nodes: usize = if Backend::current() == Backend::Qemu { 1 } else { 3 };
+    let mut owned = OwnedCluster::prepare(&artifacts, "own-service", Image::Generic, nodes as u8).or_fail();
     let folder = owned.fleet.folder().to_owned();
     let path = |name: &str| folder.join(name).display().to_string();
     let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
@@ -54,12 +57,21 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
     let customize = ["image", "customize", built["disk"].as_str().expect("a disk"), "--owner", &owner];
     let disk = path("customized.img");
     owned.orama::<Value>(&[&customize[..], &["--update-url", UPDATE_URL, "--out", &disk]].concat()).or_fail();
-    owned.fleet.machine(0).reflash(disk.as_ref()).or_fail();
-    owned.fleet.machine(0).start_from(Start::Firmware);
-    owned.fleet.start_enrolling(0..1).or_fail();
+    for machine in 0..nodes {
+        owned.fleet.machine(machine).reflash(disk.as_ref()).or_fail();
+        owned.fleet.machine(machine).start_from(Start::Firmware);
+    }
+    owned.fleet.start_enrolling(0..nodes).or_fail();
     owned.begins().or_fail();
-    assert_eq!(healthy(&owned, "0.1.1").services["redis"].seccomp, "audit");
-    redis(&owned, &[&[b"SET", b"greeting", b"hello"], &[b"BGSAVE"]]);
+    for machine in 1..nodes {
+        assert_eq!(owned.joins(machine).or_fail(), id(machine));
+        owned.wait_healthy(machine + 1);
+    }
+    owned.lead_through(0..nodes);
+    for machine in 0..nodes {
+        assert_eq!(healthy(&owned, machine).services["redis"].seccomp, "audit");
+        redis(&owned, machine, &[&[b"SET", b"home", id(machine).as_bytes()], &[b"BGSAVE"]]);
+    }
     owned.told("Redis serves in audit mode");
 
     owned.with_wallet(&["service", "mode", "redis", "enforce", "--yes"]).or_fail();
@@ -71,29 +83,57 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
     let release = ["release", "build", "--level", "1", "--from", &path("2"), "--to", &path("releases")];
     owned.orama::<Value>(&[&release[..], &["--signer", &owner]].concat()).or_fail();
     owned.with_wallet(&["release", "sign", &path("releases")]).or_fail();
-    update(&mut owned, &artifacts, "0.1.2");
-    assert_eq!(redis(&owned, &[&[b"GET", b"greeting"]]), [text("hello")]);
-    assert!(metrics(&owned).contains("\nnode_memory_MemTotal_bytes "));
-    owned.told("Redis has kept its data through a release that adds the node exporter");
-
-    redis(&owned, &[&[b"SET", b"large", &vec![b'x'; LARGE_BYTES]]]);
-    owned.with_wallet(&["backup", "init"]).or_fail();
-    let backup = path("all.tar");
-    let made: Value = owned.orama(&["backup", "create", "--output", &backup]).or_fail();
-    assert!(made.to_string().contains("redis_10.0.0.1"), "{made}");
-    healthy(&owned, "0.1.2");
-    redis(&owned, &[&[b"FLUSHALL"], &[b"SET", b"later", b"lost"], &[b"BGREWRITEAOF"]]);
-    let restore = ["backup", "restore", "--yes", "--file", &backup, "--only", "redis"];
-    let refused = owned.with_wallet(&[&restore[..], &["--onto", "10.0.0.9"]].concat()).unwrap_err();
-    assert!(refused.message().contains("no reachable node with that address"), "{refused}");
-    owned.with_wallet(&restore).or_fail();
-    let status = healthy(&owned, "0.1.2");
-    let found = redis(&owned, &[&[b"GET", b"greeting"], &[b"STRLEN", b"large"], &[b"GET", b"later"]]);
-    assert_eq!(found, [text("hello"), Answer::Number(LARGE_BYTES as i64), Answer::Nothing]);
-    for service in ["redis", "node-exporter"].map(|name| &status.services[name]) {
-        assert_eq!((&*service.seccomp, service.refusals), ("enforce", 0), "{service:?}");
+    for machine in 0..nodes {
+        owned.orama::<Value>(&["node", "update", &id(machine), "--check"]).or_fail();
     }
+    for machine in (0..nodes).rev() {
+        update(&mut owned, &artifacts, machine, "0.1.2");
+        healthy(&owned, machine);
+        assert_eq!(redis(&owned, machine, &[&[b"GET", b"home"]]), [text(&id(machine))]);
+        assert!(metrics(&owned, machine).contains("\nnode_memory_MemTotal_bytes "));
+    }
+    owned.told("Redis has kept its data through a release that adds the node exporter");
+    backup_and_restore(&owned, nodes, &path("all.tar"));
+}
+
+/// Each node gets its own data back, and then the last node that of the first.
+fn backup_and_restore(owned: &OwnedCluster, nodes: usize, file: &str) {
+    owned.wait_healthy(nodes);
+    redis(owned, 0, &[&[b"SET", b"large", &vec![b'x'; LARGE_BYTES]]]);
+    owned.with_wallet(&["backup", "init"]).or_fail();
+    let made: Value = owned.orama(&["backup", "create", "--output", file]).or_fail();
+    for machine in 0..nodes {
+        assert!(made.to_string().contains(&format!("redis_{}", address(machine))), "{made}");
+        healthy(owned, machine);
+        redis(owned, machine, &[&[b"FLUSHALL"], &[b"SET", b"later", b"lost"], &[b"BGREWRITEAOF"]]);
+    }
+    let restore = |more: &[&str]| {
+        owned.with_wallet(&[&["backup", "restore", "--yes", "--file", file, "--only"], more].concat())
+    };
+    let has_data_of = |machine: usize, source: usize| {
+        let status = healthy(owned, machine);
+        let found = redis(owned, machine, &[&[b"GET", b"home"], &[b"STRLEN", b"large"], &[b"GET", b"later"]]);
+        let large = if source == 0 { LARGE_BYTES as i64 } else { 0 };
+        assert_eq!(found, [text(&id(source)), Answer::Number(large), Answer::Nothing]);
+        for service in ["redis", "node-exporter"].map(|name| &status.services[name]) {
+            assert_eq!((&*service.seccomp, service.refusals), ("enforce", 0), "{service:?}");
+        }
+    };
+    let refused = restore(&["redis_10.0.0.1", "--onto", "10.0.0.9"]).unwrap_err();
+    assert!(refused.message().contains("no reachable node with that address"), "{refused}");
+    restore(&["redis"]).or_fail();
+    (0..nodes).for_each(|machine| has_data_of(machine, machine));
+    restore(&["redis_10.0.0.1", "--onto", &address(nodes - 1).to_string()]).or_fail();
+    has_data_of(nodes - 1, 0);
     owned.told("a restore has brought its data back");
+}
+
+fn address(machine: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, machine as u8 + 1)
+}
+
+fn id(machine: usize) -> String {
+    orama_protocol::node_id(address(machine))
 }
 
 /// A folder for `--service`: these files of Debian's packages, and the tutorial's last profile of this name.
@@ -114,43 +154,41 @@ fn text(text: &str) -> Answer {
     Answer::Text(text.into())
 }
 
-fn redis(owned: &OwnedCluster, commands: &[&[&[u8]]]) -> Vec<Answer> {
-    let ServiceSecret { secret } = owned.orama(&["secret", "redis"]).or_fail();
-    let (_mesh, login) = (owned.overlay(NODE).or_fail(), [b"AUTH".as_slice(), secret.expose().as_bytes()]);
-    let commands = [&[&login[..]][..], commands].concat();
-    let answers =
-        resp::ask(owned.fleet.network(), SocketAddr::from((ADDRESS, 6379)), &commands, PATIENCE).or_fail();
+fn redis(owned: &OwnedCluster, machine: usize, commands: &[&[&[u8]]]) -> Vec<Answer> {
+    let ServiceSecret { secret } = owned.wait("the password", || owned.orama(&["secret", "redis"]));
+    let _mesh = owned.overlay(&id(machine)).or_fail();
+    let login = [b"AUTH".as_slice(), secret.expose().as_bytes()];
+    let (to, commands) = (SocketAddr::from((address(machine), 6379)), [&[&login[..]][..], commands].concat());
+    let answers = resp::ask(owned.fleet.network(), to, &commands, PATIENCE).or_fail();
     assert!(!answers.iter().any(|answer| matches!(answer, Answer::Error(_))), "{answers:?}");
     answers[1..].into()
 }
 
-fn metrics(owned: &OwnedCluster) -> String {
-    let (_mesh, address) = (owned.overlay(NODE).or_fail(), SocketAddr::from((ADDRESS, 9100)));
-    send(owned.fleet.network(), address, &Request::get("/metrics"), PATIENCE).or_fail().text()
+fn metrics(owned: &OwnedCluster, machine: usize) -> String {
+    let (_mesh, to) = (owned.overlay(&id(machine)).or_fail(), SocketAddr::from((address(machine), 9100)));
+    send(owned.fleet.network(), to, &Request::get("/metrics"), PATIENCE).or_fail().text()
 }
 
-fn healthy(owned: &OwnedCluster, version: &str) -> Status {
-    owned.wait(&format!("a healthy node past the trial of {version}"), || match owned.status(NODE) {
-        Ok(status)
-            if status.healthy
-                && status.version == version
-                && status.services.values().all(|service| service.healthy)
-                && status.os_update.as_ref().is_some_and(|update| update.state == UpdateState::Idle) =>
-        {
-            Ok(status)
-        }
+fn healthy(owned: &OwnedCluster, machine: usize) -> Status {
+    owned.wait("a node whose services are all healthy", || match owned.status(&id(machine)) {
+        Ok(status) if status.healthy && status.services.values().all(|service| service.healthy) => Ok(status),
         other => Err(format!("{other:?}")),
     })
 }
 
-/// The wallet keeps the key of a single node, so it reboots only on command, and waits to be unlocked.
-fn update(owned: &mut OwnedCluster, artifacts: &Artifacts, to: &str) {
+/// The wallet keeps the keys of so few nodes, so each reboots only on command, and waits to be unlocked.
+fn update(owned: &mut OwnedCluster, artifacts: &Artifacts, machine: usize, to: &str) {
     // The command follows the node through its trial, so it runs beside the unlock.
     let mut orama = owned.fleet.network().command(artifacts.program("orama").or_fail());
-    orama.args(["node", "update", NODE, "--now"]).env_clear().envs(owned.access.clone());
+    orama.args(["node", "update", &id(machine), "--now"]).env_clear().envs(owned.access.clone());
     let _orama = Process::start("orama", orama, &owned.fleet.folder().join("update.log")).or_fail();
-    owned.fleet.machine(0).wait_for("orama: phase waiting-for-owner", UPDATE_LIMIT).or_fail();
-    let public = owned.fleet.public_address(0).to_string();
-    owned.with_wallet(&["node", "unlock", "--genesis", "--no-wait", "--node-ip", &public]).or_fail();
-    healthy(owned, to);
+    owned.fleet.machine(machine).wait_for("orama: rebooting: into release", UPDATE_LIMIT).or_fail();
+    unlock(owned, machine, &id(machine));
+    let has_passed = |status: &Status| {
+        status.version == to && status.os_update.as_ref().is_some_and(|it| it.state == UpdateState::Idle)
+    };
+    owned.wait(&format!("the end of the trial of {to}"), || match owned.status(&id(machine)) {
+        Ok(status) if has_passed(&status) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
 }

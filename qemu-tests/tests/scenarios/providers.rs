@@ -166,7 +166,7 @@ fn join_with_an_invite_alone(
 }
 
 /// With fewer than six nodes, the wallet keeps their keys.
-fn unlock(owned: &mut OwnedCluster, machine: usize, id: &str) {
+pub fn unlock(owned: &mut OwnedCluster, machine: usize, id: &str) {
     owned.fleet.machine(machine).wait_for("orama: phase waiting-for-owner", 2 * BOOT_LIMIT).or_fail();
     let (public, file) =
         (owned.fleet.public_address(machine).to_string(), owned.file_of(id).expect("its file"));
