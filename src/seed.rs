@@ -145,7 +145,7 @@ impl Ownership {
     fn verify(&self, file: &Path, power: &dyn Power) -> Result<(), String> {
         let bytes = read_bounded(file, FILE_LIMIT_BYTES).ok();
         let stored: Option<Record> = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        // Recording nobody would be for good. The reboot reads again, and uses up a try of this release's trial.
+        // A record without an owner would be permanent. The next boot reads again, and costs the trial one try.
         if let (None, Some(why)) = (&stored, &self.import_failure) {
             power.reboot(why);
             return Err(why.clone());
