@@ -1,6 +1,7 @@
 //! What a service has in common with the same service on other nodes: a secret, and for each node a libp2p key whose name all of
 //! them can tell without asking. Everything follows from the cluster's secret. Stands in private files only.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -38,12 +39,65 @@ pub struct OtherNode {
     pub wg_ip: IpAddr,
 }
 
+/// The text of a cluster's secret. After a rotation it is `epoch:NUMBER:HEX:FIRST`, where `FIRST` is the secret of epoch 0.
+/// That one authenticates nothing any more, and stays because stored data names what was derived from it.
+#[derive(Clone, Copy)]
+pub struct ClusterSecret<'a> {
+    epoch: u64,
+    current: &'a str,
+    first: Option<&'a str>,
+}
+
+impl<'a> ClusterSecret<'a> {
+    /// Any text in another form is a secret of epoch 0.
+    pub fn of(text: &'a str) -> Self {
+        let rotated = || {
+            let mut parts = text.strip_prefix("epoch:")?.splitn(3, ':');
+            let (epoch, digits, first) = (parts.next()?.parse().ok()?, parts.next()?, parts.next());
+            let current = &text[..text.len() - first.map_or(0, |first| first.len() + 1)];
+            (epoch > 0 && digits.len() == 64).then_some(Self { epoch, current, first })
+        };
+        rotated().unwrap_or(Self { epoch: 0, current: text, first: Some(text) })
+    }
+
+    pub fn epoch(self) -> u64 {
+        self.epoch
+    }
+
+    /// The part that a rotation replaces. Every credential is derived from it alone.
+    pub fn current(self) -> &'a str {
+        self.current
+    }
+
+    /// False for a new secret that does not yet name the first one.
+    pub fn is_complete(self) -> bool {
+        self.first.is_some()
+    }
+
+    /// The text of this secret as the successor of `earlier`.
+    pub fn following(self, earlier: &str) -> Zeroizing<String> {
+        let first = ClusterSecret::of(earlier).first.filter(|_| self.epoch > 0);
+        Zeroizing::new(first.map_or_else(|| self.current.into(), |first| [self.current, first].join(":")))
+    }
+
+    /// A key for the purpose that the label names.
+    pub fn derive(self, label: &[&[u8]]) -> Zeroizing<[u8; 32]> {
+        derived(self.current.as_bytes(), label)
+    }
+}
+
 /// What one service has in common on all nodes.
 pub struct Common {
-    cluster_secret: Zeroizing<String>,
+    source: Source,
     others: Vec<OtherNode>,
     /// A service, and the epoch of its certificate.
     epoch: Option<(String, String)>,
+}
+
+enum Source {
+    Cluster(Zeroizing<String>),
+    /// `${secret}` and `${stable_secret}`, by service.
+    Granted(BTreeMap<String, [Secret; 2]>),
 }
 
 /// What follows from the cluster's secret for one service.
@@ -52,7 +106,29 @@ struct Secret(Zeroizing<[u8; 32]>);
 impl Common {
     /// The others are all nodes but this one.
     pub fn new(cluster_secret: &str, others: Vec<OtherNode>) -> Self {
-        Self { cluster_secret: Zeroizing::new(cluster_secret.to_owned()), others, epoch: None }
+        Self { source: Source::Cluster(Zeroizing::new(cluster_secret.to_owned())), others, epoch: None }
+    }
+
+    /// For a worker, from the name, `${secret}` and `${stable_secret}` of some services. The secrets of the rest are empty.
+    pub fn granted<'a>(services: impl IntoIterator<Item = [&'a str; 3]>, others: Vec<OtherNode>) -> Self {
+        let parse = |[name, secret, stable]: [&str; 3]| {
+            Some((name.to_owned(), [Secret::parse(secret)?, Secret::parse(stable)?]))
+        };
+        Self {
+            source: Source::Granted(services.into_iter().filter_map(parse).collect()),
+            others,
+            epoch: None,
+        }
+    }
+
+    /// Every secret is empty.
+    pub fn withholding(others: Vec<OtherNode>) -> Self {
+        Self::granted([], others)
+    }
+
+    /// A secret that the profile uses and that is not here.
+    pub fn lacks<'a>(&self, spec: &'a Spec) -> Option<&'a str> {
+        spec.secrets().into_iter().find(|name| self.of(name).is_none())
     }
 
     /// Gives this service another TLS key, so that it cannot connect to nodes in any other epoch. Its `${secret}` stays.
@@ -61,20 +137,41 @@ impl Common {
     }
 
     fn tls(&self, service: &str) -> (Zeroizing<String>, String) {
-        let secret = self.of(service);
+        let Some([secret, _]) = self.of(service) else { return Default::default() };
         match self.epoch.as_ref().filter(|(own, _)| own == service) {
             Some((_, epoch)) => Secret(derived(&*secret.0, &[EPOCH_LABEL, epoch.as_bytes()])).tls(service),
             None => secret.tls(service),
         }
     }
 
-    fn of(&self, service: &str) -> Secret {
-        Secret(derived(self.cluster_secret.as_bytes(), &[SECRET_LABEL, service.as_bytes()]))
+    /// The current secret and the stable one.
+    fn of(&self, service: &str) -> Option<[Secret; 2]> {
+        match &self.source {
+            Source::Cluster(text) => {
+                let ClusterSecret { current, first, .. } = ClusterSecret::of(text);
+                let derive =
+                    |from: &str| Secret(derived(from.as_bytes(), &[SECRET_LABEL, service.as_bytes()]));
+                Some([current, first.unwrap_or(current)].map(derive))
+            }
+            Source::Granted(services) => {
+                Some(services.get(service)?.each_ref().map(|it| Secret(it.0.clone())))
+            }
+        }
     }
 
     /// `${secret}` of a service, for the agent when it speaks to it.
     pub fn secret_of(&self, service: &str) -> Zeroizing<String> {
-        self.of(service).hex()
+        self.of(service).map(|[secret, _]| secret.hex()).unwrap_or_default()
+    }
+
+    /// `${stable_secret}` of a service: its `${secret}` before the first rotation.
+    pub fn stable_secret_of(&self, service: &str) -> Zeroizing<String> {
+        self.of(service).map(|[_, stable]| stable.hex()).unwrap_or_default()
+    }
+
+    /// In PEM.
+    pub fn tls_key(&self, service: &str) -> Zeroizing<String> {
+        self.tls(service).0
     }
 
     /// In PEM, for clients of a service.
@@ -84,6 +181,12 @@ impl Common {
 }
 
 impl Secret {
+    fn parse(hex: &str) -> Option<Self> {
+        let mut bytes = Zeroizing::new([0; 32]);
+        let is_whole = base16ct::lower::decode(hex, &mut *bytes).is_ok_and(|decoded| decoded.len() == 32);
+        is_whole.then_some(Self(bytes))
+    }
+
     fn hex(&self) -> Zeroizing<String> {
         Zeroizing::new(base16ct::lower::encode_string(&*self.0))
     }
@@ -135,6 +238,15 @@ fn name(key: &SecretKey) -> String {
 }
 
 impl Spec {
+    /// The services whose secrets its files contain.
+    pub fn secrets(&self) -> BTreeSet<&str> {
+        let files = self.files.iter().filter(|file| {
+            let mut templates = [&file.text, &file.end].into_iter().chain(&file.each);
+            templates.any(|template| template.variables().any(Variable::is_private))
+        });
+        files.map(|file| file.secret_of.as_ref().unwrap_or(&self.name).as_str()).collect()
+    }
+
     /// Path and content of each of its private files.
     pub fn expand_files(
         &self,
@@ -144,11 +256,18 @@ impl Spec {
         self.files.iter().map(|file| {
             let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES));
             let service = file.secret_of.as_ref().unwrap_or(&self.name);
-            let secret = common.of(service);
+            // Pins name the peers that keep them, so libp2p keys outlast a rotation.
+            let stable = common.of(service).map(|[_, stable]| stable);
+            let libp2p_id =
+                |node_id: &str| stable.as_ref().map(|it| it.libp2p_id(node_id)).unwrap_or_default();
             let own = |variable| match variable {
-                Variable::Secret => secret.hex().to_string().into(),
-                Variable::Libp2pKey => secret.libp2p_key(&variables.node_id).to_string().into(),
-                Variable::Libp2pId => secret.libp2p_id(&variables.node_id).into(),
+                Variable::Secret => common.secret_of(service).to_string().into(),
+                Variable::StableSecret => common.stable_secret_of(service).to_string().into(),
+                Variable::Libp2pKey => {
+                    let key = stable.as_ref().map(|it| it.libp2p_key(&variables.node_id));
+                    key.unwrap_or_default().to_string().into()
+                }
+                Variable::Libp2pId => libp2p_id(&variables.node_id).into(),
                 Variable::TlsKey => common.tls(service).0.to_string().into(),
                 Variable::TlsCertificate => common.tls(service).1.into(),
                 _ => self.value(variable, variables),
@@ -159,7 +278,7 @@ impl Spec {
             {
                 let (each, OtherNode { node_id, wg_ip }) = other;
                 each.fill(&mut text, |variable| match variable {
-                    Variable::Libp2pId => secret.libp2p_id(node_id).into(),
+                    Variable::Libp2pId => libp2p_id(node_id).into(),
                     Variable::NodeId => node_id.as_str().into(),
                     Variable::WgIp => wg_ip.to_string().into(),
                     _ => own(variable),
@@ -196,88 +315,5 @@ fn base58(bytes: &[u8]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Policy, Sets};
-
-    #[test]
-    fn base58_of_known_texts() {
-        assert_eq!(base58(b""), "");
-        assert_eq!(base58(b"\0\0hello world"), "11StV1DL6CwTryKyV");
-    }
-
-    /// As go-libp2p 0.33 has them.
-    #[test]
-    fn keys_and_their_names_are_libp2ps() {
-        let key = SecretKey::from_slice(&[0xab; 32]).unwrap();
-        assert_eq!(*wrapped(&key), "CAISIKurq6urq6urq6urq6urq6urq6urq6urq6urq6urq6ur");
-        assert_eq!(name(&key), "16Uiu2HAmMP9tjsvT7AfZL3cCyRpUCMw75xiaznD5e3e8Cyw1xiYB");
-        let key = SecretKey::from_slice(&[1; 32]).unwrap();
-        assert_eq!(name(&key), "16Uiu2HAmEWQnHq2jLKJypwVnVoQeFCULuyop6atvq2eWjYSUjzNi");
-    }
-
-    /// The example of docs/reference/formats.md, computed by another implementation.
-    #[test]
-    fn the_documented_secret_and_name() {
-        let secret = Common::new(&"0".repeat(64), vec![]).of("ipfs");
-        assert_eq!(*secret.hex(), "0ae6846eb5601f04a9888e359221593f5276c99243f50e9768fbe03d89740c70");
-        let name = secret.libp2p_id("node-10.0.0.4");
-        assert_eq!(name, "16Uiu2HAmQdS8w1grJ7vQfDN9TGJgpZJRxpypN4NR9DaD1fHmufZZ");
-    }
-
-    #[test]
-    fn an_epoch_changes_the_certificate_of_its_service_and_nothing_else() {
-        let plain = || Common::new("the cluster's secret", vec![]);
-        let (first, second) = (plain().in_epoch("rqlite", "1"), plain().in_epoch("rqlite", "2"));
-        let certificate = |common: &Common| common.tls_certificate("rqlite");
-        assert_ne!(certificate(&first), certificate(&plain()));
-        assert_ne!(certificate(&first), certificate(&second));
-        assert_eq!(certificate(&first), certificate(&plain().in_epoch("rqlite", "1")));
-        assert_eq!(first.tls_certificate("gateway"), plain().tls_certificate("gateway"));
-        assert_eq!(first.secret_of("rqlite"), plain().secret_of("rqlite"));
-    }
-
-    #[test]
-    fn every_node_writes_the_same_secret_and_the_same_names() {
-        let text = r#"
-version = 1
-name = "pins"
-binary = "/opt/pins"
-[user]
-uid = 2000
-[filesystem]
-writable = ["/data/pins"]
-[[file]]
-path = "${data}/identity"
-text = "${secret} ${libp2p_id} ${libp2p_key} ${tls_certificate} ${tls_key}"
-[[file]]
-path = "${data}/peers"
-text = "of ${node_id}\n"
-each = "${wg_ip} ${node_id} ${libp2p_id}\n"
-end = "${name}"
-[seccomp]
-mode = "enforce"
-sets = []
-"#;
-        let policy = Policy::parse("pins.toml", text, &Sets::default()).unwrap();
-        let files_at = |own: u8, other: u8| {
-            let node = |last: u8| (format!("node-10.0.0.{last}"), IpAddr::from([10, 0, 0, last]));
-            let ((node_id, wg_ip), others) = (node(own), vec![node(other)]);
-            let others = others.into_iter().map(|(node_id, wg_ip)| OtherNode { node_id, wg_ip }).collect();
-            let variables = Variables { node_id, wg_ip, joins: None };
-            let common = Common::new("the cluster's secret", others);
-            let files: Vec<_> = policy.expand_files(&variables, &common).collect();
-            assert_eq!(files[0].0, PathBuf::from("/data/pins/identity"));
-            (files[0].1.to_string(), files[1].1.to_string())
-        };
-        let ((one, peers_of_one), (two, peers_of_two)) = (files_at(1, 2), files_at(2, 1));
-        let (one, two): (Vec<&str>, Vec<&str>) = (one.split(' ').collect(), two.split(' ').collect());
-        assert_eq!(one[0], two[0], "one secret");
-        assert_eq!(one[0].len(), 64);
-        assert_ne!(one[2], two[2], "a key each");
-        assert_eq!(one[3..], two[3..], "one certificate");
-        assert!(one[3].starts_with("-----BEGIN") && one.len() > 5, "{one:?}");
-        assert_eq!(peers_of_one, format!("of node-10.0.0.1\n10.0.0.2 node-10.0.0.2 {}\npins", two[1]));
-        assert_eq!(peers_of_two, format!("of node-10.0.0.2\n10.0.0.1 node-10.0.0.1 {}\npins", one[1]));
-    }
-}
+#[path = "cluster_secret_tests.rs"]
+mod tests;

@@ -37,7 +37,7 @@ use std::ops::Deref;
 
 pub use backup::{Backup, BackupFormat};
 pub use call::{Call, Shape, address_argument, path_arguments};
-pub use cluster_secret::{Common, OtherNode};
+pub use cluster_secret::{ClusterSecret, Common, OtherNode};
 pub use diff::{Change, Direction, diff};
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};

@@ -19,6 +19,8 @@ pub enum Variable {
     Data,
     /// `${secret}`: what only this service knows, on all nodes.
     Secret,
+    /// `${stable_secret}`: like that, but a rotation does not change it.
+    StableSecret,
     /// `${libp2p_id}`: the name of the key below.
     Libp2pId,
     /// `${libp2p_key}`: a key of the service at this node, whose name all nodes can tell.
@@ -38,7 +40,7 @@ pub enum Variable {
 }
 
 impl Variable {
-    pub const ALL: [(&'static str, Variable); 13] = [
+    pub const ALL: [(&'static str, Variable); 14] = [
         ("node_id", Variable::NodeId),
         ("wg_ip", Variable::WgIp),
         ("name", Variable::Name),
@@ -52,6 +54,7 @@ impl Variable {
         ("heap_bytes", Variable::HeapBytes),
         ("disk_bytes", Variable::DiskBytes),
         ("copies", Variable::Copies),
+        ("stable_secret", Variable::StableSecret),
     ];
 
     /// Known in private files only.
@@ -60,6 +63,7 @@ impl Variable {
             Variable::NodeId | Variable::WgIp | Variable::Name | Variable::Data => false,
             Variable::MemoryBytes | Variable::HeapBytes | Variable::DiskBytes | Variable::Copies => false,
             Variable::Secret
+            | Variable::StableSecret
             | Variable::Libp2pId
             | Variable::Libp2pKey
             | Variable::TlsCertificate
