@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use orama_protocol::agent::HeldStatus;
-use orama_volume::vault::{Vault, VaultError};
+use orama_volume::vault::VaultError;
 use orama_volume::{DataVolume, Held, HoldError, MacKey, MacMismatch, ProbeError, WriteStateError};
 use tokio::sync::oneshot;
 
@@ -126,6 +126,7 @@ impl HeldShares {
             if facts.wait_for(|node| node.volume_ready).await.is_err() {
                 return;
             }
+            let token = self.0.links.facts.api_token();
             self.keep(None);
             while let Err(error) = self.know_operators().await {
                 if !self.is_open() {
@@ -135,7 +136,7 @@ impl HeldShares {
                 tokio::time::sleep(AGAIN).await;
             }
             self.publish();
-            if facts.wait_for(|node| !node.volume_ready).await.is_err() {
+            if facts.wait_for(|node| !node.volume_ready || node.api_token != token).await.is_err() {
                 return;
             }
             self.publish();
@@ -263,7 +264,7 @@ impl HeldShares {
     async fn know_operators(&self) -> Result<(), HeldProblem> {
         let volume = Arc::clone(&self.0.volume);
         let digest = tokio::task::spawn_blocking(move || {
-            Vault::at(volume.root()).agent_token().map(|token| token.operator_sha256())
+            crate::secrets::agent_token(volume.root()).map(|token| token.operator_sha256())
         });
         let digest = digest.await.map_err(|_| HeldProblem::Panicked)?.map_err(HeldProblem::Files)?;
         self.change(move |held| {

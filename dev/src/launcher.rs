@@ -13,8 +13,7 @@ use nix::unistd::Pid;
 use orama_actors::facts::Facts;
 use orama_actors::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
 use orama_agent::wiring::{RUN, VOLUME_ROOT};
-use orama_policy::{Common, Policy};
-use orama_volume::vault::Vault;
+use orama_policy::Policy;
 
 use crate::Failure;
 
@@ -55,7 +54,7 @@ impl Unconfined {
             None => policy.expand_args(&variables),
         };
         if step.is_none() && !policy.files.is_empty() {
-            let common = Common::new(&Vault::at(&self.volume).cluster_secret()?, vec![]);
+            let common = orama_actors::secrets::of_service(&self.facts, &self.volume, &policy, vec![])?;
             for (path, text) in policy.expand_files(&variables, &common) {
                 std::fs::create_dir_all(self.here(path.with_file_name("")))?;
                 std::fs::write(self.here(path), self.here(&*text))?;

@@ -5,9 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use orama_config::settings::Settings;
 use orama_protocol::statement::SettingsInUse;
+use orama_wallet::Address;
+use orama_wallet::owner::Owner;
 use tokio::sync::watch;
 
 use super::Facts;
+use crate::secrets::Secrets;
 use crate::statements::Statements;
 use crate::supervise::lock;
 
@@ -16,15 +19,32 @@ type Loader = Box<dyn Fn(&Facts) + Send>;
 #[derive(Default)]
 pub(super) struct Decided {
     statements: Statements,
+    secrets: Secrets,
     settings: watch::Sender<Arc<Settings>>,
     in_use: Mutex<SettingsInUse>,
     finalized: watch::Sender<bool>,
+    successions: Mutex<Option<String>>,
     loaders: Mutex<Vec<Loader>>,
 }
 
 impl Facts {
     pub fn statements(&self) -> &Statements {
         &self.0.decided.statements
+    }
+
+    /// Who owns a node whose image names `wallet`. It is known while the node is locked, too.
+    pub fn owner(&self, wallet: Address) -> Owner {
+        let successions = lock(&self.0.decided.successions).clone();
+        crate::admission::following(wallet, successions.as_deref())
+    }
+
+    /// A copy of the header's. Written by whoever has read or written them there.
+    pub fn set_successions(&self, successions: Option<String>) {
+        *lock(&self.0.decided.successions) = successions;
+    }
+
+    pub fn secrets(&self) -> &Secrets {
+        &self.0.decided.secrets
     }
 
     /// With all layers resolved for this node.

@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex};
 
 use orama_policy::{Common, Consequence, OtherNode, Policy};
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Watcher};
-use orama_volume::vault::Vault;
 
 use self::limits::Limits;
 use super::quota::Account;
@@ -71,7 +70,7 @@ impl SandboxLauncher {
         let joins = Some(seat).filter(|seat| !policy.cluster.join.is_empty() && !seat.has_joined());
         let replica =
             super::replicas::Record::load(service, &self.volume_root).map_err(|error| chain(&error))?;
-        let common = if policy.files.is_empty() { None } else { Some(replica.certify(self.common()?)) };
+        let common = if policy.files.is_empty() { None } else { Some(replica.certify(self.common(policy)?)) };
         let fitted = lock(&self.limits).fitted(policy);
         let mut preparation = Preparation::new(&fitted, &variables);
         if let Some(common) = &common {
@@ -83,11 +82,12 @@ impl SandboxLauncher {
         Ok((Arc::clone(policy), Ready { prepared, joins }))
     }
 
-    fn common(&self) -> Result<Common, LaunchFailure> {
-        let secret = Vault::at(&self.volume_root).cluster_secret().map_err(|error| chain(&error))?;
+    fn common(&self, policy: &Policy) -> Result<Common, LaunchFailure> {
         let others = self.facts.node().members.into_iter().filter(|member| member.is_node);
+        let others = others
+            .filter(|it| !self.facts.is_worker(&it.node_id) || self.facts.runs_on(&it.node_id, &policy.name));
         let others = others.map(|node| OtherNode { node_id: node.node_id, wg_ip: node.wg_ip.into() });
-        Ok(Common::new(&secret, others.collect()))
+        crate::secrets::of_service(&self.facts, &self.volume_root, policy, others.collect())
     }
 
     fn watched(

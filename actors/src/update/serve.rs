@@ -54,6 +54,7 @@ pub fn serve_node(
             .app_data(web::Data::from(Arc::clone(&slots)))
             .route(PROGRESS_PATH, web::get().to(settings))
             .route(&format!("{}/{{service}}", revisions::PEER_PATH), web::get().to(profile))
+            .configure(crate::secrets::routes)
             .route(readiness::PATH, web::get().to(services))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
     })

@@ -1,0 +1,70 @@
+//! Restarts the services whose secrets have changed. Raft groups and their clients go first, as writes wait for them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use orama_policy::Common;
+use orama_protocol::agent::ServiceState;
+use tokio::time::{sleep, timeout};
+
+use crate::facts::Facts;
+use crate::services::{OrderError, RestartServiceBecause, ServicesActor};
+use crate::supervise::Link;
+
+/// How long the other services leave the processors to an election.
+const HEAD_START: Duration = Duration::from_secs(15);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+pub(super) fn affected(facts: &Facts, before: &Common, after: &Common) -> BTreeSet<String> {
+    let has_changed = |name: &str| *before.secret_of(name) != *after.secret_of(name);
+    facts.services().into_keys().filter(|service| uses(facts, service, has_changed)).collect()
+}
+
+pub(super) async fn follow(facts: Facts, services: Link<ServicesActor>) {
+    let outdated = &facts.secrets().0.outdated;
+    let mut changes = outdated.subscribe();
+    while changes.wait_for(|services| !services.is_empty()).await.is_ok() {
+        let is_raft =
+            |name: &str| facts.policy(name).is_some_and(|policy| policy.cluster.membership.is_some());
+        let all = outdated.send_replace(BTreeSet::new());
+        let (first, rest): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| uses(&facts, it, is_raft));
+        for name in &first {
+            restart(&facts, &services, name).await;
+        }
+        let is_back = |name: &String| facts.services().get(name).is_none_or(|status| status.healthy);
+        let elected = async {
+            sleep(LOOK_EVERY).await;
+            while !first.iter().all(is_back) {
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        let _ = timeout(HEAD_START, elected).await;
+        for name in &rest {
+            restart(&facts, &services, name).await;
+        }
+    }
+}
+
+fn uses(facts: &Facts, service: &str, secret: impl Fn(&str) -> bool) -> bool {
+    let policy = facts.policy(service).filter(|_| !facts.forwards_only(service));
+    policy.is_some_and(|policy| policy.secrets().into_iter().any(secret))
+}
+
+/// A service that is not started yet, or was stopped, reads its secrets at its next start.
+async fn restart(facts: &Facts, services: &Link<ServicesActor>, name: &str) {
+    loop {
+        let state = facts.services().get(name).map(|status| status.state);
+        if matches!(
+            state,
+            None | Some(ServiceState::Waiting | ServiceState::Stopping | ServiceState::Stopped)
+        ) {
+            return;
+        }
+        let order = RestartServiceBecause { name: name.into(), why: "its secrets changed".into() };
+        match services.ask(order).await {
+            Ok(Ok(())) => return,
+            Ok(Err(OrderError::Unavailable(_))) | Err(_) => sleep(LOOK_EVERY).await,
+            Ok(Err(error)) => return tracing::info!("{error}"),
+        }
+    }
+}

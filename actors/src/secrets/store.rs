@@ -1,0 +1,96 @@
+//! A node's secrets in its volume. `credentials.json` holds all of them, so one rename switches epoch, token and
+//! services together. Until a node has that file, they are those of its enrollment: `cluster.secret` and `agent.token`.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use orama_config::grant::{CREDENTIALS_LIMIT_BYTES, Credentials, Keyring};
+use orama_volume::vault::{AGENT_DIRECTORY, AgentToken, Vault, VaultError, read_bounded, write_atomically};
+use orama_wallet::SecretKey;
+use zeroize::Zeroizing;
+
+const KEYRING: &str = "credentials.json";
+const NODE_KEY: &str = "node.key";
+
+/// What the node's services and its agent use now.
+pub fn credentials(volume_root: &Path) -> Result<Credentials, VaultError> {
+    load(volume_root).map(|keyring| keyring.current)
+}
+
+/// The token that gateways present now.
+pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
+    match stored(volume_root)?.as_ref().and_then(|keyring| keyring.current.token()) {
+        Some(token) => AgentToken::parse(Zeroizing::new(token.into()))
+            .ok_or_else(|| damaged(volume_root, KEYRING, "an agent token")),
+        None => Vault::at(volume_root).agent_token(),
+    }
+}
+
+/// For the enrollment of a worker.
+pub fn provision(volume_root: &Path, credentials: &Credentials) -> Result<(), VaultError> {
+    let current = Credentials::from_text(credentials.to_text().expose());
+    let current = current.map_err(|_| damaged(volume_root, KEYRING, "credentials of this size"))?;
+    save(volume_root, &Keyring { current, next: None })
+}
+
+pub fn load(volume_root: &Path) -> Result<Keyring, VaultError> {
+    match stored(volume_root)? {
+        Some(keyring) => Ok(keyring),
+        None => match Vault::at(volume_root).cluster_secret() {
+            Ok(secret) => Ok(Keyring { current: Credentials::of_cluster(&secret), next: None }),
+            // The first keyring may have replaced it between the two reads.
+            Err(error) => stored(volume_root)?.ok_or(error),
+        },
+    }
+}
+
+pub fn save(volume_root: &Path, keyring: &Keyring) -> Result<(), VaultError> {
+    write_atomically(&path(volume_root, KEYRING), keyring.to_text().expose().as_bytes(), 0o600)
+}
+
+/// Removes the enrollment's cluster secret once a keyring has replaced it.
+pub(super) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
+    match stored(volume_root)? {
+        Some(_) => Vault::at(volume_root).remove_cluster_secret(),
+        None => Ok(()),
+    }
+}
+
+/// The key that grants are sealed to; made at its first use.
+pub fn node_key(volume_root: &Path) -> Result<SecretKey, VaultError> {
+    let file = path(volume_root, NODE_KEY);
+    let kept =
+        read(&file, 32)?.and_then(|bytes| SecretKey::from_bytes(bytes.as_slice().try_into().ok()?).ok());
+    if let Some(key) = kept {
+        return Ok(key);
+    }
+    let key = SecretKey::generate().map_err(|error| VaultError::Write {
+        path: file.display().to_string(),
+        source: std::io::Error::other(error),
+    })?;
+    write_atomically(&file, &*key.expose(), 0o600)?;
+    Ok(key)
+}
+
+fn stored(volume_root: &Path) -> Result<Option<Keyring>, VaultError> {
+    // Not the parser's message, which can quote a secret.
+    let parse = |bytes: Zeroizing<Vec<u8>>| {
+        serde_json::from_slice(&bytes).map_err(|_| damaged(volume_root, KEYRING, "a node's credentials"))
+    };
+    read(&path(volume_root, KEYRING), 3 * CREDENTIALS_LIMIT_BYTES)?.map(parse).transpose()
+}
+
+fn read(file: &Path, limit: usize) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+    match read_bounded(file, limit) {
+        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+fn path(volume_root: &Path, name: &str) -> PathBuf {
+    volume_root.join(AGENT_DIRECTORY).join(name)
+}
+
+fn damaged(volume_root: &Path, name: &str, expected: &'static str) -> VaultError {
+    VaultError::Content { path: path(volume_root, name).display().to_string(), expected }
+}
