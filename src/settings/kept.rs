@@ -88,7 +88,7 @@ impl Kept {
         Settings {
             update: self.update(),
             time: self.time.clone().filter(|time| time.is_valid() && !image.time.nts),
-            guardian: Guardian { hold_down },
+            guardian: Guardian { hold_down, committee: None },
             ..Settings::default()
         }
     }

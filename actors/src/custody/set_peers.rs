@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use actix::{ActorFutureExt, Handler, ResponseActFuture, ResponseFuture, WrapFuture};
+use orama_keyshare::lifecycle::Seat;
 use orama_mesh::{PeerConfig, PublicKey};
 use orama_protocol::agent::ClusterSecret;
-use orama_volume::{Dismissed, EarlyState, PeerState};
+use orama_volume::{DataVolume, Dismissed, EarlyState, PeerState};
 
+use super::checkpoint::Remember;
+use super::committee;
 use super::presence::{self, Candidates};
 use super::record::{PeersChange, Record};
 use super::{CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
@@ -50,6 +53,17 @@ impl Handler<Expel> for CustodyActor {
     }
 }
 
+impl Handler<Remember> for CustodyActor {
+    type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
+
+    fn handle(&mut self, Remember(checkpoint): Remember, _: &mut Self::Context) -> Self::Result {
+        self.take(async move |record: &Record| {
+            let has_removed_peer = record.write_checkpoint(checkpoint).await.map_err(PeersProblem::Record)?;
+            if has_removed_peer { record.write_expulsion(Vec::new()).await } else { Ok(None) }
+        })
+    }
+}
+
 impl Handler<Meet> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
 
@@ -60,7 +74,7 @@ impl Handler<Meet> for CustodyActor {
 
 impl CustodyActor {
     /// What this writes to the disk, WireGuard and everybody on this node learn of next.
-    fn take(
+    pub(super) fn take(
         &self,
         write: impl AsyncFnOnce(&Record) -> Result<Option<PeersChange>, PeersProblem> + 'static,
     ) -> ResponseActFuture<Self, Result<(), PeersProblem>> {
@@ -69,7 +83,9 @@ impl CustodyActor {
         let taken = async move {
             let (record, turn) = open.ok_or(PeersProblem::NotOpen)?;
             let mut behind = turn.lock().await;
-            match write(&record).await? {
+            let written = write(&record).await?;
+            crate::roles::reread(&facts, &record).await.map_err(PeersProblem::Record)?;
+            match written {
                 Some(change) if !*behind => {
                     *behind = true;
                     apply(&wg, &change.before, &change.after).await?;
@@ -85,16 +101,16 @@ impl CustodyActor {
             // After WireGuard has dropped a removed peer, whose limit ends here.
             let limits = record.look(Limits::of).await.map_err(PeersProblem::Record)?;
             limits.enforce(&wg, &facts).await.map_err(PeersProblem::WireGuard)?;
-            record.look(told).await.map_err(PeersProblem::Record)
+            record.with_state(told).await.map_err(PeersProblem::Record)
         };
         Box::pin(taken.into_actor(self).map(move |result, actor, context| {
-            let (candidates, (members, departed), (known, first)) = result?;
+            let ((candidates, seats), (members, departed), (known, first)) = result?;
             actor.links.facts.set_members(members, departed);
             if first == Some(true) {
                 actor.links.facts.set_first();
             }
             if let Some(open) = actor.open.as_mut() {
-                (open.candidates, open.peers_revision) = (candidates, known);
+                (open.candidates, open.seats, open.peers_revision) = (candidates, seats, known);
                 actor.publish(actor.now());
                 actor.look(context);
             }
@@ -103,11 +119,15 @@ impl CustodyActor {
     }
 }
 
-type Told = (Candidates, (Vec<Member>, BTreeMap<String, Departure>), (u64, Option<bool>));
+type Told = ((Candidates, Vec<Seat>), (Vec<Member>, BTreeMap<String, Departure>), (u64, Option<bool>));
 
-fn told(state: &EarlyState) -> Told {
+fn told(volume: &dyn DataVolume, state: &EarlyState) -> Told {
     let people = (presence::members(state), presence::departed(state));
-    (presence::candidates(state), people, (state.peers_revision, state.first))
+    (
+        (presence::candidates(state), committee::seats(volume.root(), state)),
+        people,
+        (state.peers_revision, state.first),
+    )
 }
 
 impl Handler<GetClusterSecret> for CustodyActor {

@@ -15,10 +15,12 @@ use orama_actors::boot::event::BootEvent;
 use orama_actors::boot::machine::{Event, Phase};
 use orama_actors::custody::{PeersProblem, SetPeers};
 use orama_actors::unlock::GUARDIAN_TIMEOUT;
+use orama_config::settings::Settings;
 use orama_keyshare::VolumeKey;
 use orama_keyshare::lifecycle::Custody;
 use orama_mesh::PrivateKey;
 use orama_protocol::peers::{CustodyStatus, Peer, PeerList};
+use orama_protocol::sites::Placement;
 use orama_volume::vault::{AgentToken, Vault};
 use orama_volume::{
     CrashPoint, DataVolume, DirectoryVolume, EarlyState, MacKey, PrivateKeyText, Probe, WireguardState,
@@ -138,6 +140,41 @@ async fn a_key_follows_the_cluster_and_is_not_split_without_need() {
 }
 
 #[actix::test]
+async fn a_key_moves_to_a_committee_that_is_spread_over_sites_and_keeps_it_after_a_boot() {
+    let mut guardians = Guardians::start();
+    let peers: Vec<Peer> = (0..5).chain((0..4).map(|_| guardians.join())).map(peer).collect();
+    // Five guardians at one site, and two at each of two others.
+    let site = |index: usize| Placement {
+        site: Some(["a", "b", "c"][index.saturating_sub(3) / 2].into()),
+        operator: None,
+    };
+    let placements = (0..9).map(|index| (guardians::node_id(index), site(index))).collect();
+    let limit =
+        |node: &Node| node.registry.facts.set_settings(Settings::parse("guardian.committee = 6").unwrap());
+    let base = tempfile::tempdir().unwrap();
+    let node = fresh(base.path(), &guardians).await;
+    wait_custody(&node, |_| true).await;
+    let list = PeerList { revision: 3, peers, placements, ..PeerList::default() };
+    node.registry.custody.ask(SetPeers(list)).await.unwrap().unwrap();
+    wait_custody(&node, |custody| custody.n == 9).await;
+    limit(&node);
+    let before = wait_custody(&node, |custody| custody.n == 6).await;
+    let at_first_site = (0..5).filter(|index| holders(&before).contains(&guardians::node_id(*index)));
+    assert!(at_first_site.count() <= 3, "{before:?}");
+
+    node.cut_power();
+    for index in 0..5 {
+        guardians.stop(index).await;
+    }
+    let node = boot(base.path(), &guardians);
+    limit(&node);
+    wait_custody(&node, |_| true).await;
+    (0..5).for_each(|index| guardians.restart(index));
+    let after = wait_custody(&node, |custody| custody.generation > before.generation).await;
+    assert_eq!(holders(&after), holders(&before));
+}
+
+#[actix::test]
 async fn a_share_that_a_guardian_lost_is_missed() {
     let guardians = Guardians::start();
     let base = tempfile::tempdir().unwrap();
@@ -240,9 +277,12 @@ fn genesis(base: &Path) -> VolumeKey {
         },
         gateway_url: "https://127.0.0.1:1".into(),
         agent_token_sha256: token.sha256(),
+        first_token_sha256: None,
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        removed: Default::default(),
+        successions: None,
         state_key: None,
         custody: Custody::wallet(),
         sealed_key: Some("04c0ffee".into()),

@@ -103,11 +103,24 @@ impl Settings {
 
     /// What [`Self::for_node`] would leave of one service.
     pub fn service_on(&self, node_id: &str, name: &str) -> services::Service {
-        let has = |label: &String| self.members.get(label).is_some_and(|nodes| nodes.contains(node_id));
-        let labels = self.label.iter().filter(|(label, _)| has(label)).map(|(_, tables)| tables);
-        let upper = labels.chain(self.node.get(node_id)).map(|tables| &tables.services);
-        let layers = std::iter::once(&self.services).chain(upper).filter_map(|layer| layer.0.get(name));
+        let layers = self.services.0.get(name).into_iter().chain(self.overrides(node_id, name));
         layers.fold(services::Service::default(), |lower, upper| upper.clone().over(lower))
+    }
+
+    /// Whether the node's own tables or its labels' turn the service on, as a worker needs. The cluster's do not count.
+    pub fn assigns(&self, node_id: &str, name: &str) -> bool {
+        self.overrides(node_id, name).filter_map(|service| service.run).last() == Some(true)
+    }
+
+    /// Lowest first.
+    fn overrides<'a>(
+        &'a self,
+        node_id: &'a str,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a services::Service> {
+        let has = move |label: &String| self.members.get(label).is_some_and(|nodes| nodes.contains(node_id));
+        let labels = self.label.iter().filter(move |(label, _)| has(label)).map(|(_, tables)| tables);
+        labels.chain(self.node.get(node_id)).filter_map(move |tables| tables.services.0.get(name))
     }
 
     /// Folds the tables of one node's labels, in alphabetical order, and then its own into the cluster's.
@@ -124,6 +137,7 @@ impl Settings {
             self.time = upper.time.or(self.time);
             self.logs = upper.logs.or(self.logs);
             self.guardian.hold_down = upper.guardian.hold_down.or(self.guardian.hold_down);
+            self.guardian.committee = upper.guardian.committee.or(self.guardian.committee);
         }
         self
     }

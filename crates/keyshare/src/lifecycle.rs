@@ -2,6 +2,7 @@
 //! from guardians to others, and how nothing of a former split is left behind. A pure machine; the agent's
 //! actor carries out what it asks for, a simulated cluster and a model checker run the same code.
 
+mod committee;
 mod custody;
 pub mod guard;
 mod machine;
@@ -10,6 +11,7 @@ mod note;
 mod round;
 mod transitions;
 
+pub use committee::{Committee, Seat};
 pub use custody::{Custody, CustodyError, Guardian};
 pub use machine::{ATTEMPT_PAUSE_MAX, Action, Event, Lifecycle, RECORD_PAUSE, SWEEP_LIMIT, SWEEP_PAUSE};
 pub use members::{BLAMED_MAX, BOOT_PATIENCE, DEAD_AFTER, GENESIS_GUARDIANS, Members, Presence};

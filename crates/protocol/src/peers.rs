@@ -1,5 +1,6 @@
 //! The peer list that the gateway sends to a node, and the key custody that the node reports.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{WireguardPeerStatus, WireguardStatus};
 use crate::enroll::Admission;
+use crate::sites::Placement;
 use crate::states::{CustodyState, Keeper};
 
 /// Most peers in one list: a mesh is a /24.
@@ -58,6 +60,12 @@ pub struct PeerList {
     /// Dismissals of nodes that are leaving or have left, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dismissals: Vec<Dismissal>,
+    /// The owner's successions, without which a node that was off could not verify the signatures in this list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
+    /// By node ID: the peers that have a named site or operator. A node spreads its key's guardians over them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub placements: BTreeMap<String, Placement>,
 }
 
 /// `POST` of a [`Dismissal`] to an agent, where the nodes have no gateway any more that could tell it.

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use orama_protocol::guardian::parse_span;
+use orama_protocol::sites::COMMITTEE_SIZES;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -32,6 +33,9 @@ pub struct Guardian {
     /// How long a node's guardian holds the shares of a node that was absent or has moved.
     #[serde(deserialize_with = "span")]
     pub hold_down: Option<Duration>,
+    /// Most guardians that keep the node's own key.
+    #[serde(deserialize_with = "committee")]
+    pub committee: Option<usize>,
 }
 
 impl NetworkKeys {
@@ -118,6 +122,15 @@ pub(super) fn time<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Time>, 
         (false, _) => Err(format!(
             "`servers` takes up to {TIME_SERVERS_MAX} names or IPv4 addresses, without scheme or port"
         )),
+    };
+    checked(input, check).map(Some)
+}
+
+fn committee<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
+    let (least, most) = COMMITTEE_SIZES.into_inner();
+    let check = |size: &usize| match COMMITTEE_SIZES.contains(size) {
+        true => Ok(()),
+        false => Err(format!("a committee has {least} to {most} guardians")),
     };
     checked(input, check).map(Some)
 }

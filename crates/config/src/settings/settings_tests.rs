@@ -90,6 +90,8 @@ fn mistakes_are_named_without_quoting_a_secret() {
         ("logs.url = 'http://me:hunter2@host'".into(), "no password"),
         ("logs = { url = 'tls://a:1', ca = '-----BEGIN CERTIFICATE-----' }".into(), "PEM text"),
         ("guardian.hold_down = '169h'".into(), "at most a week"),
+        ("guardian.committee = 4".into(), "5 to 250 guardians"),
+        ("label.eu.guardian.committee = 251".into(), "5 to 250 guardians"),
         (fixed(2, "10.0.0.7/24"), "mesh network"),
         (fixed(2, "127.0.0.1/8"), "not a host's address"),
         (fixed(2, "203.0.113.7/24") + &fixed(3, "203.0.113.7/24"), "both have the address"),

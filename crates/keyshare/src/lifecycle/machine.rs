@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::committee::Committee;
 use super::custody::{Custody, Guardian};
 use super::members::{self, BOOT_PATIENCE, Blame, Members, Outdated};
 use super::note::Note;
@@ -109,6 +110,7 @@ pub enum Event {
 pub struct Lifecycle {
     pub(super) custody: Custody,
     pub(super) members: Members,
+    pub(super) committee: Committee,
     pub(super) outdated: Outdated,
     pub(super) phase: Phase,
     /// Attempts since the last split that each guardian spoilt.
@@ -170,6 +172,7 @@ impl Lifecycle {
             outdated: Outdated { through: custody.generation(), patience: now + BOOT_PATIENCE },
             custody,
             members: Members::new(),
+            committee: Committee::default(),
             phase: Phase::Settled,
             blamed: BTreeMap::new(),
             lost: BTreeSet::new(),
@@ -185,9 +188,20 @@ impl Lifecycle {
         Self { outdated: Outdated { through: 0, patience: now }, ..Self::start(custody, now) }
     }
 
+    /// Has the split of this generation replaced as soon as possible, even if the guardians stay the same.
+    pub fn outdating(self, generation: u64, now: Duration) -> Self {
+        let through = self.outdated.through.max(generation);
+        Self { outdated: Outdated { through, patience: now }, ..self }
+    }
+
     /// With another pause than [`SWEEP_PAUSE`], counted from `now`.
     pub fn sweeping_after(self, sweep_pause: Duration, now: Duration) -> Self {
         Self { sweep_pause, next_sweep: now + sweep_pause, ..self }
+    }
+
+    /// From the next step on, the key is split over those members that this rule chooses.
+    pub fn with_committee(self, committee: Committee) -> Self {
+        Self { committee, ..self }
     }
 
     /// A word for what is under way, as the agent's status has it. `settled` promises that no former split opens.

@@ -74,7 +74,7 @@ impl Outdated {
 
 /// Guardians over which the key should be split now; `None` while the present custody is as good as can be had.
 pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardian>> {
-    let Lifecycle { custody, members, blamed, outdated, lost: robbed, .. } = life;
+    let Lifecycle { custody, members, committee, blamed, outdated, lost: robbed, .. } = life;
     let staying = || members.iter().filter(|(_, presence)| **presence != Presence::Leaving);
     // Whoever cuts a node off from most of its cluster for an hour must not thereby choose its few guardians.
     let majority = staying().count() / 2 + 1;
@@ -83,12 +83,13 @@ pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardia
         .filter(|(guardian, _)| blamed.get(guardian).and_then(Blame::until).is_none_or(|until| until <= now))
         .map(|(guardian, _)| guardian.clone())
         .collect();
+    let chosen = committee.choose(&fit);
     if custody.shares().is_none() {
-        return (fit.len() >= GENESIS_GUARDIANS.max(majority)).then_some(fit);
+        return (fit.len() >= GENESIS_GUARDIANS.max(majority)).then_some(chosen);
     }
     let current = custody.guardians();
     let due = outdated.includes(custody);
-    if fit == current && !due {
+    if chosen == current && !due {
         return None;
     }
     // A holder that left takes its share with it: the others are enough now, but nobody knows for how long.
@@ -104,7 +105,7 @@ pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardia
     // Whoever has lost its share, or says so, is no reason to wait for more than the others are.
     let keeping = current.difference(robbed).count();
     let fewest = staying().count().min(keeping).clamp(GUARDIANS_MIN, SPARE_GUARDIANS);
-    (fit.len() >= fewest.max(majority)).then_some(fit)
+    (fit.len() >= fewest.max(majority)).then_some(chosen)
 }
 
 /// When time alone may change what is wanted.

@@ -6,4 +6,5 @@ mod model;
 mod node;
 mod random;
 mod runs;
+mod scale;
 mod world;

@@ -1,13 +1,14 @@
 //! The same machine under a model checker: one node, four guardians, one of which joins and one of which leaves, and
 //! every order of answers, losses, power cuts and torn writes within a budget. What the simulation throws dice for
-//! is exhausted here.
+//! is exhausted here. In a second model nobody leaves: the newcomer takes another's seat on a committee of four.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use orama_keyshare::lifecycle::{Action, Answer, Custody, Event, Guardian, Lifecycle, Members, Presence};
+use orama_keyshare::lifecycle::{
+    Action, Answer, Committee, Custody, Event, Guardian, Lifecycle, Members, Presence, Seat,
+};
 use orama_keyshare::{Digest, Holder, K_MIN, ShareSet, Threshold};
 use stateright::{Checker, Model, Property};
 
@@ -55,7 +56,7 @@ struct Cluster {
     /// Generations that were split; one of them twice is a violation.
     dealt: Generations,
     twice: bool,
-    /// Which of the [`MEMBERSHIPS`] holds.
+    /// Which of [`Life::memberships`] holds.
     membership: usize,
     clock: Duration,
     crashes: u8,
@@ -85,16 +86,16 @@ fn store_of(guardian: &Guardian) -> usize {
     id_of(guardian) - 1
 }
 
-/// Who there is, in this order: four, then one leaves, then it is gone.
-static MEMBERSHIPS: LazyLock<[Members; 3]> = LazyLock::new(|| {
+/// Who there is, in this order: four, then a fifth with the first in this state, then the first is gone.
+fn memberships(meanwhile: Presence) -> [Members; 3] {
     let all = |leaving: Option<Presence>| -> Members {
         let others = (2..=5).map(|id| (guardian(id), Presence::Alive));
         others.chain(leaving.map(|presence| (guardian(1), presence))).collect()
     };
     let mut first = all(Some(Presence::Alive));
     first.remove(&guardian(5));
-    [first, all(Some(Presence::Leaving)), all(None)]
-});
+    [first, all(Some(meanwhile)), all(None)]
+}
 
 pub fn set_of(generation: u64, guardians: &BTreeSet<Guardian>) -> ShareSet {
     let holder = |(index, guardian): (usize, &Guardian)| Holder {
@@ -109,6 +110,8 @@ pub fn set_of(generation: u64, guardians: &BTreeSet<Guardian>) -> ShareSet {
 
 struct Life {
     budget: Budget,
+    memberships: [Members; 3],
+    committee: Committee,
 }
 
 impl Model for Life {
@@ -153,7 +156,7 @@ impl Model for Life {
                 steps.push(Step::Crash { writing: true });
             }
         }
-        if state.membership + 1 < MEMBERSHIPS.len() && state.may_change() {
+        if state.membership + 1 < self.memberships.len() && state.may_change() {
             steps.push(Step::MembersChange);
         }
         if state.pending.is_empty() && state.ticks > 0 && state.wake().is_some() {
@@ -199,12 +202,13 @@ impl Model for Life {
                 }
             }
             Step::Boot => {
-                state.machine = Some(Lifecycle::start(state.disk.clone(), state.clock));
-                state.feed(Event::Members(MEMBERSHIPS[state.membership].clone()));
+                let machine = Lifecycle::start(state.disk.clone(), state.clock);
+                state.machine = Some(machine.with_committee(self.committee.clone()));
+                state.feed(Event::Members(self.memberships[state.membership].clone()));
             }
             Step::MembersChange => {
                 state.membership += 1;
-                state.feed(Event::Members(MEMBERSHIPS[state.membership].clone()));
+                state.feed(Event::Members(self.memberships[state.membership].clone()));
             }
             Step::TimePasses => {
                 state.ticks -= 1;
@@ -231,6 +235,17 @@ impl Model for Life {
             Property::always("nobody waits for ever", |_, state: &Cluster| {
                 let stuck = state.pending.is_empty() && state.adrift.is_empty() && state.machine.is_some();
                 !stuck || state.wake().is_some() || state.rests()
+            }),
+            Property::always("no split has more than four shares", |_, state: &Cluster| {
+                let holders = |generation| state.stores.iter().filter(|it| it.contains(generation)).count();
+                (1..=state.disk.begun()).all(|generation| holders(generation) <= 4)
+            }),
+            Property::always("at rest the key is with its committee", |_, state: &Cluster| {
+                let committee = if state.membership == 0 { 1..=4 } else { 2..=5 };
+                !state.rests() || state.disk.guardians() == committee.map(guardian).collect()
+            }),
+            Property::sometimes("the first is swept while it is a member", |_, state: &Cluster| {
+                state.membership == 1 && state.stores[0] == Generations(0) && state.rests()
             }),
             Property::sometimes("the one that left is split around", |_, state: &Cluster| {
                 state.rests() && state.disk.guardians() == (2..=5).map(guardian).collect()
@@ -352,8 +367,9 @@ impl Cluster {
     }
 }
 
-fn check(crashes: u8, losses: u8, ticks: u8) {
-    let model = Life { budget: Budget { crashes, losses, ticks } };
+fn check(first: Presence, committee: Committee, [crashes, losses, ticks]: [u8; 3]) {
+    let model =
+        Life { budget: Budget { crashes, losses, ticks }, memberships: memberships(first), committee };
     let checker = model.checker().threads(2).spawn_bfs().join();
     println!("{} states, {} unique", checker.state_count(), checker.unique_state_count());
     checker.assert_properties();
@@ -361,5 +377,18 @@ fn check(crashes: u8, losses: u8, ticks: u8) {
 
 #[test]
 fn every_order_of_a_power_cut_and_a_loss() {
-    check(1, 1, 6);
+    check(Presence::Leaving, Committee::default(), [1, 1, 6]);
+}
+
+#[test]
+fn every_order_of_a_change_of_committee() {
+    let seat = |id: usize| Seat { guardian: guardian(id), site: id.to_string(), operator: None };
+    let all = (1..=GUARDIANS).map(guardian).collect();
+    let mut committees =
+        (0..=u8::MAX).map(|salt| Committee::new(Some(4), &[salt], (1..=GUARDIANS).map(seat)));
+    let committee = committees.find(|it| !it.choose(&all).contains(&guardian(1))).unwrap();
+    let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
+    for budget in if is_full { &[[1, 1, 6]][..] } else { &[[1, 0, 6], [0, 1, 6]] } {
+        check(Presence::Alive, committee.clone(), *budget);
+    }
 }

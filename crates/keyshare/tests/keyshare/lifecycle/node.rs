@@ -105,7 +105,10 @@ impl World {
     pub fn learn(&mut self, id: Id) {
         let Some(up) = &self.nodes[id].up else { return };
         let members = self.members_for(id, &up.members);
-        self.up_mut(id).members = members.clone();
+        let committee = self.committee_of(id);
+        let up = self.up_mut(id);
+        up.members = members.clone();
+        up.machine = up.machine.take().map(|machine| machine.with_committee(committee));
         self.feed(id, Event::Members(members));
     }
 

@@ -12,24 +12,28 @@ struct Plan {
     /// Nodes that are there from the start, and the most there may be.
     start: usize,
     most: usize,
+    /// Most guardians of a key.
+    committee: usize,
     /// Incidents before everything is mended.
     incidents: u32,
     /// Most happenings before a run counts as one that does not end.
     limit: u64,
 }
 
-const SMALL: Plan = Plan { start: 6, most: 9, incidents: 25, limit: 400_000 };
-const LARGE: Plan = Plan { start: 40, most: 50, incidents: 8, limit: 6_000_000 };
+const SMALL: Plan = Plan { start: 6, most: 9, committee: 15, incidents: 25, limit: 400_000 };
+const COMMITTEES: Plan = Plan { start: 9, most: 13, committee: 6, incidents: 25, limit: 600_000 };
+const LARGE: Plan = Plan { start: 40, most: 50, committee: 15, incidents: 8, limit: 6_000_000 };
 
 /// Seeds of the gate, and of `cargo xtask test --full`.
 const SMALL_SEEDS: u64 = 400;
 const SMALL_SEEDS_FULL: u64 = 2_000;
+const COMMITTEE_SEEDS: u64 = 60;
 const LARGE_SEEDS: u64 = 4;
 /// Longer than a member has to be silent to be split around, with every pause that there is.
 const CALM: Duration = Duration::from_secs(3 * 3600);
 
-struct Run {
-    world: World,
+pub struct Run {
+    pub world: World,
     plan: &'static Plan,
     incidents: u32,
 }
@@ -37,6 +41,7 @@ struct Run {
 fn run(seed: u64, plan: &'static Plan) -> World {
     let mut run = Run { world: World::new(seed), plan, incidents: 0 };
     let world = &mut run.world;
+    world.committee = plan.committee;
     for _ in 0..plan.start {
         world.enroll();
     }
@@ -66,6 +71,11 @@ fn run(seed: u64, plan: &'static Plan) -> World {
 }
 
 impl Run {
+    /// Without incidents.
+    pub fn calm(world: World) -> Self {
+        Self { world, plan: &SMALL, incidents: SMALL.incidents }
+    }
+
     fn handle(&mut self, happening: Happening) {
         let world = &mut self.world;
         match happening {
@@ -103,7 +113,7 @@ impl Run {
         }
     }
 
-    fn pass(&mut self, time: Duration) {
+    pub fn pass(&mut self, time: Duration) {
         let until = self.world.now + time;
         self.world.later(time, Happening::Chaos);
         while self.world.now < until {
@@ -236,7 +246,7 @@ impl Run {
     }
 
     /// After the calm every volume is open, every key rests with the right guardians and nowhere else.
-    fn check_rest(&self) {
+    pub fn check_rest(&self) {
         let world = &self.world;
         let honest = |id: &Id| world.nodes[*id].lie.is_none();
         for id in world.registry.keys() {
@@ -256,12 +266,20 @@ impl Run {
                 continue;
             }
             let holders: Vec<Id> = custody.guardians().iter().map(id_of).collect();
+            let chosen = world.committee_of(*id).choose(&others.iter().map(|peer| guardian(*peer)).collect());
+            // One that is split around changes which sites have room.
+            let is_exact = quiet || others.len() <= world.committee;
+            assert!(holders.len() <= world.committee, "node {id} has too many guardians: {custody:?}");
+            assert!(
+                holders.len() >= fit.min(world.committee),
+                "node {id} has too few guardians: {custody:?}"
+            );
             for peer in &others {
                 let member = machine_believes(node.up.as_ref().unwrap(), *peer);
                 assert_eq!(member, Some(Presence::Alive), "node {id} misses {peer}");
                 assert!(
-                    holders.contains(peer) || !honest(peer),
-                    "node {id} does not use {peer}: {custody:?}"
+                    holders.contains(peer) == chosen.contains(&guardian(*peer)) || !honest(peer) || !is_exact,
+                    "node {id} is wrong about {peer}: {custody:?}"
                 );
             }
             assert!(holders.iter().all(|holder| others.contains(holder)), "node {id} uses one that left");
@@ -274,7 +292,8 @@ impl Run {
                         .filter(|(of, _)| of == id)
                         .map(|(_, g)| *g)
                         .collect();
-                    assert_eq!(kept, [custody.generation()], "{peer} keeps something else of node {id}");
+                    let current = Vec::from_iter(holders.contains(peer).then(|| custody.generation()));
+                    assert_eq!(kept, current, "{peer} keeps something else of node {id}");
                 }
             }
         }
@@ -312,7 +331,7 @@ fn seeds(count: u64, plan: &'static Plan, kind: &str) {
 #[test]
 fn a_guardian_that_comes_and_goes_keeps_no_old_split_alive() {
     for seed in 0..40 {
-        let mut run = Run { world: World::new(seed), plan: &SMALL, incidents: SMALL.incidents };
+        let mut run = Run::calm(World::new(seed));
         (0..6).for_each(|_| run.world.enroll());
         run.pass(Duration::from_secs(1800));
         let copied = run.world.nodes[0].disk.clone().unwrap();
@@ -335,6 +354,12 @@ fn a_guardian_that_comes_and_goes_keeps_no_old_split_alive() {
 fn small_clusters() {
     let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
     seeds(if is_full { SMALL_SEEDS_FULL } else { SMALL_SEEDS }, &SMALL, "small");
+}
+
+#[test]
+fn clusters_with_committees() {
+    let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
+    seeds(if is_full { SMALL_SEEDS } else { COMMITTEE_SEEDS }, &COMMITTEES, "committee");
 }
 
 #[test]

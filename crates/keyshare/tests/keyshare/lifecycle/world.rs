@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
-use orama_keyshare::lifecycle::{Custody, Event, Guardian, Members, Presence};
+use orama_keyshare::lifecycle::{Committee, Custody, Event, Guardian, Members, Presence, Seat};
 use orama_keyshare::{Digest, Envelope, Holder, ShareSet, Threshold, VolumeKey, digest, split};
 
 use crate::lifecycle::node::Up;
@@ -128,6 +128,12 @@ pub struct World {
     /// Percent of writes that end in a power cut or in an error, each one way or the other.
     pub torn: u64,
     pub handled: u64,
+    /// The setting for the most guardians of a key.
+    pub committee: usize,
+    /// Shares that guardians have stored.
+    pub share_writes: usize,
+    /// Nobody hears of changes.
+    pub is_quiet: bool,
 }
 
 impl World {
@@ -145,6 +151,9 @@ impl World {
             doubling: 0,
             torn: 0,
             handled: 0,
+            committee: orama_protocol::sites::COMMITTEE_SIZE,
+            share_writes: 0,
+            is_quiet: false,
         }
     }
 
@@ -163,7 +172,7 @@ impl World {
     }
 
     /// A new machine with a new volume: its key is with the wallet when the cluster is too small, else split over
-    /// the members that are up.
+    /// its committee among the members that are up.
     pub fn enroll(&mut self) {
         let id = self.nodes.len();
         let secret = VolumeKey::generate().unwrap();
@@ -178,7 +187,9 @@ impl World {
             Custody::wallet()
         } else {
             let guardians = members.iter().map(|peer| guardian(*peer)).collect();
+            let guardians = self.committee_of(id).choose(&guardians);
             let (set, envelopes) = deal(&secret, id, 1, &guardians).unwrap();
+            self.share_writes += envelopes.len();
             for (holder, envelope) in &envelopes {
                 self.nodes[id_of(holder)].shares.insert((id, 1), envelope.clone());
             }
@@ -201,10 +212,19 @@ impl World {
 
     /// Everybody hears of a change, each in its own time.
     pub fn tell_all(&mut self) {
+        if self.is_quiet {
+            return;
+        }
         for node in 0..self.nodes.len() {
             let after = self.dice.millis(10, 3_000);
             self.later(after, Happening::Learn { node });
         }
+    }
+
+    /// The nodes take turns at three sites.
+    pub fn committee_of(&self, node: Id) -> Committee {
+        let seat = |id: &Id| Seat { guardian: guardian(*id), site: (id % 3).to_string(), operator: None };
+        Committee::new(Some(self.committee), &volume(node), self.registry.keys().map(seat))
     }
 
     /// What a node believes of the others.
@@ -266,6 +286,7 @@ impl World {
                 true => Reply::Refused,
                 false => {
                     node.shares.insert((owner, generation), envelope);
+                    self.share_writes += 1;
                     Reply::Stored
                 }
             },

@@ -1,0 +1,59 @@
+//! What the node chooses its committee of guardians from: its peers, with their sites and operators. The gateway's word
+//! on those is a file in the volume, as the previous release would drop it from the header.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use orama_keyshare::lifecycle::{Committee, Guardian, Seat};
+use orama_protocol::BODY_LIMIT_BYTES;
+use orama_protocol::sites::Placement;
+use orama_volume::EarlyState;
+use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
+
+use super::{Open, presence};
+use crate::describe;
+
+const FILE: &str = "placements.json";
+
+fn file(volume_root: &Path) -> PathBuf {
+    volume_root.join(AGENT_DIRECTORY).join(FILE)
+}
+
+/// Without a usable file, sites are public networks until the next list.
+fn read(volume_root: &Path) -> BTreeMap<String, Placement> {
+    let text = read_bounded(&file(volume_root), BODY_LIMIT_BYTES).ok();
+    text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+}
+
+/// Before the header takes the list's revision, so that a power cut has the list sent again. A full disk must not hold
+/// up a list, which may carry a dismissal.
+pub(super) fn keep(volume_root: &Path, placements: &BTreeMap<String, Placement>) {
+    if read(volume_root) == *placements {
+        return;
+    }
+    let text = serde_json::to_vec(placements).unwrap_or_default();
+    if let Err(error) = write_atomically(&file(volume_root), &text, 0o600) {
+        tracing::warn!("cannot store the sites of the guardians: {}", describe(&error));
+    }
+}
+
+pub(super) fn seats(volume_root: &Path, state: &EarlyState) -> Vec<Seat> {
+    let mut placements = read(volume_root);
+    let seat = |guardian: Guardian| {
+        let peer = state.wireguard.peers.iter().find(|peer| peer.node_id.as_ref() == Some(&guardian.node_id));
+        let endpoint = peer.and_then(|peer| peer.endpoint.as_ref()?.parse::<SocketAddr>().ok());
+        let placement = placements.remove(&guardian.node_id).unwrap_or_default();
+        let site = placement.site_at(endpoint.map(|endpoint| endpoint.ip()));
+        Seat { guardian, site, operator: placement.operator }
+    };
+    presence::candidates(state).into_keys().map(seat).collect()
+}
+
+impl Open {
+    /// Gives the machine the current rule, which its next step applies.
+    pub(super) fn seat_committee(&mut self, size: Option<usize>) {
+        let committee = Committee::new(size, self.owner.private_key.expose(), self.seats.iter().cloned());
+        self.lifecycle = self.lifecycle.take().map(|lifecycle| lifecycle.with_committee(committee));
+    }
+}
