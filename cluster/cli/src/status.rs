@@ -42,6 +42,9 @@ pub fn run(args: &StatusArgs, gateway: Gateway, output: &Output) -> Result<(), F
 
 fn text(report: &FleetReport, gateway: &Gateway) -> String {
     let mut text = format!("{}\n{}\n", title(report, gateway.cluster()), on_this_cluster(&verdict(report)));
+    if let Some(sites) = orama_protocol::sites::verdict(&report.sites) {
+        text += &format!("{}\n", printable(&sites, 300));
+    }
     for alarm in alarms(report) {
         text += &format!("\n{alarm}\n");
     }

@@ -205,6 +205,7 @@ impl View {
         let color = if needs.is_empty() { Color::Green } else { Color::Yellow };
         let mut top = Text::from(Line::styled(title(report, &self.route), bold));
         top.push_line(Line::styled(on_this_cluster(&verdict(report)), bold.fg(color)));
+        top.extend(orama_protocol::sites::verdict(&report.sites).map(Line::raw));
         top.extend(alarms(report).map(|alarm| Line::styled(alarm, bold.fg(Color::Red))));
         top.extend(needs.into_iter().map(|need| {
             Line::from(vec![Span::styled(need.what, bold), Span::raw(": "), Span::raw(need.next)])

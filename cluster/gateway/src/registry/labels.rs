@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::cluster::LabelChange;
 use orama_protocol::gateway::{NodeLabels, NodeName};
+use orama_protocol::sites::Placement;
 
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Value};
@@ -45,6 +46,17 @@ impl Registry {
         self.query("SELECT node_id, labels FROM node_labels", vec![])?.into_iter().map(of_node).collect()
     }
 
+    /// By node id: those with a named site or operator.
+    pub fn placements(&self) -> Result<BTreeMap<String, Placement>, SqlError> {
+        let all = self.labels()?.into_iter().map(|(node_id, labels)| (node_id, Placement::of(&labels)));
+        Ok(all.filter(|(_, placement)| *placement != Placement::default()).collect())
+    }
+
+    /// Peer lists carry sites and operators, so nodes get a new one if such a label is among these.
+    fn announce_placement(&self, labels: &[String]) -> Result<(), SqlError> {
+        if Placement::of(labels) == Placement::default() { Ok(()) } else { self.raise_peers_revision(0) }
+    }
+
     /// Returns the node's new labels. The store has no interactive transactions, so this is a compare-and-swap.
     pub fn change_labels(
         &self,
@@ -67,6 +79,7 @@ impl Registry {
                 return Ok(Err(LabelsRefused::TooMany));
             }
             if self.execute(swap, [&*labels.join(" "), node_id, &before].map(Value::from).into())? == 1 {
+                self.announce_placement(&[&add[..], &remove[..]].concat())?;
                 return Ok(Ok(labels));
             }
         }
@@ -77,6 +90,9 @@ impl Registry {
     pub fn set_labels(&self, NodeLabels { node_id, labels }: &NodeLabels) -> Result<bool, SqlError> {
         let sql =
             "INSERT OR REPLACE INTO node_labels SELECT node_id, ? FROM wireguard_peers WHERE node_id = ?";
-        Ok(self.execute(sql, vec![labels.join(" ").as_str().into(), node_id.as_str().into()])? == 1)
+        let before = self.labels()?.remove(node_id).unwrap_or_default();
+        let found = self.execute(sql, vec![labels.join(" ").as_str().into(), node_id.as_str().into()])? == 1;
+        self.announce_placement(&[&before[..], &labels[..]].concat())?;
+        Ok(found)
     }
 }

@@ -56,6 +56,26 @@ async fn every_node_is_told_of_the_others_and_then_left_in_peace() {
 }
 
 #[actix_web::test]
+async fn site_and_operator_labels_reach_the_nodes_and_the_report() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    gateway.run().await;
+    let (node_id, before) = (id(&gateway, 6), gateway.registry().peers_revision().unwrap());
+    for (label, changes) in [("eu", 0), ("site-fra", 1), ("operator-bob", 2)] {
+        let change = serde_json::json!({ "node_id": node_id, "add": [label], "remove": [] });
+        assert_eq!(gateway.post(orama_protocol::cluster::LABEL_CHANGE_PATH, change).await.0, 200);
+        assert_eq!(gateway.registry().peers_revision().unwrap(), before + changes);
+    }
+    // A change of labels waits for the next round of visits, which a start begins.
+    gateway.stop().await;
+    gateway.run().await;
+    let placements = told(&gateway, &members[0]).await.placements;
+    let expected = serde_json::json!({ &node_id: { "site": "fra", "operator": "bob" } });
+    assert_eq!(serde_json::json!(placements), expected);
+    let sites = gateway.report().await.sites;
+    assert_eq!(sites.iter().find(|site| site.name == "fra").unwrap().members, [node_id]);
+}
+
+#[actix_web::test]
 async fn an_enrollment_is_told_at_once() {
     let (mut gateway, members) = cluster(&[5]).await;
     gateway.run().await;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use orama_protocol::gateway::Alarm;
 use orama_protocol::guardian::{Hold, HoldList, OldHeader};
 use orama_protocol::peers::CustodyStatus;
+use orama_protocol::sites::COMMITTEE_SIZE;
 use orama_protocol::states::{AlarmKind, HoldState};
 
 use crate::clients::guardians::is_address;
@@ -145,13 +146,24 @@ pub fn key(alarm: &Alarm) -> String {
 }
 
 pub fn alarms(lists: &Lists, nodes: &[Node]) -> Vec<Alarm> {
-    let of_guardians = u32::try_from(lists.len()).unwrap_or(u32::MAX);
+    // In a large cluster most guardians are not on the owner's committee.
+    let of_guardians = |owner: &str| {
+        let knows = |list: &&HoldList| {
+            let owners = list.owners.iter().map(|it| &it.owner).chain(list.holds.iter().map(|it| &it.owner));
+            owners.chain(list.old_headers.iter().map(|it| &it.owner)).any(|known| known == owner)
+        };
+        let is_small = lists.len() <= COMMITTEE_SIZE + 1;
+        let count = if is_small { lists.len() } else { lists.values().filter(knows).count() };
+        u32::try_from(count).unwrap_or(u32::MAX)
+    };
+    let mut counted: BTreeMap<String, u32> = BTreeMap::new();
     let mut found: BTreeMap<(String, String, bool, Origin), Alarm> = BTreeMap::new();
     let told = lists.values().flat_map(|list| {
-        let held = list.holds.iter().filter_map(|hold| from_hold(hold, nodes, of_guardians));
-        held.chain(list.old_headers.iter().map(|old| from_old_header(old, nodes, of_guardians)))
+        let held = list.holds.iter().filter_map(|hold| from_hold(hold, nodes));
+        held.chain(list.old_headers.iter().map(|old| from_old_header(old, nodes)))
     });
-    for (owner, alarm) in told {
+    for (owner, mut alarm) in told {
+        alarm.of_guardians = *counted.entry(owner.clone()).or_insert_with(|| of_guardians(&owner));
         // An owner that asks here and is only silent there asks.
         let from = origin(alarm.address.as_deref(), alarm.usual_address.as_deref());
         let same = (owner, alarm.wg_ip.clone(), alarm.kind == AlarmKind::OldHeader, from);
@@ -179,7 +191,7 @@ pub fn alarms(lists: &Lists, nodes: &[Node]) -> Vec<Alarm> {
     events.into_iter().map(|(_, alarm, also)| Alarm { text: sentence(&alarm, &also), ..alarm }).collect()
 }
 
-fn from_hold(hold: &Hold, nodes: &[Node], of_guardians: u32) -> Option<(String, Alarm)> {
+fn from_hold(hold: &Hold, nodes: &[Node]) -> Option<(String, Alarm)> {
     let kind = match (&hold.state, hold.requests) {
         (HoldState::Held, 0) => AlarmKind::Returned,
         (HoldState::Held, _) => AlarmKind::Held,
@@ -195,13 +207,13 @@ fn from_hold(hold: &Hold, nodes: &[Node], of_guardians: u32) -> Option<(String, 
         since: hold.since.clone(),
         until: Some(hold.until.clone()),
         guardians: 1,
-        of_guardians,
+        of_guardians: 1,
         text: String::new(),
     };
     Some((hold.owner.clone(), alarm))
 }
 
-fn from_old_header(old: &OldHeader, nodes: &[Node], of_guardians: u32) -> (String, Alarm) {
+fn from_old_header(old: &OldHeader, nodes: &[Node]) -> (String, Alarm) {
     let alarm = Alarm {
         node_id: name(nodes, &old.wg_ip),
         wg_ip: old.wg_ip.clone(),
@@ -211,7 +223,7 @@ fn from_old_header(old: &OldHeader, nodes: &[Node], of_guardians: u32) -> (Strin
         since: old.at.clone(),
         until: None,
         guardians: 1,
-        of_guardians,
+        of_guardians: 1,
         text: String::new(),
     };
     (old.owner.clone(), alarm)
@@ -314,6 +326,15 @@ mod tests {
             owners: vec![entry.clone()],
         };
         each.iter().map(list).enumerate().map(|(number, list)| (format!("g{number}"), list)).collect()
+    }
+
+    #[test]
+    fn in_a_large_cluster_an_alarm_counts_only_the_committee() {
+        let mut lists = lists(&[&[hold("198.51.100.7", "held", 3)], &[], &[]]);
+        let others = || HoldList { holds: vec![], old_headers: vec![], owners: vec![] };
+        lists.extend((0..20).map(|number| (format!("other{number}"), others())));
+        let alarm = alarms(&lists, &[node()]).remove(0);
+        assert_eq!((alarm.guardians, alarm.of_guardians), (1, 3));
     }
 
     #[test]

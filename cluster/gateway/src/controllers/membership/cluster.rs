@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use orama_protocol::peers::{CustodyHolder, Dismissal, PEERS_MAX, PeerList};
+use orama_protocol::sites::Placement;
 
 use super::list::{Everybody, OwnHost, TooMany};
 use crate::authority::Authority;
@@ -27,6 +28,7 @@ pub struct Cluster {
     pub admissions: Admissions,
     pub dismissals: Vec<Dismissal>,
     pub last: Custodies,
+    pub placements: BTreeMap<String, Placement>,
     /// Read before the nodes as well: a node is being enrolled that may not be among them.
     pub enrolling: bool,
 }
@@ -45,7 +47,7 @@ impl Cluster {
         let mut expelled = registry.expelled()?;
         // A machine that was enrolled anew belongs to the cluster.
         expelled.retain(|key| nodes.iter().all(|node| node.public_key != *key));
-        let (begins, last) = (registry.begins()?, registry.custody_seen()?);
+        let (begins, last) = (registry.begins_on_control_plane()?, registry.custody_seen()?);
         let (admissions, dismissals) = (registry.admissions()?, registry.dismissals()?);
         Ok(Self {
             revision,
@@ -58,6 +60,7 @@ impl Cluster {
             admissions,
             dismissals,
             last,
+            placements: registry.placements()?,
             enrolling,
         })
     }
@@ -80,7 +83,18 @@ impl Cluster {
         let admission = node.and_then(|node| self.admissions.of(&node.public_key));
         let (expelled, gone, begins) = (self.expelled.clone(), self.gone.clone(), self.begins.clone());
         let dismissals = self.dismissals.clone();
-        Ok(PeerList { revision: self.revision, peers, expelled, begins, gone, admission, dismissals })
+        let placements = self.placements.clone();
+        Ok(PeerList {
+            revision: self.revision,
+            peers,
+            expelled,
+            begins,
+            gone,
+            admission,
+            dismissals,
+            successions: self.authority.successions(),
+            placements,
+        })
     }
 
     /// Whether a key names a guardian that is no part of the cluster any more: until then its owner keeps it as a peer, and

@@ -9,6 +9,7 @@ use actix_web::web::Bytes;
 use futures_util::{StreamExt as _, stream};
 use orama_protocol::gateway::{LeaveProgress, LeaveWait};
 use orama_protocol::peers::{CustodyStatus, LEAVE_LIMIT};
+use orama_protocol::sites::COMMITTEE_SIZE;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -54,11 +55,19 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
     }
     let others = cluster.agents().filter(|other| other.node_id != node.node_id);
     let names = |custody: &CustodyStatus| status::holders(custody).any(|holder| holder == node.wg_ip);
+    // In a large cluster some node is always down. If it has reshared since its last report, it still has a share to spare.
+    let is_large = cluster.nodes.iter().filter(|it| it.keeps_shares()).count() > COMMITTEE_SIZE + 1;
+    let had_another_committee = |other: &Node| {
+        let is_apart =
+            |key: &CustodyStatus| key.n > key.k.saturating_add(1) && !names(key) && !is_moving(key);
+        is_large && cluster.last.get(&other.node_id).is_some_and(|(_, key)| is_apart(key))
+    };
     let why = |other: &Node| match visits.get(&other.node_id) {
         // Its first shares are with hosts.
         _ if other.confirmed_at.is_none() => {
             (node.role == Role::Peer).then(|| "is being enrolled, and may store a share there".to_owned())
         }
+        Some(Seen::Silent(_) | Seen::Shown { custody: None, .. }) if had_another_committee(other) => None,
         None => Some("has not been contacted yet".to_owned()),
         Some(Seen::Silent(why)) => Some(why.clone()),
         Some(Seen::Old) => match cluster.last.get(&other.node_id) {
@@ -264,6 +273,7 @@ mod tests {
             admissions,
             dismissals: vec![],
             last,
+            placements: BTreeMap::new(),
             enrolling: false,
         }
     }
@@ -309,6 +319,25 @@ mod tests {
         let enrolling = Node { confirmed_at: None, ..Node::example(3) };
         let others = vec![Node::example(2), enrolling, host()];
         assert_eq!(reasons_of(&cluster(others, Leave::Orderly), &silent), [""; 0]);
+    }
+
+    #[test]
+    fn in_a_large_cluster_a_node_that_is_down_holds_up_only_the_leave_of_its_committee() {
+        let waits = |nodes: u8, committee: &[u8]| {
+            let mut cluster = cluster((2..2 + nodes).map(Node::example).collect(), Leave::Orderly);
+            let Seen::Shown { custody: Some(key), .. } = shown(7, committee) else { panic!("it shows one") };
+            cluster
+                .last
+                .insert("node-10.0.0.3".to_owned(), (0, CustodyStatus { state: "settled".into(), ..key }));
+            let settled = cluster.nodes.iter().map(|node| (node.node_id.clone(), shown(7, &[4, 5, 6])));
+            let mut visits: BTreeMap<String, Seen> = settled.collect();
+            visits.insert("node-10.0.0.3".to_owned(), Seen::Silent("unreachable".into()));
+            reasons_of(&cluster, &visits).len()
+        };
+        assert_eq!(waits(17, &[4, 5, 6, 7, 8]), 0);
+        assert_eq!(waits(17, &[2, 5, 6, 7, 8]), 1);
+        assert_eq!(waits(17, &[4, 5, 6, 7]), 1, "too few to spare");
+        assert_eq!(waits(16, &[4, 5, 6, 7, 8]), 1, "every guardian may have a share");
     }
 
     fn host() -> Node {
