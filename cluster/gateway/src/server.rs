@@ -2,6 +2,7 @@
 
 mod roles;
 mod site;
+mod worker;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use crate::controllers::admin_key::{self, AdminKeyError};
 use crate::controllers::backup;
 use crate::controllers::certificates::tls::{self, TlsError};
 use crate::controllers::leader::Role;
+use crate::controllers::rotation;
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
 use crate::registry::{Registry, Seal};
@@ -36,6 +38,8 @@ use site::Site;
 const CONNECTIONS: usize = 512;
 /// The same on the loopback listener, which has one client.
 const LOCAL_CONNECTIONS: usize = 32;
+/// A private key in PEM, perhaps with its chain.
+const KEY_LIMIT_BYTES: u64 = 256 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -152,9 +156,13 @@ fn migrate(config: &Config, sql: Arc<dyn Sql>) -> Result<Registry, StartError> {
 }
 
 /// All gateways of nodes have the same certificate, and all nodes the database.
-fn seal(config: &Config, registry: Registry) -> Result<Registry, StartError> {
+fn shared_key(config: &Config) -> Option<&PathBuf> {
     let key = config.public.as_ref().and_then(|public| public.identity.as_ref()).map(|(_, key)| key);
-    match key.filter(|_| config.control_plane() == ControlPlane::SelfHosted) {
+    key.filter(|_| config.control_plane() == ControlPlane::SelfHosted)
+}
+
+fn seal(config: &Config, registry: Registry) -> Result<Registry, StartError> {
+    match shared_key(config) {
         Some(key) => Ok(registry.sealed(Seal::of(&tls::private_key(key)?))),
         None => Ok(registry),
     }
@@ -162,7 +170,12 @@ fn seal(config: &Config, registry: Registry) -> Result<Registry, StartError> {
 
 /// The writes of every start. Returns where the admin key was written, if one was made. Blocks.
 fn prepare(config: &Config, sql: Arc<dyn Sql>) -> Result<Option<PathBuf>, StartError> {
-    let registry = migrate(config, sql)?;
+    let registry = migrate(config, Arc::clone(&sql))?;
+    if let Some(path) = shared_key(config) {
+        let key = orama_files::read_secret(path, KEY_LIMIT_BYTES)
+            .map_err(|source| FileError::Read { path: path.clone(), source })?;
+        rotation::reseal(&sql, &key)?;
+    }
     let first = config.public.as_ref().and_then(|public| public.first_key.as_deref());
     let admin_key = admin_key::ensure(&registry, config.data_folder(), first)?;
     if let Some(path) = &admin_key {
@@ -183,6 +196,9 @@ fn prepare(config: &Config, sql: Arc<dyn Sql>) -> Result<Option<PathBuf>, StartE
 pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Running, StartError> {
     if inherited.is_some() && config.public.is_none() {
         return Err(StartError::NoPublic);
+    }
+    if let Some(addresses) = worker::addresses(&config) {
+        return worker::start(&config, addresses);
     }
     let (sql, config) = (open_store(&config)?, Arc::new(config));
     let is_elected = config.control_plane() == ControlPlane::SelfHosted && config.public.is_some();

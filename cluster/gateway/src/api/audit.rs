@@ -18,7 +18,7 @@ use crate::controllers::leader::Forwarders;
 use crate::registry::{Blocking as _, Node, Registry};
 
 /// Only these: others are secrets, or may become one.
-const FIELDS: [&str; 20] = [
+const FIELDS: [&str; 21] = [
     "action",
     "order",
     "force",
@@ -33,6 +33,7 @@ const FIELDS: [&str; 20] = [
     "id",
     "form",
     "labels",
+    "nodes",
     "add",
     "remove",
     "expiry_seconds",
@@ -91,10 +92,9 @@ pub fn summary(target: &str, body: &[u8]) -> String {
 }
 
 pub async fn begin(request: &HttpRequest, who: String, what: String) -> Result<Order, ApiError> {
-    let peer = request::peer(request);
-    let from = match request::data::<Forwarders>(request)?.caller_behind(request.peer_addr()).await {
-        Some(caller) => format!("{caller} through {peer}"),
-        None => peer.to_string(),
+    let from = match request.peer_addr() {
+        Some(peer) => request::data::<Forwarders>(request)?.origin(peer).await,
+        None => request::peer(request).to_string(),
     };
     Ok(request::data::<AuditLog>(request)?.begin(who, from, what).await?)
 }

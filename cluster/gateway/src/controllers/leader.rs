@@ -1,11 +1,12 @@
-//! The leader lease of a self-hosted cluster. Every node runs a gateway, but only the leader serves requests and runs the
-//! controllers, so their in-memory state is authoritative. The others forward connections to it and take over if it stops.
+//! The leader lease of a self-hosted cluster. Every control-plane node runs a gateway, but only the leader serves requests and
+//! runs the controllers, so their in-memory state is authoritative. The others forward connections to it and take over if it stops.
 //!
 //! Missed heartbeats alone do not tell a dead leader from a slow registry, so the leader is also asked directly: one that
 //! does not react is replaced within seconds, one that does gets much longer. The timing is not what makes this safe:
 //! `registry::Fence` is.
 
 mod forward;
+mod worker;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::registry::{Blocking as _, LeaderLease, Registry};
 pub use forward::{Forwarders, forward};
+pub use worker::Worker;
 
 /// Between two reads of the lease, which come from this node's replica.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

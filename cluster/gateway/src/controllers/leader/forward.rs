@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::str::FromStr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
@@ -15,17 +16,19 @@ use crate::clients::transport;
 use crate::config::{ControlPlane, Overlay};
 
 /// The leader's kernel accepts a connection however busy the machine is. This allows for one lost packet.
-const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
+pub(super) const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
 /// For the first bytes of a connection from the leader.
 const FIRST_BYTES_LIMIT: Duration = Duration::from_secs(5);
 
 /// Followed by a port, the leader asks whose connection is forwarded from that port. No TLS record starts this way.
 const WHO: [u8; 4] = *b"who ";
+/// Likewise for the caller's own port, by which a worker knows the connection.
+const PORT: [u8; 4] = *b"port";
 const WHO_LIMIT: Duration = Duration::from_secs(3);
 
 thread_local! {
     /// Callers, by the local port from which each is forwarded.
-    static CALLERS: RefCell<BTreeMap<u16, IpAddr>> = const { RefCell::new(BTreeMap::new()) };
+    static CALLERS: RefCell<BTreeMap<u16, SocketAddr>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// The leader's view of the gateways that forward to it.
@@ -37,46 +40,77 @@ pub struct Forwarders {
 }
 
 impl Forwarders {
-    /// The original caller of a forwarded connection. It is asked for afterwards, because an older gateway would not
-    /// understand a header in front of the connection.
-    pub async fn caller_behind(&self, peer: Option<SocketAddr>) -> Option<IpAddr> {
-        let SocketAddr::V4(peer) = peer? else { return None };
-        if self.control_plane != ControlPlane::SelfHosted || !self.overlay.network.has_host(*peer.ip()) {
-            return None;
+    /// `CALLER through WORKER through FOLLOWER`, as far as the connection was forwarded. Each address is the word of the
+    /// one after it. It is asked for afterwards, because an older gateway would not understand a header in front of the
+    /// connection.
+    pub async fn origin(&self, peer: SocketAddr) -> String {
+        let last = peer.ip();
+        let Some(caller) = self.ask::<IpAddr>(WHO, peer).await else { return last.to_string() };
+        let behind_worker = async {
+            self.in_mesh(caller)?;
+            self.ask::<IpAddr>(WHO, SocketAddr::new(caller, self.ask(PORT, peer).await?)).await
+        };
+        match behind_worker.await {
+            Some(first) => format!("{first} through {caller} through {last}"),
+            None => format!("{caller} through {last}"),
         }
+    }
+
+    fn in_mesh(&self, address: IpAddr) -> Option<Ipv4Addr> {
+        let IpAddr::V4(address) = address else { return None };
+        (self.control_plane == ControlPlane::SelfHosted && self.overlay.network.has_host(address))
+            .then_some(address)
+    }
+
+    async fn ask<T: FromStr>(&self, question: [u8; 4], peer: SocketAddr) -> Option<T> {
+        let forwarder = SocketAddrV4::new(self.in_mesh(peer.ip())?, self.port);
         let asked = async {
-            let forwarder = SocketAddrV4::new(*peer.ip(), self.port);
             let (mut stream, mut answer) =
                 (transport::connect(self.overlay.address, forwarder).await.ok()?, String::new());
-            stream.write_all(&[&WHO[..], &peer.port().to_be_bytes()].concat()).await.ok()?;
+            stream.write_all(&[&question[..], &peer.port().to_be_bytes()].concat()).await.ok()?;
             stream.take(64).read_to_string(&mut answer).await.ok()?;
-            answer.parse().ok()
+            answer.parse::<T>().ok()
         };
         timeout(WHO_LIMIT, asked).await.ok()?
+    }
+}
+
+/// Answers the leader's question about a caller. Returns any other connection untouched.
+pub(super) async fn answer_question(mut asker: TcpStream) -> Option<TcpStream> {
+    let mut first = [0; 6];
+    let peeked = timeout(FIRST_BYTES_LIMIT, asker.peek(&mut first)).await.ok()?.ok()?;
+    if peeked < first.len() || !(first.starts_with(&WHO) || first.starts_with(&PORT)) {
+        return Some(asker);
+    }
+    let (_question, port) = (asker.read_u32().await.ok()?, asker.read_u16().await.ok()?);
+    let caller = CALLERS.with_borrow(|callers| callers.get(&port).copied())?;
+    let answer = if first.starts_with(&WHO) { caller.ip().to_string() } else { caller.port().to_string() };
+    asker.write_all(answer.as_bytes()).await.ok()?;
+    None
+}
+
+/// A caller's entry in [`CALLERS`], which also ends when its connection is evicted.
+struct Listed(u16);
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        // At exit the table may be gone before the tasks are.
+        let _gone = CALLERS.try_with(|callers| callers.borrow_mut().remove(&self.0));
     }
 }
 
 /// Forwards a connection to the leader's `port` until either ends it or the leader changes. Returns the connection
 /// untouched if no leader takes it.
 pub async fn forward(
-    mut caller: TcpStream,
+    caller: TcpStream,
     own: Ipv4Addr,
     port: u16,
     mut role: watch::Receiver<Role>,
 ) -> Option<TcpStream> {
     let Some(leader) = role.borrow().leader() else { return Some(caller) };
-    let address = caller.peer_addr().ok()?.ip();
-    if address == leader {
-        let mut first = [0; 6];
-        let peeked = timeout(FIRST_BYTES_LIMIT, caller.peek(&mut first)).await.ok()?.ok()?;
-        if peeked < first.len() || !first.starts_with(&WHO) {
-            // It takes this gateway for the leader: sending the connection back would make a loop.
-            return Some(caller);
-        }
-        let (_who, port) = (caller.read_u32().await.ok()?, caller.read_u16().await.ok()?);
-        let known = CALLERS.with_borrow(|callers| callers.get(&port).map(IpAddr::to_string));
-        caller.write_all(known.unwrap_or_default().as_bytes()).await.ok()?;
-        return None;
+    if caller.peer_addr().ok()?.ip() == leader {
+        // Unless it asks, it takes this gateway for the leader: sending the connection back would make a loop.
+        return answer_question(caller).await;
     }
     let connected = timeout(CONNECT_LIMIT, transport::connect(own, SocketAddrV4::new(leader, port))).await;
     let Ok(Ok(to_leader)) = connected else { return Some(caller) };
@@ -84,7 +118,7 @@ pub async fn forward(
     let is_replaced = async {
         let _or_shutting_down = role.wait_for(|role| role.leader() != Some(leader)).await.map(drop);
     };
-    if let Err(error) = splice(caller, address, to_leader, is_replaced).await {
+    if let Err(error) = splice(caller, to_leader, is_replaced).await {
         tracing::debug!(%leader, %error, "a forwarded connection was cut short");
     }
     None
@@ -103,13 +137,12 @@ pub(super) async fn answers(own: Ipv4Addr, gateway: SocketAddrV4, limit: Duratio
 
 /// Copies raw bytes. TLS ends at the leader, which has the same certificate.
 /// The caller does not end a connection: an idle one would otherwise hold its slot forever.
-async fn splice(
+pub(super) async fn splice(
     mut caller: TcpStream,
-    address: IpAddr,
     mut leader: TcpStream,
     until: impl Future<Output = ()>,
 ) -> std::io::Result<()> {
-    let port = leader.local_addr()?.port();
+    let (listed, address) = (Listed(leader.local_addr()?.port()), caller.peer_addr()?);
     caller.set_nodelay(true)?;
     let ((mut from_caller, mut to_caller), (mut from_leader, mut to_leader)) =
         (caller.split(), leader.split());
@@ -118,12 +151,10 @@ async fn splice(
         to_leader.shutdown().await?;
         std::future::pending().await
     };
-    CALLERS.with_borrow_mut(|callers| callers.insert(port, address));
-    let ended = tokio::select! {
+    CALLERS.with_borrow_mut(|callers| callers.insert(listed.0, address));
+    tokio::select! {
         ended = asks => ended,
         answered = copy(&mut from_leader, &mut to_caller) => answered.map(drop),
         () = until => Ok(()),
-    };
-    CALLERS.with_borrow_mut(|callers| callers.remove(&port));
-    ended
+    }
 }
