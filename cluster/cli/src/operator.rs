@@ -4,6 +4,7 @@ mod wallet;
 
 use clap::{Subcommand, ValueEnum};
 use orama_protocol::gateway::{KEYS_PATH, KeyList, KeyRequest, KeyResponse, OperatorRole, WithdrawnKey};
+use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
 
 use crate::consent::Consent;
 use crate::failure::Failure;
@@ -33,6 +34,9 @@ pub enum KeyCommand {
         /// What the key may do.
         #[arg(long, value_enum)]
         role: Role,
+        /// Limit the key to this node, which it can then only see and, with `operate`, restart. Repeat for more nodes.
+        #[arg(long = "node", value_name = "NODE", value_parser = crate::node::node_id)]
+        nodes: Vec<String>,
     },
     /// Lists the API keys.
     List,
@@ -75,10 +79,15 @@ pub fn run(command: OperatorCommand, gateway: &Gateway, output: &Output) -> Resu
 
 fn key(command: KeyCommand, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     match command {
-        KeyCommand::Create { name, role } => {
+        KeyCommand::Create { name, role, nodes } => {
             let failed = |error: CallError| error.into_failure(&format!("cannot create a key for {name}"));
-            let request = KeyRequest { name: name.clone(), role: role.into() };
-            let body = gateway.post(KEYS_PATH, &request).map_err(failed)?;
+            let role = OperatorRole::from(role);
+            let body = if nodes.is_empty() {
+                gateway.post(KEYS_PATH, &KeyRequest { name: name.clone(), role })
+            } else {
+                gateway.post(NODE_KEY_PATH, &NodeKeyRequest { name: name.clone(), role, nodes })
+            };
+            let body = body.map_err(failed)?;
             let made: KeyResponse = gateway::decode(KEYS_PATH, &body).map_err(failed)?;
             let withdraw = suggest::command(&["operator", "key", "withdraw", &name]);
             let next = format!("the key cannot be shown again: run `{withdraw}`, then create a new one");
@@ -106,7 +115,9 @@ fn key(command: KeyCommand, gateway: &Gateway, output: &Output) -> Result<(), Fa
 
 fn render(list: &KeyList) -> String {
     let rows = list.keys.iter().map(|key| {
-        [&key.name, key.role.name(), &key.made_by, &key.made_at].map(|text| printable(text, 64)).to_vec()
+        let nodes = if key.nodes.is_empty() { "all".to_owned() } else { key.nodes.join(" ") };
+        let cells = [&key.name, key.role.name(), &key.made_by, &key.made_at].map(|text| printable(text, 64));
+        [&cells[..], &[printable(&nodes, 300)]].concat()
     });
-    table(&["NAME", "ROLE", "CREATED BY", "CREATED AT"], &rows.collect::<Vec<_>>())
+    table(&["NAME", "ROLE", "CREATED BY", "CREATED AT", "NODES"], &rows.collect::<Vec<_>>())
 }

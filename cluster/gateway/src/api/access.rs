@@ -30,14 +30,22 @@ pub async fn admit(
     needed: OperatorRole,
     what: String,
 ) -> Result<Order, ApiError> {
-    let Err(error) = permit(operator, needed) else {
-        return audit::begin(request, operator.name.clone(), what).await;
-    };
-    tracing::warn!(operator = operator.name, order = what, "rejected a command that the role does not allow");
-    if data::<AuditLog>(request)?.logs_rejection(&operator.name) {
-        audit::begin(request, operator.name.clone(), what).await?.end(error.status, None).await;
+    match permit(operator, needed) {
+        Ok(()) => audit::begin(request, operator.name.clone(), what).await,
+        Err(error) => Err(reject(request, operator, what, error).await),
     }
-    Err(error)
+}
+
+/// Notes a command that is not allowed, and returns the answer.
+pub async fn reject(request: &HttpRequest, operator: &Operator, what: String, error: ApiError) -> ApiError {
+    tracing::warn!(operator = operator.name, order = what, "rejected a command that the role does not allow");
+    if data::<AuditLog>(request).is_ok_and(|log| log.logs_rejection(&operator.name)) {
+        match audit::begin(request, operator.name.clone(), what).await {
+            Ok(order) => order.end(error.status, None).await,
+            Err(unlogged) => return unlogged,
+        }
+    }
+    error
 }
 
 pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {

@@ -1,9 +1,9 @@
 //! `GET /v1/fleet/report`: the state of every node.
 
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 
-use super::ApiError;
 use super::request::NoQuery;
+use super::{ApiError, node_key};
 use crate::clients::agents::Agents;
 use crate::controllers::fleet::Fleet;
 
@@ -11,6 +11,7 @@ pub async fn report(
     _: NoQuery,
     fleet: web::Data<Fleet>,
     agents: web::Data<Agents>,
+    request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(fleet.report(&agents).await?))
+    Ok(HttpResponse::Ok().json(node_key::limit_report(&request, fleet.report(&agents).await?).await?))
 }

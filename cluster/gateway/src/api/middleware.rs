@@ -8,14 +8,17 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage as _, web};
+use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::backup::{RESTORE_PART_PATH, RESTORE_PATH};
+use orama_protocol::role_change::ROLE_PATH;
+use orama_protocol::rotate::ROTATION_PATH;
 use orama_protocol::statement::{STATEMENT_LIMIT_BYTES, STATEMENT_PATH};
 use schemars::generate::SchemaSettings;
 use serde::de::IgnoredAny;
 
 use super::access::{self, Access};
 use super::routes::{PUBLIC_ROUTES, Route};
-use super::{ApiError, audit, degraded};
+use super::{ApiError, audit, degraded, node_key};
 use crate::controllers::counters::{Counter, Counters};
 
 /// Middleware of the operators' routes, each of which knows its `path`. A stranger's body is never read.
@@ -24,7 +27,7 @@ pub async fn require_key(
     mut request: ServiceRequest,
     next: Next<impl MessageBody>,
 ) -> Result<ServiceResponse<impl MessageBody>, actix_web::Error> {
-    let operator = access::identify(request.request(), access::bearer(request.request())).await?;
+    let operator = node_key::identify(request.request()).await?;
     let is_asked = |route: &&Route| route.method == request.method().as_str() && route.path == path;
     // No row: the method is wrong, which any operator may hear.
     let Some(route @ &Route { access: Access::Key(needed), .. }) = PUBLIC_ROUTES.iter().find(is_asked) else {
@@ -34,6 +37,7 @@ pub async fn require_key(
     // The parts of a restore are too many to log; its beginning and its switch are logged.
     if request.method() == Method::GET || path == RESTORE_PART_PATH {
         access::permit(&operator, needed)?;
+        node_key::permit(request.request(), path, b"").await?;
         return next.call(request).await;
     }
     // A whole registry is too long to be read here, and says nothing that belongs in the log.
@@ -41,13 +45,19 @@ pub async fn require_key(
     if path != RESTORE_PATH {
         let payload = request.extract::<web::Payload>().await?;
         body = match path {
-            STATEMENT_PATH => super::request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?,
+            STATEMENT_PATH | ROLE_PATH => {
+                super::request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?
+            }
+            ROTATION_PATH => super::request::body_of_at_most(BODY_LIMIT_BYTES, payload).await?,
             _ => super::request::body(payload).await?,
         };
         request.set_payload(body.clone().into());
     }
     degraded::permit_command(request.request(), &body)?;
     let what = audit::summary(&audit::target(path, request.query_string()), &body);
+    if let Err(error) = node_key::permit(request.request(), path, &body).await {
+        return Err(access::reject(request.request(), &operator, what, error).await.into());
+    }
     let order = access::admit(request.request(), &operator, needed, what).await?;
     if let Err(error) = reject_unknown_fields(route, &body) {
         order.end(error.status, Some(error.to_string())).await;

@@ -22,7 +22,13 @@ pub async fn create(
     let key = token::generate().map_err(|error| ApiError::internal(&error))?;
     let (digest, made_by) = (token::digest(&key), access::operator(&request));
     let operator = Operator { name: name.clone(), role };
-    let add = move |registry: &Registry| registry.add_operator_key(&digest, &operator, &made_by, now());
+    let add = move |registry: &Registry| {
+        // The record of an earlier key with this name would make the new one look limited.
+        if !registry.operator_keys()?.iter().any(|key| key.name == operator.name) {
+            registry.forget_key_nodes(&operator.name)?;
+        }
+        registry.add_operator_key(&digest, &operator, &made_by, now())
+    };
     registry.store(add).await?.map_err(refused)?;
     Ok(HttpResponse::Ok().json(KeyResponse { name, role, key }))
 }
@@ -38,7 +44,9 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
 }
 
 pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
-    let keys = registry.store(|registry| registry.operator_keys()).await?;
+    let read = |registry: &Registry| Ok((registry.operator_keys()?, registry.key_nodes()?));
+    let (mut keys, mut nodes) = registry.store(read).await?;
+    keys.iter_mut().for_each(|key| key.nodes = nodes.remove(&key.name).unwrap_or_default());
     Ok(HttpResponse::Ok().json(KeyList { keys }))
 }
 
@@ -50,10 +58,12 @@ pub async fn withdraw(
     let WithdrawnKey { name } = request::json(&request::body(payload).await?)?;
     let asked = name.clone();
     registry.store(move |registry| registry.withdraw_operator_key(&asked)).await?.map_err(refused)?;
+    let asked = name.clone();
+    registry.store(move |registry| registry.forget_key_nodes(&asked)).await?;
     Ok(HttpResponse::Ok().json(WithdrawnKey { name }))
 }
 
-fn refused(why: KeyRefused) -> ApiError {
+pub(super) fn refused(why: KeyRefused) -> ApiError {
     let status = if why == KeyRefused::Unknown { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
     ApiError::new(status, why.to_string())
 }

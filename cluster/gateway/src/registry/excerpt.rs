@@ -37,7 +37,9 @@ tables! {
     operator_wallets "address, role, signature" "?, ?, ?",
     settings "name, value" "?, ?"
         "name IN ('admin_key_sha256', 'certificate_signature', 'cluster_id', 'cluster_name', 'common_data_begins', \
-                  'owner_public_key', 'public_certificate', 'restored') OR name LIKE 'recovery:%'",
+                  'owner_public_key', 'public_certificate', 'restored') OR name = 'statement:roles' \
+         OR (name = 'statement:owner' AND instr(value, (SELECT value FROM settings WHERE name = 'cluster')) > 0) \
+         OR name LIKE 'key-nodes:%' OR name LIKE 'recovery:%'",
 }
 
 /// Each row with its table, as a JSON array. An external gateway's rows hold agent tokens in the clear.
@@ -70,7 +72,10 @@ impl Excerpt {
         let is_credential = |(table, row): &&(String, String)| {
             table.starts_with("operator_") || row.starts_with(r#"["admin_key_sha256""#)
         };
+        // A succession can remove a wallet.
+        let is_owner = |(_, row): &&(String, String)| row.starts_with(r#"["statement:owner""#);
         self.0.iter().filter(is_credential).any(|row| !newer.0.contains(row))
+            || self.0.iter().find(is_owner) != newer.0.iter().find(is_owner)
     }
 }
 

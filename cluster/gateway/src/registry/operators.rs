@@ -103,6 +103,7 @@ impl Registry {
             role: OperatorRole::Own,
             made_by: String::new(),
             made_at: String::new(),
+            nodes: Vec::new(),
         });
         let rows =
             self.query("SELECT name, role, made_by, made_at FROM operator_keys ORDER BY name", vec![])?;
@@ -113,6 +114,7 @@ impl Registry {
                 role: role(&cells.text()?)?,
                 made_by: cells.text()?,
                 made_at: rfc3339(cells.integer()?),
+                nodes: Vec::new(),
             })
         };
         first.into_iter().map(Ok).chain(rows.into_iter().map(key)).collect()
