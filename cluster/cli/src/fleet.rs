@@ -66,6 +66,20 @@ pub mod tests {
     }
 
     #[test]
+    fn workers_do_not_carry_the_registry() {
+        for (all, workers, may, warns) in
+            [(2, 1, 0, false), (6, 0, 2, false), (6, 3, 1, false), (6, 4, 0, true)]
+        {
+            let mut report = report(all, 0, 5);
+            report.nodes.iter_mut().take(workers).for_each(|node| node.worker = true);
+            let warning = orama_protocol::fleet::too_few_control_plane(&report.nodes);
+            assert_eq!((may_fail(&report), warning.is_some()), (may, warns), "{workers} of {all}");
+            let [_, state, ..] = orama_protocol::fleet::row(&report.nodes[0]);
+            assert_eq!(state, if workers > 0 { "healthy, worker" } else { "healthy" });
+        }
+    }
+
+    #[test]
     fn the_verdict_counts_with_the_worst() {
         for (all, down, answer, expected) in [
             (0, 0, 0, "no nodes yet; make an invite with `orama node invite`"),

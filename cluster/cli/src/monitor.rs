@@ -105,8 +105,9 @@ fn row(node: &NodeReport) -> Vec<String> {
         let text = printable(text, limit);
         if text.is_empty() { "-".to_owned() } else { text }
     };
+    let worker = if node.worker { ", worker" } else { "" };
     let leaving = if node.leaving { ", leaving" } else { "" };
-    let phase = format!("{}{leaving}", or_dash(&node.phase, 32));
+    let phase = format!("{}{worker}{leaving}", or_dash(&node.phase, 32));
     let (phase, services) = match (is_node(node), node.unhealthy_services.as_slice()) {
         (false, _) if node.phase.is_empty() => ("no agent".to_owned(), "-".to_owned()),
         (false, _) => (or_dash(&node.phase, 32), "-".to_owned()),

@@ -21,7 +21,7 @@ pub mod agent;
 mod claim;
 mod decide;
 pub mod dismissal;
-mod doctor;
+pub mod doctor;
 mod enroll;
 pub mod export;
 pub mod file;
@@ -38,6 +38,8 @@ mod reboot;
 pub mod reconnect;
 mod recovery;
 mod refusals;
+pub mod renewed;
+mod role;
 mod selection;
 pub mod several;
 mod signed;
@@ -53,7 +55,7 @@ pub(crate) use selection::node_id;
 pub enum NodeCommand {
     /// Creates a single-use invite token for one enrollment, or lists and withdraws unused ones.
     ///
-    /// In a self-hosted cluster the owner's wallet signs it, so that whoever enrolls the node needs nothing else.
+    /// In a self-hosted cluster the owner's wallet signs it, so that whoever enrolls the node needs nothing else. That node is a worker, unless you give --control-plane or the owner enrolls it.
     #[command(args_conflicts_with_subcommands = true)]
     Invite {
         #[command(flatten)]
@@ -63,7 +65,7 @@ pub enum NodeCommand {
     },
     /// Enrolls a node that is in enrollment mode, and waits until it is running.
     Enroll(Box<EnrollArgs>),
-    /// Moves the recovery files of invited nodes from the gateway to this machine; needs the owner's wallet.
+    /// Fetches the recovery files of invited nodes, and those that nodes make anew after the owner has changed; needs one of the owner's wallets.
     ExportRecovery(WalletArgs),
     /// Unlocks a node's data volume with the owner's wallet: the genesis node, or any node that has a recovery file.
     Unlock(genesis::UnlockArgs),
@@ -146,6 +148,16 @@ pub enum NodeCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Makes a worker a control-plane node, which holds the cluster secret and runs the registry; needs the owner's wallet.
+    Promote(role::RoleArgs),
+    /// Makes a control-plane node a worker, and then rotates the cluster secret; needs the owner's wallet.
+    Demote {
+        #[command(flatten)]
+        args: role::RoleArgs,
+        /// Override the disruption budget, and rotate without waiting for the node to leave its Raft groups.
+        #[arg(long)]
+        force: bool,
+    },
     /// Hands the genesis node, which the owner's wallet enrolled, over to a gateway.
     Adopt(adopt::AdoptArgs),
     /// Releases the key shares that guardians are withholding from a node. Use it only if you expected the request.
@@ -222,6 +234,9 @@ pub struct EnrollArgs {
     /// Also write the node's key, sealed to the owner's wallet, to this new recovery file. It unlocks the node if its guardians are lost.
     #[arg(long, value_name = "FILE", conflicts_with = "code")]
     recovery: Option<PathBuf>,
+    /// Enroll a worker even where the owner's wallet is at hand, which otherwise makes a control-plane node.
+    #[arg(long, conflicts_with_all = ["recovery", "genesis"])]
+    worker: bool,
     #[command(flatten)]
     genesis: genesis::GenesisArgs,
 }
@@ -270,6 +285,8 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Restart { nodes, service, wait, force } => {
             manage::restart(&nodes, &service, wait, force, &connection.with_key()?, output)
         }
+        NodeCommand::Promote(args) => role::promote(&args, &connection.with_key()?, output),
+        NodeCommand::Demote { args, force } => role::demote(&args, force, connection, output),
         NodeCommand::Adopt(args) => adopt::run(&args, connection, output),
         NodeCommand::Approve { node, address } => {
             decide::approve(&node, address, &connection.with_key()?, output)

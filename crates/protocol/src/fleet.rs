@@ -34,7 +34,8 @@ pub fn verdict(report: &FleetReport) -> String {
 
 /// How many more nodes, whichever they are, can fail without losing quorum or any node's key.
 pub fn may_fail(report: &FleetReport) -> usize {
-    let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
+    let control_plane = || nodes(report).filter(|node| !node.worker);
+    let (all, well) = (control_plane().count(), control_plane().filter(|node| is_well(node)).count());
     let voters = all.min(VOTERS);
     // Assume that every unhealthy node is a voter.
     let data = (voters + well).saturating_sub(all).saturating_sub(voters / 2 + 1);
@@ -42,6 +43,20 @@ pub fn may_fail(report: &FleetReport) -> usize {
         nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == Keeper::Guardians);
     let keys = keys.map(|key| usize::from(key.reachable.saturating_sub(key.k)));
     keys.fold(data, usize::min)
+}
+
+/// The warning if the registry cannot lose a node, and promoting workers would change that.
+pub fn too_few_control_plane(nodes: &[NodeReport]) -> Option<String> {
+    let staying =
+        || nodes.iter().filter(|node| is_node(node) && node.phase != NodePhase::Enrolling && !node.leaving);
+    let (all, control_plane) = (staying().count(), staying().filter(|node| !node.worker).count());
+    (control_plane < 3 && all >= 3).then(|| {
+        format!(
+            "only {control_plane} of {all} nodes are control plane, so one failure stops the registry; promote {} that \
+             you trust with `orama node promote NODE`",
+            3 - control_plane
+        )
+    })
 }
 
 pub const COLUMNS: [&str; 6] = ["NODE", "STATE", "UP", "VERSION", "KEY", "SERVICES"];
@@ -55,6 +70,7 @@ pub fn row(node: &NodeReport) -> [String; 6] {
         _ if is_well(node) => "healthy",
         _ => node.phase.as_str(),
     };
+    let state = if node.worker { format!("{state}, worker") } else { state.to_owned() };
     let mut services: String = match node.unhealthy_services.as_slice() {
         _ if !node.reachable => "-".into(),
         [] => "all healthy".into(),
@@ -71,7 +87,7 @@ pub fn row(node: &NodeReport) -> [String; 6] {
         Some(custody) => key(custody),
     };
     let up = node.uptime_seconds.map_or_else(|| "-".into(), span);
-    [format!("{}{name}", node.node_id), state.into(), up, node.version.clone(), key, services]
+    [format!("{}{name}", node.node_id), state, up, node.version.clone(), key, services]
 }
 
 /// `audit`, or `enforce, revision 0123456789ab`.

@@ -11,6 +11,7 @@ use orama_protocol::enroll::{
     Admission, EnrollRequest, EnrollResponse, GATEWAY_PATH, GatewayIntroduction, PLACE_PATH, RegistrationCode,
 };
 use orama_wallet::Address;
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::{self, WireguardKey};
 
 use super::invitation::Invitation;
@@ -47,8 +48,27 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     gateway.check_unambiguous().map_err(|error| error.into_failure("cannot enroll the node"))?;
     let opened = OnceCell::new();
     let wallet = || Wallet::find_once(args.genesis.wallet(), &opened);
-    // `--recovery` is the owner's request, so the wallet signs everything, and the invite counts as a plain token.
-    let invitation = invitation.filter(|_| args.recovery.is_none());
+    // When the owner enrolls, the wallet signs everything, and the invite counts as a plain token.
+    let invitation = match invitation {
+        Some(invitation) if invitation.signed.invite().worker && !args.worker => {
+            let is_owner = args.recovery.is_some() || is_owner(&args, &invitation, gateway, &wallet);
+            if is_owner {
+                output.progress(
+                    "the owner enrolls this node, so it becomes control plane; --worker prevents that",
+                );
+            }
+            (!is_owner).then_some(invitation)
+        }
+        Some(invitation) if invitation.signed.invite().worker => Some(invitation),
+        _ if args.worker => {
+            return Err(Failure::new(
+                Exit::Usage,
+                "cannot enroll a worker: this invite is for a control-plane node",
+            )
+            .next("create one with `orama node invite --signed`"));
+        }
+        other => other.filter(|_| args.recovery.is_none()),
+    };
     let (shown, pending, admission) = match &invitation {
         Some(invitation) => {
             let (shown, admission) = by_invite(&args, invitation, gateway, output)?;
@@ -92,6 +112,20 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
     await_running(&args, (&enrolled, &body), recovery.as_deref(), gateway, output)
 }
 
+/// Whether this machine has a credential for the cluster, and a wallet that signs for the owner by itself.
+fn is_owner<'a>(
+    args: &EnrollArgs,
+    invitation: &Invitation,
+    gateway: &Gateway,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+) -> bool {
+    let signs_alone = || -> Result<bool, Failure> {
+        let owner = crate::owner::at_gateway(gateway, &invitation.signed.owner())?;
+        Ok(owner.threshold() == 1 && owner.has(&wallet()?.address()?))
+    };
+    gateway.has_key() && Wallet::is_there(args.genesis.wallet()) && signs_alone().unwrap_or(false)
+}
+
 /// The invite's key signs the introduction and the admission. The invite itself asks for the recovery key.
 fn by_invite(
     args: &EnrollArgs,
@@ -113,8 +147,9 @@ fn by_invite(
         },
     )?;
     let (owner, invite) = (invitation.signed.owner(), invitation.signed.invite());
+    let current = crate::owner::at_gateway(gateway, &owner)?;
     let shown = fetch_code(args, &|| Ok(owner), output)?;
-    let (Some(node), true) = (shown.wireguard, shown.owner == Some(owner)) else {
+    let (Some(node), true) = (shown.wireguard, shown.owner.is_some_and(|it| current.ever_had(&it))) else {
         let found = shown.owner.map_or_else(|| "nobody".to_owned(), |other| other.to_string());
         return Err(Failure::new(
             Exit::Unauthorized,
@@ -122,14 +157,13 @@ fn by_invite(
         )
         .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
     };
-    introduce(args, &shown, gateway, &|_, text| Ok(invitation.sign(text)), output).map_err(|failure| {
-        match failure.exit {
+    introduce(args, (&shown, Some(&current)), gateway, &|_, text| Ok(invitation.sign(text)), output)
+        .map_err(|failure| match failure.exit {
             Exit::Unauthorized if failure.what().contains("401: signature") => {
                 failure.next("the node's image does not support signed invites: flash a newer one")
             }
             _ => failure,
-        }
-    })?;
+        })?;
     let machine = statement::Admission {
         node: invite.node.clone(),
         wireguard: WireguardKey::from_bytes(*node.as_bytes()),
@@ -154,19 +188,26 @@ fn by_wallet<'a>(
         Some(code) => Shown { code, wireguard: None, owner: None, gateway: None },
         None => fetch_code(args, &|| wallet()?.address(), output)?,
     };
-    introduce(args, &shown, gateway, &|owner, text| Ok(wallet()?.sign_as(owner, text)?.to_string()), output)?;
+    let owner = shown.owner.map(|wallet| crate::owner::at_gateway(gateway, &wallet)).transpose()?;
+    introduce(
+        args,
+        (&shown, owner.as_ref()),
+        gateway,
+        &|owner, text| wallet()?.sign_for(owner, text),
+        output,
+    )?;
     let path = match &args.recovery {
         Some(path) => Some(path.clone()),
         None => recovery::default_path(args, environment, (shown.owner, &shown.code), gateway, token)?,
     };
     let pending = match path {
         Some(path) => {
-            let node = (shown.wireguard, shown.owner);
+            let node = (shown.wireguard, owner.as_ref());
             Some(recovery::request(&path, args, node, gateway, token, (wallet()?, output))?)
         }
         None => None,
     };
-    let admission = match (shown.wireguard, &shown.owner) {
+    let admission = match (shown.wireguard, &owner) {
         (Some(node), Some(owner)) => admission::of_new_node(node, owner, (gateway, token), wallet, output)?,
         _ => None,
     };
@@ -220,13 +261,12 @@ fn await_running(
 /// Redirects the node to this self-hosted cluster, if it is waiting at another gateway. `sign` speaks for its owner.
 fn introduce(
     args: &EnrollArgs,
-    shown: &Shown,
+    (shown, owner): (&Shown, Option<&Owner>),
     gateway: &Gateway,
-    sign: &dyn Fn(&Address, &str) -> Result<String, Failure>,
+    sign: &dyn Fn(&Owner, &str) -> Result<String, Failure>,
     output: &Output,
 ) -> Result<(), Failure> {
-    let (Some((url, certificate)), Some(node), Some(owner)) = (gateway.own(), shown.wireguard, shown.owner)
-    else {
+    let (Some((url, certificate)), Some(node), Some(owner)) = (gateway.own(), shown.wireguard, owner) else {
         return Ok(());
     };
     if shown.gateway.as_deref() == Some(url) {
@@ -241,8 +281,9 @@ fn introduce(
     };
     let statement = statement.to_string();
     output.progress(&format!("signing: the node with WireGuard key {node} is enrolled by {url}"));
-    let signature = sign(&owner, &statement)?;
-    let introduction = GatewayIntroduction { statement, signature };
+    let signature = sign(owner, &statement)?;
+    let introduction =
+        GatewayIntroduction { statement, signature, successions: owner.successions().map(str::to_owned) };
     let sent = NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
     sent.map(drop).map_err(|error| error.into_failure("cannot direct the node to this gateway"))
 }

@@ -17,11 +17,13 @@ const WITHDRAW_PATH: &str = "/v1/node/invite/withdraw";
 /// Precedes the token in text output.
 const TOKEN: &str = "token:";
 /// The lifetimes that the gateway accepts, in seconds.
-const EXPIRY_SECONDS: std::ops::RangeInclusive<u64> = 60..=30 * 86_400;
+const EXPIRY_SECONDS: std::ops::RangeInclusive<u64> = 60..=orama_protocol::checkpoint::INVITE_SECONDS_MAX;
 /// Longest name of an inviter, in characters.
 const CREATOR_CHARS: usize = 64;
 /// Longest token that is shown, in characters; a signed invite has about 1300.
 const TOKEN_CHARS: usize = 4096;
+const AS_WORKER: &str =
+    "\nThe node becomes a worker, unless the owner enrolls it with the wallet and without --worker.";
 
 #[derive(Args)]
 pub struct InviteArgs {
@@ -34,6 +36,9 @@ pub struct InviteArgs {
     /// Do not use the wallet now; in a self-hosted cluster the enrollment then needs it.
     #[arg(long)]
     plain: bool,
+    /// Give the node the cluster secret; only for an operator whom you trust with the whole cluster. A plain token always does.
+    #[arg(long)]
+    control_plane: bool,
     #[command(flatten)]
     wallet: WalletArgs,
 }
@@ -114,7 +119,7 @@ pub fn run(args: &InviteArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let invite: InviteResponse = gateway::decode(PATH, &body).map_err(failed)?;
     let human = || {
         format!(
-            "{TOKEN}   {}\nexpires: {} (in {})\n\nThe token works once and is not shown again. To enroll a node{}:\n  {}",
+            "{TOKEN}   {}\nexpires: {} (in {})\n\nThe token works once and is not shown again. To enroll a node{}:\n  {}{}",
             text::printable(invite.token.expose(), TOKEN_CHARS),
             text::printable(&invite.expires, 64),
             text::span(expiry_seconds),
@@ -124,7 +129,8 @@ pub fn run(args: &InviteArgs, gateway: &Gateway, output: &Output) -> Result<(), 
                 Some(_) =>
                     suggest::local_command(&["node", "enroll", "--node-ip", "IP", "--token-file", "FILE"]),
                 None => suggest::command(&["node", "enroll", "--node-ip", "IP", "--token-file", "-"]),
-            }
+            },
+            if invitation.as_ref().is_some_and(|it| it.signed.invite().worker) { AS_WORKER } else { "" },
         )
     };
     let next =
@@ -150,10 +156,11 @@ fn signed(
         return Ok(None);
     }
     let terms = (request.expiry_seconds, &*request.created_by);
-    match Wallet::find(&args.wallet).and_then(|wallet| Invitation::create(terms, gateway, &wallet, output)) {
+    let create = |wallet: Wallet| Invitation::create(terms, args.control_plane, gateway, &wallet, output);
+    match Wallet::find(&args.wallet).and_then(create) {
         Err(failure) if !args.signed && failure.exit != Exit::Unreachable => {
             output.warning(&format!(
-                "{}; creating a plain token, with which the enrollment needs the owner's wallet",
+                "{}; creating a plain token, with which the enrollment needs the owner's wallet and makes a control-plane node",
                 failure.what()
             ));
             Ok(None)

@@ -2,6 +2,7 @@
 
 mod custody;
 mod health;
+mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,6 +37,7 @@ const NODE_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a node that is enrolling: its agent is not up yet, and the operator waits for its next step.
 const ENROLLING_LIMIT: Duration = Duration::from_secs(1);
 const NOT_EXPORTED: &str = "its recovery file is only in the cluster: run `orama node export-recovery`";
+const CONTROL_PLANE_ALARM: &str = "control-plane";
 
 pub struct Fleet {
     registry: Arc<Registry>,
@@ -116,6 +118,7 @@ impl Fleet {
             seen,
             finalization,
             unexported,
+            workers,
         } = self.store(Read::all).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
@@ -152,8 +155,9 @@ impl Fleet {
                 .map(|node| node.wg_ip)
                 .collect(),
         };
-        let complete = |(answer, node): (Answer, &Node)| NodeReport {
+        let complete = |(answer, node): &(Answer, &Node)| NodeReport {
             leaving: leaving.contains(&node.node_id),
+            worker: workers.contains(&node.node_id),
             name: names.get(&node.node_id).cloned(),
             last_seen: answer.report.reachable.then(now).or(seen.get(&node.node_id).copied()).map(rfc3339),
             labels: labels.get(&node.node_id).cloned().unwrap_or_default(),
@@ -162,13 +166,24 @@ impl Fleet {
                 (None, Some((at, last))) => Some(custody::report(last, Some(*at), &hosts)),
                 (None, None) => None,
             },
-            ..answer.report
+            ..answer.report.clone()
         };
-        let mut reports: Vec<NodeReport> = answers.into_iter().map(complete).collect();
+        let mut reports: Vec<NodeReport> = answers.iter().map(complete).collect();
+        let members = answers.iter().zip(&reports).map(|((answer, node), report)| sites::Member {
+            report,
+            gives_shares: answer.gives_shares,
+            custody: answer.custody.as_ref().or(last.get(&node.node_id).map(|(_, custody)| custody)),
+            groups: &answer.groups,
+        });
+        let sites = sites::report(&members.collect::<Vec<_>>());
         for (report, _) in
             reports.iter_mut().zip(&nodes).filter(|(_, node)| unexported.contains(&node.public_key))
         {
             report.custody.iter_mut().for_each(|custody| custody.warnings.push(NOT_EXPORTED.into()));
+        }
+        match orama_protocol::fleet::too_few_control_plane(&reports) {
+            Some(text) => self.named_alarms.set(CONTROL_PLANE_ALARM, &text),
+            None => self.named_alarms.clear(CONTROL_PLANE_ALARM),
         }
         let waiting = self.rollouts.waiting();
         for report in &mut reports {
@@ -181,6 +196,10 @@ impl Fleet {
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
         let heard = self.health.fresh(Instant::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
+        match self.registry.store(Registry::checkpoint_alarm).await? {
+            Some(text) => self.named_alarms.set("checkpoint", &text),
+            None => self.named_alarms.clear("checkpoint"),
+        }
         let alarms = self.all_alarms(&nodes, &names);
         let rollout = self.rollouts.is_enabled().then(|| self.rollouts.report());
         let expiring_certificate =
@@ -193,6 +212,7 @@ impl Fleet {
             expiring_certificate,
             restored,
             finalization,
+            sites,
             cluster: Some(cluster),
             cluster_alarms: self.named_alarms.current(),
             degraded: None,
@@ -217,6 +237,7 @@ impl Fleet {
             expiring_certificate: None,
             restored: None,
             finalization: None,
+            sites: vec![],
             cluster: Some(cluster),
             cluster_alarms: self.named_alarms.current(),
             degraded: None,
@@ -236,11 +257,12 @@ impl Fleet {
                 if report.detail.is_empty() {
                     report.detail = why;
                 }
-                Answer { report, gives_shares: false, custody: None, confirms: false }
+                Answer { report, gives_shares: false, custody: None, groups: vec![], confirms: false }
             }
             Ok(status) => {
                 let past = is_past_enrollment(&status);
                 let gives_shares = status::own_guardian(&status) != Some(false);
+                let groups = sites::groups(&status);
                 self.last_seen.record(&node.node_id);
                 report.reachable = true;
                 report.healthy = status.healthy;
@@ -257,7 +279,7 @@ impl Fleet {
                     report.phase = status.phase;
                     report.detail = status.reason;
                 }
-                Answer { report, gives_shares, custody: status.custody, confirms: enrolling && past }
+                Answer { report, gives_shares, custody: status.custody, groups, confirms: enrolling && past }
             }
         }
     }
@@ -277,6 +299,7 @@ struct Read {
     finalization: Option<Finalization>,
     /// WireGuard keys of the nodes whose recovery file the owner does not have yet.
     unexported: BTreeSet<String>,
+    workers: BTreeSet<String>,
 }
 
 impl Read {
@@ -294,6 +317,7 @@ impl Read {
             restored: registry.restored()?,
             finalization: registry.finalization()?,
             unexported: registry.unexported_recoveries()?,
+            workers: registry.workers()?,
         })
     }
 }
@@ -303,6 +327,7 @@ struct Answer {
     /// It answers, and its guardian does.
     gives_shares: bool,
     custody: Option<CustodyStatus>,
+    groups: Vec<sites::Group>,
     /// The node was still enrolling, and its agent says that it is past that.
     confirms: bool,
 }
@@ -316,7 +341,7 @@ async fn ask_peer(node: Node) -> Answer {
             Err(why) => report.detail = why,
         }
     }
-    Answer { gives_shares: report.reachable, report, custody: None, confirms: false }
+    Answer { gives_shares: report.reachable, report, custody: None, groups: vec![], confirms: false }
 }
 
 fn blank(node: &Node, role: NodeRole) -> NodeReport {

@@ -5,6 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, span, verdict};
 use orama_protocol::gateway::{Alarm, Decision, FleetReport, NodeReport, OperatorRole};
+use orama_protocol::roles::NodeRole;
 use orama_protocol::states::AlarmKind;
 use orama_protocol::troubles::{self, Kind};
 use orama_protocol::update::UpdateState;
@@ -81,6 +82,7 @@ pub fn summary(operator: &Operator, report: &FleetReport) -> Markup {
     problems.retain(|(kind, _)| !kind.is_alarm());
     html! {
         h1.good[is_calm].bad[!is_calm] { (with_code(&verdict(report))) }
+        @if let Some(sites) = orama_protocol::sites::verdict(&report.sites) { p.faint { (sites) } }
         section aria-label="Needs attention" {
             @for each in &report.alarms { (alarm(operator, each)) }
             @for need in troubles::needs_in(report, &problems) { p.card { strong { (need.what) } br; (with_code(&need.next)) } }
@@ -110,8 +112,9 @@ fn matches(node: &NodeReport, filter: &str) -> bool {
     let [name, state, _, version, ..] = row(node);
     let names = format!("{name} {}", node.public_ip).to_lowercase();
     let unhealthy = (!is_well(node)).then(|| "unhealthy".to_owned());
+    let role = NodeRole::worker_if(node.worker).as_str().to_owned();
     let words =
-        [&state, &version].into_iter().chain(&unhealthy).chain(&node.labels).chain(&node.unhealthy_services);
+        [&state, &version, &role].into_iter().chain(&unhealthy).chain(&node.labels).chain(&node.unhealthy_services);
     let words: Vec<_> = words.map(|word| word.to_lowercase()).collect();
     let is_found = |wanted: &str| names.contains(wanted) || words.iter().any(|word| word.starts_with(wanted));
     filter.to_lowercase().split_whitespace().all(is_found)
@@ -206,10 +209,10 @@ mod tests {
             unhealthy_services: vec!["rqlite".into()],
             ..NodeReport::default()
         };
-        for filter in ["", " eu  BERL ", "0.0.2", "unhealthy", "degr rqlite"] {
+        for filter in ["", " eu  BERL ", "0.0.2", "unhealthy", "degr rqlite", "control"] {
             assert!(matches(&node, filter), "{filter}");
         }
-        for filter in ["healthy", "eu lisbon", ".*"] {
+        for filter in ["healthy", "worker", "eu lisbon", ".*"] {
             assert!(!matches(&node, filter), "{filter}");
         }
     }

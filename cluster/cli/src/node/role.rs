@@ -1,0 +1,184 @@
+//! `orama node promote` and `orama node demote`. Run again, either continues where it was interrupted.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use orama_config::statement::{Authority, body};
+use orama_protocol::agent::Status;
+use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
+use orama_protocol::roles::{NodeRole, Roles};
+use orama_protocol::statement::Body as _;
+use orama_protocol::states::NodePhase;
+use serde_json::json;
+
+use super::{Node, leave};
+use crate::cluster::rotate;
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::wallet::WalletArgs;
+use crate::{statement, suggest, text};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Args)]
+pub struct RoleArgs {
+    #[command(flatten)]
+    node: Node,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    wallet: WalletArgs,
+    /// How long to wait until the node has its new role.
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
+    wait: u64,
+}
+
+pub fn promote(args: &RoleArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let change = Change::prepare(args, NodeRole::ControlPlane, gateway, output)?;
+    let node_id = &change.node_id;
+    if change.is_needed {
+        args.consent.ask(&format!(
+            "{node_id} gets the cluster secret: whoever has root on it can then command every node"
+        ))?;
+        change.submit(false)?;
+    }
+    change.wait()?;
+    let json = json!({ "node_id": node_id, "role": change.role });
+    output.answer(&json, &format!("{node_id} is a control-plane node"));
+    Ok(())
+}
+
+pub fn demote(args: &RoleArgs, force: bool, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let gateway = connection.with_key()?;
+    let change = Change::prepare(args, NodeRole::Worker, &gateway, output)?;
+    let node_id = &change.node_id;
+    // Only a node with an entry has ever had the secret.
+    if !change.is_needed && !change.had_entry {
+        let json = json!({ "node_id": node_id, "role": change.role, "rotation": null });
+        output.answer(&json, &format!("{node_id} has always been a worker"));
+        return Ok(());
+    }
+    args.consent.ask(&format!(
+        "{node_id} becomes a worker and stops the services that are not assigned to it. It has seen the cluster secret, \
+         so that is rotated: {}",
+        rotate::CONSEQUENCE
+    ))?;
+    if change.is_needed {
+        change.submit(force)?;
+    }
+    if !force {
+        change.wait()?;
+    }
+    output.progress(&format!("rotating the cluster secret, which {node_id} still knows"));
+    let rotation = rotate::now(node_id, connection, &args.wallet, output)?;
+    let human = format!("{node_id} is a worker\n{rotation}");
+    output.answer(&json!({ "node_id": node_id, "role": change.role, "rotation": rotation }), &human);
+    Ok(())
+}
+
+struct Change<'a> {
+    args: &'a RoleArgs,
+    gateway: &'a Gateway,
+    output: &'a Output,
+    node_id: String,
+    role: NodeRole,
+    /// What the owner is to sign.
+    roles: Roles,
+    is_needed: bool,
+    had_entry: bool,
+    /// Begins every error.
+    doing: String,
+}
+
+impl<'a> Change<'a> {
+    fn prepare(
+        args: &'a RoleArgs,
+        role: NodeRole,
+        gateway: &'a Gateway,
+        output: &'a Output,
+    ) -> Result<Self, Failure> {
+        let doing = format!("cannot {} {}", verb(role), args.node);
+        let refuse =
+            |exit: Exit, why: &str| Failure::new(exit, format!("{doing}: {}", text::printable(why, 400)));
+        let node_id = leave::id(&args.node, gateway)?;
+        let RoleList { nodes, fixed } = gateway.read(ROLE_PATH, &doing)?;
+        if let Some(why) = fixed {
+            return Err(refuse(Exit::Failed, &why));
+        }
+        let Some(node) = nodes.get(&node_id) else {
+            return Err(
+                refuse(Exit::NotFound, "no enrolled node has this id").next("`orama status` lists the ids")
+            );
+        };
+        if role.is_worker() && nodes.iter().all(|(id, other)| *id == node_id || other.role.is_worker()) {
+            let promote = suggest::command(&["node", "promote", "NODE"]);
+            return Err(refuse(Exit::Failed, "it is the last control-plane node")
+                .next(format!("run `{promote}` for another node first")));
+        }
+        // The owner signs the earlier entries again, so they must be the owner's.
+        let state = statement::state(gateway)?;
+        let mut roles = Roles::default();
+        if let Some(latest) = state.latest(Roles::KIND) {
+            let authority = Authority::of(statement::owner_of(&state)?, Some(state.cluster.as_str()));
+            let verified = authority.verify(latest);
+            verified
+                .map_err(|why| refuse(Exit::Failed, &format!("the current roles are not valid: {why}")))?;
+            roles = body(latest).map_err(|error| refuse(Exit::Failed, &error.to_string()))?;
+        }
+        roles.nodes.retain(|id, entry| nodes.get(id).is_some_and(|node| node.wireguard == entry.wireguard));
+        let (is_needed, had_entry) = (node.role != role, roles.nodes.contains_key(&node_id));
+        roles.set(&node_id, &node.wireguard, role);
+        Ok(Self { args, gateway, output, node_id, role, roles, is_needed, had_entry, doing })
+    }
+
+    fn submit(&self, force: bool) -> Result<(), Failure> {
+        let statement = statement::sign(self.gateway, &self.roles, &self.args.wallet, self.output)?;
+        let request = RoleChange { node_id: self.node_id.clone(), statement, force };
+        self.gateway.post(ROLE_PATH, &request).map(drop).map_err(|error| error.into_failure(&self.doing))
+    }
+
+    /// The gateway that answers may be the one that is restarted.
+    fn wait(&self) -> Result<(), Failure> {
+        let (began, mut said, node_id) = (Instant::now(), String::new(), &self.node_id);
+        loop {
+            let step =
+                match self.gateway.read::<Status>(&format!("/v1/node/status?node_id={node_id}"), "waiting") {
+                    Ok(status) => {
+                        awaited(&status, self.role).map(|what| format!("waiting for {node_id} to {what}"))
+                    }
+                    Err(failure) => Some(failure.what().to_owned()),
+                };
+            let Some(step) = step else { return Ok(()) };
+            if began.elapsed().as_secs() >= self.args.wait {
+                let again = suggest::command(&["node", verb(self.role), node_id]);
+                let or =
+                    if self.role.is_worker() { ", or add --force to rotate without waiting" } else { "" };
+                let what = format!("timed out after {}: {step}", text::span(self.args.wait));
+                return Err(Failure::new(Exit::Unfinished, what).next(format!("run `{again}` again{or}")));
+            }
+            if step != said {
+                self.output.progress(&step);
+                said = step;
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+}
+
+fn verb(role: NodeRole) -> &'static str {
+    if role.is_worker() { "demote" } else { "promote" }
+}
+
+fn awaited(status: &Status, role: NodeRole) -> Option<&'static str> {
+    let is_healthy = |name: &str| status.services.get(name).is_some_and(|service| service.healthy);
+    match role {
+        _ if !matches!(status.phase, NodePhase::Running | NodePhase::Degraded) => Some("run"),
+        NodeRole::Worker if status.services.contains_key("registry") => Some("leave the registry"),
+        NodeRole::ControlPlane if !is_healthy("registry") => Some("join the registry"),
+        _ if !is_healthy("gateway") => Some("start its gateway"),
+        NodeRole::Worker | NodeRole::ControlPlane => None,
+    }
+}

@@ -1,0 +1,170 @@
+//! The nodes' roles. A demotion takes a lease for each service that it stops before its statement is delivered.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpResponse, web};
+use orama_protocol::role_change::{RoleChange, RoleList, RoleOfNode};
+use orama_protocol::roles::{NodeRole, Roles};
+use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
+
+use super::{ApiError, lookup, request};
+use crate::clients::agents::Agents;
+use crate::clients::status;
+use crate::config::{Config, ControlPlane};
+use crate::controllers::budget::{Budget, Disruption, GUARDIAN, LOOK_LIMIT};
+use crate::controllers::enrollment::obstacle;
+use crate::controllers::membership::Membership;
+use crate::controllers::statements::Statements;
+use crate::registry::{Blocking as _, Node, Registry, Role};
+
+pub async fn list(
+    _: request::NoQuery,
+    config: web::Data<Config>,
+    registry: web::Data<Registry>,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+) -> Result<HttpResponse, ApiError> {
+    Ok(HttpResponse::Ok().json(roles(&config, &registry, &statements, &agents).await?))
+}
+
+async fn roles(
+    config: &Config,
+    registry: &web::Data<Registry>,
+    statements: &web::Data<Statements>,
+    agents: &Agents,
+) -> Result<RoleList, ApiError> {
+    let read =
+        |registry: &Registry| Ok((registry.nodes()?, registry.workers()?, registry.was_ever_finalized()?));
+    let (mut nodes, workers, was_ever_finalized) = registry.store(read).await?;
+    nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+    let fixed = match config.control_plane() {
+        ControlPlane::SelfHosted => obstacle(&statements.state(agents).await?, was_ever_finalized)
+            .map(|why| format!("roles need a finalized release: {why}")),
+        ControlPlane::External { .. } | ControlPlane::Detached => {
+            Some("only the nodes of a self-hosted cluster have roles".to_owned())
+        }
+    };
+    let entry = |node: Node| {
+        let role = NodeRole::worker_if(workers.contains(&node.node_id));
+        (node.node_id, RoleOfNode { role, wireguard: node.public_key })
+    };
+    Ok(RoleList { nodes: nodes.into_iter().map(entry).collect(), fixed })
+}
+
+#[allow(clippy::too_many_arguments)]
+pub async fn change(
+    _: request::NoQuery,
+    config: web::Data<Config>,
+    registry: web::Data<Registry>,
+    budget: web::Data<Budget>,
+    membership: web::Data<Membership>,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let RoleChange { node_id, statement, force } =
+        request::json(&request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?)?;
+    let signed: Roles = orama_config::statement::body(&statement)
+        .map_err(|error| ApiError::bad_request(orama_failure::chain(&error)))?;
+    let node = lookup::find_agent(&registry, Some(node_id), None).await?;
+    let before = roles(&config, &registry, &statements, &agents).await?;
+    let is_demotion = check(&before, &signed, &node.node_id).map_err(conflict)?;
+    let mut leases = Vec::new();
+    let submitted = async {
+        if is_demotion {
+            for service in stopping(&registry, &membership, &agents, &node, force).await? {
+                leases.push(budget.take(&agents, &node, Disruption::Stop(Some(service)), force).await?);
+            }
+        }
+        Ok::<_, ApiError>(statements.submit(&agents, statement).await?)
+    };
+    let submitted = submitted.await;
+    if submitted.is_err() {
+        for lease in leases {
+            budget.release(lease).await;
+        }
+    }
+    Ok(HttpResponse::Ok().json(submitted?))
+}
+
+fn conflict(why: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, why)
+}
+
+/// Whether the statement demotes the node. It may change no other, as only this one's services are checked.
+fn check(before: &RoleList, signed: &Roles, node_id: &str) -> Result<bool, String> {
+    if let Some(why) = &before.fixed {
+        return Err(why.clone());
+    }
+    let after = |id: &str, node: &RoleOfNode| signed.of(id, &node.wireguard).unwrap_or(node.role);
+    let mut others = before.nodes.iter().filter(|(id, _)| *id != node_id);
+    if let Some((id, _)) = others.find(|(id, node)| after(id, node) != node.role) {
+        return Err(format!("the statement also changes the role of {id}; run the command again"));
+    }
+    if before.nodes.iter().all(|(id, node)| after(id, node).is_worker()) {
+        return Err(format!("{node_id} is the last control-plane node; promote another one first"));
+    }
+    let node = before.nodes.get(node_id).filter(|node| signed.of(node_id, &node.wireguard).is_some());
+    let node = node.ok_or_else(|| format!("the statement gives no role to the enrolled node {node_id}"))?;
+    Ok(!node.role.is_worker() && after(node_id, node).is_worker())
+}
+
+/// The services that the node will not have as a worker. Its gateway is one of them, as it will only forward.
+async fn stopping(
+    registry: &web::Data<Registry>,
+    membership: &web::Data<Membership>,
+    agents: &Agents,
+    node: &Node,
+    force: bool,
+) -> Result<Vec<String>, ApiError> {
+    let node_id = &node.node_id;
+    let mut services = match status::agent(agents, node, LOOK_LIMIT).await {
+        Ok(status) if !status.is_locked() => status.services,
+        Ok(_) | Err(_) if force => return Ok(Vec::new()),
+        Ok(_) | Err(_) => {
+            return Err(conflict(format!(
+                "{node_id} is locked or unreachable, so it cannot leave its Raft groups; bring it back, remove it, or force it"
+            )));
+        }
+    };
+    let settings = registry.store(Registry::settings).await?;
+    services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
+    let has_pins = services.values().any(|it| it.backup.as_ref().is_some_and(|it| it.content_port.is_some()));
+    if has_pins
+        && !force
+        && let Some(why) = membership.last_copy(agents, node).await?
+    {
+        return Err(conflict(format!("{node_id} {why}; wait until another node has a copy, or force it")));
+    }
+    Ok(services.into_keys().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::roles::NodeRole::{ControlPlane, Worker};
+
+    use super::*;
+
+    #[test]
+    fn one_node_changes_at_a_time_and_a_control_plane_node_stays() {
+        let verdict = |before: [NodeRole; 2], fixed: Option<&str>, entries: &[(&str, &str, NodeRole)]| {
+            let node =
+                |(id, role): (&str, NodeRole)| (id.to_owned(), RoleOfNode { role, wireguard: "key".into() });
+            let nodes = ["a", "b"].into_iter().zip(before).map(node).collect();
+            let mut signed = Roles::default();
+            entries.iter().for_each(|(id, key, role)| signed.set(id, key, *role));
+            format!("{:?}", check(&RoleList { nodes, fixed: fixed.map(str::to_owned) }, &signed, "a"))
+        };
+        let (demote, promote) = (("a", "key", Worker), ("a", "key", ControlPlane));
+        for (found, expected) in [
+            (verdict([ControlPlane; 2], None, &[demote]), "Ok(true)"),
+            (verdict([Worker, ControlPlane], None, &[promote]), "Ok(false)"),
+            (verdict([Worker, ControlPlane], None, &[demote]), "Ok(false)"),
+            (verdict([ControlPlane, Worker], None, &[demote]), "the last control-plane node"),
+            (verdict([Worker, ControlPlane], None, &[promote, ("b", "key", Worker)]), "also changes"),
+            (verdict([ControlPlane; 2], None, &[("a", "its predecessor", Worker)]), "gives no role"),
+            (verdict([ControlPlane; 2], Some("not finalized"), &[demote]), "not finalized"),
+        ] {
+            assert!(found.contains(expected), "{found}, not {expected}");
+        }
+    }
+}
