@@ -49,7 +49,7 @@ pub fn run(args: &SecretArgs, gateway: &Gateway, output: &Output) -> Result<(), 
 fn services(gateway: &Gateway) -> BTreeSet<String> {
     let (mut services, mut versions) = (BTreeSet::new(), BTreeSet::new());
     let Ok((_, report)) = monitor::fetch(gateway) else { return services };
-    for node in fleet::nodes(&report).filter(|node| node.reachable) {
+    for node in fleet::nodes(&report).filter(|node| node.reachable && !node.worker) {
         let path = format!("/v1/node/status?node_id={}", node.node_id);
         if !versions.contains(&node.version)
             && let Ok(status) = gateway.read::<Status>(&path, "")

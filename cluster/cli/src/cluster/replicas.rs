@@ -61,12 +61,12 @@ pub(super) fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure
     )
 }
 
-/// The survey of the first node that gives one and is not one of `except`.
+/// The survey of the first control-plane node that gives one and is not one of `except`.
 pub(super) fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey, Failure> {
     let (_, report) = monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
-    for node in report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable) {
+    for node in report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable && !node.worker) {
         match survey(gateway, &node.node_id) {
             Ok(survey) if !except.contains(&survey.node_id) => return Ok(survey),
             Ok(_) => {}

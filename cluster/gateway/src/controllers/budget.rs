@@ -24,10 +24,10 @@ use crate::config::ControlPlane;
 use crate::registry::{Blocking as _, Node, Registry, Role};
 pub use lease::{Disruption, Lease};
 use member::Look;
-pub use survey::Survey;
+pub use survey::{GUARDIAN, Survey};
 
 /// A node that is slower than this counts as down. All are asked at once.
-const LOOK_LIMIT: Duration = Duration::from_secs(3);
+pub const LOOK_LIMIT: Duration = Duration::from_secs(3);
 /// Each attempt that fails was beaten by another request.
 const TRIES: usize = 8;
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use orama_http::Connections;
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{OperatorRole, OperatorWallet};
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::{Appointment, UtcSeconds};
 use orama_wallet::{Address, PublicKey, SignIn, SignInError};
 use rustls::pki_types::ServerName;
@@ -55,7 +56,7 @@ impl Operators {
 
     /// Who signed in with this credential, or why it opens nothing.
     fn signed_in(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
-        let Some(owner) = self.owner()? else {
+        let Some(owner) = self.current_owner()? else {
             return Ok(Err("this gateway knows no owner: it takes API keys".into()));
         };
         let now = u64::try_from(now()).ok().and_then(UtcSeconds::from_unix_seconds);
@@ -71,7 +72,7 @@ impl Operators {
             return Ok(Err(why));
         }
         let address = wallet.to_string();
-        let role = if wallet == owner {
+        let role = if owner.has(&wallet) {
             Some(OperatorRole::Own)
         } else {
             let row = self.registry.operator_wallets()?.into_iter().find(|row| row.address == address);
@@ -93,7 +94,9 @@ impl Operators {
             }
             Some(Host::Ipv4(ip)) if ip.is_loopback() || is_certified(IpAddr::V4(ip).into()) => true,
             Some(Host::Ipv4(ip)) => {
-                let nodes = self.registry.nodes()?;
+                // A worker's operator could serve a page of their own there, and keep the signature.
+                let (mut nodes, workers) = (self.registry.nodes()?, self.registry.workers()?);
+                nodes.retain(|node| !workers.contains(&node.node_id));
                 nodes
                     .iter()
                     .any(|node| node.confirmed_at.is_some() && [node.public_ip, node.wg_ip].contains(&ip))
@@ -102,17 +105,22 @@ impl Operators {
             None => false,
         };
         Ok(is_own.then_some(()).ok_or_else(|| {
-            format!("cannot sign in with a wallet at {origin}: it is not a known address of this cluster; use a node's address, the name in the gateway's certificate, or an API key")
+            format!("cannot sign in with a wallet at {origin}: it is not a known address of this cluster; use a control-plane node's address, the name in the gateway's certificate, or an API key")
         }))
     }
 
-    /// The address of the owner's wallet. Blocks.
+    /// Blocks.
+    pub fn current_owner(&self) -> Result<Option<Owner>, SqlError> {
+        self.registry.current_owner(self.configured_owner)
+    }
+
+    /// The address of the founder's wallet. Blocks.
     pub fn owner(&self) -> Result<Option<Address>, SqlError> {
         Ok(self.registry.owner(self.configured_owner)?.map(|key| key.address()))
     }
 
     /// Whether the owner signed this wallet's role, for this gateway's certificate.
-    pub fn is_appointed(&self, row: &OperatorWallet, owner: &Address) -> bool {
+    pub fn is_appointed(&self, row: &OperatorWallet, owner: &Owner) -> bool {
         row.address.parse().is_ok_and(|wallet| {
             Appointment { wallet, role: row.role.name(), certificate: self.identity.sha256 }
                 .is_signed(&row.signature, owner)

@@ -7,10 +7,11 @@ use orama_config::settings::{Document, Settings};
 use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalization;
+use orama_protocol::roles::Roles;
 use orama_protocol::statement::{Body, OwnerStatement, REVISIONS_MAX, Revision};
 
 use super::Registry;
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, Statement};
 use crate::clock;
 
 const PREFIX: &str = "statement:";
@@ -21,6 +22,10 @@ const FINALIZATION: &str = "finalization";
 impl Registry {
     /// By kind. Leaves out those of another cluster, which a restored backup can bring.
     pub fn statements(&self) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
+        self.statements_named(PREFIX)
+    }
+
+    fn statements_named(&self, prefix: &str) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
         let cluster = self.setting("cluster")?;
         let opened = |mut statement: OwnerStatement| {
             if let Some(sealed) = statement.secret.take() {
@@ -29,13 +34,23 @@ impl Registry {
             }
             Some((statement.kind.clone(), statement))
         };
-        let stored = self.records::<OwnerStatement>(PREFIX)?.into_values();
+        let stored = self.records::<OwnerStatement>(prefix)?.into_values();
         let own = stored.filter(|statement| cluster.as_ref().is_none_or(|id| *id == statement.cluster));
         Ok(own.filter_map(opened).collect())
     }
 
+    /// Reads no other kind, so a damaged one does not fail it.
     pub fn statement(&self, kind: &str) -> Result<Option<OwnerStatement>, SqlError> {
-        Ok(self.statements()?.remove(kind))
+        Ok(self.statements_named(&format!("{PREFIX}{kind}"))?.remove(kind))
+    }
+
+    /// The owner's, unverified. Each wallet sign-in asks, so no other statement is read.
+    pub(super) fn successions(&self) -> Result<Option<String>, SqlError> {
+        let stored = self.record_text(&format!("{PREFIX}{}", orama_wallet::owner::KIND))?;
+        let Some(stored) = stored.and_then(|text| serde_json::from_str::<OwnerStatement>(&text).ok()) else {
+            return Ok(None);
+        };
+        Ok(self.setting("cluster")?.is_none_or(|id| id == stored.cluster).then_some(stored.body))
     }
 
     /// The sequence number and body of the latest statement of a kind.
@@ -83,9 +98,19 @@ impl Registry {
         if statement.kind == Document::KIND {
             self.add_revision(statement)?;
         }
+        if statement.kind == Roles::KIND {
+            self.note_demotions(statement)?;
+        }
+        self.sql.execute(&[self.storing(statement)?]).map(drop)
+    }
+
+    /// The write that replaces the statement of its kind.
+    pub(super) fn storing(&self, statement: &OwnerStatement) -> Result<Statement, SqlError> {
         let sealed = statement.secret.as_ref().map(|secret| self.conceal(&secret_name(statement), secret));
         let stored = OwnerStatement { secret: sealed.transpose()?.map(Redacted::new), ..statement.clone() };
-        self.set_record(&format!("{PREFIX}{}", statement.kind), &stored)
+        let row = [format!("{PREFIX}{}", statement.kind), serde_json::json!(stored).to_string()];
+        let values = row.iter().map(|text| text.as_str().into()).collect();
+        Ok(Statement { sql: "INSERT OR REPLACE INTO settings VALUES (?, ?)", values })
     }
 
     /// `None` until a node has reported its release.

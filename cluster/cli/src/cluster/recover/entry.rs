@@ -82,16 +82,22 @@ impl Entry {
         if !files.is_empty() {
             output.progress(&format!("contacting {} nodes directly", files.len()));
         }
-        let phase = |file: &NodeFile| Some(NodeAgent::of(file, TunnelMode::Auto).ok()?.status().ok()?.phase);
-        let phases: Vec<Option<NodePhase>> = thread::scope(|scope| {
+        let phase = |file: &NodeFile| {
+            let status = NodeAgent::of(file, TunnelMode::Auto).ok()?.status().ok()?;
+            Some((status.phase, status.services.contains_key("registry")))
+        };
+        let phases: Vec<Option<(NodePhase, bool)>> = thread::scope(|scope| {
             let asked: Vec<_> = files.values().map(|file| scope.spawn(move || phase(file))).collect();
             asked.into_iter().map(|asked| asked.join().ok().flatten()).collect()
         });
-        let files = files.into_values().zip(phases).filter(|(_, phase)| phase.is_some());
+        let mut files =
+            Vec::from_iter(files.into_values().zip(phases).filter_map(|(file, it)| Some((file, it?))));
+        // A worker knows nothing of the registry's replicas.
+        files.sort_by_key(|(_, (_, has_registry))| !has_registry);
         let (mut answering, mut survivors) = (BTreeSet::new(), Vec::new());
-        for (file, phase) in files {
+        for (file, (phase, _)) in files {
             answering.insert(file.node_id.clone());
-            if phase == Some(NodePhase::Running) && !lost.contains(&file.node_id) {
+            if phase == NodePhase::Running && !lost.contains(&file.node_id) {
                 survivors.push(file);
             }
         }

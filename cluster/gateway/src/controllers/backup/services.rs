@@ -12,6 +12,7 @@ use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
+use orama_protocol::roles::CONTROL_PLANE_SECRETS;
 
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
@@ -70,13 +71,19 @@ impl Services {
         let read = |registry: &Registry| {
             // A restore does not need them, and a backup reads them again.
             let settings = registry.settings().unwrap_or_default();
-            Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?, settings))
+            let roles = (settings, registry.workers()?);
+            Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?, roles))
         };
-        let (mut nodes, secret, common, settings) = registry.store(read).await?;
+        let (mut nodes, secret, common, (settings, workers)) = registry.store(read).await?;
         nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
         let answers = join_all(nodes.iter().map(|node| status::agent(agents, node, STATUS_LIMIT))).await;
-        let statuses: Vec<(Ipv4Addr, Status)> =
-            nodes.iter().zip(answers).filter_map(|(node, status)| Some((node.wg_ip, status.ok()?))).collect();
+        let believed = |(node, answer): (&Node, std::result::Result<Status, String>)| {
+            let mut status = answer.ok()?;
+            // A node is sent the password of each service that it reports, and the data of a restore.
+            status.services.retain(|name, _| may_run(&settings, &workers, &node.node_id, name));
+            Some((node.wg_ip, status))
+        };
+        let statuses: Vec<(Ipv4Addr, Status)> = nodes.iter().zip(answers).filter_map(believed).collect();
         let secrets = Common::new(secret.expose(), Vec::new());
 
         let mut by_name = BTreeMap::new();
@@ -101,7 +108,7 @@ impl Services {
         let agents = nodes.iter().filter_map(agent).collect();
         let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);
         let reachable = Vec::from_iter(nodes.iter().map(|node| (node.node_id.as_str(), answered(node))));
-        let out_of_reach = out_of_reach(&settings, &reachable);
+        let out_of_reach = out_of_reach(&settings, &workers, &reachable);
         let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
         Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, separate: !common && nodes > 1 })
     }
@@ -138,11 +145,17 @@ impl Services {
     }
 }
 
+fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
+    !workers.contains(node_id) || (settings.assigns(node_id, name) && !CONTROL_PLANE_SECRETS.contains(&name))
+}
+
 /// `nodes` are ids, and whether each is reachable.
-fn out_of_reach(settings: &Settings, nodes: &[(&str, bool)]) -> BTreeSet<String> {
+fn out_of_reach(settings: &Settings, workers: &BTreeSet<String>, nodes: &[(&str, bool)]) -> BTreeSet<String> {
     let Some((first, _)) = nodes.iter().find(|(_, reachable)| *reachable) else { return BTreeSet::new() };
     let runs = |name: &str, reachable: bool| {
-        nodes.iter().any(|(id, is)| *is == reachable && settings.service_on(id, name).run != Some(false))
+        let mut chosen =
+            nodes.iter().filter(|(id, is)| *is == reachable && may_run(settings, workers, id, name));
+        chosen.any(|(id, _)| settings.service_on(id, name).run != Some(false))
     };
     let named = settings.clone().for_node(first, Default::default()).services.0.into_keys();
     named.filter(|name| runs(name, false) && !runs(name, true)).collect()
@@ -180,9 +193,26 @@ mod tests {
                     services.unused.run = false\nservices.everywhere.mode = 'enforce'";
         let settings = Settings::parse(text).unwrap();
         let missed = |first: bool, second: bool| {
-            Vec::from_iter(out_of_reach(&settings, &[("node-10.0.0.1", first), ("node-10.0.0.2", second)]))
+            Vec::from_iter(out_of_reach(
+                &settings,
+                &BTreeSet::new(),
+                &[("node-10.0.0.1", first), ("node-10.0.0.2", second)],
+            ))
         };
         assert_eq!(missed(true, false), ["redis"]);
         assert!(missed(true, true).is_empty() && missed(false, true).is_empty());
+    }
+
+    #[test]
+    fn a_worker_counts_only_for_the_services_assigned_to_it() {
+        let text = "services.rqlite.run = true\nnode.'node-10.0.0.2'.services.redis.run = true\n\
+                    node.'node-10.0.0.2'.services.operator.run = true";
+        let (settings, workers) =
+            (Settings::parse(text).unwrap(), BTreeSet::from(["node-10.0.0.2".to_owned()]));
+        let runs =
+            |node_id| ["redis", "rqlite", "operator"].map(|name| may_run(&settings, &workers, node_id, name));
+        assert_eq!((runs("node-10.0.0.1"), runs("node-10.0.0.2")), ([true; 3], [true, false, false]));
+        let missed = out_of_reach(&settings, &workers, &[("node-10.0.0.1", false), ("node-10.0.0.2", true)]);
+        assert!(missed.contains("rqlite") && !missed.contains("redis"), "{missed:?}");
     }
 }

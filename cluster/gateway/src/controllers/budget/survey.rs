@@ -34,6 +34,8 @@ pub struct Survey {
     is_replicated: bool,
     /// Whether the nodes' gateways are the only ones.
     pub(super) is_self_hosted: bool,
+    /// By id. Their `gateway` service only forwards.
+    pub(super) workers: BTreeSet<String>,
     restored: Option<String>,
     now: i64,
 }
@@ -60,8 +62,19 @@ impl Survey {
             node,
         };
         let members = nodes.into_iter().map(|node| (node.node_id.clone(), member(node))).collect();
+        let workers = registry.workers()?;
         let (is_replicated, restored) = (registry.begins()?.is_some(), registry.restored()?);
-        Ok(Self { stored, leases, members, keys, is_replicated, is_self_hosted: false, restored, now: 0 })
+        Ok(Self {
+            stored,
+            leases,
+            members,
+            keys,
+            is_replicated,
+            is_self_hosted: false,
+            workers,
+            restored,
+            now: 0,
+        })
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -143,19 +156,26 @@ impl Survey {
     fn has_the_last_gateway(&self, member: &Member, disruption: &Disruption) -> bool {
         let gateway = |it: &Member| it.status()?.services.get(GATEWAY).map(|it| (it.state, it.healthy));
         let is_stopped = |it: &Member| matches!(gateway(it), Some((ServiceState::Stopped, _)));
+        let is_worker = |it: &Member| self.workers.contains(&it.node.node_id);
         let stays = |it: &Member| {
-            matches!(gateway(it), Some((_, true))) && !it.is_leaving && it.going(GATEWAY).is_none()
+            matches!(gateway(it), Some((_, true)))
+                && !is_worker(it)
+                && !it.is_leaving
+                && it.going(GATEWAY).is_none()
         };
         let others = || self.members.values().filter(|other| other.node.node_id != member.node.node_id);
         let stays_down = match disruption {
             Disruption::Reboot | Disruption::Restart(_) => false,
             Disruption::Stop(_) => disruption.affects(GATEWAY),
-            // A whole cluster may be shut down or dissolved.
-            Disruption::PowerOff | Disruption::Leave => others().any(is_stopped),
+            // A whole cluster may be shut down or dissolved, its workers first.
+            Disruption::PowerOff => {
+                others().any(|it| is_stopped(it) || (is_worker(it) && it.status().is_some()))
+            }
+            Disruption::Leave => others().any(|it| is_stopped(it) || is_worker(it)),
         };
         // A node that is slow to answer may run one.
         let may_serve = member.status().is_none() || (gateway(member).is_some() && !is_stopped(member));
-        self.is_self_hosted && stays_down && may_serve && !others().any(stays)
+        self.is_self_hosted && stays_down && may_serve && !is_worker(member) && !others().any(stays)
     }
 
     fn keys_at_risk(&self, member: &Member, disruption: &Disruption) -> Vec<String> {
@@ -177,6 +197,18 @@ impl Survey {
         let found = endangered(&keys.cloned().collect::<Vec<_>>(), address, going, &up);
         let more = (found.len() > NAMED).then(|| format!("so would {} more keys", found.len() - NAMED));
         found.iter().take(NAMED).map(ToString::to_string).chain(more).collect()
+    }
+
+    /// With these answers; other nodes were not asked.
+    #[cfg(test)]
+    pub fn of_statuses(
+        registry: &Registry,
+        statuses: impl Iterator<Item = (String, Status)>,
+        now: i64,
+    ) -> Self {
+        let mut survey = Self::read(registry).unwrap();
+        survey.see(statuses.map(|(node_id, status)| (node_id, Look::Node(status.into()))).collect(), now);
+        survey
     }
 
     /// A cluster of guardians without Raft groups, in which earlier leases do not count.

@@ -280,6 +280,23 @@ fn the_last_gateway_stays_unless_it_comes_back_by_itself() {
 }
 
 #[test]
+fn a_workers_gateway_does_not_count() {
+    let mut cluster = Cluster::self_hosted(2);
+    let allows = |cluster: &Cluster, number, disruption: Disruption| {
+        let mut survey = cluster.survey();
+        survey.workers.insert(id(2));
+        let taken = survey.take(&cluster.registry, &cluster.node(number), &disruption, false);
+        taken.map(|lease| lease.release(&cluster.registry).unwrap()).is_ok()
+    };
+    for disruption in [Stop(Some("gateway".into())), PowerOff, Leave] {
+        assert!(!allows(&cluster, 1, disruption.clone()) && allows(&cluster, 2, disruption));
+    }
+    assert!(allows(&cluster, 1, Reboot));
+    cluster.statuses.remove(&2);
+    assert!(allows(&cluster, 1, PowerOff) && !allows(&cluster, 1, Leave));
+}
+
+#[test]
 fn a_restored_registry_lets_nothing_go_down() {
     let cluster = Cluster::new(3, 3);
     cluster.registry.set_record("restored", &"the nodes know other members").unwrap();
