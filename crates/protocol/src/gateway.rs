@@ -69,6 +69,9 @@ pub struct ClusterIdentity {
     pub certificate: String,
     /// The owner's signature over the `certificate` statement.
     pub signature: String,
+    /// The owner's successions, if there were any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
 }
 
 /// `POST`: the owner's signature over the certificate of the gateway that is asked.
@@ -253,6 +256,9 @@ pub struct OperatorKey {
     pub made_by: String,
     /// RFC 3339, UTC.
     pub made_at: String,
+    /// The ids of the nodes that the key is limited to. Absent: it is for the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
 }
 
 /// `POST /v1/operator/key/withdraw`, and its answer.
@@ -412,6 +418,9 @@ pub struct FleetReport {
     /// Whether the running release is final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finalization: Option<crate::finalize::Finalization>,
+    /// What the loss of each site would cost. Absent from older gateways.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<crate::sites::SiteReport>,
 }
 
 /// A problem that needs an operator.
@@ -509,6 +518,9 @@ pub struct NodeReport {
     /// How full its data volume is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_percent: Option<u8>,
+    /// The node is a worker: it has neither the registry nor the cluster secret. Other nodes are control plane.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker: bool,
     /// The node is leaving the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,

@@ -14,11 +14,18 @@ use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
 use orama_protocol::invite::*;
+use orama_protocol::keys::{
+    KeyCheck, NODE_KEY_CHECK_PATH, NODE_RENEWAL_PATH, RenewalRequest, RenewedRecovery,
+};
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
+use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
+use orama_protocol::owner::{OWNER_PATH, OWNER_SIGNED_PATH, SignedTexts, Successions};
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ReleaseProfile};
 use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout, SEALING_KEY_PATH, SealingKeyChoice};
 use orama_protocol::refusals::Refusals;
 use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
+use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
+use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
 use orama_protocol::statement::{
     ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,
@@ -29,8 +36,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use super::node::{LogsQuery, NodeQuery, ProfileQuery, RefusalsQuery};
 use super::{
     Access, adopt, alarm_heartbeat, alarm_targets, alarms, audit, backup, certificate, cluster, description,
-    diagnosis, dismissal, enroll, events, fleet, invite, label, leave, metrics, node, operator, replicas,
-    sealing_key, secret, sign_in, statements, update,
+    diagnosis, dismissal, enroll, events, fleet, invite, keys, label, leave, metrics, node, node_key,
+    operator, owner, replicas, role, rotation, sealing_key, secret, sign_in, statements, update,
 };
 
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -89,6 +96,10 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET RECOVERY_FILES_PATH, OWN, invite::recoveries() -> [SealedRecoveries];
     /// Delete a recovery file that the owner has exported
     POST RECOVERY_EXPORTED_PATH, OWN, invite::exported(ExportedRecovery) -> [ExportedRecovery];
+    /// Get the recovery file of a node whose key was replaced after a succession, or confirm its export
+    POST NODE_RENEWAL_PATH, OWN, keys::renew[NodeQuery](RenewalRequest) -> [RenewedRecovery];
+    /// Have a running node fetch its key shares and test them against its volume
+    POST NODE_KEY_CHECK_PATH, OPERATE, keys::check[NodeQuery](Object) -> [KeyCheck];
     /// Enroll the node that shows this code
     POST "/v1/node/enroll", Access::Invite, enroll::enroll(enroll::Body) -> [EnrollResponse];
     /// Fetch the sealed recovery key of an enrollment
@@ -131,6 +142,12 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET "/v1/node/leave", READ, leave::show[NodeQuery]() -> [LeaveProgress];
     /// Get the text that the owner signs to remove a node
     GET "/v1/node/dismissal", READ, dismissal::show[NodeQuery]() -> [DismissalText];
+    /// List the nodes' roles
+    GET ROLE_PATH, READ, role::list() -> [RoleList];
+    /// Promote or demote a node by the owner's statement; a demotion must be followed by a rotation
+    POST ROLE_PATH, OWN, role::change(RoleChange) -> [Delivery];
+    /// List the dismissals that no membership checkpoint covers
+    GET "/v1/cluster/dismissals", READ, dismissal::open() -> [orama_protocol::checkpoint::OpenDismissals];
     /// List alarms
     GET "/v1/node/alarms", READ, alarms::list() -> [AlarmList];
     /// Release a held key
@@ -145,6 +162,10 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST NAME_PATH, OPERATE, label::name(NodeName) -> [NodeName];
     /// Get the gateways' certificate with the owner's signature
     GET CLUSTER_PATH, Access::Anyone, sign_in::cluster() -> [ClusterIdentity];
+    /// Get the owner's successions
+    GET OWNER_PATH, Access::Anyone, owner::show() -> [Successions];
+    /// List the owner's signatures that a succession must keep valid
+    GET OWNER_SIGNED_PATH, OWN, owner::signed() -> [SignedTexts];
     /// Get the cluster's name and id
     GET CLUSTER_NAME_PATH, READ, cluster::show() -> [ClusterInfo];
     /// Rename the cluster
@@ -187,6 +208,10 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET SETTINGS_HISTORY_PATH, READ, statements::history() -> [SettingsHistory];
     /// Get the owner's latest statements with their secrets
     POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
+    /// Get what a rotation of the cluster secret would change, or how far it is
+    GET ROTATION_PATH, OWN, rotation::show[rotation::StateQuery]() -> [RotationState];
+    /// Begin a rotation that the owner signed
+    POST ROTATION_PATH, OWN, rotation::begin(RotationRequest) -> [RotationState];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
     /// List operators' wallets
@@ -195,6 +220,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST "/v1/operator/wallet/withdraw", OWN, sign_in::withdraw(WithdrawnWallet) -> [WithdrawnWallet];
     /// Create an API key
     POST KEYS_PATH, OWN, operator::create(KeyRequest) -> [KeyResponse];
+    /// Create an API key that sees and restarts only some nodes
+    POST NODE_KEY_PATH, OWN, node_key::create(NodeKeyRequest) -> [KeyResponse];
     /// List API keys
     GET KEYS_PATH, OWN, operator::list() -> [KeyList];
     /// Withdraw an API key

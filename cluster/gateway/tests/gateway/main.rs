@@ -15,6 +15,7 @@ mod invites;
 mod killed;
 mod membership;
 mod mesh_socket;
+mod node_keys;
 mod openapi;
 mod operators;
 #[path = "../../../../tests/compatibility/mod.rs"]
@@ -25,4 +26,5 @@ mod replicas;
 mod requests;
 mod statements;
 mod strangers;
+mod succession;
 mod updates;
