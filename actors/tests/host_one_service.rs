@@ -31,6 +31,8 @@ mod program;
 mod recovery;
 #[path = "host_one_service/replicas.rs"]
 mod replicas;
+#[path = "host_one_service/rotation.rs"]
+mod rotation;
 #[path = "host_one_service/rqlite.rs"]
 mod rqlite;
 #[path = "host_one_service/sql.rs"]

@@ -13,8 +13,10 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use orama_actors::secrets::credentials;
 use orama_actors::service::replicas::Record;
-use orama_policy::{Common, JoinAs, OtherNode, Policy, Sets, Variables};
+use orama_config::grant::Credentials;
+use orama_policy::{JoinAs, OtherNode, Policy, Sets, Variables};
 use orama_volume::vault::{AGENT_DIRECTORY, Vault};
 
 use super::links::Links;
@@ -116,7 +118,9 @@ impl Cluster {
         let other = |node: u8| OtherNode { node_id: self.id(node), wg_ip: self.ip(node).into() };
         let replica = Record::load(self.service, &self.volume(node)).unwrap();
         replica.hand_over(&policy, &variables.node_id).unwrap();
-        let common = replica.certify(Common::new(SECRET, others.into_iter().map(other).collect()));
+        // A test's own disk has no agent's files.
+        let held = credentials(&self.volume(node)).unwrap_or_else(|_| Credentials::of_cluster(SECRET));
+        let common = replica.certify(held.common(others.into_iter().map(other).collect()));
         let command = |arguments: Vec<String>| {
             let log = File::options().create(true).append(true).open(self.log(node)).unwrap();
             let mut command = match &self.links {

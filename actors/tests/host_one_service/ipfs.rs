@@ -63,7 +63,7 @@ async fn start_files(files: &Cluster, node: u8) {
     files.wait("ipfs", answers).await;
 }
 
-async fn add(files: &Cluster, node: u8, content: &str) -> String {
+pub async fn add(files: &Cluster, node: u8, content: &str) -> String {
     let part = format!(
         "--part\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{content}\r\n--part--\r\n"
     );
@@ -71,7 +71,7 @@ async fn add(files: &Cluster, node: u8, content: &str) -> String {
     serde_json::from_str::<Value>(&added).unwrap()["Hash"].as_str().unwrap().to_owned()
 }
 
-async fn pin(pins: &Cluster, node: u8, name: &str, options: &str) -> Value {
+pub async fn pin(pins: &Cluster, node: u8, name: &str, options: &str) -> Value {
     let call = format!("9094/pins/{name}?{options}");
     serde_json::from_str(&pins.wait("a pin", async || post(pins.ip(node), &call, None).await).await).unwrap()
 }
@@ -81,7 +81,7 @@ async fn allocation(pins: &Cluster, node: u8, name: &str) -> Option<Value> {
     awc::Client::default().get(url).send().await.ok()?.json().await.ok()
 }
 
-async fn is_pinned(files: &Cluster, node: u8, name: &str) -> Option<String> {
+pub async fn is_pinned(files: &Cluster, node: u8, name: &str) -> Option<String> {
     post(files.ip(node), &format!("5001/api/v0/pin/ls?arg={name}&type=recursive"), None).await
 }
 
