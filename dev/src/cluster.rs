@@ -23,14 +23,16 @@ const BANNER: &str =
 /// How the last line of a successful start begins.
 pub const LAST_LINE: &str = "stop it     ";
 const STEP_LIMIT: Duration = Duration::from_secs(60);
+/// Added for each node when all are waited for, as they share this machine.
+const NODE_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args)]
 pub struct Up {
     /// Number of nodes to enroll.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=20))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
     nodes: u8,
     /// Number of further machines that wait for `orama node enroll`.
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=20))]
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=99))]
     spare: u8,
     /// Return once the cluster is ready, and leave it running until `orama dev down`.
     #[arg(long, short)]
@@ -124,7 +126,8 @@ impl Cluster {
                 continue;
             }
             let public = place.public(number);
-            until(async || Ok(tokio::net::TcpStream::connect((public, ENROLL_PORT)).await?)).await?;
+            until(STEP_LIMIT, async || Ok(tokio::net::TcpStream::connect((public, ENROLL_PORT)).await?))
+                .await?;
             if number <= nodes && !without_guardians {
                 self.enroll(&public.to_string()).await?;
             } else {
@@ -135,7 +138,7 @@ impl Cluster {
             return Ok(());
         }
         // Not `monitor report`, which also fails when this machine's disk is nearly full.
-        until(async || {
+        until(STEP_LIMIT + NODE_LIMIT * nodes.into(), async || {
             let status: serde_json::Value = serde_json::from_str(&self.orama(&["--json", "status"]).await?)?;
             let report: FleetReport = serde_json::from_value(status["report"].clone())?;
             match fleet::nodes(&report).filter(|node| fleet::is_well(node)).count() {
@@ -232,11 +235,11 @@ async fn output(mut cli: Command, words: &[&str]) -> Result<String, Failure> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-async fn until<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+async fn until<T>(limit: Duration, attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < STEP_LIMIT => tokio::time::sleep(Duration::from_millis(200)).await,
+            Err(_) if began.elapsed() < limit => tokio::time::sleep(Duration::from_millis(200)).await,
             ended => return ended,
         }
     }

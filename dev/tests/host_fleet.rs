@@ -3,6 +3,8 @@
 #[path = "../../tests/compatibility/mod.rs"]
 mod previous;
 mod rig;
+#[path = "host_fleet/scale.rs"]
+mod scale;
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

@@ -9,6 +9,7 @@ mod customize;
 mod debian;
 mod fleet;
 mod samples;
+mod scale;
 mod spawn;
 mod unlock;
 mod update;
@@ -66,6 +67,12 @@ enum What {
     },
     /// Status through the gateway, from the agent and from a bare handler; 250 nodes; an operator under load. Fails when an aim is missed.
     Fleet,
+    /// Share writes per join, idle cost and a total power loss: processes at 25 nodes and more, a simulation at 250. Needs root.
+    Scale {
+        /// The larger size.
+        #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u8).range(26..=100))]
+        nodes: u8,
+    },
     /// Writes per second of rqlited with our patches, against the released program. Needs root.
     Writes(writes::Arguments),
     /// A backup against `curl | age | rclone rcat`, and the gateway's peak memory. Fails when an aim is missed.
@@ -163,6 +170,7 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Update(arguments) => Ok(update::run(arguments)?),
         What::Cluster { leaders } => Ok(cluster::run(&Workspace::find()?, *leaders)?),
         What::Fleet => fleet::run(&Workspace::find()?),
+        What::Scale { nodes } => scale::run(&Workspace::find()?, *nodes),
         What::Writes(arguments) => Ok(writes::run(&Workspace::find()?, arguments)?),
         What::Backup(arguments) => {
             backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)

@@ -22,6 +22,11 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(network: u8) -> Self {
+        Self::with_spare(network, 0)
+    }
+
+    /// Three nodes, and so many machines that wait for enrollment.
+    pub fn with_spare(network: u8, spare: u8) -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
         fs::create_dir(folder.path().join("bin")).unwrap();
@@ -34,12 +39,18 @@ impl Cluster {
             fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).expect(name);
         }
         let mut cluster = Self { folder, network, up: None };
-        cluster.start(3);
+        cluster.start_with_spare(3, spare);
         cluster
     }
 
     pub fn start(&mut self, nodes: u8) {
-        let mut up = self.command(&format!("dev up --nodes {nodes} --folder . --network {}", self.network));
+        self.start_with_spare(nodes, 0);
+    }
+
+    pub fn start_with_spare(&mut self, nodes: u8, spare: u8) {
+        let network = self.network;
+        let mut up =
+            self.command(&format!("dev up --nodes {nodes} --spare {spare} --folder . --network {network}"));
         let up = self.up.insert(up.stdout(Stdio::piped()).spawn().unwrap());
         let mut lines = BufReader::new(up.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
         assert!(lines.next().unwrap().starts_with("DEVELOPMENT CLUSTER"));
