@@ -2,7 +2,8 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::statement::{STATEMENT_LIMIT_BYTES, SettingsHistory};
+use orama_protocol::rotation::Rotation;
+use orama_protocol::statement::{Body as _, OwnerStatement, STATEMENT_LIMIT_BYTES, SettingsHistory};
 
 use super::{ApiError, request};
 use crate::clients::agents::Agents;
@@ -13,9 +14,25 @@ pub async fn submit(
     _: request::NoQuery,
     statements: web::Data<Statements>,
     agents: web::Data<Agents>,
+    registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let statement = request::json(&request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?)?;
+    let statement: OwnerStatement =
+        request::json(&request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?)?;
+    // Alone it would leave the new gateways with a registry that they cannot read.
+    if statement.kind == Rotation::KIND {
+        return Err(ApiError::bad_request(
+            "a rotation needs more than its statement; use `orama cluster rotate`",
+        ));
+    }
+    // An older release would obey the founder again.
+    if statement.kind == orama_wallet::owner::KIND {
+        let (state, was_finalized) =
+            (statements.state(&agents).await?, registry.store(Registry::was_ever_finalized).await?);
+        if let Some(why) = crate::controllers::enrollment::obstacle(&state, was_finalized) {
+            return Err(SubmitError::Succession(format!("that needs a finalized release: {why}")).into());
+        }
+    }
     Ok(HttpResponse::Ok().json(statements.submit(&agents, statement).await?))
 }
 
@@ -48,6 +65,7 @@ impl From<SubmitError> for ApiError {
         let status = match &error {
             SubmitError::Refused(refusal) => StatusCode::from_u16(refusal.status()).ok(),
             SubmitError::Settings(_) => None,
+            SubmitError::Succession(_) => Some(StatusCode::CONFLICT),
             SubmitError::Store(error) => return Self::of_store(error),
         };
         Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), orama_failure::chain(&error))

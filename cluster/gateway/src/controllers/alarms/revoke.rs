@@ -9,7 +9,7 @@ use orama_protocol::gateway::GuardianAnswer;
 use super::{Alarms, DecisionError, Known, board};
 use crate::clients::guardians::Guardians;
 use crate::clock::{now, rfc3339};
-use crate::registry::{Blocking as _, Leave, Node};
+use crate::registry::{Blocking as _, Leave, Node, Role};
 
 /// How long guardians that are silent are waited for when no other can say who the node is at them, seconds.
 const ASK_FOR: i64 = 24 * 3600;
@@ -20,8 +20,13 @@ const TOLD_WITHIN: Duration = Duration::from_secs(3);
 impl Alarms {
     /// Marks the node; from here on it is revoked, whatever happens to this gateway or to who asked for it.
     pub async fn revoke(self: &Arc<Self>, node: &Node) -> Result<Vec<GuardianAnswer>, DecisionError> {
-        let node_id = node.node_id.clone();
-        let marked = self.store(move |this| this.registry.begin_leaving(&node_id, Leave::Revoked, now()));
+        let (node_id, has_secrets) = (node.node_id.clone(), node.role == Role::Agent);
+        let marked = self.store(move |this| {
+            if has_secrets {
+                this.registry.note_exposure(&node_id)?;
+            }
+            this.registry.begin_leaving(&node_id, Leave::Revoked, now())
+        });
         marked.await?;
         tracing::warn!(node_id = node.node_id, at = rfc3339(now()), "revoked");
         let public_key = node.public_key.clone();

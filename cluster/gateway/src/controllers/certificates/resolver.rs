@@ -54,6 +54,23 @@ struct Stored {
     sealed_subscription: Option<String>,
 }
 
+fn seal_of(private_key: &PrivateKeyDer<'_>) -> Option<SecretKey> {
+    let hash = Sha256::new_with_prefix("orama gateway seal 1").chain_update(private_key.secret_der());
+    // One in 2^128 hashes is no key.
+    SecretKey::from_bytes(&hash.finalize().into()).ok()
+}
+
+/// The registry's text, for gateways with another private key. None if it does not open with the old one.
+pub fn reseal(text: &str, old: &PrivateKeyDer<'_>, new: &PrivateKeyDer<'_>) -> Option<String> {
+    let (old, new) = (seal_of(old)?, seal_of(new)?.public_key());
+    let mut stored: Stored = serde_json::from_str(text).ok()?;
+    for sealed in std::iter::once(&mut stored.sealed_key).chain(&mut stored.sealed_subscription) {
+        let secret = open(&old, &sealed_from_text(sealed).ok()?).ok()?;
+        *sealed = sealed_to_text(&seal(&new, &secret).ok()?);
+    }
+    serde_json::to_string(&stored).ok()
+}
+
 /// Which certificate a caller is shown.
 pub struct Certificates {
     own: Arc<CertifiedKey>,
@@ -77,9 +94,7 @@ struct Public {
 
 impl Certificates {
     pub fn new(own: CertifiedKey, private_key: &PrivateKeyDer<'_>) -> Option<Self> {
-        let hash = Sha256::new_with_prefix("orama gateway seal 1").chain_update(private_key.secret_der());
-        // One in 2^128 hashes is no key.
-        let seal = SecretKey::from_bytes(&hash.finalize().into()).ok()?;
+        let seal = seal_of(private_key)?;
         Some(Self {
             own: Arc::new(own),
             for_browsers: OnceLock::new(),

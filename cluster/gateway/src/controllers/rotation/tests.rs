@@ -1,0 +1,328 @@
+//! A rotation from the owner's request to the resealed registry, on SQLite. The scenario `rotation` has real nodes.
+
+use std::net::Ipv4Addr;
+
+use orama_config::grant::fresh_secret;
+use orama_config::handover::{GATEWAY, HandoverKey};
+use orama_config::settings::Document;
+use orama_policy::{ClusterSecret, Common};
+use orama_protocol::Redacted;
+use orama_protocol::finalize::Finalization;
+use orama_protocol::gateway::{AlarmForm, GivenCertificate, OperatorRole};
+use orama_protocol::roles::{NodeRole, Roles};
+use orama_protocol::rotation::Grant;
+use orama_protocol::statement::{Body, OwnerStatement};
+use orama_wallet::SecretKey;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+
+use super::reseal::{certificate_of, tls_key_of};
+use super::*;
+use crate::clients::sql::sqlite::Sqlite;
+use crate::clients::sql::{Sql, Statement};
+use crate::controllers::certificates::resolver::Certificates;
+use crate::registry::{AlarmTarget, Operator, Seal};
+use crate::token::digest;
+
+const CLUSTER: &str = "cluster";
+const SETTINGS: &str = "[backup]\nendpoint = 'https://s3.example'\nbucket = 'bucket'\n\
+                        access_key_id = 'id'\nsecret_access_key = 'hunter2'\n";
+
+fn secret(text: &str) -> Redacted {
+    Redacted::new(text.into())
+}
+
+fn wallet(number: u8) -> SecretKey {
+    SecretKey::from_bytes(&[number; 32]).unwrap()
+}
+
+fn signed(mut statement: OwnerStatement, by: u8) -> OwnerStatement {
+    statement.signatures = vec![wallet(by).sign(&statement.text()).to_string()];
+    statement
+}
+
+fn decision<B: Body>(sequence: u64, body: &B) -> OwnerStatement {
+    signed(statement::draft(CLUSTER, sequence, body).unwrap(), 1)
+}
+
+fn first_key(of: &Redacted) -> String {
+    digest(&secret(&Common::new(of.expose(), vec![]).secret_of("operator")))
+}
+
+fn certificates(of: &Redacted) -> Certificates {
+    let key = tls_key_of(of).unwrap();
+    let signer = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
+    Certificates::new(CertifiedKey::new(vec![CertificateDer::from(vec![])], signer), &key).unwrap()
+}
+
+fn backup_key(signer: &str) -> BackupKey {
+    let fields = serde_json::json!({ "cluster_id": "id", "recipient": "age1", "signer": signer, "sealed_identity": "00" });
+    serde_json::from_value(fields).unwrap()
+}
+
+/// The store, and the secret that its gateways run with.
+struct Cluster {
+    sql: Arc<dyn Sql>,
+    secret: Redacted,
+}
+
+impl Cluster {
+    /// Two nodes, a host, and one of everything that is sealed.
+    fn new() -> Self {
+        let cluster = Self { sql: Arc::new(Sqlite::in_memory()), secret: secret(&"0".repeat(64)) };
+        Registry::new(Box::new(Arc::clone(&cluster.sql))).unwrap();
+        let (registry, owner) = (cluster.registry(), wallet(1).public_key().to_string());
+        registry.offer_cluster_secret(&cluster.secret).unwrap();
+        registry.take_admissions("node-10.0.0.1", Some(CLUSTER), &Default::default()).unwrap();
+        for last in [1, 2] {
+            let node = Node { agent_token: Some(secret("old token")), ..Node::example(last) };
+            registry.adopt(&node, &owner, Ipv4Addr::new(10, 0, 0, 254), None, 1).unwrap();
+        }
+        registry.put_peer(&Node { role: Role::Peer, ..Node::example(9) }).unwrap();
+        registry.set_guardian_token("node-10.0.0.9", &secret("guardian")).unwrap();
+        cluster.set_finalized(true);
+        registry.set_first_key(&first_key(&cluster.secret)).unwrap();
+        let minted = Operator { name: "minted".into(), role: OperatorRole::Own };
+        registry.add_operator_key("digest", &minted, "first", 0).unwrap().unwrap();
+        registry.add_invite(&"a".repeat(64), "first", now() + 600, now()).unwrap();
+        let target =
+            AlarmTarget { name: "chat".into(), form: AlarmForm::ALL[0], url: secret("https://chat") };
+        registry.put_alarm_target(&target).unwrap();
+        registry.set_heartbeat_url(&secret("https://heartbeat")).unwrap();
+        let settings = Document::parse(SETTINGS, &Document::default()).unwrap();
+        registry.put_statement(&signed(settings.draft(CLUSTER, 1, &[7; 32]).unwrap(), 1)).unwrap();
+        registry.put_statement(&decision(1, &backup_key("epoch 0"))).unwrap();
+        let public = rcgen::generate_simple_self_signed(["orama.example".to_owned()]).unwrap();
+        let (certificate, key) = (public.cert.pem(), secret(&public.signing_key.serialize_pem()));
+        let given = GivenCertificate { name: "orama.example".into(), certificate, key };
+        certificates(&cluster.secret).install(&registry, &given, Some(secret("account"))).unwrap();
+        cluster
+    }
+
+    fn registry(&self) -> Registry {
+        Registry::migrated(Box::new(Arc::clone(&self.sql)))
+            .sealed(Seal::of(&tls_key_of(&self.secret).unwrap()))
+    }
+
+    fn set_finalized(&self, finalized: bool) {
+        self.registry().set_finalization(&Finalization { version: None, finalized, waiting: None }).unwrap();
+    }
+
+    fn controller(&self) -> Rotations {
+        let (registry, plane) = (Arc::new(self.registry()), ControlPlane::SelfHosted);
+        let statements = Arc::new(Statements::new(Arc::clone(&registry), plane, None));
+        Rotations::new(registry, plane, certificate_of(&self.secret).unwrap(), statements, Arc::default())
+    }
+
+    /// What the CLI sends, and the new secret.
+    fn request(&self, epoch: u64, change: impl FnOnce(&mut Rotation)) -> (RotationRequest, Redacted) {
+        let new = fresh_secret(epoch).unwrap();
+        let (key, old_certificate) =
+            (HandoverKey::of_secret(&new).unwrap(), certificate_of(&self.secret).unwrap());
+        let staying = self.controller().staying().unwrap();
+        let mut rotation = Rotation {
+            epoch,
+            certificate: certificate_of(&new).unwrap(),
+            replaces: vec![old_certificate.clone()],
+            handover: key.public_key().to_string(),
+            nodes: staying.into_iter().map(|node| (node.node_id, node.public_key)).collect(),
+            ..Rotation::default()
+        };
+        let mut sha256 = [0; 32];
+        base16ct::lower::decode(&rotation.certificate, &mut sha256).unwrap();
+        change(&mut rotation);
+        let (node_id, sealed, signature) = ("node-10.0.0.1".into(), String::new(), String::new());
+        let request = RotationRequest {
+            statement: decision(epoch, &rotation),
+            grants: vec![Grant { node_id, epoch, committed: false, sealed, signature }],
+            sealed_secret: key.seal_new(&new, &old_certificate).unwrap(),
+            certificate_signature: wallet(1).sign(&Certificate(sha256).to_string()).to_string(),
+            backup_key: Some(decision(epoch + 1, &backup_key(&format!("epoch {epoch}")))),
+        };
+        (request, new)
+    }
+
+    fn start_gateway(&self, with: &Redacted) -> Result<(), SqlError> {
+        reseal(&self.sql, &Common::new(with.expose(), vec![]).tls_key(GATEWAY))
+    }
+
+    fn begin(&self, epoch: u64) -> Redacted {
+        let (request, new) = self.request(epoch, |_| ());
+        self.controller().begin(request).unwrap();
+        new
+    }
+
+    fn finish(&mut self, new: Redacted) {
+        self.start_gateway(&new).unwrap();
+        self.secret = new;
+    }
+
+    fn run(&self, sql: &'static str) {
+        self.sql.execute(&[Statement { sql, values: vec![] }]).unwrap();
+    }
+
+    #[track_caller]
+    fn assert_whole(&self, epoch: u64) {
+        let registry = self.registry();
+        let stored = registry.cluster_secret().unwrap();
+        assert_eq!(ClusterSecret::of(stored.expose()).current(), self.secret.expose());
+        assert!(stored.expose().ends_with(&"0".repeat(64)), "libp2p ids are derived from the first secret");
+        assert_eq!(registry.nodes().unwrap()[1].agent_token.as_ref().unwrap().expose(), "old token");
+        assert_eq!(registry.guardian_tokens().unwrap()["node-10.0.0.9"].expose(), "guardian");
+        assert_eq!(registry.owner(None).unwrap(), Some(wallet(1).public_key()));
+        assert_eq!(registry.alarm_targets().unwrap()[0].url.expose(), "https://chat");
+        assert_eq!(registry.heartbeat_url().unwrap().unwrap().expose(), "https://heartbeat");
+        assert_eq!(registry.settings().unwrap().backup.unwrap().secret_access_key.expose(), "hunter2");
+        assert_eq!(certificates(&self.secret).load(&registry).unwrap().unwrap().name, "orama.example");
+        assert_eq!(registry.decided::<BackupKey>().unwrap().unwrap().1.signer, format!("epoch {epoch}"));
+        assert!(registry.operator(&first_key(&self.secret)).unwrap().is_some());
+        assert_eq!(registry.rotated().unwrap().epoch, epoch);
+    }
+}
+
+#[test]
+fn the_new_gateways_read_everything_and_the_old_secret_opens_nothing() {
+    let mut cluster = Cluster::new();
+    for epoch in [1, 2] {
+        let (old, old_key) = (cluster.registry(), first_key(&cluster.secret));
+        let new = cluster.begin(epoch);
+        // One that restarts before the switch.
+        cluster.start_gateway(&cluster.secret).unwrap();
+        cluster.assert_whole(epoch - 1);
+        cluster.finish(new);
+        cluster.start_gateway(&cluster.secret).unwrap();
+        cluster.assert_whole(epoch);
+
+        assert!(old.cluster_secret().is_err() && old.nodes().is_err() && old.heartbeat_url().is_err());
+        let (registry, state) = (cluster.registry(), cluster.controller().read().unwrap().1);
+        assert_eq!(
+            (registry.operator(&old_key).unwrap(), registry.operator("digest").unwrap()),
+            (None, None)
+        );
+        assert_eq!(state.credentials, ["API key first"]);
+        assert_eq!(state.withdrawn.len(), if epoch == 1 { 3 } else { 1 }, "{state:?}");
+        assert_eq!((state.external.len(), state.next_certificate, state.obstacle), (5, None, None));
+        assert!(state.nodes.iter().all(|node| node.behind));
+    }
+    let (registry, node) =
+        (cluster.registry(), Node { agent_token: Some(secret("new")), ..Node::example(1) });
+    registry.catch_up(&node).unwrap();
+    assert_eq!(registry.nodes().unwrap()[0].agent_token.as_ref().unwrap().expose(), "new");
+    assert_eq!(Vec::from_iter(registry.rotated().unwrap().behind), ["key 2"]);
+}
+
+#[test]
+fn a_reseal_that_fails_at_its_last_write_changes_nothing_and_is_repeated() {
+    let mut cluster = Cluster::new();
+    let new = cluster.begin(1);
+    cluster.run(
+        "CREATE TRIGGER full BEFORE UPDATE ON settings WHEN new.name = 'public_certificate'
+         BEGIN SELECT RAISE(FAIL, 'disk full'); END",
+    );
+    assert!(cluster.start_gateway(&new).unwrap_err().to_string().contains("disk full"));
+    cluster.assert_whole(0);
+    cluster.run("DROP TRIGGER full");
+    cluster.finish(new);
+    cluster.assert_whole(1);
+}
+
+#[test]
+fn a_second_gateway_does_not_overwrite_what_was_written_since_the_reseal() {
+    let mut cluster = Cluster::new();
+    let new = cluster.begin(1);
+    let batch = crate::registry::Batch::new(Arc::clone(&cluster.sql));
+    let late = Registry::migrated(Box::new(Arc::clone(&batch))).sealed(Seal::of(&tls_key_of(&new).unwrap()));
+    let old = cluster.registry();
+    old.reseal(&late, &old.handover().unwrap().unwrap(), &new).unwrap();
+    cluster.finish(new);
+    assert!(matches!(batch.commit(), Err(SqlError::Constraint(_))));
+    cluster.assert_whole(1);
+}
+
+#[test]
+fn who_writes_the_registry_cannot_have_rows_under_another_secret_resealed() {
+    let cluster = Cluster::new();
+    let new = cluster.begin(1);
+    let mut handover = cluster.registry().handover().unwrap().unwrap();
+    handover.sealed_old_secret = seal_old(&secret("the attacker's"), &handover.rotation.handover).unwrap();
+    cluster.registry().set_record("handover", &handover).unwrap();
+    assert!(cluster.start_gateway(&new).unwrap_err().to_string().contains("was changed"));
+}
+
+#[test]
+fn bad_requests_are_refused_and_store_nothing() {
+    let mut cluster = Cluster::new();
+    let refusal = |cluster: &Cluster, request| {
+        orama_failure::chain(&cluster.controller().begin(request).expect_err("it was accepted"))
+    };
+    let (good, new) = cluster.request(1, |_| ());
+    let changed = |change: fn(&mut Rotation)| cluster.request(1, change).0;
+    for (request, why) in [
+        (RotationRequest { statement: signed(good.statement.clone(), 2), ..good.clone() }, "not the owner's"),
+        (
+            RotationRequest { backup_key: good.backup_key.clone().map(|it| signed(it, 2)), ..good.clone() },
+            "not the owner's",
+        ),
+        (RotationRequest { grants: vec![], ..good.clone() }, "no grants"),
+        (changed(|it| it.certificate = "ab".repeat(32)), "did not sign the new certificate"),
+        (changed(|it| it.epoch = 0), "was used before"),
+        (changed(|it| it.replaces.clear()), "another certificate"),
+        (changed(|it| it.handover.clear()), "cannot seal"),
+        (changed(|it| drop(it.nodes.pop_last())), "joined or left"),
+    ] {
+        let found = refusal(&cluster, request);
+        assert!(found.contains(why), "{found}");
+        assert!(cluster.registry().handover().unwrap().is_none(), "{why}");
+    }
+    cluster.set_finalized(false);
+    assert!(refusal(&cluster, good.clone()).contains("not finalized"));
+    cluster.set_finalized(true);
+
+    for _again in 0..2 {
+        cluster.controller().begin(good.clone()).unwrap();
+    }
+    assert_eq!(refusal(&cluster, cluster.request(2, |_| ()).0), UNDER_WAY);
+    let registry = cluster.registry();
+    assert!(!registry.begin_rotation(&registry.handover().unwrap().unwrap()).unwrap());
+    cluster.finish(new);
+    assert!(refusal(&cluster, good).contains("was used before"), "a replay");
+}
+
+#[test]
+fn a_rotation_is_due_until_one_has_begun_after_the_node_lost_its_place() {
+    let mut cluster = Cluster::new();
+    let exposed = |cluster: &Cluster| cluster.registry().exposed().unwrap();
+    let mut roles = Roles::default();
+    roles.set("node-10.0.0.1", "key 1", NodeRole::ControlPlane);
+    cluster.registry().put_statement(&decision(1, &roles)).unwrap();
+    assert!(exposed(&cluster).is_empty(), "a promotion");
+    roles.set("node-10.0.0.2", "key 2", NodeRole::Worker);
+    cluster.registry().put_statement(&decision(2, &roles)).unwrap();
+    assert_eq!(exposed(&cluster), ["node-10.0.0.2"]);
+
+    let new = cluster.begin(1);
+    cluster.registry().note_exposure("node-10.0.0.3").unwrap();
+    cluster.finish(new);
+    cluster.registry().put_statement(&decision(3, &roles)).unwrap();
+    assert_eq!(exposed(&cluster), ["node-10.0.0.3"], "it may have had its grant");
+    let new = cluster.begin(2);
+    cluster.finish(new);
+    assert!(exposed(&cluster).is_empty());
+}
+
+#[test]
+fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
+    let nodes = [1, 2, 3].map(Node::example);
+    let chosen = |outcomes: [&str; 3]| {
+        let outcomes = outcomes.map(|why| if why.is_empty() { Ok(()) } else { Err(why.to_owned()) });
+        choose(nodes.iter().zip(outcomes).collect()).map(|node| node.wg_ip.octets()[3])
+    };
+    assert_eq!(chosen([UNREACHABLE, "", ""]), Ok(2));
+    assert!(
+        chosen(["", "", "disk full"])
+            .unwrap_err()
+            .contains("10.0.0.3 cannot store the new secret: disk full")
+    );
+    assert!(chosen(["", LOCKED, UNREACHABLE]).unwrap_err().contains("only 1 of 3"));
+    assert!(choose(Vec::new()).is_err());
+}

@@ -1,0 +1,167 @@
+//! The records of a rotation of the cluster secret, and the list of everything that is sealed under the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use orama_config::statement;
+use orama_protocol::Redacted;
+use orama_protocol::roles::Roles;
+use orama_protocol::rotate::RotationRequest;
+use orama_protocol::rotation::Rotation;
+use orama_protocol::statement::{Body as _, OwnerStatement};
+use serde::{Deserialize, Serialize};
+
+use super::{Node, Registry, beginning, owner};
+use crate::clients::sql::{SqlError, Statement};
+use crate::clock::now;
+
+const HANDOVER: &str = "handover";
+const ROTATED: &str = "rotated";
+/// By node id, the latest secret epoch that a revoked or demoted node may know.
+const EXPOSED: &str = "exposed";
+
+/// Exists from the owner's request until the registry is resealed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Handover {
+    pub rotation: Rotation,
+    pub request: RotationRequest,
+    pub sealed_old_secret: String,
+}
+
+/// What the last rotation left.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rotated {
+    pub epoch: u64,
+    /// WireGuard keys of the nodes whose stored agent token is still of an earlier epoch.
+    pub behind: BTreeSet<String>,
+    pub withdrawn: Vec<String>,
+}
+
+impl Registry {
+    pub fn handover(&self) -> Result<Option<Handover>, SqlError> {
+        self.record(HANDOVER)
+    }
+
+    pub fn rotated(&self) -> Result<Rotated, SqlError> {
+        Ok(self.record(ROTATED)?.unwrap_or_default())
+    }
+
+    /// Stores it together with its statement. False if another rotation is under way.
+    pub fn begin_rotation(&self, handover: &Handover) -> Result<bool, SqlError> {
+        let text = serde_json::to_string(handover).expect("wire types are JSON");
+        let values = vec![HANDOVER.into(), text.as_str().into()];
+        let only_one = Statement { sql: "INSERT INTO settings VALUES (?, ?)", values };
+        match self.sql.execute(&[only_one, self.storing(&handover.request.statement)?]) {
+            Err(SqlError::Constraint(_)) => Ok(false),
+            written => written.map(|_| true),
+        }
+    }
+
+    /// Ids of the revoked and demoted nodes that may know the current secret.
+    pub fn exposed(&self) -> Result<Vec<String>, SqlError> {
+        let mut exposed: BTreeMap<String, u64> = self.record(EXPOSED)?.unwrap_or_default();
+        let current = self.rotated()?.epoch;
+        exposed.retain(|_, epoch| *epoch >= current);
+        Ok(exposed.into_keys().collect())
+    }
+
+    /// The node keeps what it knows, including the secret of a rotation that is under way.
+    pub fn note_exposure(&self, node_id: &str) -> Result<(), SqlError> {
+        let current = self.rotated()?.epoch;
+        let known = self.handover()?.map_or(current, |handover| handover.rotation.epoch);
+        let add = |exposed: Option<BTreeMap<String, u64>>| {
+            let mut exposed = exposed.unwrap_or_default();
+            exposed.retain(|_, epoch| *epoch >= current);
+            exposed.insert(node_id.to_owned(), known);
+            exposed
+        };
+        self.update_record(EXPOSED, add).map(drop)
+    }
+
+    /// Before the statement is stored, so that a crash loses no warning.
+    pub(super) fn note_demotions(&self, new: &OwnerStatement) -> Result<(), SqlError> {
+        let Ok(new) = statement::body::<Roles>(new) else { return Ok(()) };
+        let old = self.statement(Roles::KIND)?.and_then(|old| statement::body::<Roles>(&old).ok());
+        let old = old.unwrap_or_default();
+        let mut demoted = new
+            .nodes
+            .iter()
+            .filter(|(id, entry)| entry.role.is_worker() && old.nodes.get(*id) != Some(*entry));
+        demoted.try_for_each(|(id, _)| self.note_exposure(id))
+    }
+
+    /// The node has shown that its token is this one now.
+    pub fn catch_up(&self, node: &Node) -> Result<(), SqlError> {
+        self.store_token(node)?;
+        let without = |rotated: Option<Rotated>| {
+            let mut rotated = rotated.unwrap_or_default();
+            rotated.behind.remove(&node.public_key);
+            rotated
+        };
+        self.update_record(ROTATED, without).map(drop)
+    }
+
+    fn store_token(&self, node: &Node) -> Result<(), SqlError> {
+        let values =
+            vec![self.concealed_token(node)?, node.node_id.as_str().into(), node.public_key.as_str().into()];
+        self.execute(
+            "UPDATE wireguard_peers SET agent_token = ? WHERE node_id = ? AND public_key = ?",
+            values,
+        )
+        .map(drop)
+    }
+
+    /// What a rotation withdraws, since a holder of the old secret may have made or copied it.
+    pub fn credentials(&self) -> Result<Vec<String>, SqlError> {
+        let keys = self.operator_keys()?.into_iter().map(|key| format!("API key {}", key.name));
+        let wallets =
+            self.operator_wallets()?.into_iter().map(|row| format!("operator wallet {}", row.address));
+        let invites = self.open_invites(now())?.into_iter().map(|invite| format!("invite {}", invite.id));
+        Ok(keys.chain(wallets).chain(invites).collect())
+    }
+
+    /// Writes through `new` what this registry, which has the old seal, holds sealed. `new` must be on a batch, which
+    /// fails with a constraint error if another gateway was quicker.
+    pub fn reseal(&self, new: &Self, handover: &Handover, secret: &Redacted) -> Result<(), SqlError> {
+        let Handover { rotation, request, .. } = handover;
+        new.execute(
+            "INSERT INTO settings SELECT 'only once', NULL
+             WHERE NOT EXISTS (SELECT 1 FROM settings WHERE name = ? AND instr(value, ?))",
+            vec![HANDOVER.into(), request.sealed_secret.as_str().into()],
+        )?;
+        new.remove_record(HANDOVER)?;
+        new.set("cluster_secret", &new.conceal(beginning::SECRET, secret)?)?;
+        new.set_certificate_signature(&request.certificate_signature)?;
+        if let Some(key) = self.owner_public_key()? {
+            new.set("owner_public_key", &new.conceal(owner::OWNER, &Redacted::new(key))?)?;
+        }
+        // Each node keeps its token until it has switched.
+        self.nodes()?.iter().try_for_each(|node| new.store_token(node))?;
+        for (node_id, token) in self.guardian_tokens()? {
+            new.set_guardian_token(&node_id, &token)?;
+        }
+        for target in self.alarm_targets()? {
+            new.put_alarm_target(&target)?;
+        }
+        if let Some(url) = self.heartbeat_url()? {
+            new.set_heartbeat_url(&url)?;
+        }
+        let held = self.statements()?;
+        let is_latest =
+            |key: &&OwnerStatement| held.get(&key.kind).is_none_or(|old| old.sequence < key.sequence);
+        let sealed = held.values().filter(|statement| statement.secret.is_some());
+        for statement in sealed.chain(request.backup_key.as_ref().filter(is_latest)) {
+            new.sql.execute(&[new.storing(statement)?])?;
+        }
+        for withdraw in [
+            "DELETE FROM operator_keys",
+            "DELETE FROM operator_wallets",
+            "DELETE FROM settings WHERE name LIKE 'key-nodes:%'",
+            "DELETE FROM invite_tokens WHERE used_at IS NULL",
+        ] {
+            new.execute(withdraw, vec![])?;
+        }
+        let behind = rotation.nodes.values().cloned().collect();
+        new.set_record(ROTATED, &Rotated { epoch: rotation.epoch, behind, withdrawn: self.credentials()? })
+    }
+}

@@ -1,0 +1,65 @@
+//! `orama cluster rotate` between the CLI and the gateway. What nodes see of it is in [`crate::rotation`].
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::enroll::Admission;
+use crate::rotation::{Grant, GrantRequest};
+use crate::statement::OwnerStatement;
+
+/// `GET` returns [`RotationState`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
+pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
+/// Most certificates that a rotation names as replaced. A CLI that missed more needs a new environment.
+pub const REPLACED_MAX: usize = 16;
+
+/// Everything that the gateway needs to finish a rotation without the CLI. It can open none of the secrets.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RotationRequest {
+    /// Of the kind `rotation`.
+    pub statement: OwnerStatement,
+    /// For control-plane nodes that are up. The others get theirs from these.
+    pub grants: Vec<Grant>,
+    /// The new secret, sealed to the gateways that will run with it.
+    pub sealed_secret: String,
+    /// The owner's signature over the new certificate.
+    pub certificate_signature: String,
+    /// The backup key with the new signer, if the cluster has one.
+    pub backup_key: Option<OwnerStatement>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RotationState {
+    /// The secret epoch of the gateways and the registry.
+    pub epoch: u64,
+    /// SHA-256 of the gateways' certificate.
+    pub certificate: String,
+    /// SHA-256 of the next certificate, while a rotation is under way.
+    pub next_certificate: Option<String>,
+    /// What that rotation waits for, or why none can begin.
+    pub obstacle: Option<String>,
+    /// Revoked and demoted nodes that know the current secret.
+    pub exposed: Vec<String>,
+    /// Every node that stays.
+    pub nodes: Vec<RotationNode>,
+    /// The credentials that the next rotation withdraws.
+    pub credentials: Vec<String>,
+    /// Those that the last one withdrew.
+    pub withdrawn: Vec<String>,
+    /// Credentials of other systems that control-plane nodes know, and that only an operator can change.
+    pub external: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RotationNode {
+    pub node_id: String,
+    /// Its WireGuard key.
+    pub public_key: String,
+    pub admission: Option<Admission>,
+    /// It has not been seen with the agent token of the current epoch.
+    pub behind: bool,
+    /// It is unreachable or locked. Without a challenge, only nodes that are behind are asked.
+    pub absent: bool,
+    /// Its answer to the challenge.
+    pub key: Option<GrantRequest>,
+}
