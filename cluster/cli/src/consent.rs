@@ -7,7 +7,7 @@ use clap::Args;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 
-#[derive(Args, Clone, Copy)]
+#[derive(Args, Clone, Copy, Default)]
 pub struct Consent {
     /// Do not ask for confirmation.
     #[arg(long)]

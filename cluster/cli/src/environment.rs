@@ -272,7 +272,7 @@ pub fn folders() -> Vec<(String, PathBuf)> {
 }
 
 /// None if there is no such file.
-fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
+pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let unreadable = |why: String| {
         Failure::new(Exit::Usage, format!("cannot read {}: {why}", path.display()))
             .next("correct or delete the file")
@@ -290,7 +290,7 @@ fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     })
 }
 
-fn write_toml(path: &Path, content: &impl Serialize) -> Result<(), Failure> {
+pub fn write_toml(path: &Path, content: &impl Serialize) -> Result<(), Failure> {
     let text = toml::to_string(content).map_err(|error| Failure::because(Exit::Failed, &error))?;
     write_private(path, zeroize::Zeroizing::new(text).as_bytes())
 }

@@ -1,21 +1,28 @@
 //! `orama login`: signs in with a wallet instead of an API key, and stores the sign-in in the cluster's environment.
 
+use std::cell::OnceCell;
+
 use clap::Args;
-use orama_protocol::Redacted;
+use orama_config::statement::{Authority, body};
 use orama_protocol::gateway::{
     CERTIFICATE_PATH, CLUSTER_PATH, CertificateSignature, ClusterIdentity, FleetReport,
 };
+use orama_protocol::rotation::Rotation;
+use orama_protocol::statement::Body as _;
+use orama_protocol::{Redacted, hex};
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::Certificate;
 use orama_wallet::{Address, SignIn, Signature};
 
-use crate::connection::{Connection, no_gateway, read_ca};
+use crate::cluster::rotate::access;
+use crate::connection::{Connection, Target, no_gateway, read_ca};
 use crate::environment::session::{self, Session};
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway, url};
+use crate::gateway::{self, CallError, Gateway, Trust, url};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{fleet, suggest};
+use crate::{fleet, statement, suggest};
 
 const REPORT_PATH: &str = "/v1/fleet/report";
 
@@ -29,6 +36,8 @@ pub struct LoginArgs {
 }
 
 pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let opened = OnceCell::new();
+    follow_rotation(args, connection, &opened, output)?;
     let named = connection.env.as_deref().map(Environment::named_or_new).transpose()?;
     let (urls, ca) = connection.login_target(named.as_ref())?;
     let ca = ca.filter(|_| args.owner.is_none()).as_deref().map(read_ca).transpose()?;
@@ -44,23 +53,25 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
         known.check_serves(&urls, Some(&certificate))?;
         connection.use_wallet_of(known);
     }
-    let wallet = Wallet::find(&args.wallet)?;
+    let wallet = Wallet::find_once(&args.wallet, &opened)?;
     let (owner, vouched) = match signed_by {
         Some(owner) => (owner, None),
         // An owner who already trusts the certificate signs it, so that the next machine needs only the wallet.
-        None => vouch(&wallet, &certificate, output).map(|(signature, owner)| (owner, Some(signature)))?,
+        None => {
+            vouch(wallet, &certificate, output).map(|(signature, own)| (Owner::from(own), Some(signature)))?
+        }
     };
-    let operator = operator(args.owner, owner, &wallet)?;
-    let (credential, until) = sign_in(&wallet, operator, &certificate, output)?;
+    let operator = operator(args.owner, &owner, wallet)?;
+    let (credential, until) = sign_in(wallet, operator, &certificate, output)?;
     let mut session = Session { gateway: urls, certificate, credential };
-    let report = verify(&mut session, vouched)?;
+    let report = verify(&mut session, vouched, wallet)?;
 
     let hint = report.cluster.map_or_else(|| "cluster".to_owned(), |cluster| cluster.name);
     let environment = known.map_or_else(|| Environment::unused(&hint, Some(&session.certificate)), Ok)?;
     store(&session, &environment)?;
     let (name, status) = (&environment.name, suggest::local_command(&["status", "--env", &environment.name]));
     let json = serde_json::json!({
-        "status": "signed in", "owner": owner.to_string(), "wallet": operator.to_string(),
+        "status": "signed in", "owner": owner.founder().to_string(), "wallet": operator.to_string(),
         "until": until, "gateway": session.gateway, "environment": name,
     });
     let at = url::first(&session.gateway);
@@ -71,10 +82,51 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
     Ok(())
 }
 
-fn operator(expected_owner: Option<Address>, owner: Address, wallet: &Wallet) -> Result<Address, Failure> {
+/// Moves the environment's pin to the gateways' certificate, if the owner signed that this one replaces it. That order
+/// keeps the holder of an old secret from moving it back. In every other case the sign-in reports what is wrong.
+fn follow_rotation(
+    args: &LoginArgs,
+    connection: &Connection,
+    opened: &OnceCell<Wallet>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let Ok(Target { urls, environment: Some(environment), .. }) = connection.target() else { return Ok(()) };
+    let Some(pinned) = environment.pin() else { return Ok(()) };
+    let old = gateway::fingerprint(pinned.as_bytes())?;
+    let answer = Gateway::new(&urls, Trust::Only(pinned.into_bytes()), None)?.get(CLUSTER_PATH);
+    if matches!(answer, Ok(_) | Err(CallError::Status { .. })) {
+        return Ok(());
+    }
+    let Ok((certificate, owner)) = ask(&urls) else { return Ok(()) };
+    let Some(new) = gateway::pin(&certificate) else { return Ok(()) };
+    connection.use_wallet_of(&environment);
+    let wallet = Wallet::find_once(&args.wallet, opened)?;
+    let (credential, _) = sign_in(wallet, operator(args.owner, &owner, wallet)?, &certificate, output)?;
+    let session = Session { gateway: urls, certificate, credential };
+    let Ok(state) = statement::state(&session.open(&session.gateway)?) else { return Ok(()) };
+    let authority = Authority::of(Some(owner), Some(&state.cluster));
+    let signed = state.latest(Rotation::KIND).filter(|latest| authority.verify(latest).is_ok());
+    if signed
+        .and_then(|latest| body::<Rotation>(latest).ok())
+        .is_some_and(|rotation| rotation.certificate == hex(&new) && rotation.replaces.contains(&hex(&old)))
+    {
+        output.progress("the cluster secret was rotated: replacing this environment's certificate");
+        access::pin(&environment, &session.certificate, None)?;
+    }
+    Ok(())
+}
+
+fn operator(expected_owner: Option<Address>, owner: &Owner, wallet: &Wallet) -> Result<Address, Failure> {
     match expected_owner {
-        None => Ok(owner),
-        Some(expected) if expected == owner => wallet.address(),
+        None => match crate::owner::sole(owner) {
+            Some(only) => Ok(*only),
+            // The certificate is trusted only because this wallet signed one of the successions.
+            None => Some(wallet.address()?).filter(|own| owner.has(own)).ok_or_else(|| {
+                Failure::new(Exit::Unauthorized, format!("cannot sign in: this gateway belongs to {owner}"))
+                    .next("if yours is not one of them, name one with --owner ADDRESS")
+            }),
+        },
+        Some(expected) if owner.ever_had(&expected) => wallet.address(),
         Some(expected) => Err(Failure::new(
             Exit::Unauthorized,
             format!("this gateway belongs to {owner}, not to {expected}"),
@@ -105,10 +157,21 @@ fn sign_in(
 }
 
 /// Tries the credential, and adds the other gateways of a self-hosted cluster to the session.
-fn verify(session: &mut Session, vouched: Option<String>) -> Result<FleetReport, Failure> {
+fn verify(session: &mut Session, vouched: Option<String>, wallet: &Wallet) -> Result<FleetReport, Failure> {
     let gateway = session.open(&session.gateway)?;
     if let Some(signature) = vouched {
-        let posted = gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature });
+        let post = |signature| gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature }).map(drop);
+        let mut posted = post(signature);
+        // One of several wallets cannot sign alone, and need not if the owner has signed before.
+        if matches!(posted, Err(CallError::Status { status: 400, .. }))
+            && let Some(successions) = crate::owner::successions_at(&gateway)?
+        {
+            let text = Certificate(gateway::fingerprint(session.certificate.as_bytes())?).to_string();
+            posted = match gateway.get(CLUSTER_PATH) {
+                Ok(_) => Ok(()),
+                Err(_) => post(crate::owner::sign_under(Some(&successions), wallet, &text)?),
+            };
+        }
         posted.map_err(|error| error.into_failure("cannot sign in"))?;
     }
     let report: FleetReport = gateway.read(REPORT_PATH, "cannot sign in")?;
@@ -163,7 +226,7 @@ pub fn vouch(wallet: &Wallet, certificate: &str, output: &Output) -> Result<(Str
 
 /// Fetches the certificate of a gateway that is not trusted yet, and who signed it. An impostor can only name
 /// their own address, and the caller checks that address.
-fn ask(urls: &str) -> Result<(String, Address), Failure> {
+fn ask(urls: &str) -> Result<(String, Owner), Failure> {
     let failed = |error: CallError| error.into_failure("cannot get the gateway's signed certificate");
     let mut answer = Err(no_gateway());
     for url in url::each(urls) {
@@ -176,14 +239,20 @@ fn ask(urls: &str) -> Result<(String, Address), Failure> {
 }
 
 /// The certificate and its signer.
-pub fn vouched(known: ClusterIdentity) -> Result<(String, Address), Failure> {
+pub fn vouched(known: ClusterIdentity) -> Result<(String, Owner), Failure> {
     let unsigned = || {
         Failure::new(Exit::Unauthorized, "cannot trust the gateway: no wallet has signed its certificate")
             .next("the owner signs it by logging in once with --ca FILE")
     };
-    let signature: Signature = known.signature.parse().map_err(|_| unsigned())?;
     let text = Certificate(gateway::fingerprint(known.certificate.as_bytes())?).to_string();
-    let owner = signature.recover(&text).map_err(|_| unsigned())?.address();
+    let owner = match &known.successions {
+        Some(successions) => Owner::read(successions).map_err(|_| unsigned())?,
+        None => {
+            let signature: Signature = known.signature.parse().map_err(|_| unsigned())?;
+            signature.recover(&text).map_err(|_| unsigned())?.address().into()
+        }
+    };
+    owner.verify(&text, &known.signature).map_err(|_| unsigned())?;
     Ok((known.certificate, owner))
 }
 

@@ -80,9 +80,10 @@ impl CallError {
             Self::Timeout(_) => {
                 (Exit::Unreachable, "try again; if it persists, check the gateway and its mesh")
             }
-            Self::Untrusted(..) => {
-                (Exit::Unreachable, "check that this is the right cluster, or give its CA with --ca FILE")
-            }
+            Self::Untrusted(..) => (
+                Exit::Unreachable,
+                "check that this is the right cluster, or give its CA with --ca FILE; after a rotation, run `orama login`",
+            ),
             Self::TooLarge(_) | Self::Malformed { .. } => {
                 (Exit::Failed, "check that this is an Orama gateway of a compatible version")
             }

@@ -41,7 +41,8 @@ pub fn revoke(
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
         gateway.post("/v1/node/revoke", &request)
     };
-    show(dismissal::order((node, &node_id), None, wallet, gateway, output, give)?, &doing, output)
+    show(dismissal::order((node, &node_id), None, wallet, gateway, output, give)?, &doing, output)?;
+    crate::cluster::rotate::offer(&node_id, gateway, wallet, output)
 }
 
 fn show(answer: Result<Vec<u8>, CallError>, doing: &str, output: &Output) -> Result<(), Failure> {

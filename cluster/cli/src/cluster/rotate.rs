@@ -1,0 +1,279 @@
+//! `orama cluster rotate`: makes a new cluster secret, has the owner sign it, and follows the gateway, which does the rest.
+//! Running it again after an interruption follows the same rotation.
+
+pub mod access;
+mod plan;
+
+use std::fmt;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use orama_protocol::rotate::{ROTATION_PATH, RotationState};
+use serde::Serialize;
+
+use self::access::Access;
+use self::plan::Plan;
+use crate::connection::{self, Connection};
+use crate::consent::Consent;
+use crate::environment::Environment;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway};
+use crate::output::Output;
+use crate::suggest;
+use crate::text::{self, printable};
+use crate::wallet::{Wallet, WalletArgs};
+
+/// For a confirmation.
+pub const CONSEQUENCE: &str = "the cluster secret is replaced: services restart with new passwords, Olric is emptied, \
+                               and all API keys, sign-ins, operator wallets and open invites stop working";
+const DOING: &str = "cannot rotate the cluster secret";
+const WAIT_SECONDS: u64 = 300;
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+pub struct RotateArgs {
+    /// Show what would change; needs no wallet.
+    #[arg(long)]
+    dry_run: bool,
+    /// How long to wait for the nodes. The rotation continues without this command.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = text::parse_span)]
+    wait: u64,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    wallet: WalletArgs,
+}
+
+#[derive(Serialize)]
+pub struct Rotated {
+    status: &'static str,
+    epoch: u64,
+    /// Nodes that are off or locked.
+    behind: Vec<String>,
+    withdrawn: Vec<String>,
+    external: Vec<String>,
+    ca: PathBuf,
+    api_key_file: PathBuf,
+}
+
+/// The cluster, as this machine reaches it.
+struct Cluster {
+    urls: String,
+    environment: Environment,
+    /// With the credentials from before the rotation.
+    gateway: Gateway,
+}
+
+pub fn run(args: &RotateArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let cluster = Cluster::open(connection)?;
+    if args.dry_run {
+        let plan = Plan::make(&cluster.gateway, None)?;
+        output.answer(&plan.to_json(), &plan.to_string());
+        return Ok(());
+    }
+    let access = match cluster.interrupted(args.wait, output)? {
+        Some(access) => access,
+        None => {
+            let plan = Plan::make(&cluster.gateway, None)?;
+            output.progress(&plan.to_string());
+            args.consent.ask(CONSEQUENCE)?;
+            cluster.begin(&plan, &args.wallet, output)?
+        }
+    };
+    let rotated = cluster.follow(&access, args.wait, output)?;
+    output.answer(&serde_json::json!(rotated), &rotated.to_string());
+    Ok(())
+}
+
+/// After a demotion, whose confirmation covers it. `former` gets no grant, whatever the gateway says of it.
+pub fn now(
+    former: &str,
+    connection: &Connection,
+    wallet: &WalletArgs,
+    output: &Output,
+) -> Result<Rotated, Failure> {
+    let cluster = Cluster::open(connection)?;
+    let access = cluster.begin(&Plan::make(&cluster.gateway, Some(former))?, wallet, output)?;
+    cluster.follow(&access, WAIT_SECONDS, output)
+}
+
+/// After a revocation. Only an answer in a terminal begins a rotation: `--yes` was given for something else.
+pub fn offer(revoked: &str, gateway: &Gateway, wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
+    if !gateway.is_of_nodes() {
+        return Ok(());
+    }
+    let command = suggest::command(&["cluster", "rotate"]);
+    output.warning(&format!(
+        "the volume of {revoked} still holds secrets of the cluster; `{command}` replaces them"
+    ));
+    if output.json() || !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let cluster = Cluster::open(Connection::of_this_run().ok_or_else(connection::no_gateway)?)?;
+    let plan = match Plan::make(&cluster.gateway, Some(revoked)) {
+        Ok(plan) => plan,
+        Err(failure) => {
+            output.warning(failure.what());
+            return Ok(());
+        }
+    };
+    output.progress(&plan.to_string());
+    if Consent::default().ask(CONSEQUENCE).is_ok() {
+        let access = cluster.begin(&plan, wallet, output)?;
+        output.progress(&cluster.follow(&access, WAIT_SECONDS, output)?.to_string());
+    }
+    Ok(())
+}
+
+fn state(gateway: &Gateway) -> Result<RotationState, CallError> {
+    gateway::decode(ROTATION_PATH, &gateway.get(ROTATION_PATH)?)
+}
+
+fn failed(error: CallError) -> Failure {
+    match error {
+        CallError::Status { status: 404 | 405, .. } => {
+            error.with_next(DOING, Exit::Failed, "update the cluster: this release has no rotation")
+        }
+        CallError::Status { status: 409, .. } => {
+            error.with_next(DOING, Exit::Failed, "this command changed nothing; run it again")
+        }
+        error => error.into_failure(DOING),
+    }
+}
+
+fn unfinished(why: &str) -> Failure {
+    let again = suggest::command(&["cluster", "rotate"]);
+    Failure::new(Exit::Unfinished, format!("the rotation is not finished: {why}"))
+        .next(format!("the cluster continues by itself; `{again}` waits for it again"))
+}
+
+impl Cluster {
+    fn open(connection: &Connection) -> Result<Self, Failure> {
+        let target = connection.target()?;
+        let gateway = connection.open_with_key(&target)?;
+        let environment = target.environment.ok_or_else(|| {
+            Failure::new(
+                Exit::Usage,
+                format!("{DOING}: no environment is there to store the new credentials"),
+            )
+            .next(format!("create one with `{}`", suggest::command(&["login"])))
+        })?;
+        Ok(Self { urls: target.urls, environment, gateway })
+    }
+
+    /// The credentials of a rotation that this machine began and did not see to its end.
+    fn interrupted(&self, wait_seconds: u64, output: &Output) -> Result<Option<Access>, Failure> {
+        let mut pending = Access::pending(&self.environment);
+        let end = Instant::now() + Duration::from_secs(wait_seconds);
+        loop {
+            let answers = |access: &Access| access.open(&self.urls).is_ok_and(|new| state(&new).is_ok());
+            let found = match (pending.iter().position(answers), state(&self.gateway)) {
+                (Some(found), _) => found,
+                (None, Ok(RotationState { next_certificate: None, .. })) => return Ok(None),
+                (None, Ok(RotationState { next_certificate: Some(next), obstacle, .. })) => pending
+                    .iter()
+                    .position(|access| access.fingerprint == next)
+                    .ok_or_else(|| elsewhere(obstacle))?,
+                // The nodes may be restarting.
+                (None, Err(_)) if !pending.is_empty() && Instant::now() < end => {
+                    std::thread::sleep(LOOK_EVERY);
+                    continue;
+                }
+                (None, Err(error)) => return Err(failed(error)),
+            };
+            output.progress("resuming the rotation that was interrupted");
+            return Ok(Some(pending.swap_remove(found)));
+        }
+    }
+
+    /// The new credentials are on this machine's disk before the cluster hears of them.
+    fn begin(&self, plan: &Plan, wallet: &WalletArgs, output: &Output) -> Result<Access, Failure> {
+        let (request, access) = plan.sign(&Wallet::find(wallet)?, output)?;
+        access.keep(&self.environment)?;
+        match self.gateway.post(ROTATION_PATH, &request) {
+            Ok(_) => Ok(access),
+            Err(error @ (CallError::Status { status: 400..500, .. } | CallError::Ambiguous(_))) => {
+                access.discard(&self.environment);
+                Err(failed(error))
+            }
+            // The gateway may have stored it, and restarted before it could answer.
+            Err(error) => {
+                output.warning(&orama_failure::chain(&error));
+                Ok(access)
+            }
+        }
+    }
+
+    fn follow(&self, access: &Access, wait_seconds: u64, output: &Output) -> Result<Rotated, Failure> {
+        let new = access.open(&self.urls)?;
+        let (end, mut said) = (Instant::now() + Duration::from_secs(wait_seconds), String::new());
+        let done = loop {
+            let step = match state(&new) {
+                Ok(state) => match state.nodes.iter().filter(|node| node.behind && !node.absent).count() {
+                    0 => break state,
+                    left => format!(
+                        "the registry is resealed; {left} of {} nodes have yet to switch",
+                        state.nodes.len()
+                    ),
+                },
+                Err(_) => match state(&self.gateway) {
+                    Ok(old) if old.next_certificate.as_ref() != Some(&access.fingerprint) => {
+                        let what = format!("{DOING}: the gateway did not store the request");
+                        return Err(Failure::new(Exit::Failed, what).next("run the command again"));
+                    }
+                    Ok(old) => old
+                        .obstacle
+                        .map_or("giving the nodes the new secret".into(), |why| printable(&why, 400)),
+                    Err(_) => "the nodes are restarting their services".into(),
+                },
+            };
+            if Instant::now() >= end {
+                return Err(unfinished(&step));
+            }
+            if step != said {
+                output.progress(&step);
+                said = step;
+            }
+            std::thread::sleep(LOOK_EVERY);
+        };
+        let (ca, api_key_file) = access.adopt(&self.environment)?;
+        let behind = done.nodes.into_iter().filter(|node| node.behind).map(|node| node.node_id).collect();
+        let RotationState { epoch, withdrawn, external, .. } = done;
+        Ok(Rotated { status: "rotated", epoch, behind, withdrawn, external, ca, api_key_file })
+    }
+}
+
+fn elsewhere(waits_for: Option<String>) -> Failure {
+    let why = waits_for.map(|why| format!(" ({})", printable(&why, 400))).unwrap_or_default();
+    Failure::new(Exit::Unfinished, format!("{DOING}: another rotation is under way{why}")).next(format!(
+        "the cluster finishes it by itself; then sign in with `{}`",
+        suggest::command(&["login"])
+    ))
+}
+
+/// Nothing for an empty list.
+fn list(f: &mut fmt::Formatter<'_>, title: &str, items: &[String]) -> fmt::Result {
+    if !items.is_empty() {
+        write!(f, "\n{title}:")?;
+    }
+    items.iter().try_for_each(|item| write!(f, "\n  {}", printable(item, 200)))
+}
+
+impl fmt::Display for Rotated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the cluster is at secret epoch {}", self.epoch)?;
+        write!(
+            f,
+            "\nnew certificate: {}\nnew first API key: {}",
+            self.ca.display(),
+            self.api_key_file.display()
+        )?;
+        list(f, "off or locked; they switch when they are back", &self.behind)?;
+        list(f, "withdrawn; create again those that you need", &self.withdrawn)?;
+        list(f, "change these yourself", &self.external)?;
+        let (secret, login) = (suggest::command(&["secret", "SERVICE"]), suggest::command(&["login"]));
+        write!(f, "\nclients get their new passwords from `{secret}`; on other machines, run `{login}`")
+    }
+}
