@@ -3,11 +3,13 @@
 
 use orama_config::statement::Authority;
 use orama_mesh::{PeerConfig, PublicKey};
+use orama_protocol::checkpoint::{Checkpoint, REMEMBERED_MAX};
 use orama_protocol::node_id;
 use orama_protocol::peers::PEERS_MAX;
-use orama_volume::Dismissed;
+use orama_volume::{Dismissed, EarlyState};
 use orama_wallet::Address;
 use orama_wallet::invite::InviteSignature;
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::{Admission, Dismissal, WireguardKey};
 
 /// Of one cluster. An image without an owner admits nobody.
@@ -15,6 +17,8 @@ pub struct Door {
     authority: Authority,
     /// Never let in again.
     dismissed: Vec<Dismissed>,
+    /// Nor are these.
+    removed: Checkpoint,
 }
 
 /// Supplies the current admission rules, so that `wg` need not import `custody`, which stores them.
@@ -28,20 +32,59 @@ pub(crate) fn is_by_invite(signature: &str) -> bool {
     signature.parse::<InviteSignature>().is_ok()
 }
 
+/// The owner of a node whose image names `wallet`. Successions that this wallet was never part of do not count.
+pub fn following(wallet: Address, successions: Option<&str>) -> Owner {
+    Owner::of(wallet, successions).unwrap_or_else(|_| wallet.into())
+}
+
+/// Who owns the node with this header.
+pub fn owner_of(wallet: Option<Address>, state: &EarlyState) -> Option<Owner> {
+    wallet.map(|wallet| following(wallet, state.successions.as_deref()))
+}
+
 impl Door {
+    /// `None` if the header names no cluster whose owner admits each node.
+    pub fn of(wallet: Option<Address>, state: &EarlyState) -> Option<Self> {
+        Some(Self::new(wallet, state.cluster.as_ref()?, state.dismissed.clone()).remembering(state))
+    }
+
+    #[must_use]
+    pub(crate) fn owned_by(self, owner: Option<Owner>) -> Self {
+        Self { authority: Authority::of(owner, self.authority.cluster()), ..self }
+    }
+
     /// `cluster` is the WireGuard key of its first node.
     pub fn new(owner: Option<Address>, cluster: &str, dismissed: Vec<Dismissed>) -> Self {
-        Self { authority: Authority::of_node(owner, Some(cluster)), dismissed }
+        Self {
+            authority: Authority::of_node(owner, Some(cluster)),
+            dismissed,
+            removed: Checkpoint::default(),
+        }
+    }
+
+    /// Follows this header's successions, and is also shut for the machines that it remembers as removed.
+    #[must_use]
+    pub fn remembering(self, state: &EarlyState) -> Self {
+        let owner = owner_of(self.authority.wallet(), state);
+        Self { removed: Checkpoint { removed: state.removed.clone() }, ..self }.owned_by(owner)
+    }
+
+    pub fn removed(&self) -> &Checkpoint {
+        &self.removed
     }
 
     pub fn authority(&self) -> &Authority {
         &self.authority
     }
 
-    /// For good. The oldest are forgotten when they are too many for the record of enrollment.
+    /// For good. Of the oldest, for which the header has no room, only a key prefix stays.
     pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
-        self.dismissed.drain(..self.dismissed.len().saturating_sub(PEERS_MAX));
+        for oldest in self.dismissed.drain(..self.dismissed.len().saturating_sub(PEERS_MAX)) {
+            if self.removed.machines() < REMEMBERED_MAX {
+                self.removed.add(&oldest.node_id, &oldest.public_key, 0);
+            }
+        }
     }
 
     pub fn dismissed(self) -> Vec<Dismissed> {
@@ -49,16 +92,26 @@ impl Door {
     }
 
     /// Whether the owner says that this node has this key, directly or through an invite. A dismissal voids every invite
-    /// for its node id: the holder has learned the cluster secret, and could countersign another machine.
+    /// for its node id: the holder has learned the cluster secret, and could countersign another machine. Once a
+    /// checkpoint covers the dismissal, invites that expire after all of those count again.
     pub fn admits(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
-        let machine = self.machine(node_id, key).filter(|_| !self.has_dismissed(node_id, key)).zip(signature);
+        let is_removed = self.has_dismissed(node_id, key) || self.removed.covers(node_id, &key.to_string());
+        let machine = self.machine(node_id, key).filter(|_| !is_removed).zip(signature);
         machine.is_some_and(|((machine, owner), signature)| {
-            if self.dismissed.iter().any(|gone| gone.node_id == node_id) {
-                machine.is_signed(signature, &owner)
+            if self.voids_invite(node_id, signature) {
+                machine.is_signed(signature, owner)
             } else {
-                machine.is_authorized(signature, &owner)
+                machine.is_authorized(signature, owner)
             }
         })
+    }
+
+    fn voids_invite(&self, node_id: &str, signature: &str) -> bool {
+        let Ok(chain) = signature.parse::<InviteSignature>() else { return false };
+        let is_open =
+            |gone: &Dismissed| gone.node_id == node_id && !self.removed.covers(node_id, &gone.public_key);
+        self.dismissed.iter().any(is_open)
+            || self.removed.voids_invite(node_id, chain.invite().valid_until.unix_seconds())
     }
 
     /// Whether this peer is at the address of its node, and at no other.
@@ -74,7 +127,7 @@ impl Door {
     /// Whether the owner says that the machine with this key is this node no more.
     pub fn dismisses(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
         let machine = self.machine(node_id, key).zip(signature);
-        machine.is_some_and(|((machine, owner), signature)| Dismissal(machine).is_signed(signature, &owner))
+        machine.is_some_and(|((machine, owner), signature)| Dismissal(machine).is_signed(signature, owner))
     }
 
     /// Only as this node: another may have its place, and the machine another one.
@@ -84,8 +137,8 @@ impl Door {
     }
 
     /// What is said of it, and by whom.
-    fn machine(&self, node_id: &str, key: PublicKey) -> Option<(Admission, Address)> {
-        let (owner, cluster) = (self.authority.wallet()?, self.authority.cluster()?.parse().ok()?);
+    fn machine(&self, node_id: &str, key: PublicKey) -> Option<(Admission, &Owner)> {
+        let (owner, cluster) = (self.authority.current()?, self.authority.cluster()?.parse().ok()?);
         let wireguard = WireguardKey::from_bytes(*key.as_bytes());
         Some((Admission { node: node_id.parse().ok()?, wireguard, cluster }, owner))
     }
@@ -124,6 +177,7 @@ pub(crate) mod invited {
             operator: WireguardKey::from_bytes(*operator().public().as_bytes()),
             seal_to: key(SEALING).public_key(),
             valid_until: UtcSeconds::from_unix_seconds(VALID_UNTIL).unwrap(),
+            worker: false,
         };
         SignedInvite::new(invite.clone(), key(by).sign(&invite.to_string())).unwrap()
     }

@@ -6,6 +6,7 @@ mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use futures_util::FutureExt as _;
@@ -33,6 +34,8 @@ pub enum AcceptError {
     Store(#[from] VaultError),
     #[error("cannot store the statement: a blocking call panicked")]
     Panicked,
+    #[error("cannot record the new owner in the header: {0}")]
+    Header(String),
 }
 
 impl AcceptError {
@@ -41,7 +44,7 @@ impl AcceptError {
         match self {
             Self::Refused(refusal) => refusal.status(),
             Self::Locked | Self::Authority(_) => 503,
-            Self::Store(_) | Self::Panicked => 500,
+            Self::Store(_) | Self::Header(_) | Self::Panicked => 500,
         }
     }
 }
@@ -61,11 +64,16 @@ pub struct Statements(Arc<Inner>);
 #[derive(Default)]
 struct Inner {
     attached: OnceLock<Attached>,
+    keep_successions: OnceLock<KeepSuccessions>,
     ledger: Mutex<Ledger>,
     /// Held from the check of a sequence number to the end of its write, so that readers never wait for the disk.
     writing: Mutex<()>,
     changes: watch::Sender<u64>,
+    /// On a worker.
+    refuses_secrets: AtomicBool,
 }
+
+type KeepSuccessions = Box<dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync>;
 
 struct Attached {
     volume_root: PathBuf,
@@ -101,6 +109,15 @@ impl Statements {
         });
     }
 
+    /// `keep` makes verified successions the authority. It runs before their statement is stored, so a power cut
+    /// between the two leaves a node that obeys the new owner and asks for the statement again.
+    pub fn keep_successions_with<F: Future<Output = Result<(), AcceptError>> + Send + 'static>(
+        &self,
+        keep: impl Fn(String) -> F + Send + Sync + 'static,
+    ) {
+        self.0.keep_successions.get_or_init(|| Box::new(move |text| keep(text).boxed()));
+    }
+
     pub(crate) fn load(&self) {
         let Some(attached) = self.0.attached.get() else { return };
         let mut ledger = Ledger { is_open: true, ..Ledger::default() };
@@ -124,7 +141,38 @@ impl Statements {
         lock(&self.0.ledger).is_open = false;
     }
 
-    /// Changes whenever a statement is loaded, accepted or done.
+    /// A worker stores statements without their secrets. Written by the placement.
+    pub(crate) fn take_secrets(&self, takes: bool) {
+        if self.0.refuses_secrets.swap(!takes, Ordering::SeqCst) == takes {
+            self.0.changes.send_modify(|count| *count += 1);
+        }
+    }
+
+    fn takes_secrets(&self) -> bool {
+        !self.0.refuses_secrets.load(Ordering::SeqCst)
+    }
+
+    /// Whether the held statement of this kind came without its secret, and this node has been promoted since.
+    fn misses_secret(&self, kind: &str) -> bool {
+        let is_missing = |held: OwnerStatement| held.secret_sha256.is_some() && held.secret.is_none();
+        self.takes_secrets() && self.statement(kind).is_some_and(is_missing)
+    }
+
+    /// After a demotion.
+    pub(crate) async fn drop_secrets(&self) -> Result<(), AcceptError> {
+        self.write(|this, volume_root| {
+            let (held, done) = {
+                let ledger = lock(&this.0.ledger);
+                (ledger.held.clone(), ledger.done.clone())
+            };
+            held.into_iter().filter(|(_, held)| held.secret.is_some()).try_for_each(|(kind, held)| {
+                this.put(volume_root, OwnerStatement { secret: None, ..held }, done.contains(&kind))
+            })
+        })
+        .await
+    }
+
+    /// Changes whenever a statement is loaded, accepted or done, and with this node's role.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
@@ -164,14 +212,28 @@ impl Statements {
     }
 
     /// Verifies and stores a statement that came with the agent token.
-    pub async fn accept(&self, statement: OwnerStatement) -> Result<Taken, AcceptError> {
+    pub async fn accept(&self, mut statement: OwnerStatement) -> Result<Taken, AcceptError> {
         let authority = self.authority().await?;
+        if statement.kind == orama_wallet::owner::KIND {
+            authority.verify(&statement)?;
+            let keep = self.0.keep_successions.get().ok_or(Refusal::NoOwner)?;
+            keep(statement.body.clone()).await?;
+        }
         self.write(move |this, volume_root| {
             let (held, was_damaged) = {
                 let ledger = lock(&this.0.ledger);
                 (ledger.held.clone(), ledger.damaged.contains(&statement.kind))
             };
-            let taken = authority.admit(&held, &statement)?;
+            let taken = if this.takes_secrets() {
+                authority.admit(&held, &statement)?
+            } else {
+                statement.secret = None;
+                authority.admit_without_secret(&held, &statement)?
+            };
+            if taken == Taken::Known && this.misses_secret(&statement.kind) {
+                let done = lock(&this.0.ledger).done.contains(&statement.kind);
+                return this.put(volume_root, statement, done).map(|()| taken);
+            }
             if taken == Taken::New {
                 let (kind, sequence) = (statement.kind.clone(), statement.sequence);
                 // The lost file may have said that it was done, and the owner can repeat what was not.

@@ -9,9 +9,13 @@ use orama_keyshare::lifecycle::Guardian;
 use orama_keyshare::{Threshold, ThresholdError, is_node_id, printable};
 use orama_mesh::{PrivateKey, WgConfig, WgQuickError, wgquick};
 use orama_protocol::enroll::{Admission, NodeConfig};
+use orama_protocol::roles::NodeRole;
+use orama_wallet::invite::is_for_worker;
+use orama_wallet::owner::{Owner, OwnerError};
 use orama_wallet::{Address, PublicKey, PublicKeyError};
 
 use crate::admission::Door;
+use crate::roles::worker_credentials;
 use crate::unlock::Keeper;
 
 /// Longest cluster secret, bytes: the same bound as its file in the volume.
@@ -45,6 +49,8 @@ pub enum ConfigProblem {
     NodeId { found: String, address: Ipv4Addr },
     #[error("cluster_secret has {0} bytes, 1 to {CLUSTER_SECRET_LIMIT} are allowed")]
     ClusterSecret(usize),
+    #[error("cluster_secret is not what a {0} node gets; update the cluster")]
+    Role(&'static str),
     #[error("peers[{index}].wg_ip `{text}` is not an IPv4 address")]
     PeerIp { index: usize, text: String },
     #[error("peers[{index}].node_id `{text}` is not a node id")]
@@ -65,6 +71,8 @@ pub enum ConfigProblem {
     NotAdmitted(String),
     #[error("wireguard_config: the owner did not admit the peer at {0}")]
     PeerNotAdmitted(Ipv4Net),
+    #[error("successions: {0}; flash an image that names one of the owner's wallets")]
+    Successions(OwnerError),
 }
 
 fn owner_text(own: &Option<Address>) -> String {
@@ -100,16 +108,34 @@ pub fn check(config: &NodeConfig, own: Own<'_>) -> Result<Checked, ConfigProblem
     if !(1..=CLUSTER_SECRET_LIMIT).contains(&secret_bytes) {
         return Err(ConfigProblem::ClusterSecret(secret_bytes));
     }
+    let is_worker = config.admission.as_ref().is_some_and(|it| is_for_worker(&it.signature));
+    if is_worker != worker_credentials(config.cluster_secret.expose()).is_some() {
+        return Err(ConfigProblem::Role(NodeRole::worker_if(is_worker).as_str()));
+    }
     let key = match wireguard.private_key.take() {
         Some(given) => given,
         None => PrivateKey::from_bytes(zeroize::Zeroizing::new(*own.key.expose())),
     };
     check_wireguard_peers(&wireguard, &key, own_ip)?;
-    let cluster = cluster(config, &wireguard, key.public(), own.owner)?;
+    let owner = owner(config, own.owner)?;
+    let cluster = cluster(config, &wireguard, key.public(), owner.clone())?;
     wireguard.private_key = Some(key);
     wireguard.listen_port.get_or_insert(own.port);
-    let keeper = keeper(config, guardians(config, &wireguard, own_ip)?, own.owner)?;
+    let keeper = keeper(config, guardians(config, &wireguard, own_ip)?, owner.as_ref())?;
     Ok(Checked { node_id: config.node_id.clone(), address, wireguard, keeper, cluster })
+}
+
+/// Who owns the cluster now, if its successions began with, or added, the wallet that the image names.
+fn owner(config: &NodeConfig, wallet: Option<Address>) -> Result<Option<Owner>, ConfigProblem> {
+    let owner = wallet.map(|wallet| Owner::of(wallet, config.successions.as_deref())).transpose();
+    let owner = owner.map_err(ConfigProblem::Successions)?;
+    let cluster = config.admission.as_ref().map(|admission| admission.cluster.as_str());
+    if config.successions.is_some()
+        && (cluster.is_none() || cluster != owner.as_ref().and_then(Owner::cluster))
+    {
+        return Err(ConfigProblem::Successions(OwnerError::OtherCluster));
+    }
+    Ok(owner)
 }
 
 /// Where the owner admits each node, he did so with this one and with every peer that it gets.
@@ -117,10 +143,10 @@ fn cluster(
     config: &NodeConfig,
     wireguard: &WgConfig,
     own: orama_mesh::PublicKey,
-    owner: Option<Address>,
+    owner: Option<Owner>,
 ) -> Result<Option<String>, ConfigProblem> {
     let Some(Admission { cluster, signature }) = &config.admission else { return Ok(None) };
-    let door = Door::new(owner, cluster, Vec::new());
+    let door = Door::new(owner.as_ref().map(Owner::founder), cluster, Vec::new()).owned_by(owner);
     if !door.admits(&config.node_id, own, Some(signature)) {
         return Err(ConfigProblem::NotAdmitted(config.node_id.clone()));
     }
@@ -141,11 +167,16 @@ fn cluster(
 fn keeper(
     config: &NodeConfig,
     guardians: Vec<Guardian>,
-    owner: Option<Address>,
+    owner: Option<&Owner>,
 ) -> Result<Keeper, ConfigProblem> {
     let count = guardians.len();
     let Err(too_few) = Threshold::for_guardians(count) else { return Ok(Keeper::Guardians(guardians)) };
     let Some(text) = &config.owner_public_key else { return Err(ConfigProblem::Guardians(count, too_few)) };
+    // After a succession the gateway's key is the founder's, which may be lost.
+    if let Some(holder) = owner.and_then(|owner| owner.holders().first()) {
+        return Ok(Keeper::Wallet(holder.seal_to));
+    }
+    let owner = owner.map(Owner::founder);
     let key: PublicKey = text.parse().map_err(ConfigProblem::OwnerKey)?;
     match key.address() {
         found if Some(found) == owner => Ok(Keeper::Wallet(key)),

@@ -9,6 +9,7 @@ fn config(guardians: usize) -> NodeConfig {
     let ips: Vec<String> = (1..=guardians).map(|index| format!("10.0.0.{}/32", 10 + index)).collect();
     NodeConfig {
         common_data: false,
+        successions: None,
         admission: None,
         node_id: "node-10.0.0.4".into(),
         wireguard_config: format!(
@@ -170,4 +171,43 @@ fn a_node_that_its_owner_admits_takes_no_peer_that_he_did_not() {
             config.wireguard_config.replace("10.0.0.12/32", "10.0.0.12/32, 10.0.0.64/26");
     };
     refused(&wider, "did not admit the peer at 10.0.0.64/26");
+
+    // The image's wallet has been replaced since it admitted the peers.
+    let successor = orama_wallet::SecretKey::from_bytes(&[8; 32]).unwrap();
+    let text = |last: u8, key: &orama_mesh::PublicKey| {
+        let [wireguard, cluster] = [key.to_string(), cluster.clone()].map(|text| text.parse().unwrap());
+        orama_wallet::statement::Admission {
+            node: format!("node-10.0.0.{last}").parse().unwrap(),
+            wireguard,
+            cluster,
+        }
+        .to_string()
+    };
+    let (kept, seal_to) = (others.each_ref().map(|(last, key)| text(*last, key)), successor.public_key());
+    let successions = |cluster: &str| {
+        let holders = vec![orama_wallet::owner::Holder { wallet: seal_to.address(), seal_to }];
+        let founder = Owner::from(wallet.public_key().address());
+        let next = orama_wallet::owner::Succession::new(
+            (&founder, cluster),
+            (1, holders),
+            kept.iter().map(String::as_str),
+        )
+        .unwrap();
+        let owner = next.signed(&[wallet.sign(&next.text()), successor.sign(&next.text())]).unwrap();
+        owner.successions().map(str::to_owned)
+    };
+    refused(&|config| config.successions = successions(&cluster), "did not admit it as node-10.0.0.4");
+    refused(&|config| config.successions = successions(&key.public().to_string()), "another cluster");
+    let signature = successor.sign(&text(4, &key.public())).to_string();
+    let admission = Some(Admission { cluster: cluster.clone(), signature });
+    let followed = NodeConfig { admission, successions: successions(&cluster), ..config.clone() };
+    let checked = check(&followed, own(&key, 1)).unwrap_or_else(|error| panic!("{error}"));
+    assert!(matches!(checked.keeper, Keeper::Wallet(key) if key == seal_to));
+
+    let credentials =
+        orama_config::grant::Credentials::for_worker("secret", &config.node_id, &BTreeSet::new());
+    let credentials = credentials.unwrap().to_text();
+    refused(&|config| config.cluster_secret = credentials.clone(), "not what a control-plane node gets");
+    let of_worker = Admission { cluster, signature: "Ag".repeat(8) };
+    refused(&|config| config.admission = Some(of_worker.clone()), "not what a worker node gets");
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use orama_protocol::statement::{KINDS_MAX, OwnerStatement};
 use orama_protocol::update::RELEASE_PORT;
 use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
-use orama_volume::vault::Vault;
 use orama_wallet::{open_between, seal_between};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
@@ -62,7 +61,13 @@ impl Statements {
         }
         let offered: Vec<OwnerStatement> = serde_json::from_slice(answer).unwrap_or_default();
         for mut statement in offered.into_iter().take(KINDS_MAX) {
-            if own.held.get(&statement.kind).is_some_and(|held| held.sequence >= statement.sequence) {
+            let completes = |sequence| sequence == statement.sequence && self.misses_secret(&statement.kind);
+            let held = own.held.get(&statement.kind).map(|held| held.sequence);
+            // A worker has no secrets to offer.
+            let is_partial = statement.secret_sha256.is_some() && statement.secret.is_none();
+            if held.is_some_and(|held| held >= statement.sequence && !completes(held))
+                || is_partial && self.takes_secrets()
+            {
                 continue;
             }
             statement.secret = statement.secret.take().and_then(|sealed| {
@@ -78,7 +83,8 @@ impl Statements {
 }
 
 fn key(volume_root: &Path) -> Option<Zeroizing<[u8; 32]>> {
-    let secret = Vault::at(volume_root).cluster_secret().ok().filter(|secret| !secret.is_empty())?;
+    let held = crate::secrets::credentials(volume_root).ok()?;
+    let secret = held.cluster_secret().filter(|secret| !secret.is_empty())?;
     let hash = Sha256::new_with_prefix("orama statement secrets 1").chain_update(secret.as_bytes());
     Some(Zeroizing::new(hash.finalize().into()))
 }

@@ -116,6 +116,31 @@ async fn a_write_that_a_power_cut_interrupted_is_ignored_and_does_not_block_the_
 }
 
 #[tokio::test]
+async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
+    let (first, second, third) = (volume("secret"), volume("secret"), volume("secret"));
+    let secret =
+        |node: &Statements| node.statement(Finalize::KIND).unwrap().secret.map(|it| it.expose().to_owned());
+    let (demoted, worker) = (boot(first.path()), boot(second.path()));
+    demoted.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
+    let whole = for_peers(first.path()).unwrap();
+    worker.take_secrets(false);
+    worker.accept_from_peer(&whole).await;
+    assert_eq!((held(&worker), secret(&boot(second.path()))), (Some((1, false)), None));
+
+    let control_plane = boot(third.path());
+    control_plane.accept_from_peer(&for_peers(second.path()).unwrap()).await;
+    assert_eq!(held(&control_plane), None, "a worker cannot make it miss the secret");
+
+    worker.mark_done::<Finalize>(1).await.unwrap();
+    worker.take_secrets(true);
+    worker.accept_from_peer(&whole).await;
+    assert_eq!((held(&worker), secret(&worker)), (Some((1, true)), Some("hunter2".into())));
+
+    demoted.drop_secrets().await.unwrap();
+    assert_eq!((held(&demoted), secret(&boot(first.path()))), (Some((1, false)), None));
+}
+
+#[tokio::test]
 async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_cluster() {
     let (first, second, stranger) = (volume("secret"), volume("secret"), volume("other"));
     boot(first.path()).accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();

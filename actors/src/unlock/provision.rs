@@ -39,10 +39,12 @@ pub struct NodeSetup {
     pub peers: Vec<PeerState>,
     pub gateway_url: String,
     pub agent_token: AgentToken,
+    /// Or a worker's credentials.
     pub cluster_secret: Redacted,
     pub keeper: Keeper,
     pub first: Option<bool>,
     pub cluster: Option<String>,
+    pub successions: Option<String>,
     /// The owner wants the key too.
     pub recovery: Option<RecoverySeal>,
 }
@@ -338,7 +340,10 @@ fn write_files(volume: &dyn DataVolume, setup: &NodeSetup, mac_key: &MacKey) -> 
         vault.create()?;
         vault.write_mac_key(mac_key)?;
         vault.write_agent_token(&setup.agent_token)?;
-        vault.write_cluster_secret(setup.cluster_secret.expose())
+        match crate::roles::worker_credentials(setup.cluster_secret.expose()) {
+            Some(credentials) => crate::secrets::provision(volume.root(), &credentials),
+            None => vault.write_cluster_secret(setup.cluster_secret.expose()),
+        }
     };
     write().map_err(ProvisionError::Files)
 }
@@ -378,9 +383,12 @@ fn record(
         },
         gateway_url: setup.gateway_url,
         agent_token_sha256: setup.agent_token.sha256(),
+        first_token_sha256: None,
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        removed: Default::default(),
+        successions: setup.successions,
         state_key,
         custody: kept.custody,
         sealed_key: kept.sealed_key,

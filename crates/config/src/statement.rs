@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use orama_protocol::statement::{
     Body, KINDS_MAX, OwnerStatement, SECRET_LIMIT_BYTES, STATEMENT_BODY_LIMIT_BYTES,
 };
-use orama_wallet::{Address, Signature};
+use orama_wallet::owner::{self, Owner, OwnerError};
+use orama_wallet::{Address, VerifyError};
 
 /// Most signatures in a statement: each costs its reader a key recovery.
 const SIGNATURES_MAX: usize = 16;
@@ -16,8 +17,8 @@ pub const UNSIGNED_SEQUENCE_MAX: u64 = u32::MAX as u64;
 /// Whose decision counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authority {
-    /// `threshold` of the wallets must sign. A node of an external gateway has no `cluster` until its first statement.
-    Owner { wallets: Vec<Address>, threshold: usize, cluster: Option<String> },
+    /// A node of an external gateway has no `cluster` until its first statement.
+    Owner { owner: Owner, cluster: Option<String> },
     /// The image names no owner, so whoever has the agent token decides: the external gateway.
     Gateway,
     /// The cluster has an owner, but the wallet is not known. Nothing is accepted.
@@ -46,6 +47,8 @@ pub enum Refusal {
     Fork(u64),
     #[error("{KINDS_MAX} other kinds of statement are stored already")]
     TooManyKinds,
+    #[error(transparent)]
+    Succession(#[from] OwnerError),
 }
 
 impl Refusal {
@@ -53,12 +56,15 @@ impl Refusal {
     pub fn status(&self) -> u16 {
         match self {
             Self::Malformed(_) | Self::Secret | Self::TooManyKinds => 400,
-            Self::Replay { .. } | Self::Fork(_) => 409,
+            Self::Replay { .. }
+            | Self::Fork(_)
+            | Self::Succession(OwnerError::Replay { .. } | OwnerError::Fork(_)) => 409,
             Self::OtherCluster { .. }
             | Self::NoOwner
             | Self::TooFewSignatures { .. }
             | Self::ForeignSignature
-            | Self::SignedTwice(_) => 403,
+            | Self::SignedTwice(_)
+            | Self::Succession(_) => 403,
         }
     }
 }
@@ -78,19 +84,25 @@ impl Authority {
 
     /// From the wallet that a node's image names and the cluster id in its header.
     pub fn of_node(wallet: Option<Address>, cluster: Option<&str>) -> Self {
-        match (wallet, cluster) {
-            (Some(wallet), _) => {
-                Self::Owner { wallets: vec![wallet], threshold: 1, cluster: cluster.map(str::to_owned) }
-            }
+        Self::of(wallet.map(Owner::from), cluster)
+    }
+
+    pub fn of(owner: Option<Owner>, cluster: Option<&str>) -> Self {
+        match (owner, cluster) {
+            (Some(owner), _) => Self::Owner { owner, cluster: cluster.map(str::to_owned) },
             (None, Some(_)) => Self::Nobody,
             (None, None) => Self::Gateway,
         }
     }
 
-    /// The wallet to ask for a signature.
+    /// The founder's wallet, by which the owner is known through all successions.
     pub fn wallet(&self) -> Option<Address> {
+        self.current().map(Owner::founder)
+    }
+
+    pub fn current(&self) -> Option<&Owner> {
         match self {
-            Self::Owner { wallets, .. } => wallets.first().copied(),
+            Self::Owner { owner, .. } => Some(owner),
             Self::Gateway | Self::Nobody => None,
         }
     }
@@ -106,25 +118,33 @@ impl Authority {
     pub fn verify(&self, statement: &OwnerStatement) -> Result<(), Refusal> {
         check_form(statement)?;
         check_cluster(statement, self.cluster())?;
-        let (wallets, needed) = match self {
-            Self::Owner { wallets, threshold, .. } => (wallets, (*threshold).max(1)),
+        if statement.kind == owner::KIND {
+            return self.successor(statement).map(drop);
+        }
+        let owner = match self {
+            Self::Owner { owner, .. } => owner,
             Self::Gateway => return Ok(()),
             Self::Nobody => return Err(Refusal::NoOwner),
         };
-        let (text, mut signers) = (statement.text(), Vec::new());
-        for signature in &statement.signatures {
-            let key = signature.parse::<Signature>().ok().and_then(|signature| signature.recover(&text).ok());
-            let signer = key.map(|key| key.address()).filter(|signer| wallets.contains(signer));
-            let signer = signer.ok_or(Refusal::ForeignSignature)?;
-            if signers.contains(&signer) {
-                return Err(Refusal::SignedTwice(signer));
-            }
-            signers.push(signer);
+        let verified = owner.verify(&statement.text(), &statement.signatures.join(owner::SEPARATOR));
+        verified.map_err(|error| match error {
+            VerifyError::TooFew { found, needed } => Refusal::TooFewSignatures { found, needed },
+            VerifyError::Twice(wallet) => Refusal::SignedTwice(wallet),
+            _ => Refusal::ForeignSignature,
+        })
+    }
+
+    /// The owner that a statement of successions names, if that is the current one or follows from it.
+    pub fn successor(&self, statement: &OwnerStatement) -> Result<Owner, Refusal> {
+        let Self::Owner { owner, cluster: Some(cluster) } = self else { return Err(Refusal::NoOwner) };
+        let newer = Owner::read(&statement.body)?;
+        let expected = of_successions(&newer).ok_or(OwnerError::Format)?;
+        check_cluster(&expected, Some(cluster))?;
+        if statement.text() != expected.text() || !statement.signatures.is_empty() {
+            return Err(Refusal::Malformed("it does not match the successions in its body"));
         }
-        if signers.len() < needed {
-            return Err(Refusal::TooFewSignatures { found: signers.len(), needed });
-        }
-        Ok(())
+        owner.is_succeeded_by(&newer)?;
+        Ok(newer)
     }
 
     /// Whether the statement may replace the one of its kind in `held`.
@@ -133,19 +153,34 @@ impl Authority {
         held: &BTreeMap<String, OwnerStatement>,
         statement: &OwnerStatement,
     ) -> Result<Taken, Refusal> {
+        match self.admit_without_secret(held, statement)? {
+            _ if statement.secret_sha256.is_some() && statement.secret.is_none() => Err(Refusal::Secret),
+            taken => Ok(taken),
+        }
+    }
+
+    /// For a worker, which is given no statement's secret.
+    pub fn admit_without_secret(
+        &self,
+        held: &BTreeMap<String, OwnerStatement>,
+        statement: &OwnerStatement,
+    ) -> Result<Taken, Refusal> {
         self.verify(statement)?;
         let pinned = held.values().next().map(|first| first.cluster.as_str());
         check_cluster(statement, self.cluster().or(pinned))?;
-        if statement.secret_sha256.is_some() && statement.secret.is_none() {
-            return Err(Refusal::Secret);
-        }
         let found = statement.sequence;
         match held.get(&statement.kind) {
             None if held.len() >= KINDS_MAX => Err(Refusal::TooManyKinds),
             // Accepted before the node joined a cluster with an owner.
             Some(before) if before.cluster != statement.cluster => Ok(Taken::New),
+            // A former owner signed it before this node heard of the succession, and used up the numbers.
+            Some(before) if before.sequence > UNSIGNED_SEQUENCE_MAX && self.verify(before).is_err() => {
+                Ok(Taken::New)
+            }
             Some(before) if found < before.sequence => Err(Refusal::Replay { found, held: before.sequence }),
             Some(before) if found == before.sequence && before.text() == statement.text() => Ok(Taken::Known),
+            // The same successions with other signatures: a fork has been refused above.
+            Some(_) if statement.kind == owner::KIND => Ok(Taken::New),
             Some(before) if found == before.sequence => Err(Refusal::Fork(found)),
             Some(_) | None => Ok(Taken::New),
         }
@@ -227,6 +262,19 @@ pub fn draft<B: Body>(cluster: &str, sequence: u64, body: &B) -> Result<OwnerSta
     };
     check_form(&statement).map_err(BodyError::Form)?;
     Ok(statement)
+}
+
+/// The statement that spreads the owner's successions. Its body is their JSON, which contains the signatures.
+pub fn of_successions(owner: &Owner) -> Option<OwnerStatement> {
+    Some(OwnerStatement {
+        cluster: owner.cluster()?.into(),
+        kind: owner::KIND.into(),
+        sequence: owner.number(),
+        body: owner.successions()?.into(),
+        signatures: Vec::new(),
+        secret_sha256: None,
+        secret: None,
+    })
 }
 
 /// What the statement says. This does not verify it.

@@ -13,7 +13,7 @@ pub const ENROLL_SOCKET_PATH: &str = "/v1/node/enroll/socket";
 /// Version of the messages in this file.
 pub const ENROLL_PROTOCOL: u32 = 1;
 /// Largest text frame either side takes, in bytes.
-pub const ENROLL_FRAME_LIMIT_BYTES: usize = 256 * 1024;
+pub const ENROLL_FRAME_LIMIT_BYTES: usize = crate::BODY_LIMIT_BYTES;
 
 /// `GET http://<node>:9999/` with `Accept: application/json` or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,8 +42,11 @@ pub const GATEWAY_PATH: &str = "/v1/agent/enroll/gateway";
 pub struct GatewayIntroduction {
     /// The text that the wallet, or the key of a signed invite, signed.
     pub statement: String,
-    /// 65 bytes in hex, or an invite's signature.
+    /// The owner's signature, or an invite's.
     pub signature: String,
+    /// Lead from the wallet in the node's image to the current owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
 }
 
 /// Gives a [`PlaceAnswer`] for an invite: what the owner's wallet must sign before the node can be enrolled.
@@ -106,6 +109,7 @@ pub enum NodeMessage {
 /// Gateway to node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
+#[expect(clippy::large_enum_variant, reason = "an enrollment has one configuration")]
 pub enum GatewayMessage {
     /// The hello was understood; the code is registered and waits for an operator.
     Waiting,
@@ -131,6 +135,7 @@ pub struct NodeConfig {
     pub node_id: String,
     /// wg-quick text. Without a `PrivateKey` line the node uses the key it made itself.
     pub wireguard_config: String,
+    /// With a worker's admission, its own credentials instead.
     pub cluster_secret: Redacted,
     pub peers: Vec<ConfigPeer>,
     /// There exactly when `peers` has too few guardians: the wallet (secp256k1, hex) that keeps the key until there are
@@ -141,6 +146,9 @@ pub struct NodeConfig {
     /// gateways know nothing of it: then the services of each node keep data of their own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub common_data: bool,
+    /// Lead from the wallet in the node's image to the owner who signed the admissions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
     /// From now on the node has no peer that the owner did not admit. Each of `peers` has its own signature then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<Admission>,

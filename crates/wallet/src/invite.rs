@@ -8,12 +8,17 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use crate::owner::{self, Owner};
 use crate::statement::{Admission, NodeId, UtcSeconds, WireguardKey};
 use crate::{Address, PublicKey, SecretKey, Signature, VerifyError, hex};
 
-/// Longest text of an [`InviteSignature`], bytes; a real one has about 650.
-const TEXT_LIMIT_BYTES: usize = 1024;
-const VERSION: u8 = 1;
+/// Longest text of an [`InviteSignature`], bytes; a real one has about 650, and 87 more for each further wallet.
+const TEXT_LIMIT_BYTES: usize = 1600;
+/// Stands before the signatures of the owner's further wallets.
+const COSIGNED: char = '~';
+/// The first byte of a [`SignedInvite`]. Releases without roles know only the first, and so reject a worker.
+const CONTROL_PLANE: u8 = 1;
+const WORKER: u8 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is not a signed invite, or it is damaged")]
@@ -36,17 +41,27 @@ pub struct Invite {
     /// The owner's wallet or sealing key, to which the node seals its volume key.
     pub seal_to: PublicKey,
     pub valid_until: UtcSeconds,
+    /// The node does not get the cluster secret.
+    pub worker: bool,
+}
+
+/// Whether an admission rests on a worker's invite. It verifies nothing, and costs no key recovery.
+pub fn is_for_worker(admission: &str) -> bool {
+    let head = admission.get(..4).and_then(|head| URL_SAFE_NO_PAD.decode(head).ok());
+    head.is_some_and(|head| head.first() == Some(&WORKER))
 }
 
 impl fmt::Display for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, cluster, key, countersigner, certificate, operator, seal_to, valid_until } = self;
+        let Self { node, cluster, key, countersigner, certificate, operator, seal_to, valid_until, .. } =
+            self;
         let certificate = hex::encode(certificate);
         write!(
             f,
             "OramaOS invite 1\nnode {node}\ncluster {cluster}\nkey {key}\ncountersigner {countersigner}\n\
              certificate sha256 {certificate}\noperator {operator}\nseal to {seal_to}\nvalid until {valid_until}"
-        )
+        )?;
+        if self.worker { f.write_str("\nrole worker") } else { Ok(()) }
     }
 }
 
@@ -55,22 +70,41 @@ impl fmt::Display for Invite {
 pub struct SignedInvite {
     invite: Invite,
     signature: Signature,
-    owner: Address,
+    /// Of the owner's other wallets.
+    cosignatures: Vec<Signature>,
+    /// In the order of the signatures.
+    signers: Vec<Address>,
 }
 
 impl SignedInvite {
     pub fn new(invite: Invite, signature: Signature) -> Result<Self, InviteError> {
-        let owner = signature.recover(&invite.to_string()).map_err(|_| InviteError)?.address();
-        Ok(Self { invite, signature, owner })
+        Self::cosigned(invite, &[signature])
+    }
+
+    /// Signed by one or more wallets.
+    pub fn cosigned(invite: Invite, signatures: &[Signature]) -> Result<Self, InviteError> {
+        let (signature, others) = signatures.split_first().ok_or(InviteError)?;
+        let signers = owner::recover(&invite.to_string(), signatures).map_err(|_| InviteError)?;
+        Ok(Self { invite, signature: *signature, cosignatures: others.to_vec(), signers })
+    }
+
+    /// The owner's signature over the invite's text.
+    pub fn signature(&self) -> String {
+        owner::join(&[&[self.signature][..], &self.cosignatures].concat())
+    }
+
+    /// Checks that this owner signed it.
+    pub fn verify(&self, owner: impl Into<Owner>) -> Result<(), VerifyError> {
+        owner.into().check(&self.invite.to_string(), &self.signers)
     }
 
     pub fn invite(&self) -> &Invite {
         &self.invite
     }
 
-    /// The signer. It means nothing until it is compared with the expected owner.
+    /// The wallet that signed first. It means nothing until it is compared with the expected owner.
     pub fn owner(&self) -> Address {
-        self.owner
+        self.signers[0]
     }
 
     /// Signs with the invite's one-time key.
@@ -79,7 +113,8 @@ impl SignedInvite {
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (cluster, rest) = bytes.strip_prefix(&[VERSION])?.split_first_chunk()?;
+        let (role, rest) = bytes.split_first().filter(|(role, _)| [CONTROL_PLANE, WORKER].contains(role))?;
+        let (cluster, rest) = rest.split_first_chunk()?;
         let (key, rest) = rest.split_first_chunk()?;
         let (countersigner, rest) = rest.split_first_chunk()?;
         let (certificate, rest) = rest.split_first_chunk()?;
@@ -96,6 +131,7 @@ impl SignedInvite {
             operator: WireguardKey::from_bytes(*operator),
             seal_to: PublicKey::from_bytes(seal_to).ok()?,
             valid_until: UtcSeconds::from_unix_seconds(u64::from_be_bytes(*valid_until))?,
+            worker: *role == WORKER,
         };
         Self::new(invite, Signature::from_bytes(signature).ok()?).ok()
     }
@@ -106,7 +142,7 @@ impl fmt::Display for SignedInvite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let invite = &self.invite;
         let parts: [&[u8]; 10] = [
-            &[VERSION],
+            &[if invite.worker { WORKER } else { CONTROL_PLANE }],
             invite.cluster.as_bytes(),
             invite.key.as_bytes(),
             invite.countersigner.as_bytes(),
@@ -117,7 +153,10 @@ impl fmt::Display for SignedInvite {
             &self.signature.to_bytes(),
             invite.node.as_str().as_bytes(),
         ];
-        f.write_str(&URL_SAFE_NO_PAD.encode(parts.concat()))
+        f.write_str(&URL_SAFE_NO_PAD.encode(parts.concat()))?;
+        let cosigned =
+            |signature: &Signature| write!(f, "{COSIGNED}{}", URL_SAFE_NO_PAD.encode(signature.to_bytes()));
+        self.cosignatures.iter().try_for_each(cosigned)
     }
 }
 
@@ -125,8 +164,16 @@ impl FromStr for SignedInvite {
     type Err = InviteError;
 
     fn from_str(text: &str) -> Result<Self, InviteError> {
-        let bytes = (text.len() <= TEXT_LIMIT_BYTES).then(|| URL_SAFE_NO_PAD.decode(text).ok()).flatten();
-        bytes.and_then(|bytes| Self::from_bytes(&bytes)).ok_or(InviteError)
+        if text.len() > TEXT_LIMIT_BYTES {
+            return Err(InviteError);
+        }
+        let mut parts = text.split(COSIGNED).map(|part| URL_SAFE_NO_PAD.decode(part).ok());
+        let first = parts.next().flatten().and_then(|bytes| Self::from_bytes(&bytes)).ok_or(InviteError)?;
+        let mut signatures = vec![first.signature];
+        for part in parts {
+            signatures.push(part.and_then(|bytes| Signature::from_bytes(&bytes).ok()).ok_or(InviteError)?);
+        }
+        if signatures.len() == 1 { Ok(first) } else { Self::cosigned(first.invite, &signatures) }
     }
 }
 
@@ -148,10 +195,8 @@ impl InviteSignature {
     }
 
     /// Checks that the owner signed the invite, and its key the text. What an invite may sign, the caller decides.
-    pub fn verify(&self, text: &str, owner: &Address) -> Result<(), VerifyError> {
-        if self.signed.owner != *owner {
-            return Err(VerifyError::Signer { expected: *owner, found: self.signed.owner });
-        }
+    pub fn verify(&self, text: &str, owner: impl Into<Owner>) -> Result<(), VerifyError> {
+        self.signed.verify(owner)?;
         self.signature.verify(text, &self.invite().key)
     }
 
@@ -162,13 +207,18 @@ impl InviteSignature {
     }
 
     /// Whether the owner invited this node to this cluster, and both the invite's key and a gateway chose this machine.
-    pub fn admits(&self, admission: &Admission, owner: &Address) -> bool {
+    pub fn admits(&self, admission: &Admission, owner: impl Into<Owner>) -> bool {
+        self.signed.verify(owner).is_ok() && self.chose(admission)
+    }
+
+    /// The same without asking who signed the invite.
+    pub fn chose(&self, admission: &Admission) -> bool {
         let invite = self.invite();
         let is_countersigned =
             |signature: Signature| signature.verify(&self.use_text(admission), &invite.countersigner).is_ok();
         invite.node == admission.node
             && invite.cluster == admission.cluster
-            && self.verify(&admission.to_string(), owner).is_ok()
+            && self.signature.verify(&admission.to_string(), &invite.key).is_ok()
             && self.countersignature.is_some_and(is_countersigned)
     }
 
@@ -203,7 +253,7 @@ impl FromStr for InviteSignature {
 
 impl Admission {
     /// Whether the owner admitted this machine, directly or through an invite. It does not know of dismissals.
-    pub fn is_authorized(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_authorized(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         match signature.parse::<InviteSignature>() {
             Ok(chain) => chain.admits(self, owner),
             Err(InviteError) => self.is_signed(signature, owner),
@@ -242,6 +292,7 @@ mod tests {
             operator: WireguardKey::from_bytes([7; 32]),
             seal_to: key(OWNER).public_key(),
             valid_until: UtcSeconds::from_unix_seconds(1_800_000_000).unwrap(),
+            worker: false,
         };
         SignedInvite::new(invite.clone(), key(by).sign(&invite.to_string())).unwrap()
     }
@@ -251,20 +302,20 @@ mod tests {
     }
 
     fn admits(machine: &Admission, chain: &InviteSignature) -> bool {
-        machine.is_authorized(&chain.to_string(), &address(OWNER))
+        machine.is_authorized(&chain.to_string(), address(OWNER))
     }
 
     #[test]
     fn an_admission_needs_owner_holder_and_gateway() {
         let good = chain(&machine(), [OWNER, HOLDER, GATEWAY]);
         assert!(admits(&machine(), &good));
-        assert!(!machine().is_signed(&good.to_string(), &address(OWNER)));
+        assert!(!machine().is_signed(&good.to_string(), address(OWNER)));
         assert!(!admits(&machine(), &InviteSignature { countersignature: None, ..good }));
         for signers in [[OWNER, GATEWAY, GATEWAY], [GATEWAY, HOLDER, GATEWAY], [OWNER, HOLDER, HOLDER]] {
             assert!(!admits(&machine(), &chain(&machine(), signers)), "{signers:?}");
         }
         let direct = key(OWNER).sign(&machine().to_string()).to_string();
-        assert!(machine().is_authorized(&direct, &address(OWNER)));
+        assert!(machine().is_authorized(&direct, address(OWNER)));
     }
 
     #[test]
@@ -290,7 +341,7 @@ mod tests {
             let mut changed = bytes.clone();
             changed[index] ^= 1;
             for bad in [&changed[..], &bytes[..index]] {
-                assert!(SignedInvite::from_bytes(bad).is_none_or(|found| found.owner != owner), "{index}");
+                assert!(SignedInvite::from_bytes(bad).is_none_or(|found| found.owner() != owner), "{index}");
             }
         }
         let good = chain(&machine(), [OWNER, HOLDER, GATEWAY]).to_string();
@@ -299,6 +350,42 @@ mod tests {
         for bad in ["", ".", "..", &good[..good.len() - 1], &format!("{good}.00"), &good.repeat(2)] {
             assert_eq!(bad.parse::<InviteSignature>(), Err(InviteError));
         }
+    }
+
+    #[test]
+    fn the_owner_signs_the_role() {
+        let control_plane = invite(OWNER);
+        let terms = Invite { worker: true, ..control_plane.invite().clone() };
+        assert_eq!(terms.to_string(), format!("{}\nrole worker", control_plane.invite()));
+        let worker = SignedInvite::new(terms.clone(), key(OWNER).sign(&terms.to_string())).unwrap();
+        let holder = worker.sign(&key(HOLDER), &machine().to_string());
+        let admission = holder.countersign(&key(GATEWAY), &machine());
+        assert!(admits(&machine(), &admission));
+        let text = admission.to_string();
+        assert!(is_for_worker(&text) && text.parse::<InviteSignature>().unwrap().invite().worker);
+        for other in [control_plane.to_string(), key(OWNER).sign("text").to_string(), String::new()] {
+            assert!(!is_for_worker(&other), "{other}");
+        }
+
+        let mut head = URL_SAFE_NO_PAD.decode(&text[..4]).unwrap();
+        head[0] = CONTROL_PLANE;
+        let promoted = URL_SAFE_NO_PAD.encode(head) + &text[4..];
+        assert!(!promoted.parse().is_ok_and(|chain| admits(&machine(), &chain)));
+    }
+
+    #[test]
+    fn an_invite_of_several_wallets_needs_their_threshold() {
+        let holder = |byte| owner::Holder { wallet: address(byte), seal_to: key(byte).public_key() };
+        let (cluster, holders) = (machine().cluster.to_string(), [OWNER, 8, 9].map(holder).into());
+        let next = owner::Succession::new((&address(OWNER).into(), &cluster), (2, holders), []).unwrap();
+        let owner = next.signed(&[OWNER, 8, 9].map(|by| key(by).sign(&next.text()))).unwrap();
+        let terms = invite(OWNER).invite;
+        let signatures = [9, 8].map(|by| key(by).sign(&terms.to_string()));
+        let signed = SignedInvite::cosigned(terms, &signatures).unwrap();
+        assert_eq!(signed.signature(), owner::join(&signatures));
+        let used = signed.sign(&key(HOLDER), &machine().to_string()).countersign(&key(GATEWAY), &machine());
+        assert!(machine().is_authorized(&used.to_string(), &owner));
+        assert!(!chain(&machine(), [OWNER, HOLDER, GATEWAY]).admits(&machine(), &owner));
     }
 
     #[test]

@@ -41,6 +41,7 @@ impl Invitation {
     /// Has the owner sign an invite for the node id that the gateway reserves.
     pub fn create(
         (expiry_seconds, created_by): (u64, &str),
+        control_plane: bool,
         gateway: &Gateway,
         wallet: &Wallet,
         output: &Output,
@@ -62,8 +63,9 @@ impl Invitation {
         let mut urls = first.to_owned();
         terms.gateways.iter().take(GATEWAYS_MAX - 1).for_each(|ip| url::add_node(&mut urls, *ip));
 
-        let owner = terms.owner.parse().map_err(|error| invalid(&error))?;
-        let sealing_key = SealingKey::prove(wallet, Some(&owner), output)?;
+        let owner =
+            crate::owner::at_gateway(gateway, &terms.owner.parse().map_err(|error| invalid(&error))?)?;
+        let sealing_key = SealingKey::prove(wallet, crate::owner::sole(&owner), output)?;
         let (key, operator) =
             (SecretKey::generate().map_err(|error| invalid(&error))?, PrivateKey::generate());
         let valid_until = UtcSeconds::from_unix_seconds(session::now()?.unix_seconds() + expiry_seconds);
@@ -80,13 +82,15 @@ impl Invitation {
             },
             valid_until: valid_until
                 .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is far in the future"))?,
+            worker: !control_plane,
         };
         output.progress(&format!(
-            "signing: the holder of this invite may enroll one machine as {}",
-            invite.node
+            "signing: the holder of this invite may enroll one machine as {}, a {} node",
+            invite.node,
+            orama_protocol::roles::NodeRole::worker_if(invite.worker).as_str()
         ));
-        let signature = wallet.sign_as(&owner, &invite.to_string())?;
-        let signed = SignedInvite::new(invite, signature).map_err(|error| invalid(&error))?;
+        let signatures = wallet.signatures_for(&owner, &invite.to_string())?;
+        let signed = SignedInvite::cosigned(invite, &signatures).map_err(|error| invalid(&error))?;
         let request = SignedInviteRequest {
             invite: signed.to_string(),
             sealed_operator_key: sealing_key.seal(operator.expose())?,
@@ -203,6 +207,7 @@ mod tests {
             operator: WireguardKey::from_bytes([4; 32]),
             seal_to: owner.public_key(),
             valid_until: UtcSeconds::from_unix_seconds(1_000_000_000).unwrap(),
+            worker: true,
         };
         let signed = SignedInvite::new(invite.clone(), owner.sign(&invite.to_string())).unwrap();
         Invitation { signed, token: Redacted::new("ab".into()), key, urls: "https://a".into(), certificate }

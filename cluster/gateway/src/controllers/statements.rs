@@ -3,6 +3,7 @@
 //! registry from recording what they would refuse.
 
 mod finalize;
+pub mod succession;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,6 +35,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 const REASON_CHARS: usize = 300;
 /// Why a node that predates statements is silent.
 pub const TOO_OLD: &str = "its release is too old for this; update it";
+pub(super) const UNREACHABLE: &str = "unreachable";
+pub(super) const LOCKED: &str = "locked or starting";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
@@ -41,6 +44,8 @@ pub enum SubmitError {
     Refused(#[from] Refusal),
     #[error("cannot accept the settings: {0}")]
     Settings(String),
+    #[error("cannot change the owner now: {0}")]
+    Succession(String),
     #[error(transparent)]
     Store(#[from] SqlError),
 }
@@ -85,7 +90,7 @@ impl Statements {
     /// Whose signature a statement needs. Blocks.
     pub fn authority(&self) -> Result<Authority, SqlError> {
         Ok(match self.registry.authority(self.control_plane)? {
-            Admitter::Owner { cluster, wallet } => Authority::of_node(wallet, Some(&cluster)),
+            Admitter::Owner { cluster, wallet } => Authority::of(wallet, Some(&cluster)),
             Admitter::Unadopted => Authority::Nobody,
             Admitter::Gateway => match self.reported() {
                 Some(reported) => Authority::of_node(reported.owner, None),
@@ -102,10 +107,10 @@ impl Statements {
     ) -> Result<Delivery, SubmitError> {
         let (nodes, mut state) = self.survey(agents).await?;
         let offered = statement.clone();
-        self.blocking(move |this| this.store_statement(&offered, check_body)).await?;
+        self.blocking(move |this| this.store_statement(&offered, true)).await?;
         let mut delivery = state.delivery(&statement);
         state.statements = vec![statement];
-        for (node_id, problem) in push(agents, &nodes, &state).await {
+        for (node_id, problem) in self.push(agents, &nodes, &state).await? {
             delivery.nodes.insert(node_id, Receipt { has: problem.is_none(), done: false, problem });
         }
         self.submitted.notify_one();
@@ -121,7 +126,7 @@ impl Statements {
         let mut logged = BTreeMap::new();
         loop {
             if let Ok((nodes, state)) = self.survey(&agents).await {
-                for (node_id, problem) in push(&agents, &nodes, &state).await {
+                for (node_id, problem) in self.push(&agents, &nodes, &state).await.unwrap_or_default() {
                     if logged.insert(node_id.clone(), problem.clone()).as_ref() != Some(&problem)
                         && let Some(problem) = problem
                     {
@@ -134,6 +139,32 @@ impl Statements {
             }
             let _ = tokio::time::timeout(AGAIN, self.submitted.notified()).await;
         }
+    }
+
+    /// Sends each node that answered what it lacks, a worker without secrets. Returns those nodes, each with its last refusal.
+    async fn push(
+        &self,
+        agents: &Agents,
+        nodes: &[Node],
+        state: &ClusterStatements,
+    ) -> Result<Vec<(String, Option<String>)>, SqlError> {
+        let has_secrets = state.statements.iter().any(|statement| statement.secret.is_some());
+        let workers =
+            if has_secrets { self.registry.store(Registry::workers).await? } else { Default::default() };
+        let send = async |node: &Node| {
+            let theirs = &state.nodes.get(&node.node_id)?.held;
+            let mut outcome = None;
+            for statement in &state.statements {
+                if theirs.get(&statement.kind).is_none_or(|head| head.sha256 != statement.sha256()) {
+                    let mut statement = statement.clone();
+                    statement.secret.take_if(|_| workers.contains(&node.node_id));
+                    let problem = post(agents, node, AGENT_STATEMENT_PATH, &statement).await.err();
+                    outcome = Some(problem.or(outcome.flatten()));
+                }
+            }
+            Some((node.node_id.clone(), outcome?))
+        };
+        Ok(join_all(nodes.iter().map(send)).await.into_iter().flatten().collect())
     }
 
     /// Asks every node what it has, and fetches what is newer than the registry's.
@@ -198,7 +229,7 @@ impl Statements {
         let known = self.registry.owner(self.configured_owner)?.map(|key| key.address());
         if known.is_some() && known == self.authority()?.wallet() {
             for statement in offered.iter().take(orama_protocol::statement::KINDS_MAX) {
-                if let Err(SubmitError::Store(error)) = self.store_statement(statement, |_| Ok(())) {
+                if let Err(SubmitError::Store(error)) = self.store_statement(statement, false) {
                     return Err(error);
                 }
             }
@@ -206,11 +237,7 @@ impl Statements {
         self.ledger()
     }
 
-    fn store_statement(
-        &self,
-        statement: &OwnerStatement,
-        check: fn(&OwnerStatement) -> Result<(), SubmitError>,
-    ) -> Result<(), SubmitError> {
+    fn store_statement(&self, statement: &OwnerStatement, is_submitted: bool) -> Result<(), SubmitError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let Ledger { authority, cluster, held } = self.ledger()?;
         let taken = authority.admit(&held, statement)?;
@@ -218,7 +245,10 @@ impl Statements {
             return Err(Refusal::OtherCluster { found: statement.cluster.clone(), expected: cluster }.into());
         }
         if taken == Taken::New {
-            check(statement)?;
+            if is_submitted {
+                check_body(statement)?;
+                succession::check(&self.registry, &authority, statement)?;
+            }
             self.registry.put_statement(statement)?;
         }
         Ok(())
@@ -234,39 +264,32 @@ fn check_body(statement: &OwnerStatement) -> Result<(), SubmitError> {
     document.strict().map(drop).map_err(|error| SubmitError::Settings(error.to_string()))
 }
 
-/// Sends each node that answered what it lacks. Returns those nodes, each with its last refusal.
-async fn push(agents: &Agents, nodes: &[Node], state: &ClusterStatements) -> Vec<(String, Option<String>)> {
-    let send = async |node: &Node| {
-        let theirs = &state.nodes.get(&node.node_id)?.held;
-        let mut outcome = None;
-        for statement in &state.statements {
-            if theirs.get(&statement.kind).is_none_or(|head| head.sha256 != statement.sha256()) {
-                let problem = post(agents, node, AGENT_STATEMENT_PATH, statement).await.err();
-                outcome = Some(problem.or(outcome.flatten()));
-            }
-        }
-        Some((node.node_id.clone(), outcome?))
-    };
-    join_all(nodes.iter().map(send)).await.into_iter().flatten().collect()
-}
-
 async fn report(agents: &Agents, node: &Node, path: &str) -> Result<NodeStatements, String> {
     let body = call(agents, node, Ask::Get(path)).await?;
     serde_json::from_slice(&body).map_err(|_| "its answer is not understood".into())
 }
 
-async fn post(agents: &Agents, node: &Node, path: &str, body: &impl Serialize) -> Result<(), String> {
+pub(super) async fn post(
+    agents: &Agents,
+    node: &Node,
+    path: &str,
+    body: &impl Serialize,
+) -> Result<(), String> {
     let body = serde_json::to_vec(body).expect("wire types are JSON");
     call(agents, node, Ask::Post(path, body.into())).await.map(drop)
 }
 
 /// The error is a short reason for an operator.
-async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<actix_web::web::Bytes, String> {
-    let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| "unreachable")?;
+pub(super) async fn call(
+    agents: &Agents,
+    node: &Node,
+    ask: Ask<'_>,
+) -> Result<actix_web::web::Bytes, String> {
+    let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| UNREACHABLE)?;
     match reply.status {
         StatusCode::OK => Ok(reply.body),
         StatusCode::NOT_FOUND => Err(TOO_OLD.into()),
-        StatusCode::SERVICE_UNAVAILABLE => Err("locked or starting".into()),
+        StatusCode::SERVICE_UNAVAILABLE => Err(LOCKED.into()),
         status => Err(match serde_json::from_slice::<ErrorBody>(&reply.body) {
             Ok(body) => body.error.chars().take(REASON_CHARS).collect(),
             Err(_) => format!("answered {status}"),

@@ -62,6 +62,7 @@ async fn draft(gateway: &Gateway, seconds: i64) -> Invite {
         operator: WireguardKey::from_bytes([9; 32]),
         seal_to: key(OWNER).public_key(),
         valid_until: UtcSeconds::from_unix_seconds(until.cast_unsigned()).unwrap(),
+        worker: true,
     }
 }
 
@@ -154,8 +155,14 @@ async fn one_timely_use_is_countersigned_and_its_recovery_file_waits_for_the_own
     let (answer, ()) = join(enroll(&gateway, (&first, &token), HOLDER, waiting), node.accept()).await;
     let node_id = first.invite().node.to_string();
     assert_eq!((answer.0.as_u16(), &answer.1["node_id"]), (200, &json!(node_id)));
-    let admission = node.config.take().unwrap().admission.unwrap();
-    assert!(machine(&node_id, 4).is_authorized(&admission.signature, &key(OWNER).public_key().address()));
+    let config = node.config.take().unwrap();
+    let secret = gateway.registry().cluster_secret().unwrap();
+    assert!(!json!(config).to_string().contains(secret.expose()), "a worker was sent the cluster secret");
+    let credentials = orama_config::grant::Credentials::from_text(config.cluster_secret.expose()).unwrap();
+    assert!(credentials.cluster_secret().is_none());
+    assert_eq!(gateway.registry().workers().unwrap(), [node_id.clone()].into());
+    let admission = config.admission.unwrap();
+    assert!(machine(&node_id, 4).is_authorized(&admission.signature, key(OWNER).public_key().address()));
     assert_eq!(gateway.registry().admissions().unwrap().of(&public_key(4)).as_ref(), Some(&admission));
 
     node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;

@@ -8,6 +8,7 @@ use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
 use orama_protocol::finalize::{AGENT_FINALIZE_PATH, Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
 use orama_protocol::recovery::SEALING_KEY_PATH;
+use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::statement::*;
 use orama_wallet::SecretKey;
 use orama_wallet::keystore::Cost;
@@ -57,7 +58,7 @@ fn answer(held: &Held, authority: &Authority, request: &HttpRequest, body: &[u8]
         }
         AGENT_STATEMENT_PATH => {
             let statement: OwnerStatement = serde_json::from_slice(body).unwrap();
-            if let Err(refusal) = authority.admit(held, &statement) {
+            if let Err(refusal) = authority.admit_without_secret(held, &statement) {
                 return HttpResponse::Conflict().json(json!({ "error": refusal.to_string() }));
             }
             held.insert(statement.kind.clone(), statement);
@@ -89,6 +90,22 @@ fn start_agent(gateway: &Gateway, last: u8, owner: Option<u8>) -> Held {
 
 async fn state(gateway: &Gateway) -> ClusterStatements {
     serde_json::from_value(gateway.get(STATEMENTS_PATH).await.1).unwrap()
+}
+
+#[actix_web::test]
+async fn a_worker_is_sent_no_secret() {
+    let gateway = Gateway::start().await;
+    let ids = [5, 6].map(|last| gateway.add_node(last, AGENT_TOKEN));
+    let agents = [5, 6].map(|last| start_agent(&gateway, last, Some(1)));
+    let (cluster, mut roles) = (state(&gateway).await.cluster, Roles::default());
+    let worker = gateway.registry().nodes().unwrap().into_iter().find(|node| node.node_id == ids[1]).unwrap();
+    roles.set(&worker.node_id, &worker.public_key, NodeRole::Worker);
+    for statement in [draft(&cluster, 1, &roles).unwrap(), settings(SETTINGS, &cluster, 1)] {
+        let (status, delivery) = gateway.post(STATEMENT_PATH, signed(statement, &[1])).await;
+        assert_eq!(status, 200, "{delivery}");
+    }
+    let has_secret = agents.map(|held| held.lock().unwrap().0[Document::KIND].secret.is_some());
+    assert_eq!(has_secret, [true, false]);
 }
 
 #[actix_web::test]

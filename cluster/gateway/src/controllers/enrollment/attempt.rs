@@ -138,6 +138,9 @@ impl Enrollment {
         let (signature, node_ip) = (request.invite_signature(), request.node_ip);
         let (own, nodes, (address, for_owner), (owner, admissions, authority), (cluster_secret, common_data)) =
             self.blocking(move |this| {
+                if this.registry.handover()?.is_some() {
+                    return Err(AttemptError::Rotating);
+                }
                 // First, so that its old address is free again.
                 this.forget_unfinished(&key)?;
                 let own = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
@@ -202,8 +205,11 @@ impl Enrollment {
                 admission.clone()
             }
         };
-        let mut config = node_config::compose(place, cluster_secret, &hosts);
+        let secret = node_config::secret_for(&node_id, admission.as_ref(), cluster_secret)
+            .map_err(|error| SqlError::Failed(format!("cannot make a worker's credentials: {error}")))?;
+        let mut config = node_config::compose(place, secret, &hosts);
         (config.owner_public_key, config.common_data, config.admission) = (owner, common_data, required);
+        config.successions = authority.successions();
         for (peer, host) in config.peers.iter_mut().zip(&hosts) {
             peer.admission = admissions.signature(&host.public_key);
         }

@@ -4,9 +4,11 @@
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use orama_protocol::enroll::{ConfigPeer, NodeConfig};
+use orama_config::grant::{Credentials, GrantError};
+use orama_protocol::enroll::{Admission, ConfigPeer, NodeConfig};
 pub use orama_protocol::node_id;
 use orama_protocol::{Redacted, enroll};
+use orama_wallet::invite::is_for_worker;
 
 pub use crate::node::KEEPALIVE_SECONDS;
 
@@ -29,6 +31,18 @@ pub struct Place {
     pub listen_port: u16,
 }
 
+/// A worker gets only what lets it ask for the secrets of its services later. The admission must have been verified.
+pub fn secret_for(
+    node_id: &str,
+    admission: Option<&Admission>,
+    cluster_secret: Redacted,
+) -> Result<Redacted, GrantError> {
+    if !admission.is_some_and(|admission| is_for_worker(&admission.signature)) {
+        return Ok(cluster_secret);
+    }
+    Ok(Credentials::for_worker(cluster_secret.expose(), node_id, &Default::default())?.to_text())
+}
+
 /// `hosts` in the order in which they shall appear; the first host of a public key gives its endpoint.
 pub fn compose(place: Place, cluster_secret: Redacted, hosts: &[MeshHost]) -> NodeConfig {
     let peers = hosts.iter().map(|host| enroll::ConfigPeer {
@@ -45,6 +59,7 @@ pub fn compose(place: Place, cluster_secret: Redacted, hosts: &[MeshHost]) -> No
         peers,
         owner_public_key: None,
         common_data: false,
+        successions: None,
         admission: None,
     }
 }

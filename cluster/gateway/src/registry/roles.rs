@@ -1,0 +1,37 @@
+//! Which nodes are workers: those that a worker's invite admitted, unless the owner's `roles` statement says otherwise.
+
+use std::collections::BTreeSet;
+
+use orama_protocol::roles::{NodeRole, Roles};
+use orama_wallet::invite::is_for_worker;
+
+use super::{Node, Registry, Role};
+use crate::clients::sql::SqlError;
+
+impl Registry {
+    /// By node id, with those that are still enrolling.
+    pub fn workers(&self) -> Result<BTreeSet<String>, SqlError> {
+        let (admissions, (_, roles)) = (self.admissions()?, self.decided::<Roles>()?.unwrap_or_default());
+        let is_worker = |node: &Node| {
+            let admitted = || admissions.signature(&node.public_key).is_some_and(|it| is_for_worker(&it));
+            roles.of(&node.node_id, &node.public_key).map_or_else(admitted, NodeRole::is_worker)
+        };
+        let nodes = self.nodes()?.into_iter().filter(|node| node.role == Role::Agent);
+        Ok(nodes.filter(is_worker).map(|node| node.node_id).collect())
+    }
+
+    /// The node that bootstraps a replicated service that a release adds. The oldest control-plane node stands in for a
+    /// worker, which would not run it.
+    pub fn begins_on_control_plane(&self) -> Result<Option<String>, SqlError> {
+        let Some(begins) = self.begins()? else { return Ok(None) };
+        let workers = self.workers()?;
+        if !workers.contains(&begins) {
+            return Ok(Some(begins));
+        }
+        let mut nodes = self.nodes()?;
+        nodes.retain(|node| {
+            node.role == Role::Agent && node.confirmed_at.is_some() && !workers.contains(&node.node_id)
+        });
+        Ok(Some(nodes.into_iter().min_by_key(|node| node.confirmed_at).map_or(begins, |node| node.node_id)))
+    }
+}
