@@ -16,9 +16,10 @@ use orama_actors::health::HealthActor;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
 use orama_actors::revisions::{self, MeshPeers};
+use orama_actors::secrets;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
-use orama_actors::statements;
+use orama_actors::statements::{self, AcceptError};
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_config::network::Mode;
 use orama_config::statement::Authority;
@@ -171,11 +172,23 @@ fn follow_decisions(actors: &Actors, owner: Option<Address>, system: &System, ti
             Ok(door.map_or_else(|| Authority::of_node(owner, None), |door| door.authority().clone()))
         }
     });
+    let (known, record) = (facts.clone(), actors.record.clone());
+    facts.statements().keep_successions_with(move |text| {
+        let (known, record) = (known.clone(), record.clone());
+        async move {
+            let written = record.write_successions(text.clone()).await;
+            let written = written.map_err(|error| AcceptError::Header(orama_actors::describe(&error)))?;
+            written.map_err(|error| AcceptError::Refused(error.into()))?;
+            known.set_successions(Some(text));
+            Ok(())
+        }
+    });
     actix_rt::spawn(statements::ask_peers(
         facts.statements().clone(),
         member_addresses(facts),
         timings.member_check,
     ));
+    secrets::follow(facts, &registry.services, actors.record.clone(), volume_root, timings.member_check);
     registry.finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), volume_root);
     actix_rt::spawn(registry.finalizer.clone().soak(facts.clone()));
 }
@@ -202,15 +215,18 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });
+    let signer = config.owner.as_ref().map(|owner| owner.wallet).filter(|_| config.update.signers.is_empty());
     let (flavour, channel) = (crate::image::flavour(), config.update.channel.clone());
     actors.start("update", &registry.update, move |it| {
         UpdateActor::new(it.registry, Arc::clone(&settings), it.console)
             .first_check_after(timings.first_update_check)
             .of_flavour(flavour.clone())
+            .signed_by_owner(signer)
             .on_channel(channel.clone())
     });
     actix_rt::spawn(serve_releases(registry.clone(), volume_root.into(), system.slots));
     actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
+    actix_rt::spawn(orama_actors::custody::checkpoint::follow(registry.clone()));
     if let Some(esp) = system.esp {
         let (limit, is_static) = (config.update.trial(), matches!(config.network.mode, Mode::Static(_)));
         actix_rt::spawn(trial::await_good(registry.clone(), esp, limit, timings.trial_check, is_static));
@@ -281,7 +297,11 @@ fn serve_gateway(actors: &Actors, uid: u32) {
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
     match AgentSocket::bind(&actors.run.join(GATEWAY_SOCKET), uid) {
         Ok(socket) => {
+            let facts = actors.registry.facts.clone();
             let answer = async move |line| {
+                if facts.forwards_only(GATEWAY_SERVICE) {
+                    return orama_actors::wg::refuse_line("a worker's gateway cannot change the mesh");
+                }
                 orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await
             };
             drop(actix_rt::spawn(socket.serve(limit, answer)));

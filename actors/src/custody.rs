@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Message, SpawnHandle, WrapFuture};
-use orama_keyshare::lifecycle::{Action, Event, Lifecycle, Note, SWEEP_PAUSE};
+use orama_keyshare::lifecycle::{Action, Event, Lifecycle, Note, SWEEP_PAUSE, Seat};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::agent::ClusterSecret;
 use orama_protocol::guardian::PRESENCE_SECONDS;
@@ -25,23 +25,31 @@ use crate::wg::{GetWireguard, WgActor};
 
 mod addresses;
 mod ask;
+mod check;
+pub mod checkpoint;
+mod committee;
 mod hand;
 pub(crate) mod machines;
 pub mod newcomers;
 mod peers;
 mod presence;
 mod record;
+mod rekey;
+mod renewal;
 mod set_peers;
 mod signs;
 mod withdraw;
 mod witness;
 
 use ask::Asker;
+pub use check::CheckKey;
+use check::KeySource;
 use hand::{Hand, Owner};
 pub use peers::ListProblem;
 pub(crate) use presence::heard;
 use presence::{Candidates, LastHeard};
 pub use record::{Record, RecordProblem};
+pub use renewal::{RenewRecovery, RenewalProblem};
 pub use signs::AnnounceReboot;
 use signs::Signs;
 use withdraw::Withdrawal;
@@ -50,6 +58,9 @@ pub use witness::{Witness, WitnessProblem};
 
 /// Pause before a record that could not be read is read again.
 const READ_AGAIN: Duration = Duration::from_secs(5);
+/// Sweeps wait for a pause, which a boot loop or failing reshares never leave. So each reshare whose generation is a
+/// multiple of this deletes the obsolete ones at its guardians.
+const PRUNE_EVERY: u64 = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CustodySettings {
@@ -101,6 +112,8 @@ struct Open {
     lifecycle: Option<Lifecycle>,
     hand: Hand,
     candidates: Candidates,
+    /// The same, with their sites.
+    seats: Vec<Seat>,
     last_heard: LastHeard,
     peers_revision: u64,
     /// One list of peers at a time, from the disk to WireGuard; true when WireGuard does not have the last one.
@@ -110,6 +123,10 @@ struct Open {
     why: Option<String>,
     signs: Signs,
     withdrawal: Option<Withdrawal>,
+    /// Held during a step of a key replacement.
+    rekey: Arc<Mutex<rekey::Progress>>,
+    /// Of the key that last proved to open the volume.
+    fingerprint: Option<String>,
 }
 
 /// Takes the cluster as the gateway knows it; answered with the revision.
@@ -206,11 +223,11 @@ impl CustodyActor {
     }
 
     fn read_record(&self, context: &mut Context<Self>) {
-        let record = self.record.clone();
+        let (record, facts) = (self.record.clone(), self.links.facts.clone());
         let read = async move {
             // The volume may have been closed, or made anew, since it was last looked at.
             record.forget().await;
-            let look = record.look(|state| {
+            let look = record.with_state(|volume, state| {
                 let private_key = PrivateKey::from_base64(state.wireguard.private_key.expose());
                 let owner = private_key.map(|private_key| Owner {
                     volume: state.volume_uuid,
@@ -218,13 +235,15 @@ impl CustodyActor {
                     private_key,
                 });
                 let members = (presence::members(state), presence::departed(state));
-                (owner, state.custody.clone(), presence::candidates(state), members, state.peers_revision)
+                let candidates = (presence::candidates(state), committee::seats(volume.root(), state));
+                (owner, state.custody.clone(), candidates, members, state.peers_revision)
             });
-            (look.await, record)
+            let roles = crate::roles::reread(&facts, &record).await;
+            (roles.and(look.await), record)
         };
         context.spawn(read.into_actor(self).map(|(read, record), actor, context| {
             let problem = match read {
-                Ok((Ok(owner), custody, candidates, (members, departed), peers_revision)) => {
+                Ok((Ok(owner), custody, (candidates, seats), (members, departed), peers_revision)) => {
                     actor.links.facts.set_members(members, departed);
                     if peers_revision > 0 {
                         actor.links.facts.set_listed();
@@ -243,6 +262,7 @@ impl CustodyActor {
                         lifecycle: Some(lifecycle.sweeping_after(actor.sweep_pause, actor.now())),
                         hand: Hand::default(),
                         candidates,
+                        seats,
                         last_heard: LastHeard::default(),
                         peers_revision,
                         peers_turn: Arc::default(),
@@ -251,6 +271,8 @@ impl CustodyActor {
                         why: None,
                         signs: Signs::default(),
                         withdrawal: None,
+                        rekey: Arc::default(),
+                        fingerprint: None,
                     });
                     actor.opened.notify_waiters();
                     actor.await_volume(false, context);
@@ -283,6 +305,7 @@ impl CustodyActor {
         context.spawn(read.into_actor(self).map(|status, actor, context| {
             let now = actor.now();
             let (Some(open), Ok(Ok(status))) = (actor.open.as_mut(), status) else { return };
+            open.seat_committee(actor.links.facts.settings().guardian.committee);
             let mut heard = presence::heard(&status);
             open.signs.strike_mute(&mut heard, Instant::now());
             let members = open.last_heard.members(&open.candidates, &heard, now);
@@ -343,10 +366,11 @@ impl CustodyActor {
         let open = self.open.as_mut()?;
         match action {
             Action::Gather => {
-                let gather = gather(open);
+                let gather = open.key_source().for_reshare();
                 let done = gather.into_actor(self).map(|key, actor, context| {
                     let Some(open) = actor.open.as_mut() else { return };
                     let got = key.is_some();
+                    open.fingerprint = key.as_ref().map(check::fingerprint).or(open.fingerprint.take());
                     (open.hand.key, open.gathering) = (key, None);
                     actor.feed(Event::Gathered(got), context);
                 });
@@ -375,6 +399,11 @@ impl CustodyActor {
             }
             Action::Put { generation, guardian } => {
                 let (asker, envelope) = (open.asker.clone(), open.hand.envelope(&guardian));
+                if let Some(custody) = open.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().clone())
+                    && generation % PRUNE_EVERY == 0
+                {
+                    actix::spawn(asker.clone().prune(guardian.clone(), custody));
+                }
                 self.answered(context, async move {
                     let answer = match envelope {
                         Some(envelope) => asker.put(generation, &guardian, &envelope).await,
@@ -408,7 +437,12 @@ impl CustodyActor {
                 }
                 open.hand = Hand::default();
             }
-            Action::Tell(note) => self.tell(&note),
+            Action::Tell(note) => {
+                self.tell(&note);
+                if matches!(note, Note::Committed { .. }) {
+                    self.rekey(context);
+                }
+            }
         }
         None
     }
@@ -462,22 +496,6 @@ impl CustodyActor {
     }
 }
 
-/// The key, tested against the volume: from the holders of the current split, or from inside the volume.
-fn gather(open: &Open) -> impl Future<Output = Option<orama_keyshare::VolumeKey>> + 'static {
-    let (record, asker, owner) = (open.record.clone(), open.asker.clone(), Rc::clone(&open.owner));
-    let set = open.lifecycle.as_ref().and_then(|lifecycle| lifecycle.custody().shares().cloned());
-    async move {
-        match set {
-            None => record.kept_key().await,
-            // After a recovery there may be nobody to gather from.
-            Some(set) => match record.recovered_key(set.generation()).await {
-                Some(key) => Some(key),
-                None => record.tested(asker.gather(owner.collector(set)).await?).await,
-            },
-        }
-    }
-}
-
 impl Actor for CustodyActor {
     type Context = Context<Self>;
 
@@ -488,6 +506,7 @@ impl Actor for CustodyActor {
                 actor.look(context);
             }
             actor.follow_addresses(context);
+            actor.rekey(context);
         });
         context.run_interval(self.settings.show_every, |actor, context| actor.show_alive(context));
         context.run_interval(self.settings.verify_every, |actor, context| actor.verify_holders(context));

@@ -4,6 +4,7 @@
 
 mod alarms;
 mod decided;
+mod machines;
 mod profiles;
 
 use std::collections::BTreeMap;
@@ -39,6 +40,7 @@ struct Inner {
     operators: Mutex<Vec<Ipv4Addr>>,
     alarms: Mutex<alarms::Standing>,
     decided: decided::Decided,
+    machines: watch::Sender<crate::roles::Machines>,
     profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,
@@ -138,6 +140,7 @@ impl Default for Facts {
             operators: Mutex::default(),
             alarms: Mutex::default(),
             decided: decided::Decided::default(),
+            machines: watch::Sender::default(),
             profiles: watch::Sender::default(),
             services: Mutex::default(),
             runs: Mutex::default(),

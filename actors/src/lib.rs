@@ -18,6 +18,8 @@ pub mod ports;
 pub mod refusals;
 pub mod registry;
 pub mod revisions;
+pub mod roles;
+pub mod secrets;
 pub mod service;
 pub mod services;
 pub mod shares;

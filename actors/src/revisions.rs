@@ -105,7 +105,7 @@ pub fn follow<P: Peers + 'static>(
         };
         actix_rt::spawn(follower.follow());
     }
-    placement::follow(facts, services, pinned);
+    placement::follow(facts, services, shipped, volume_root);
 }
 
 impl Shipped {
@@ -201,9 +201,15 @@ impl<P: Peers> Follower<P> {
         let (name, sequence) = (self.name(), latest.sequence);
         let node_id = self.facts.variables().map(|variables| variables.node_id).unwrap_or_default();
         let mut wanted = latest.settings.service_on(&node_id, name);
-        let is_off = wanted.run.take() == Some(false);
+        let (is_turned_off, is_worker) = (wanted.run.take() == Some(false), self.facts.is_worker(&node_id));
+        let is_off = match is_worker {
+            true => !placement::runs_on_worker(&latest.settings, &node_id, &self.shipped.policy),
+            false => is_turned_off,
+        };
         let (new, superseded) = match (self.shipped.judge(&wanted, &latest.cluster), &self.pinned) {
-            (_, Some(why)) if is_off => return Some((ProfileChange::Refused, Some(why.clone()))),
+            (_, Some(why)) if is_off && !is_worker => {
+                return Some((ProfileChange::Refused, Some(why.clone())));
+            }
             (Err(why), _) => return Some((ProfileChange::Refused, Some(why))),
             (Ok(judged), _) => judged,
         };

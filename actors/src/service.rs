@@ -29,6 +29,7 @@ mod quota;
 pub mod reasons;
 pub mod replicas;
 mod reporting;
+pub mod retire;
 mod run;
 mod sandboxed;
 pub mod seat;

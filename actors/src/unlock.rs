@@ -31,7 +31,7 @@ mod recovery;
 #[cfg(feature = "loopback")]
 pub use crate::shares::CALLS_FROM;
 pub use crate::shares::{GUARDIAN_TIMEOUT, GuardianClient};
-pub use owner::{GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
+pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;
 
@@ -138,6 +138,9 @@ impl Handler<Unlock> for UnlockActor {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, Unlock { state }: Unlock, _: &mut Self::Context) -> Self::Result {
+        if let Ok(key) = orama_mesh::PrivateKey::from_base64(state.wireguard.private_key.expose()) {
+            self.links.facts.set_wireguard_key(key.public());
+        }
         // Before any service starts. A failure raises an alarm; staying locked would not mend it.
         let limited = Limits::of(&state).enforce(&self.links.wg, &self.links.facts);
         let opened = self.open(state);
@@ -202,6 +205,8 @@ impl Handler<Provision> for UnlockActor {
         let (settings, links) = (self.settings, self.links.clone());
         let (node_id, wg_ip) = (setup.node_id.clone(), setup.address.addr());
         let identity = Identity { node_id, wg_ip, first: setup.first };
+        links.facts.set_wireguard_key(setup.private_key.public());
+        let successions = setup.successions.clone();
         let work = async move {
             let (token, limits) = provision::provision(&volume, &*console, settings, setup, progress).await?;
             // The node is enrolled either way, and a failure raises an alarm.
@@ -210,6 +215,7 @@ impl Handler<Provision> for UnlockActor {
         };
         Box::pin(work.into_actor(self).map(|result, actor, _| {
             let token = result?;
+            actor.links.facts.set_successions(successions);
             actor.links.facts.set_identity(identity);
             actor.take_token(&token);
             actor.links.facts.set_enrolled_now();
@@ -237,6 +243,7 @@ impl Handler<Close> for UnlockActor {
 
 impl UnlockActor {
     fn take_token(&self, token: &AgentToken) {
+        self.links.facts.secrets().read_first_token(self.volume.root());
         self.links.facts.set_api_token(ApiToken { digest: token.sha256(), scope: Scope::Full });
     }
 }
@@ -252,7 +259,7 @@ fn mount(
     let vault = Vault::at(volume.root());
     let mac_key = vault.mac_key().map_err(MountProblem::Files)?;
     let genuine = sealed.verify(&mac_key).map_err(MountProblem::Edited);
-    let token = vault.agent_token().map_err(MountProblem::Files)?;
+    let token = crate::secrets::agent_token(volume.root()).map_err(MountProblem::Files)?;
     let genuine = genuine.and_then(|()| held_is_genuine(volume, &mac_key));
     if let (Some(kept), Ok(())) = (recovered, &genuine)
         && let Err(error) = vault.write_recovered_key(&kept.key, kept.generation)

@@ -188,6 +188,11 @@ pub async fn answer_line(
     line_of(&answer, LINE_LIMIT_BYTES)
 }
 
+/// The answer to any line of a caller that may not use the socket.
+pub fn refuse_line(why: &str) -> Zeroizing<Vec<u8>> {
+    line_of(&MeshResponse::Error { error: why.into() }, LINE_LIMIT_BYTES)
+}
+
 fn answer(mesh: &dyn Mesh, door: Option<&Door>, line: &[u8]) -> MeshResponse {
     if let (Some(door), Ok(MeshRequest::SetPeer { peer, admission })) = (door, serde_json::from_slice(line)) {
         let admitted = |peer| door.admits_peer(&peer, admission.as_deref());

@@ -14,6 +14,7 @@ use orama_actors::registry::Registry;
 use orama_actors::service::departures::{self, CommonServices};
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::service::log::Logs;
+use orama_actors::service::retire::Retirement;
 use orama_actors::services::{RestartServiceBecause, Roster, ServicesActor, supervise_services};
 use orama_actors::socket::AgentSocket;
 use orama_actors::supervise::{GaveUp, INTENSITY, Link, supervise};
@@ -99,6 +100,14 @@ impl Actors {
         let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into())
             .with_custody(registry.custody.clone());
         actix_rt::spawn(departures::follow(common.clone(), Some(timings.quorum_wait), restart));
+        let retirement = Retirement {
+            facts: registry.facts.clone(),
+            policies: policies.to_vec(),
+            volume_root: self.volume.root().into(),
+            services: registry.services.clone(),
+            patience: timings.quorum_wait,
+        };
+        actix_rt::spawn(retirement.follow());
         let launch = LaunchThread::start_with(launcher, logs)?;
         registry.facts.refusals().open(policies, launch.logs().clone());
         let links = supervise_services(

@@ -8,6 +8,7 @@ use orama_keyshare::lifecycle::Custody;
 use orama_keyshare::{ShareSet, VolumeKey};
 use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
+use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::peers::{Dismissal, Endpoints, Peer, PeerList};
 use orama_volume::vault::{Vault, VaultError};
 use orama_volume::{
@@ -15,6 +16,7 @@ use orama_volume::{
     WriteStateError,
 };
 use orama_wallet::Address;
+use orama_wallet::owner::{Owner, OwnerError};
 use tokio::sync::Mutex;
 
 use super::addresses::Former;
@@ -22,6 +24,8 @@ use super::peers::{self, Merged};
 use super::{PeersProblem, machines, newcomers};
 use crate::admission::{Door, DoorSource};
 use crate::describe;
+
+pub(super) mod rekey;
 
 /// How far a list's revision may be ahead of the clock, seconds.
 const REVISION_AHEAD_MAX: u64 = 24 * 3600;
@@ -36,6 +40,8 @@ pub enum RecordProblem {
     Files(#[source] VaultError),
     #[error(transparent)]
     Edited(MacMismatch),
+    #[error("a worker does not hold the cluster secret; ask a control-plane node")]
+    Worker,
     #[error("cannot write the header")]
     Write(#[source] WriteStateError),
     #[error("a blocking volume call panicked")]
@@ -142,8 +148,34 @@ impl Record {
         .await
     }
 
+    /// Who owns this node now. `None` if the image names nobody.
+    pub async fn owner(&self) -> Result<Option<Owner>, RecordProblem> {
+        let wallet = self.owner;
+        self.look(move |state| crate::admission::owner_of(wallet, state)).await
+    }
+
+    /// Records the successions, if they continue the header's and are for its cluster.
+    pub async fn write_successions(&self, text: String) -> Result<Result<(), OwnerError>, RecordProblem> {
+        let wallet = self.owner;
+        self.blocking(move |volume, kept| {
+            let now = take(volume, kept)?;
+            let is_new = is_succession(&now.state, wallet, &text);
+            *kept = Some(now);
+            if is_new == Ok(true) {
+                change(volume, kept, |state| state.successions = Some(text))?;
+            }
+            Ok(is_new.map(drop))
+        })
+        .await
+    }
+
     /// Takes a list of peers; `None` when it is the one that is there already.
     pub(super) async fn write_peers(&self, mut list: PeerList) -> Result<Option<PeersChange>, PeersProblem> {
+        if let Some(text) = list.successions.take()
+            && let Err(error) = self.write_successions(text).await.map_err(PeersProblem::Record)?
+        {
+            tracing::warn!("ignoring the successions in a list of peers: {error}");
+        }
         let owner = self.owner;
         let written = self.blocking(move |volume, kept| {
             let mut now = take(volume, kept)?;
@@ -169,14 +201,14 @@ impl Record {
                 Ok(merged) => merged,
                 Err(problem) => return Ok(Err(PeersProblem::List(problem))),
             };
-            let is_admitted = merged.cluster.is_some();
+            if merged.cluster.is_some() {
+                newcomers::keep(volume.root(), &list.peers, &merged.peers);
+            }
+            super::committee::keep(volume.root(), &list.placements);
             let changed = change_peers(volume, kept, merged, |state| {
                 state.peers_revision = revision;
                 state.first = state.first.map(|first| first || begins);
             })?;
-            if is_admitted {
-                newcomers::keep(volume.root(), &list.peers);
-            }
             Ok(Ok(Some(changed)))
         });
         written.await.map_err(PeersProblem::Record)?
@@ -185,9 +217,10 @@ impl Record {
     /// Takes those whom the owner admitted and who are not known; `None` when there is nobody.
     pub(super) async fn write_newcomers(
         &self,
-        named: Vec<Peer>,
+        mut named: Vec<Peer>,
     ) -> Result<Option<PeersChange>, PeersProblem> {
-        let owner = self.owner;
+        let (owner, mut keys) = (self.owner, std::collections::BTreeSet::new());
+        named.retain(|peer| !peer.leaving && keys.insert(peer.public_key.clone()));
         let written = self.blocking(move |volume, kept| {
             let now = take(volume, kept)?;
             let before = now.state.wireguard.peers.clone();
@@ -201,6 +234,7 @@ impl Record {
             for node_id in newcomers.iter().filter_map(|peer| peer.node_id.as_ref()) {
                 tracing::info!("{node_id} is a member: a peer presented the owner's signature for it");
             }
+            newcomers::add(volume.root(), &named, &newcomers);
             let after = [before.clone(), newcomers].concat();
             let peers = after.clone();
             change(volume, kept, |state| state.wireguard.peers = peers)?;
@@ -246,6 +280,20 @@ impl Record {
         written.await.map_err(PeersProblem::Record)?
     }
 
+    /// Adds the checkpoint to what the header remembers. Returns whether one of its machines is still a peer.
+    pub(super) async fn write_checkpoint(&self, checkpoint: Checkpoint) -> Result<bool, RecordProblem> {
+        self.blocking(move |volume, kept| {
+            let now = take(volume, kept)?;
+            let mut all = Checkpoint { removed: now.state.removed.clone() };
+            all.absorb(&checkpoint);
+            let is_new = now.state.cluster.is_some() && all.removed != now.state.removed;
+            *kept = Some(now);
+            if is_new { change(volume, kept, |state| state.removed = all.removed) } else { Ok(()) }
+        })
+        .await?;
+        self.look(|state| !peers::missed_dismissals(state).is_empty()).await
+    }
+
     /// Records the peers that are heard from another address than the header has.
     pub(super) async fn write_endpoints(&self, heard: Endpoints) -> Result<(), RecordProblem> {
         self.blocking(move |volume, kept| {
@@ -260,14 +308,14 @@ impl Record {
     /// None: the cluster's gateway alone says who belongs to it.
     pub async fn door(&self) -> Result<Option<Door>, RecordProblem> {
         let owner = self.owner;
-        self.look(move |state| door(state, owner)).await
+        self.look(move |state| Door::of(owner, state)).await
     }
 
     /// Whether this node may erase itself: where its owner admits each node, only with his signature.
     pub(super) async fn may_leave(&self, dismissal: Option<String>) -> Result<bool, RecordProblem> {
         let owner = self.owner;
         self.look(move |state| {
-            door(state, owner).is_none_or(|door| {
+            Door::of(owner, state).is_none_or(|door| {
                 let key = peers::own_key(state);
                 key.is_ok_and(|key| door.dismisses(&state.node_id, key, dismissal.as_deref()))
             })
@@ -277,10 +325,23 @@ impl Record {
 
     pub(super) async fn cluster_secret(&self) -> Result<ClusterSecret, RecordProblem> {
         let cluster = self.look(|state| state.cluster.clone()).await?;
-        let secret = self
-            .blocking(|volume, _| Vault::at(volume.root()).cluster_secret().map_err(RecordProblem::Files));
-        let cluster_secret = Redacted::new(std::mem::take(&mut *secret.await?));
-        Ok(ClusterSecret { cluster_secret, cluster })
+        let held = self
+            .blocking(|volume, _| crate::secrets::credentials(volume.root()).map_err(RecordProblem::Files));
+        let secret = held.await?.cluster_secret().map(str::to_owned).ok_or(RecordProblem::Worker)?;
+        Ok(ClusterSecret { cluster_secret: Redacted::new(secret), cluster })
+    }
+
+    /// The digests of the agent token that a rotation gave the node, and of the one from its enrollment.
+    pub(crate) async fn write_tokens(&self, current: [u8; 32], first: [u8; 32]) -> Result<(), RecordProblem> {
+        if self.look(move |state| state.agent_token_sha256 == current).await? {
+            return Ok(());
+        }
+        self.blocking(move |volume, kept| {
+            change(volume, kept, |state| {
+                (state.agent_token_sha256, state.first_token_sha256) = (current, Some(first));
+            })
+        })
+        .await
     }
 
     /// The key that is kept inside the volume, if it is and if it opens the volume.
@@ -348,8 +409,14 @@ impl DoorSource for Record {
     }
 }
 
-fn door(state: &EarlyState, owner: Option<Address>) -> Option<Door> {
-    state.cluster.as_ref().map(|cluster| Door::new(owner, cluster, state.dismissed.clone()))
+fn is_succession(state: &EarlyState, wallet: Option<Address>, text: &str) -> Result<bool, OwnerError> {
+    if state.successions.as_deref() == Some(text) {
+        return Ok(false);
+    }
+    let newer = Owner::read(text)?;
+    let owner =
+        crate::admission::owner_of(wallet, state).filter(|_| newer.cluster() == state.cluster.as_deref());
+    owner.ok_or(OwnerError::OtherCluster)?.is_succeeded_by(&newer)
 }
 
 /// Takes the record out of the memory, or from the disk; a panic on the way leaves the memory empty.
@@ -380,7 +447,7 @@ fn change_peers(
     merged: Merged,
     edit: impl FnOnce(&mut EarlyState),
 ) -> Result<PeersChange, RecordProblem> {
-    let Merged { peers: after, left_out, cluster, gone, dismissed } = merged;
+    let Merged { peers: after, left_out, cluster, gone, dismissed, removed } = merged;
     for conflict in left_out {
         tracing::warn!("ignoring a reported peer: {conflict}");
     }
@@ -391,6 +458,7 @@ fn change_peers(
         }
         std::mem::swap(&mut state.wireguard.peers, &mut before);
         (state.cluster, state.gone, state.dismissed) = (cluster, gone, dismissed);
+        state.removed = removed.removed;
         edit(state);
     })?;
     Ok(PeersChange { before, after })

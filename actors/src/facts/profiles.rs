@@ -1,15 +1,17 @@
 //! Which profile each service has now, and on which nodes it runs. Written by [`crate::revisions`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use orama_config::settings::services::mode_name;
 use orama_policy::Policy;
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
+use orama_protocol::roles::NodeRole;
 use tokio::sync::watch;
 
-use super::Facts;
+use super::{Facts, Member};
 use crate::revisions::Placement;
+use crate::roles::{GATEWAY, REGISTRY};
 
 #[derive(Default)]
 pub struct Profiles {
@@ -61,9 +63,44 @@ impl Facts {
         self.0.profiles.borrow().placement.runs_on(node_id, service)
     }
 
+    /// Also while this node is still leaving the service's group.
     pub fn runs_here(&self, service: &str) -> bool {
-        let variables = self.variables();
-        variables.is_none_or(|variables| self.runs_on(&variables.node_id, service))
+        let is_retiring = self.0.profiles.borrow().placement.retiring.contains(service);
+        is_retiring || self.variables().is_none_or(|variables| self.runs_on(&variables.node_id, service))
+    }
+
+    /// The other nodes that run the service.
+    pub fn others_running(&self, service: &str) -> Vec<Member> {
+        let mut members = self.node().members;
+        members.retain(|member| member.is_node && self.runs_on(&member.node_id, service));
+        members
+    }
+
+    /// Node ids, with this node's if it is one.
+    pub fn workers(&self) -> BTreeSet<String> {
+        self.0.profiles.borrow().placement.workers.clone()
+    }
+
+    pub fn is_worker(&self, node_id: &str) -> bool {
+        self.0.profiles.borrow().placement.workers.contains(node_id)
+    }
+
+    pub fn is_own_role(&self, role: NodeRole) -> bool {
+        NodeRole::worker_if(self.variables().is_some_and(|own| self.is_worker(&own.node_id))) == role
+    }
+
+    /// Whether this is the gateway of a worker, which gets no secret and may not change the mesh.
+    pub fn forwards_only(&self, service: &str) -> bool {
+        service == GATEWAY && self.is_own_role(NodeRole::Worker) && !self.runs_here(REGISTRY)
+    }
+
+    pub(crate) fn is_retiring(&self) -> bool {
+        !self.0.profiles.borrow().placement.retiring.is_empty()
+    }
+
+    /// The names of the secrets that this node gets as a worker.
+    pub(crate) fn assigned_secrets(&self, node_id: &str) -> BTreeSet<String> {
+        self.0.profiles.borrow().placement.assigned_secrets(node_id)
     }
 
     pub fn profiles_in_use(&self) -> BTreeMap<String, ProfileInUse> {
@@ -112,6 +149,12 @@ impl Facts {
                 (progress.sequence, progress.change, progress.detail) = (sequence, change, detail);
             }
             false
+        });
+    }
+
+    pub(crate) fn set_workers(&self, workers: BTreeSet<String>) {
+        self.0.profiles.send_if_modified(|profiles| {
+            std::mem::replace(&mut profiles.placement.workers, workers) != profiles.placement.workers
         });
     }
 

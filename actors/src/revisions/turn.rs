@@ -170,7 +170,8 @@ impl<P: Peers> Follower<P> {
             return None;
         }
         let is_healthy = |answer: &Answer| answer.state().is_some_and(|state| state.healthy);
-        let others = answers.iter().map(|(node, answer)| (node_id(*node), is_healthy(answer))).collect();
+        let others = answers.iter().map(|(node, answer)| (node_id(*node), is_healthy(answer)));
+        let others = others.filter(|(node_id, _)| self.facts.runs_on(node_id, name)).collect();
         needed_by_quorum(&node_id(own), &status, &others)
             .map(|missing| format!("{name} would lose quorum, as it is not healthy on {missing}"))
     }

@@ -10,17 +10,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, select};
-use orama_policy::{Common, Membership, Policy, RaftPeers, Variables};
+use orama_policy::{Membership, Policy, RaftPeers, Variables};
 use orama_protocol::node_id;
 use orama_protocol::peers::{LEAVE_SERVICES_LIMIT, VOTERS};
 use orama_protocol::replicas::Survey;
-use orama_volume::vault::Vault;
 use serde_json::{Value, json};
 
 use super::replicas::{self, Decisions, EVENT_ALARM, LOOK_EVERY, LOOK_EVERY_LEADERLESS, OwnReplica, Peers};
 use super::seat::Seat;
 use crate::custody::CustodyActor;
 use crate::facts::{Departure, Facts, Member, NodeFacts};
+use crate::roles::may_ask;
 use crate::supervise::Link;
 
 /// Between two attempts: a service may have nobody who decides for a while.
@@ -78,7 +78,12 @@ impl CommonServices {
     }
 
     fn raft_groups(&self) -> Vec<Peers> {
-        self.policies.iter().filter_map(|policy| Peers::new(policy, &self.facts, &self.volume_root)).collect()
+        self.own().filter_map(|policy| Peers::new(policy, &self.facts, &self.volume_root)).collect()
+    }
+
+    /// A worker runs only some.
+    fn own(&self) -> impl Iterator<Item = &Arc<Policy>> {
+        self.policies.iter().filter(|policy| self.facts.runs_here(&policy.name))
     }
 
     /// Asks every replica of every Raft service.
@@ -124,7 +129,8 @@ impl CommonServices {
     pub async fn let_go_of_this_node(&self) {
         let Some(variables) = self.facts.variables() else { return };
         let own = BTreeMap::from([(variables.node_id.clone(), Departure::Leaving)]);
-        let each = self.services().into_iter().map(|mut service| {
+        let services = self.services().into_iter().filter(|it| self.facts.runs_here(&it.policy.name));
+        let each = services.map(|mut service| {
             let (variables, own) = (&variables, &own);
             async move {
                 let client = client(&self.volume_root, &service.policy.name, PATIENCE);
@@ -160,14 +166,23 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
         if node.wait_for(|node| node.volume_ready && node.identity.is_some()).await.is_err() {
             return;
         }
-        decisions.carry_out(&mut replicas, &restart).await;
-        for replica in &mut replicas {
+        replicas.sort_by_cached_key(|replica| !facts.runs_here(replica.name()));
+        let running = replicas.iter().take_while(|replica| facts.runs_here(replica.name())).count();
+        let (running, elsewhere) = replicas.split_at_mut(running);
+        decisions.carry_out(running, &restart).await;
+        for replica in running {
             replica.tend(&restart).await;
         }
+        elsewhere.iter_mut().for_each(OwnReplica::rest);
         let now = node.borrow_and_update().clone();
         let membership = Some((now.members.clone(), now.departed.clone(), now.identity.clone()));
         let is_new = std::mem::replace(&mut known, membership) != known;
         for service in &mut services {
+            // `retire` takes it out, so it must not ask for a vote.
+            if now.identity.as_ref().is_some_and(|own| !facts.runs_on(&own.node_id, &service.policy.name)) {
+                (service.due, service.vacant, service.rises) = (Some(Instant::now()), None, false);
+                continue;
+            }
             let mut replica = replicas.iter_mut().find(|replica| replica.name() == service.policy.name);
             if replica.as_mut().is_some_and(|replica| replica.take_changed()) || is_new {
                 service.due = Some(Instant::now());
@@ -212,15 +227,17 @@ impl Service {
         peers_file: bool,
     ) -> Result<Outcome, String> {
         let Some(variables) = facts.variables() else { return Ok(Outcome::Later) };
-        let NodeFacts { members, departed, identity, .. } = facts.node();
+        let NodeFacts { departed, identity, .. } = facts.node();
         if !departed.is_empty() {
             match self.settle(client, &variables, &departed, peers_file.then_some(agree_limit)).await? {
                 Outcome::Settled => {}
                 other => return Ok(other),
             }
         }
-        let first = identity.is_some_and(|identity| identity.first == Some(true));
-        let stay = members.iter().filter(|other| other.is_node && !departed.contains_key(&other.node_id));
+        let first = identity.is_some_and(|own| own.first == Some(true) && !facts.is_worker(&own.node_id));
+        let others = facts.others_running(&self.policy.name);
+        let stay = others.iter().filter(|other| !departed.contains_key(&other.node_id));
+        let first = first && stay.clone().all(|other| may_ask(facts, &other.node_id, &self.policy.name));
         self.decide(client, &variables, (stay, first), agree_limit).await
     }
 
@@ -400,9 +417,9 @@ impl Service {
 /// As user `agent` with the service's secret, for those that ask who it is.
 pub(super) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
     let builder = awc::Client::builder().timeout(patience).disable_redirects();
-    match Vault::at(volume_root).cluster_secret() {
-        Ok(secret) => {
-            let password = Common::new(&secret, Vec::new()).secret_of(service);
+    match crate::secrets::credentials(volume_root) {
+        Ok(held) => {
+            let password = held.common(Vec::new()).secret_of(service);
             builder.basic_auth("agent", Some(&password)).finish()
         }
         Err(error) => {

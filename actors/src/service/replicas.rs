@@ -144,6 +144,14 @@ impl OwnReplica {
         self.alarm("record", outcome.err().map(|why| format!("cannot recover or rebuild {name}: {why}")));
     }
 
+    /// The service does not run on this node, so nothing of it is wrong here.
+    pub fn rest(&mut self) {
+        if self.polled.is_some() || self.report.is_some() || self.leaderless.is_some() {
+            (self.report, self.leaderless, self.polled) = (None, None, None);
+            ["record", "space", "quorum", "replica"].into_iter().for_each(|kind| self.alarm(kind, None));
+        }
+    }
+
     async fn look(&mut self, restart: &impl Restart) -> Result<(), String> {
         let report = match self.peers.own().await {
             Err(Replica::Unsupported) => {

@@ -10,7 +10,8 @@ use orama_protocol::peers::VOTERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
 
 use super::departures;
-use crate::facts::{Facts, NodeFacts};
+use crate::facts::Facts;
+use crate::roles::may_ask;
 
 /// How long another node may take to say whether it has the data.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -20,10 +21,12 @@ const AS_REPLICA: &[u8] = b"replica";
 
 /// What the cluster says to a service that has no part yet; none: it begins the data, or has its own. May ask other nodes, and blocks.
 pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs> {
-    let NodeFacts { identity, members, .. } = facts.node();
-    let first = identity?.first.filter(|_| !policy.cluster.join.is_empty())?;
-    let others: Vec<Ipv4Addr> =
-        members.iter().filter(|member| member.is_node).map(|member| member.wg_ip).collect();
+    let identity = facts.node().identity?;
+    let first =
+        identity.first.filter(|_| !policy.cluster.join.is_empty())? && !facts.is_worker(&identity.node_id);
+    let members = facts.others_running(&policy.name);
+    let first = first && members.iter().all(|member| may_ask(facts, &member.node_id, &policy.name));
+    let others: Vec<Ipv4Addr> = members.iter().map(|member| member.wg_ip).collect();
     // The node with which data began may have left since others got theirs from it, and this one has been told that it is the next.
     if first && (others.is_empty() || !is_begun(policy, &facts.variables()?, &others, volume_root)) {
         return None;

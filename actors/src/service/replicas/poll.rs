@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 
 use super::record::{address, rebuilt_by};
 use crate::facts::{Departure, Facts};
+use crate::roles::may_ask;
 use crate::service::departures;
 
 /// For one answer, which needs nothing from other nodes.
@@ -97,12 +98,14 @@ impl Peers {
         departures::client(&self.volume_root, &self.policy.name, limit)
     }
 
-    fn variables_at(node_id: &str) -> Option<Variables> {
-        Some(Variables { node_id: node_id.to_owned(), wg_ip: address(node_id)?.into(), joins: None })
+    /// `None` for a node that must not see the password, such as a demoted voter.
+    fn variables_at(&self, node_id: &str) -> Option<Variables> {
+        let address = address(node_id).filter(|_| may_ask(&self.facts, node_id, &self.policy.name))?;
+        Some(Variables { node_id: node_id.to_owned(), wg_ip: address.into(), joins: None })
     }
 
     fn url(&self, node_id: &str, path: &str) -> Option<String> {
-        let members = self.policy.expand(&self.membership.members, &Self::variables_at(node_id)?);
+        let members = self.policy.expand(&self.membership.members, &self.variables_at(node_id)?);
         let origin = members.strip_prefix("http://")?.split(['/', '?']).next()?;
         Some(format!("http://{origin}{path}"))
     }
@@ -126,11 +129,10 @@ impl Peers {
     }
 
     fn others(&self) -> Vec<String> {
-        let members = self.facts.node().members.into_iter();
-        members.filter(|member| member.is_node).map(|member| member.node_id).collect()
+        self.facts.others_running(&self.policy.name).into_iter().map(|member| member.node_id).collect()
     }
 
-    /// Every node of the cluster, and every voter. A node whose agent is up counts as down, not as unreachable.
+    /// Every node that runs the service, and every voter. A node whose agent is up counts as down, not as unreachable.
     pub async fn all(&self) -> Poll {
         let others = self.others();
         let agents =
@@ -177,7 +179,7 @@ impl Peers {
     /// Has the leader start a comparison. It may ignore a `routine` request.
     pub async fn compare(&self, leader: &str, routine: bool) -> Result<(), String> {
         let path = if routine { "/replica/check?routine" } else { "/replica/check" };
-        let url = self.url(leader, path).ok_or_else(|| format!("{leader} is not a node id"))?;
+        let url = self.url(leader, path).ok_or_else(|| format!("the leader {leader} is not a member"))?;
         match self.client(CHANGE_LIMIT).post(&url).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("{url} answered {}", answer.status())),
@@ -187,7 +189,8 @@ impl Peers {
 
     /// Removes this node from the group. Its own service need not be running.
     pub(super) async fn leave(&self, leader: &str) -> Result<(), String> {
-        let variables = Self::variables_at(leader).ok_or_else(|| format!("{leader} is not a node id"))?;
+        let variables =
+            self.variables_at(leader).ok_or_else(|| format!("the leader {leader} is not a member"))?;
         let url = self.policy.expand(&self.membership.remove, &variables);
         departures::take_out(&self.client(CHANGE_LIMIT), &url, &self.node_id()).await
     }

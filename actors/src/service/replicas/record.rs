@@ -100,6 +100,14 @@ impl Record {
         write_atomically(&path(&self.service, volume_root), json!(self).to_string().as_bytes(), 0o600)
     }
 
+    /// With the service's data: its directive would otherwise be carried out again on none.
+    pub(in crate::service) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
+        match std::fs::remove_file(path(service, volume_root)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => std::fs::File::open(volume_root.join(AGENT_DIRECTORY))?.sync_all(),
+        }
+    }
+
     fn epoch_name(&self) -> Option<String> {
         self.epoch.as_ref().map(|epoch| format!("{} {}", epoch.number, epoch.source))
     }

@@ -24,6 +24,8 @@ pub struct Group {
     pub release: ReleaseProfile,
     before: Service,
     pub after: Service,
+    /// Whether they run it, before and after.
+    runs: [bool; 2],
 }
 
 #[derive(Default)]
@@ -63,17 +65,27 @@ pub fn groups(
     let answered = holders.iter().map(|holder| (holder.0, *holder));
     let mut groups: Vec<Group> = Vec::new();
     for (id, (source, in_use)) in answered.chain(state.silent.keys().map(|id| (id, first))) {
-        let (before, after) = (old.service_on(id, name), new.service_on(id, name));
-        if before == after {
+        let (mut before, mut after) = (old.service_on(id, name), new.service_on(id, name));
+        let mut runs = [&before, &after].map(|service| service.run != Some(false));
+        // A worker can give up any service. A silent node that is none would refuse by itself.
+        let is_worker = match state.nodes.get(id) {
+            Some(node) => node.profiles.get("registry").is_some_and(|registry| !registry.run),
+            None => old.assigns(id, name),
+        };
+        if is_worker {
+            (before.run, after.run, runs) = (None, None, [old, new].map(|it| it.assigns(id, name)));
+        }
+        if before == after && runs[0] == runs[1] {
             continue;
         }
-        let is_same =
-            |it: &&mut Group| it.before == before && it.after == after && it.release.sha256() == in_use.base;
+        let is_same = |it: &&mut Group| {
+            (&it.before, &it.after, it.runs) == (&before, &after, runs) && it.release.sha256() == in_use.base
+        };
         match groups.iter_mut().find(is_same) {
             Some(group) => group.nodes.push(id.clone()),
             None => {
                 let release = release_profile(gateway, source, name)?;
-                groups.push(Group { nodes: vec![id.clone()], release, before, after });
+                groups.push(Group { nodes: vec![id.clone()], release, before, after, runs });
             }
         }
     }
@@ -137,7 +149,7 @@ impl Review {
     }
 
     fn add(&mut self, group: &Group, cluster: &str, output: &Output) -> Result<(), Failure> {
-        let Group { nodes, release, before, after } = group;
+        let Group { nodes, release, before, after, runs } = group;
         let (name, wanted) = (&release.service, resolve(after, release, cluster)?);
         let mut named = printable(&nodes[..nodes.len().min(NAMED_NODES)].join(", "), 200);
         if nodes.len() > NAMED_NODES {
@@ -148,8 +160,8 @@ impl Review {
                 .warning(&format!("the revision of {name} is for another release; it is ignored on {named}"));
         }
         self.lines.push(format!("{name} on {named}:"));
-        if before.run.unwrap_or(true) != after.run.unwrap_or(true) {
-            self.lines.push(if after.run == Some(false) { "  stops" } else { "  starts" }.into());
+        if runs[0] != runs[1] {
+            self.lines.push(if runs[1] { "  starts" } else { "  stops" }.into());
         }
         let earlier = before.resolve(release, cluster).map(|earlier| diff(&earlier.policy, &wanted.policy));
         self.lines.extend(change_lines(earlier.as_ref().unwrap_or(&wanted.changes)));

@@ -1,0 +1,175 @@
+//! Roles and entitlements with the shipped profiles, on a directory that stands in for the volume.
+
+use std::sync::Arc;
+
+use orama_config::settings::Document;
+use orama_config::statement::{Authority, draft};
+use orama_mesh::PrivateKey;
+use orama_protocol::profiles::ReleaseProfile;
+use orama_volume::vault::Vault;
+use orama_wallet::invite::{Invite, SignedInvite};
+use orama_wallet::statement::Admission;
+
+use super::*;
+use crate::admission::invited::{self, HOLDER, OWNER, key};
+use crate::facts::Identity;
+use crate::registry::Registry;
+use crate::revisions::{self, MeshPeers, PROFILE_TRIAL, Shipped};
+use crate::service::seat::Seat;
+
+const SECRET: &str = "the cluster's secret";
+const OWN: u8 = 1;
+const BY_OWNER: u8 = 2;
+const INVITED: u8 = 3;
+
+fn id(last: u8) -> String {
+    format!("node-10.0.0.{last}")
+}
+
+fn wireguard(last: u8) -> PublicKey {
+    PrivateKey::from_bytes([last; 32].into()).public()
+}
+
+fn machine(last: u8) -> Machine {
+    let [own, cluster] = [last, OWN].map(|last| wireguard(last).to_string().parse().unwrap());
+    let admitted = Admission { node: id(last).parse().unwrap(), wireguard: own, cluster };
+    let admission = if last == INVITED {
+        let invite =
+            Invite { worker: true, ..invited::invite(&id(last), wireguard(OWN), OWNER).invite().clone() };
+        let signed = SignedInvite::new(invite.clone(), key(OWNER).sign(&invite.to_string())).unwrap();
+        signed
+            .sign(&key(HOLDER), &admitted.to_string())
+            .countersign(&key(invited::GATEWAY), &admitted)
+            .to_string()
+    } else {
+        key(OWNER).sign(&admitted.to_string()).to_string()
+    };
+    Machine { public_key: wireguard(last).to_string(), admission: Some(admission), is_leaving: false }
+}
+
+struct Node {
+    facts: Facts,
+    volume: tempfile::TempDir,
+}
+
+impl Node {
+    fn new() -> Self {
+        let (volume, Registry { facts, services, .. }) = (tempfile::tempdir().unwrap(), Registry::default());
+        Vault::at(volume.path()).create().unwrap();
+        Vault::at(volume.path()).write_cluster_secret(SECRET).unwrap();
+        facts.set_identity(Identity { node_id: id(OWN), wg_ip: [10, 0, 0, OWN].into(), first: Some(true) });
+        facts.set_wireguard_key(wireguard(OWN));
+        facts.statements().attach(volume.path(), Authority::Gateway);
+        let door =
+            Door::new(Some(key(OWNER).public_key().address()), &wireguard(OWN).to_string(), Vec::new());
+        let others = [BY_OWNER, INVITED].map(|last| (id(last), machine(last)));
+        facts.edit_machines(|it| (it.door, it.others) = (Some(door), others.into()));
+        let profiles = orama_policy::load_dir(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies"));
+        let shipped = profiles.unwrap().policies.into_iter().map(|policy| Shipped {
+            release: Arc::new(ReleaseProfile { service: policy.name.clone(), ..Default::default() }),
+            policy: Arc::new(policy),
+        });
+        let (shipped, peers) = (shipped.collect::<Vec<_>>(), MeshPeers(facts.clone()));
+        revisions::follow(&facts, &services, &shipped, volume.path(), peers, PROFILE_TRIAL);
+        let node = Self { facts, volume };
+        node.reboot();
+        node
+    }
+
+    fn reboot(&self) {
+        self.facts.set_volume_ready(true);
+    }
+
+    async fn appoints(&self, sequence: u64, (node, machine): (u8, u8), role: NodeRole) {
+        let mut roles = Roles::default();
+        roles.set(&id(node), &wireguard(machine).to_string(), role);
+        self.facts.statements().accept(draft("ours", sequence, &roles).unwrap()).await.unwrap();
+        self.reboot();
+    }
+
+    fn grants(&self, last: u8) -> Option<Entitlement> {
+        entitlement_of(&self.facts, &id(last), &wireguard(last).to_string())
+    }
+
+    fn services_of(&self, last: u8) -> Vec<String> {
+        self.facts.profiles_in_use().into_keys().filter(|name| self.facts.runs_on(&id(last), name)).collect()
+    }
+}
+
+fn worker(secrets: &[&str]) -> Option<Entitlement> {
+    Some(Entitlement::Worker(secrets.iter().map(|name| (*name).to_owned()).collect()))
+}
+
+#[actix::test]
+async fn only_the_owner_gives_a_machine_the_cluster_secret() {
+    let node = Node::new();
+    assert_eq!(
+        [BY_OWNER, INVITED, 4].map(|last| node.grants(last)),
+        [Some(Entitlement::ControlPlane), worker(&[]), None]
+    );
+    assert_eq!(entitlement_of(&node.facts, &id(BY_OWNER), &wireguard(INVITED).to_string()), None);
+
+    node.appoints(1, (INVITED, 9), NodeRole::ControlPlane).await;
+    assert_eq!(node.grants(INVITED), worker(&[]), "the promotion of an earlier machine with its id");
+    node.appoints(2, (INVITED, INVITED), NodeRole::ControlPlane).await;
+    assert_eq!(node.grants(INVITED), Some(Entitlement::ControlPlane));
+    node.appoints(3, (BY_OWNER, BY_OWNER), NodeRole::Worker).await;
+    assert_eq!([BY_OWNER, INVITED].map(|last| node.grants(last)), [worker(&[]), worker(&[])]);
+
+    let is_asked = |last| may_ask(&node.facts, &id(last), REGISTRY);
+    assert_eq!(
+        [OWN, BY_OWNER, INVITED, 4].map(is_asked),
+        [true, false, false, false],
+        "who sees the password"
+    );
+
+    for forged in [None, machine(BY_OWNER).admission] {
+        node.facts.edit_machines(|it| it.others.get_mut(&id(INVITED)).unwrap().admission = forged);
+        assert_eq!(node.grants(INVITED), None);
+    }
+    node.appoints(4, (BY_OWNER, BY_OWNER), NodeRole::ControlPlane).await;
+    node.facts.edit_machines(|it| it.others.get_mut(&id(INVITED)).unwrap().admission = None);
+    node.reboot();
+    assert_eq!([BY_OWNER, INVITED].map(is_asked), [true, false], "a lost admission promotes nobody");
+}
+
+#[actix::test]
+async fn a_worker_runs_only_what_names_it_and_never_the_registry() {
+    let node = Node::new();
+    assert_eq!(node.services_of(INVITED), ["gateway", "vault-guardian"]);
+    let settings = "services.coredns.run = true\nlabel.cache.services.olric.run = true\n\
+                    label.cache.services.ipfs.run = true\n[node.'node-10.0.0.3'.services]\n\
+                    rqlite.run = true\nregistry.run = true\ngateway.run = true\nipfs.run = false\n";
+    let settings = Document::parse(settings, &Document::default()).unwrap();
+    let settings = settings.with_members([("cache".to_owned(), vec![id(INVITED)])].into());
+    node.facts.statements().accept(settings.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+    node.reboot();
+    assert_eq!(node.services_of(INVITED), ["gateway", "olric", "rqlite", "vault-guardian"]);
+    assert_eq!(node.grants(INVITED), worker(&["olric", "rqlite"]));
+    assert_eq!(node.services_of(BY_OWNER).len(), 8);
+}
+
+#[actix::test]
+async fn a_demoted_voter_runs_on_until_it_has_left_and_a_promoted_node_waits_for_the_secret() {
+    let node = Node::new();
+    let (facts, root) = (&node.facts, node.volume.path());
+    let seat = Seat::of(REGISTRY, root);
+    seat.set_joined().unwrap();
+    let state = || (facts.runs_here(REGISTRY), facts.forwards_only(GATEWAY), entitlement(facts, &id(OWN)));
+
+    node.appoints(1, (OWN, 9), NodeRole::Worker).await;
+    assert_eq!(state(), (true, false, Some(Entitlement::ControlPlane)), "an earlier machine was meant");
+    node.appoints(2, (OWN, OWN), NodeRole::Worker).await;
+    assert_eq!((state(), facts.runs_here("olric")), ((true, false, None), false));
+    seat.join_as_voter().unwrap();
+    node.reboot();
+    assert_eq!(state(), (false, true, worker(&[])));
+
+    let credentials = Credentials::for_worker(SECRET, &id(OWN), &BTreeSet::new()).unwrap();
+    crate::secrets::provision(root, &credentials).unwrap();
+    node.appoints(3, (OWN, OWN), NodeRole::ControlPlane).await;
+    assert_eq!(state(), (false, true, Some(Entitlement::ControlPlane)));
+    crate::secrets::provision(root, &Credentials::of_cluster(SECRET)).unwrap();
+    node.reboot();
+    assert_eq!(state(), (true, false, Some(Entitlement::ControlPlane)));
+}
