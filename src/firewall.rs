@@ -1,6 +1,7 @@
 //! What this node's packet filter lets through: what profiles declare, what the agent needs, WireGuard once it is up, and port 9999
 //! until the node is enrolled. How that is done is `orama_firewall`'s matter.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -35,6 +36,8 @@ pub struct Firewall(Arc<Mutex<Filter>>);
 struct Filter {
     entries: Vec<Entry>,
     limits: Vec<(Ipv4Addr, Limit)>,
+    /// Ports of services that a worker has no business with.
+    closed: Vec<(Ipv4Addr, u16)>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -50,7 +53,29 @@ impl Filter {
         let running = services.iter().filter(|name| facts.runs_here(name));
         self.entries
             .extend(running.filter_map(|name| facts.policy(name)).flat_map(|policy| entries_of(&policy)));
+        let policies: Vec<Arc<Policy>> = services.iter().filter_map(|name| facts.policy(name)).collect();
+        self.closed.clear();
+        for worker in facts.workers() {
+            let Some(address) = worker.strip_prefix("node-").and_then(|it| it.parse().ok()) else { continue };
+            let ports = closed_ports(&policies, |service| facts.runs_on(&worker, service));
+            self.closed.extend(ports.into_iter().map(|port| (address, port)));
+        }
     }
+}
+
+/// Some services ask for no password in the mesh. A worker reaches the ports that its own services listen on or name as
+/// their destinations, public ones, and those of Raft groups: they check a secret, and it may have to leave them.
+fn closed_ports(policies: &[Arc<Policy>], runs: impl Fn(&str) -> bool) -> BTreeSet<u16> {
+    let (mut closed, mut open) = (BTreeSet::new(), BTreeSet::new());
+    for policy in policies {
+        let listens = policy.landlock.tcp_bind.iter().flatten().copied();
+        if runs(&policy.name) {
+            open.extend(listens.chain(policy.landlock.tcp_connect.iter().flatten().copied()));
+        } else if policy.cluster.membership.is_none() {
+            closed.extend(listens.filter(|port| !policy.firewall.public_tcp.contains(port)));
+        }
+    }
+    &closed - &open
 }
 
 fn entries_of(policy: &Policy) -> Vec<Entry> {
@@ -153,7 +178,8 @@ impl Firewall {
             return Ok(());
         }
         let openings: Vec<_> = next.entries.iter().map(|entry| (entry.uid, entry.opening)).collect();
-        orama_firewall::apply_limited(INTERFACE, &openings, &next.limits).map_err(FirewallError)?;
+        orama_firewall::apply_closed(INTERFACE, &openings, &next.limits, &next.closed)
+            .map_err(FirewallError)?;
         *current = next;
         Ok(())
     }
@@ -169,6 +195,21 @@ mod tests {
     use orama_volume::vault::Vault;
 
     use super::*;
+
+    #[test]
+    fn a_worker_reaches_only_the_ports_of_its_own_services_and_those_with_a_password() {
+        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("policies");
+        let policies: Vec<_> =
+            orama_policy::load_dir(&folder).unwrap().policies.into_iter().map(Arc::new).collect();
+        let closed = |assigned: &str| {
+            closed_ports(&policies, |name| [assigned, "vault-guardian", "gateway"].contains(&name))
+        };
+        let (olric, ipfs_rpc, pins) = (3320, 5001, 9094);
+        assert!(closed("").is_superset(&[olric, ipfs_rpc, pins].into()));
+        assert!(closed("").is_disjoint(&[443, GUARDIAN_PORT, 4001, 4012].into()));
+        assert!(!closed("olric").contains(&olric) && closed("olric").contains(&ipfs_rpc));
+        assert!(closed("ipfs-cluster").is_disjoint(&[ipfs_rpc, pins].into()));
+    }
 
     #[actix_web::test]
     async fn public_ports_follow_the_stored_revision_and_the_placement() {
@@ -192,7 +233,7 @@ mod tests {
         revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
 
         let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
-        let mut filter = Filter { entries: vec![own], limits: Vec::new() };
+        let mut filter = Filter { entries: vec![own], ..Filter::default() };
         let mut has = |ports: &[u16]| {
             filter.follow(facts, &["app".into()]);
             filter.entries.iter().map(|entry| entry.opening).eq(ports.iter().copied().map(Opening::PublicTcp))

@@ -48,6 +48,16 @@ pub fn apply_limited(
     openings: &[(u32, Opening)],
     limits: &[(Ipv4Addr, Limit)],
 ) -> io::Result<()> {
+    apply_closed(mesh, openings, limits, &[])
+}
+
+/// As [`apply_limited`], and each peer in `closed` cannot open a connection to that TCP port.
+pub fn apply_closed(
+    mesh: &str,
+    openings: &[(u32, Opening)],
+    limits: &[(Ipv4Addr, Limit)],
+    closed: &[(Ipv4Addr, u16)],
+) -> io::Result<()> {
     use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
     let mut input = vec![vec![Interface(mesh)], vec![Interface("lo")]];
     let mut output = input.clone();
@@ -76,7 +86,19 @@ pub fn apply_limited(
         let rejected = [([&rest[..], &[TCP]].concat(), Verdict::Reset), (rest, Verdict::Drop)];
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
-    nftables::replace(limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit)).chain(rules))
+    let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
+    nftables::replace(limits.chain(closing(mesh, closed)).chain(rules))
+}
+
+fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {
+    use Match::{Interface, NoNewConnection, Peer, To};
+    // There may be thousands, so the bulk of the traffic is accepted before them.
+    let bulk = [vec![Interface(mesh), TCP, NoNewConnection], vec![Interface(mesh), UDP]];
+    let bulk = bulk.into_iter().filter(|_| !closed.is_empty()).map(|matches| (matches, Verdict::Accept));
+    let refused = closed
+        .iter()
+        .map(|(peer, port)| (vec![Interface(mesh), TCP, To(*port), Peer(*peer)], Verdict::Reset));
+    bulk.chain(refused).map(|(matches, verdict)| Rule { chain: Chain::Input, matches, verdict }).collect()
 }
 
 fn limiting(mesh: &str, peer: Ipv4Addr, limit: Limit) -> Vec<Rule<'_>> {

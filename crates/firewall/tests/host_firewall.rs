@@ -165,4 +165,11 @@ fn a_limited_peer_has_one_port_or_all_but_one() {
     assert_eq!([7500, 4001].map(passes), [[false; 2], [true; 2]]);
     limit(3, Limit::OnlyTcp(7500));
     assert_eq!(passes(4001), [true; 2], "another peer is limited");
+
+    let ports = |last: u8| (5001..5014).map(move |port| (Ipv4Addr::new(10, 0, 0, last), port));
+    let closed: Vec<_> = (2..=251).flat_map(ports).collect();
+    node.run(ROOT, || orama_firewall::apply_closed("mesh0", &[], &[], &closed)).unwrap();
+    assert_eq!([5001, 7500].map(passes), [[false, true], [true; 2]], "closed inwards only");
+    node.run(ROOT, || orama_firewall::apply_closed("mesh0", &[], &[], &closed[13..])).unwrap();
+    assert_eq!(passes(5001), [true; 2], "closed to other peers");
 }
