@@ -7,6 +7,7 @@ mod command;
 mod diagnosis;
 mod files;
 mod genesis;
+mod keys;
 mod logs;
 mod metrics;
 mod operator;
@@ -14,6 +15,7 @@ mod peers;
 mod profile;
 mod refusals;
 mod replicas;
+mod rotation;
 mod statements;
 mod status;
 mod update;
@@ -41,11 +43,13 @@ use orama_protocol::backup::AGENT_FILES_PATH;
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
+use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::DISMISSAL_PATH;
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
+use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
@@ -91,9 +95,14 @@ pub struct Node {
 }
 
 impl Node {
+    /// After all successions that this node knows.
+    pub fn current_owner(&self) -> Option<orama_wallet::owner::Owner> {
+        self.owner.map(|wallet| self.registry.facts.owner(wallet))
+    }
+
     /// The refusal of an order that is for the owner to give, unless he signed it for this boot of this node.
     fn refuse_unsigned(&self, deed: Deed<'_>, signature: Option<&str>) -> Option<HttpResponse> {
-        let owner = self.owner?;
+        let owner = self.current_owner()?;
         let node = self.registry.facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
         let order = Order { node: &node, boot: &self.boot_id, deed };
         if signature.is_some_and(|signature| order.is_signed(signature, &owner)) {
@@ -162,6 +171,8 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         )
         .service(resource(AGENT_STATEMENTS_PATH, Method::GET, statements::list))
         .service(resource(AGENT_FINALIZE_PATH, Method::POST, statements::finalize))
+        .service(resource(AGENT_GRANT_PATH, Method::POST, rotation::accept).get(rotation::request))
+        .service(resource(AGENT_COMMIT_PATH, Method::POST, rotation::commit))
         .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(peers::body()))
@@ -178,6 +189,8 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource("/v1/agent/metrics", Method::GET, metrics::metrics))
         .service(resource(UNLOCK_PATH, Method::POST, genesis::unlock))
         .service(resource(UNLOCK_CHALLENGE_PATH, Method::GET, genesis::challenge_for_recovery))
+        .service(resource(AGENT_KEY_CHECK_PATH, Method::POST, keys::check))
+        .service(resource(AGENT_RENEWAL_PATH, Method::POST, keys::renew))
         .service(resource(RECOVERY_KEY_PATH, Method::GET, genesis::recovery_key))
         .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key))
         .default_service(web::to(|| async { refuse(404, "no such path") }));

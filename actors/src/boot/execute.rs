@@ -71,9 +71,11 @@ impl BootActor {
         }
         let node_id = state.node_id.clone();
         let identity = Identity { node_id: node_id.clone(), wg_ip: address, first: state.first };
+        self.registry.facts.set_successions(state.successions.clone());
         self.registry.facts.set_identity(identity);
         let token = ApiToken { digest: state.agent_token_sha256, scope: Scope::ReadOnly };
         self.registry.facts.set_api_token(token);
+        self.registry.facts.secrets().set_first_token(state.first_token_sha256);
         self.enrolled = Some(enrolled);
         Event::Probed(Found::Enrolled { node_id })
     }

@@ -4,6 +4,8 @@
 
 #![forbid(unsafe_code)]
 
+pub mod grant;
+pub mod handover;
 pub mod logs;
 pub mod network;
 pub mod root;

@@ -1,6 +1,8 @@
 //! What a node must know before its volume is open, and its exact JSON form with all bounds.
 //! Owns the payload of the header token; sealing it with a MAC is `seal`, storing it is `luks`.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_keyshare::is_node_id;
@@ -26,8 +28,8 @@ const MAX_ENDPOINT_BYTES: usize = 259;
 const MAX_ADDRESS_BYTES: usize = 43;
 /// Longest gateway URL in bytes.
 const MAX_URL_BYTES: usize = 512;
-/// Longest sealed key in bytes: ECIES of 64 hex digits is 322 hex digits.
-const MAX_SEALED_KEY_BYTES: usize = 1024;
+/// Longest sealed key in bytes: 322 hex digits for each wallet of the owner.
+const MAX_SEALED_KEY_BYTES: usize = 4096;
 
 /// The record of enrollment. Holds the WireGuard private key, hence no Debug and no Clone.
 pub struct EarlyState {
@@ -39,6 +41,8 @@ pub struct EarlyState {
     pub gateway_url: String,
     /// SHA-256 of the agent token's 64 hex characters; enough to answer status before the volume is open.
     pub agent_token_sha256: [u8; 32],
+    /// The same of the enrollment's token, once a rotation has replaced it: node and recovery files still hold that one.
+    pub first_token_sha256: Option<[u8; 32]>,
     /// Revision of the last list of peers that the gateway sent; 0 before the first.
     pub peers_revision: u64,
     /// Ids of nodes that have left the cluster, as that list has them: services may still count with them.
@@ -53,6 +57,10 @@ pub struct EarlyState {
     pub cluster: Option<String>,
     /// Machines that this owner dismissed, the latest last: never peers again.
     pub dismissed: Vec<Dismissed>,
+    /// Machines of the owner's membership checkpoints, and those for which `dismissed` had no room, in a checkpoint's form.
+    pub removed: BTreeMap<String, (u64, String)>,
+    /// The owner's successions. They prove themselves, so a locked node can rely on them.
+    pub successions: Option<String>,
     /// [`crate::state_key`], sealed to the owner's wallet. Without this way back, nothing is sealed to a TPM.
     pub state_key: Option<String>,
 }
@@ -167,6 +175,7 @@ impl EarlyState {
             },
             gateway_url: &self.gateway_url,
             agent_token_sha256: hex(&self.agent_token_sha256),
+            first_token_sha256: self.first_token_sha256.map(|digest| hex(&digest)),
             peers_revision: self.peers_revision,
             gone: &self.gone,
             custody: &self.custody,
@@ -174,6 +183,8 @@ impl EarlyState {
             first: self.first,
             cluster: self.cluster.as_deref(),
             dismissed: &self.dismissed,
+            removed: &self.removed,
+            successions: self.successions.as_deref(),
             state_key: self.state_key.as_deref(),
         };
         serde_json::to_writer(&mut *bytes, &record).map_err(EarlyStateError::Syntax)?;
@@ -271,6 +282,10 @@ fn decode_current(payload: &[u8]) -> Result<EarlyState, EarlyStateError> {
         },
         gateway_url: record.gateway_url,
         agent_token_sha256: parse_hex(&record.agent_token_sha256).ok_or(EarlyStateError::TokenDigest)?,
+        first_token_sha256: record
+            .first_token_sha256
+            .map(|text| parse_hex(&text).ok_or(EarlyStateError::TokenDigest))
+            .transpose()?,
         peers_revision: record.peers_revision,
         gone: record.gone,
         custody: record.custody,
@@ -278,6 +293,8 @@ fn decode_current(payload: &[u8]) -> Result<EarlyState, EarlyStateError> {
         first: record.first,
         cluster: record.cluster,
         dismissed: record.dismissed,
+        removed: record.removed,
+        successions: record.successions,
         state_key: record.state_key,
     })
 }
@@ -313,6 +330,8 @@ struct RecordOut<'a> {
     wireguard: WireguardOut<'a>,
     gateway_url: &'a str,
     agent_token_sha256: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_token_sha256: Option<String>,
     peers_revision: u64,
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     gone: &'a [String],
@@ -324,8 +343,12 @@ struct RecordOut<'a> {
     cluster: Option<&'a str>,
     #[serde(skip_serializing_if = "<[Dismissed]>::is_empty")]
     dismissed: &'a [Dismissed],
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    removed: &'a BTreeMap<String, (u64, String)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     state_key: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    successions: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -350,6 +373,7 @@ struct RecordIn {
     wireguard: WireguardIn,
     gateway_url: String,
     agent_token_sha256: String,
+    first_token_sha256: Option<String>,
     peers_revision: u64,
     /// Agents before this one wrote nothing of it.
     #[serde(default)]
@@ -363,7 +387,10 @@ struct RecordIn {
     cluster: Option<String>,
     #[serde(default)]
     dismissed: Vec<Dismissed>,
+    #[serde(default)]
+    removed: BTreeMap<String, (u64, String)>,
     state_key: Option<String>,
+    successions: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -202,6 +202,11 @@ impl Vault {
         text(&path, read_bounded(&path, MAX_CLUSTER_SECRET_BYTES)?)
     }
 
+    /// Fine when there is none.
+    pub fn remove_cluster_secret(&self) -> Result<(), VaultError> {
+        self.remove(["cluster.secret", ".cluster.secret.new"])
+    }
+
     pub fn write_cluster_secret(&self, secret: &str) -> Result<(), VaultError> {
         let path = self.directory.join("cluster.secret");
         if secret.len() > MAX_CLUSTER_SECRET_BYTES {
