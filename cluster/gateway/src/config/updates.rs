@@ -12,6 +12,8 @@ pub struct Rules {
     pub wave_pause: i64,
     /// How much of the cluster may fail on a release that some node runs well, percent.
     pub failures: usize,
+    /// How much of the cluster may be down for an update at once, percent.
+    pub parallel: usize,
 }
 
 #[derive(Deserialize, Default)]
@@ -25,6 +27,8 @@ pub struct UpdatesForm {
     wave_pause_minutes: Option<u16>,
     /// Share of the cluster that may fail on a release that some node runs successfully. Default: 5.
     failures_percent: Option<u8>,
+    /// Share of the cluster that may reboot at once, up to 33. One node always may, and two of 20 or more. Default: 10.
+    parallel_percent: Option<u8>,
 }
 
 impl UpdatesForm {
@@ -35,11 +39,16 @@ impl UpdatesForm {
         if failures > 100 {
             return Err(("failures_percent", format!("{failures} is more than 100")));
         }
+        let parallel = usize::from(self.parallel_percent.unwrap_or(10));
+        if parallel > 33 {
+            return Err(("parallel_percent", format!("{parallel} is more than 33")));
+        }
         Ok(Rules {
             window: window.map_err(|why| ("window", why))?,
             minimum_age: i64::from(self.minimum_age_hours) * 3600,
             wave_pause: i64::from(self.wave_pause_minutes.unwrap_or(10)) * 60,
             failures,
+            parallel,
         })
     }
 }
@@ -51,9 +60,11 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_named() {
         let rules = |text: &str| toml::from_str::<UpdatesForm>(text).unwrap().check();
-        for (text, field) in
-            [("window = \"01:00\"", "window"), ("failures_percent = 101", "failures_percent")]
-        {
+        for (text, field) in [
+            ("window = \"01:00\"", "window"),
+            ("failures_percent = 101", "failures_percent"),
+            ("parallel_percent = 34", "parallel_percent"),
+        ] {
             assert_eq!(rules(text).unwrap_err().0, field, "{text}");
         }
         let rules = rules("minimum_age_hours = 24\nwave_pause_minutes = 0").unwrap();

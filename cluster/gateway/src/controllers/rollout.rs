@@ -8,13 +8,15 @@ mod health_tests;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
-
+#[cfg(test)]
+mod scale_tests;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod updated;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ use crate::config::{ControlPlane, Rules};
 use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
 pub use commands::Obstacle;
 use machine::{Plan, Sights, View};
+use spread::{FEW, Pins, Spread};
 
 /// Between two rounds, when no node shows anything new.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -175,6 +178,10 @@ impl Rollouts {
         if plan.candidates.is_empty() || plan.free == 0 {
             return Ok(());
         }
+        // First, as it takes longest, and the rest must be fresh.
+        let room: usize = plan.room.values().sum();
+        let is_wide = room > 0 && plan.down + plan.free.min(room).min(plan.candidates.len()) > FEW;
+        let pins = if is_wide { self.store(Self::list_pins).await? } else { Pins::new() };
         let versions = plan.candidates.into_iter().map(|(_, release)| release.version).collect();
         self.poll_updated(agents, versions).await?;
         let mut survey = self.budget.survey(agents).await?;
@@ -184,12 +191,27 @@ impl Rollouts {
             if this.registry.restored()?.is_none() {
                 this.backups.before_update(first)?;
             }
-            let (taken, waiting) = take(&this.registry, plan, revision, &mut survey, now())?;
+            let runs = this.lock().sights.runs.clone();
+            let spread = Spread::read(&this.registry, &runs, pins)?;
+            let (taken, waiting) = take(&this.registry, plan, revision, (&mut survey, spread), now())?;
             this.lock().waiting.extend(waiting);
             Ok(taken)
         });
-        let orders = taken.await?.into_iter().map(|step| self.order(agents, step));
-        join_all(orders).await.into_iter().collect()
+        // This gateway's own node goes last, or the other commands would end with it.
+        let (own, others): (Vec<_>, Vec<_>) =
+            taken.await?.into_iter().partition(|step| step.node.wg_ip == self.own);
+        let mut sent = join_all(others.into_iter().map(|step| self.order(agents, step))).await;
+        sent.extend(join_all(own.into_iter().map(|step| self.order(agents, step))).await);
+        sent.into_iter().collect()
+    }
+
+    fn list_pins(&self) -> Result<Pins, SqlError> {
+        let runs = self.lock().sights.runs.clone();
+        let stores = self.registry.nodes()?.into_iter().filter_map(|node| {
+            let port = runs.get(&node.node_id)?.pins_port?;
+            Some((node.node_id, SocketAddrV4::new(node.wg_ip, port)))
+        });
+        Ok(spread::list_pins(self.own, &Vec::from_iter(stores)))
     }
 
     /// A step rests on what the nodes that run these versions report now. A new leader has not seen them at all.
@@ -390,7 +412,7 @@ fn take(
     registry: &Registry,
     mut plan: Plan,
     mut revision: i64,
-    survey: &mut Survey,
+    (survey, mut spread): (&mut Survey, Spread),
     now: i64,
 ) -> Result<(Vec<Step>, BTreeMap<String, String>), SqlError> {
     let nodes: BTreeMap<String, Node> =
@@ -404,6 +426,12 @@ fn take(
         let room = plan.room.entry(release.sha256.clone()).or_default();
         if plan.free == 0 || *room == 0 {
             waiting.insert(node_id, "others go first".to_owned());
+            continue;
+        }
+        if plan.down + taken.len() >= FEW
+            && let Some(why) = spread.obstacle(&node_id, plan.under_way)
+        {
+            waiting.insert(node_id, why);
             continue;
         }
         let budget = match survey.take(registry, node, &Disruption::Reboot, false) {
@@ -421,6 +449,7 @@ fn take(
             break;
         }
         (plan.free, *room, revision) = (plan.free - 1, *room - 1, revision + 1);
+        spread.take(&node_id);
         taken.push(Step { node: node.clone(), version: release.version, taken_at: now, budget });
     }
     Ok((taken, waiting))

@@ -2,18 +2,19 @@
 //! The disruption budget then decides whether the cluster can spare each candidate.
 //!
 //! A release goes to one node, then to a tenth, half, and all, with a pause between these waves.
+//! Within a wave, as many go at once as run it already, up to a share of the cluster.
 //! Unhealthy nodes go first. Too many failures, during a trial or after it, stop a release until an operator resumes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{RolloutRelease, RolloutReport};
-use orama_protocol::peers::VOTERS;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateState, UpdateStatus};
 use orama_protocol::window::Window;
 
 use super::health::Health;
+use super::spread::{FEW, Runs};
 use crate::config::Rules;
 use crate::registry::{Lease, Outcome, Rollout};
 
@@ -115,6 +116,8 @@ pub struct Sights {
     /// Of nodes that answered, and that tell of their updates.
     pub shown: BTreeMap<String, Sight>,
     pub health: Health,
+    /// Of nodes that answered.
+    pub runs: BTreeMap<String, Runs>,
     /// Since when nodes have this trouble, and when that was seen last.
     troubles: BTreeMap<String, (Trouble, i64, i64)>,
 }
@@ -135,6 +138,8 @@ impl Sights {
             })
         });
         self.health.see(node_id, status, now);
+        self.runs.remove(node_id);
+        self.runs.extend(status.map(|status| (node_id.to_owned(), Runs::of(status))));
         self.see(node_id, Trouble::of(status), sight, now)
     }
 
@@ -157,6 +162,7 @@ impl Sights {
     pub fn keep_only(&mut self, known: &BTreeSet<&str>) {
         self.shown.retain(|node_id, _| known.contains(node_id.as_str()));
         self.health.keep_only(known);
+        self.runs.retain(|node_id, _| known.contains(node_id.as_str()));
         self.troubles.retain(|node_id, _| known.contains(node_id.as_str()));
     }
 
@@ -191,6 +197,9 @@ pub struct Plan {
     /// How many may go down now, of all, and for each release.
     pub free: usize,
     pub room: BTreeMap<String, usize>,
+    /// Nodes that are down for an update, and those of them that are still expected back.
+    pub down: usize,
+    pub under_way: usize,
     /// Why nodes that are ready must wait.
     pub waiting: BTreeMap<String, String>,
 }
@@ -239,9 +248,10 @@ impl View<'_> {
         self.rollout.leases.iter().filter(|lease| lease.ended_at.is_none())
     }
 
-    /// How many nodes may be down at once: all of them may be among those that decide about common data.
-    fn places(&self) -> usize {
-        (self.nodes.len() / 10).clamp(1, VOTERS / 2)
+    /// How many nodes may be down at once for a release. It doubles with each round that succeeds.
+    fn places(&self, release: &str) -> usize {
+        let share = self.nodes.len() * self.rules.parallel / 100;
+        share.min(self.updated(release).count()).max((self.nodes.len() / 10).clamp(1, FEW))
     }
 
     /// Nodes that failed on it since an operator had it go on.
@@ -272,7 +282,7 @@ impl View<'_> {
             };
             // Those keep others from going down: more failures may be allowed, but nothing would move.
             let lost = self.failed(release).filter(|lease| lease.ended_at.is_none()).count();
-            (self.failed(release).count() > allowed || lost >= self.places()).then(|| Halt {
+            (self.failed(release).count() > allowed || lost >= self.places(release)).then(|| Halt {
                 release: release.to_owned(),
                 version: version.to_owned(),
                 why: self.reason(release),
@@ -317,7 +327,8 @@ impl View<'_> {
     pub fn plan(&self) -> Plan {
         let mut plan = Plan {
             made_at: self.now,
-            free: self.places().saturating_sub(self.down().count()),
+            down: self.down().count(),
+            under_way: self.down().filter(|lease| lease.outcome.is_none()).count(),
             ..Plan::default()
         };
         let last = |node: &String| self.rollout.leases.iter().find(|lease| lease.node_id == *node);
@@ -339,6 +350,11 @@ impl View<'_> {
             }
             plan.room.entry(release.sha256.clone()).or_insert_with(|| self.room(&release.sha256));
             plan.candidates.push((node.clone(), release.clone()));
+        }
+        // A round ends before the next begins: its failures count first, and nodes that are down cannot say what they run.
+        if plan.under_way < FEW {
+            let places = plan.room.keys().map(|release| self.places(release)).min();
+            plan.free = places.unwrap_or_default().saturating_sub(plan.down);
         }
         if plan.free == 0 {
             let down: Vec<&str> = self.down().take(NAMED).map(|lease| lease.node_id.as_str()).collect();

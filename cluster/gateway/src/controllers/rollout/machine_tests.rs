@@ -109,7 +109,16 @@ fn waves_grow_with_a_pause_between_them() {
     ] {
         assert_eq!(room(updated, now), expected, "after {updated}");
     }
-    assert_eq!(planned(100, 50, 0, "", late).0.free, 2);
+    for (nodes, updated, text, free) in [
+        (19, 10, "", 1),
+        (29, 15, "", 2),
+        (100, 1, "", 2),
+        (100, 6, "", 6),
+        (100, 50, "", 10),
+        (100, 50, "parallel_percent = 0", 2),
+    ] {
+        assert_eq!(planned(nodes, updated, 0, text, late).0.free, free, "{updated} of {nodes} {text}");
+    }
     let (plan, _) = planned(3, 0, 0, "minimum_age_hours = 1", late);
     assert!(
         plan.candidates.is_empty() && plan.waiting["n001"].contains("before 2026-01-01T01:00:00Z"),

@@ -177,7 +177,8 @@ impl Fleet {
             gateway.plan = Some((plan, revision));
             return;
         };
-        let (taken, _) = take(&self.registry, plan, revision, &mut survey, self.now).unwrap();
+        let (taken, _) =
+            take(&self.registry, plan, revision, (&mut survey, Spread::default()), self.now).unwrap();
         for step in taken {
             self.order(&step.node.node_id, step.taken_at, step.budget);
         }
