@@ -13,6 +13,8 @@ pub const WITNESSES_PATH: &str = "/v1/audit/witnesses";
 pub const WITNESS_PATH: &str = "/v1/agent/audit";
 /// Most entries in an answer, and digests in an [`Advance`].
 pub const PAGE_MAX: usize = 250;
+/// Entries that the log keeps, beside the one before them, whose hash anchors the chain.
+pub const ENTRIES_KEPT: u64 = 20_000;
 /// What a [`Witnessed`] is sealed under.
 pub const SEAL_INFO: &[u8] = b"orama audit witness 1";
 
@@ -103,7 +105,10 @@ impl Witnessed {
         }
         let head =
             digests.iter().fold(anew.as_ref().unwrap_or(after).clone(), |head, digest| head.next(digest));
-        Some(Self { head, rewrites: self.rewrites + u64::from(anew.is_some() && after.number > 0) })
+        // A log that has moved on by all that it keeps has no entry left that this node has seen.
+        let overlaps =
+            |anew: &Head| after.number > 0 && anew.number.saturating_sub(after.number) < ENTRIES_KEPT;
+        Some(Self { head, rewrites: self.rewrites + u64::from(anew.as_ref().is_some_and(overlaps)) })
     }
 }
 
@@ -150,5 +155,9 @@ mod tests {
         assert_eq!(kept.advanced(&advance(&none, Some(&other))).unwrap(), kept, "it is no new node");
         assert_eq!(kept.advanced(&advance(&kept.head, Some(&other))).unwrap().rewrites, 1);
         assert_eq!(kept.advanced(&advance(&kept.head, Some(&none))), None);
+        for (ahead, rewrites) in [(ENTRIES_KEPT - 1, 1), (ENTRIES_KEPT, 0)] {
+            let later = Head { number: kept.head.number + ahead, ..other.clone() };
+            assert_eq!(kept.advanced(&advance(&kept.head, Some(&later))).unwrap().rewrites, rewrites);
+        }
     }
 }

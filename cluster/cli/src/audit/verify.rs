@@ -6,7 +6,10 @@ use std::path::Path;
 
 use clap::Args;
 use orama_mesh::PrivateKey;
-use orama_protocol::audit::{Entry, Head, SEAL_INFO, WITNESSES_PATH, Witness, Witnessed, Witnesses};
+use orama_protocol::audit::{
+    ENTRIES_KEPT, Entry, Head, SEAL_INFO, WITNESSES_PATH, Witness, Witnessed, Witnesses,
+};
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::Admission;
 use orama_wallet::{Address, open_between};
 use serde::{Deserialize, Serialize};
@@ -60,13 +63,14 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let path = format!("{WITNESSES_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
     // The nodes must confirm every entry that existed before they were asked.
     let mut entries = super::behind(vec![], gateway, output)?;
-    let due = entries.len() as u64;
+    let due = entries.last().map_or(0, |entry| entry.number);
     let Witnesses { nodes } = gateway.read(&path, "cannot ask the nodes")?;
     entries = super::behind(entries, gateway, output)?;
+    let owner = args.owner.map(|wallet| crate::owner::at_gateway(gateway, &wallet)).transpose()?;
     let mut words = Words::new();
     for node in &nodes {
         let id = printable(&node.node_id, 64);
-        match word(node, &challenge, args.owner) {
+        match word(node, &challenge, owner.as_ref()) {
             Ok(word) => drop(words.insert(node.public_key.clone(), (id, word))),
             Err(why) => output.progress(&format!("ignoring {id}: {why}")),
         }
@@ -90,27 +94,37 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         Failure::new(Exit::Failed, format!("cannot trust the audit log: {why}"))
             .next("if nodes are down, try again later; after a restore, add --accept; otherwise treat the gateway as compromised")
     })?;
+    // A node that was away for longer takes the log anew, so older entries may have no witness.
+    let first = entries.last().map_or(0, |entry| entry.number).saturating_sub(ENTRIES_KEPT) + 1;
+    let range = if first > 1 { format!("from entry {first} to") } else { "up to entry".to_owned() };
+    if (1..first - 1).contains(&known.head.number) {
+        output.warning(&format!(
+            "entries {} to {} left the log before this machine verified them; verify and export more often",
+            known.head.number + 1,
+            first - 1
+        ));
+    }
     known.head = entries.last().map(Entry::head).unwrap_or_default();
     known.pinned.extend(words.keys().filter(|_| args.owner.is_some()).cloned());
     write_private(&file, json!(known).to_string().as_bytes())?;
-    let json = json!({ "head": known.head, "vouched_up_to": due, "witnesses": vouch, "nodes": nodes.len() });
+    let json = json!({ "head": known.head, "vouched_from": first, "vouched_up_to": due, "witnesses": vouch, "nodes": nodes.len() });
     let said = format!(
-        "the audit log is intact up to entry {due}: {vouch} of {} nodes are pinned on this machine and confirm it",
+        "the audit log is intact {range} {due}: {vouch} of {} nodes are pinned on this machine and confirm it",
         nodes.len()
     );
     output.answer(&json, &said);
     Ok(())
 }
 
-fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Result<Witnessed, &'static str> {
-    let is_admitted = |owner| {
+fn word(node: &Witness, challenge: &PrivateKey, owner: Option<&Owner>) -> Result<Witnessed, &'static str> {
+    let is_admitted = |owner: &Owner| {
         let admission = node.admission.as_ref()?;
         let statement = Admission {
             node: node.node_id.parse().ok()?,
             wireguard: node.public_key.parse().ok()?,
             cluster: admission.cluster.parse().ok()?,
         };
-        statement.is_authorized(&admission.signature, &owner).then_some(())
+        statement.is_authorized(&admission.signature, owner).then_some(())
     };
     owner.map_or(Some(()), is_admitted).ok_or("the owner did not admit it")?;
     let sealed = node.sealed.as_ref().ok_or("it is unreachable or locked")?;
@@ -123,16 +137,23 @@ fn word(node: &Witness, challenge: &PrivateKey, owner: Option<Address>) -> Resul
     opened().ok_or("its answer is forged or replayed")
 }
 
-/// Returns how many pinned nodes confirm the first `due` entries.
+/// Returns how many pinned nodes confirm the entries up to `due`.
 fn judge(entries: &[Entry], due: u64, words: &Words, known: &Known) -> Result<usize, String> {
-    let mut heads = vec![Head::default()];
+    // Only a full log may have lost its beginning. Its first entry then anchors the chain.
+    let (anchor, entries) = match entries {
+        [first, rest @ ..] if first.number > 1 && rest.len() as u64 >= ENTRIES_KEPT => (first.head(), rest),
+        _ => (Head::default(), entries),
+    };
+    let (start, mut heads) = (anchor.number, vec![anchor]);
     for (before, entry) in entries.iter().enumerate() {
         heads.push(heads[before].next(&entry.digest()));
         if heads[before + 1] != entry.head() {
-            return Err(format!("entry {} was changed or removed", before + 1));
+            return Err(format!("entry {} was changed or removed", heads[before + 1].number));
         }
     }
-    let has = |head: &Head| heads.get(head.number as usize) == Some(head);
+    let has = |head: &Head| {
+        head.number.checked_sub(start).is_none_or(|place| heads.get(place as usize) == Some(head))
+    };
     if !has(&known.head) {
         return Err(format!("up to entry {} it is not what this machine saw before", known.head.number));
     }
@@ -170,12 +191,35 @@ mod tests {
             Witness { node_id: "n".into(), public_key: node.public().to_string(), admission: None, sealed };
         let owner = orama_wallet::SecretKey::generate().unwrap().public_key().address();
         assert!(word(&witness, &then, None).is_ok());
-        assert!(word(&witness, &now, None).is_err() && word(&witness, &then, Some(owner)).is_err());
+        assert!(
+            word(&witness, &now, None).is_err() && word(&witness, &then, Some(&Owner::from(owner))).is_err()
+        );
         let known = Known { pinned: ["a", "b", "c"].map(String::from).into(), ..Known::default() };
         let words = |keys: &str| keys.split(' ').map(|key| (key.into(), Default::default())).collect();
         assert!(
             judge(&[], 0, &words("a b"), &known).is_ok() && judge(&[], 0, &words("a x y z"), &known).is_err()
         );
         assert!(judge(&[], 1, &words("a b c"), &known).is_err(), "it was kept from the nodes");
+    }
+
+    #[test]
+    fn a_log_may_lose_its_beginning_only_when_it_is_full() {
+        let mut head = Head::default();
+        let chained = |number| {
+            let entry = Entry { number, ..Entry::default() };
+            head = head.next(&entry.digest());
+            Entry { hash: head.hash.clone(), ..entry }
+        };
+        let mut log: Vec<Entry> = (1..=ENTRIES_KEPT + 10).map(chained).collect();
+        let known = Known { head: log[2].head(), pinned: ["a".into()].into(), ..Known::default() };
+        let verdict = |log: &[Entry], head: &Head| {
+            let words = [("a".into(), ("a".into(), Witnessed { head: head.clone(), rewrites: 0 }))].into();
+            judge(log, ENTRIES_KEPT + 10, &words, &known)
+        };
+        assert_eq!(verdict(&log[9..], &head), Ok(1));
+        assert_eq!(verdict(&log[10..], &head).unwrap_err(), "entry 1 was changed or removed");
+        assert!(verdict(&log[9..], &log[2].head()).unwrap_err().starts_with("only 0 of"));
+        log[10].what = "forged".into();
+        assert_eq!(verdict(&log[9..], &head).unwrap_err(), "entry 11 was changed or removed");
     }
 }

@@ -1,9 +1,9 @@
-//! The rows of the audit log. Nothing changes or deletes one.
+//! The rows of the audit log. Nothing changes one, and only the oldest are deleted.
 
-use orama_protocol::audit::{Entry, Head, PAGE_MAX};
+use orama_protocol::audit::{ENTRIES_KEPT, Entry, Head, PAGE_MAX};
 
 use super::{Cells, Registry};
-use crate::clients::sql::{SqlError, Value};
+use crate::clients::sql::{SqlError, Statement, Value};
 
 /// Each one that fails was beaten by another gateway on the same store.
 const TRIES: usize = 20;
@@ -32,7 +32,16 @@ impl Registry {
                 [&entry.at, &entry.who, &entry.from, &entry.what, &hash]
                     .map(|text| Value::from(text.as_str())),
             );
-            match self.execute("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", values) {
+            // A few at a time, so that a long log shrinks without one large write. The CLI of a release from before
+            // finalizing takes a log that does not begin with 1 for a forged one.
+            let oldest = Statement {
+                sql: "DELETE FROM audit WHERE number IN
+                        (SELECT number FROM audit WHERE number < ? ORDER BY number LIMIT 16)
+                      AND EXISTS (SELECT 1 FROM settings WHERE name = 'ever_finalized')",
+                values: vec![(entry.number.saturating_sub(ENTRIES_KEPT) as i64).into()],
+            };
+            let append = Statement { sql: "INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", values };
+            match self.sql.execute(&[append, oldest]) {
                 Err(SqlError::Constraint(_)) => {}
                 written => return written.map(|_| entry.number),
             }
@@ -58,5 +67,27 @@ impl Registry {
             })
         };
         self.query(sql, values)?.into_iter().map(entry).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::sql::sqlite::Sqlite;
+
+    #[test]
+    fn once_finalized_the_log_keeps_its_latest_entries_and_their_anchor() {
+        let registry = Registry::new(Box::new(Sqlite::in_memory())).unwrap();
+        let fill = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+                    INSERT INTO audit SELECT i, 0, '', '', '', '', '' FROM n";
+        registry.execute(fill, vec![(ENTRIES_KEPT as i64 + 20).into()]).unwrap();
+        let first_after_append = || {
+            registry.append_audit(Entry::default()).unwrap();
+            registry.audit_after(0).unwrap()[0].number
+        };
+        assert_eq!(first_after_append(), 1);
+        registry.note_finalized().unwrap();
+        assert_eq!([(); 3].map(|()| first_after_append()), [17, 23, 24]);
+        assert_eq!(registry.audit_head().unwrap().number, 24 + ENTRIES_KEPT);
     }
 }
