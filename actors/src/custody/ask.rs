@@ -52,6 +52,18 @@ impl Asker {
         None
     }
 
+    /// Asks every holder, and waits for all of them.
+    pub async fn hear_all(&self, collector: &mut Collector) {
+        let name = secret_name(self.volume, collector.set().generation());
+        let open = collector.ask_again();
+        let mut asks = ask_all(&self.quick, &name, collector, &open);
+        while let Some((index, answer)) = asks.next().await {
+            if let Err(error) = collector.answer(index, answer) {
+                tracing::error!("answer of an unknown guardian: {error}");
+            }
+        }
+    }
+
     pub async fn put(&self, generation: u64, guardian: &Guardian, envelope: &Encoded) -> Answer {
         let _turn = self.turns.acquire().await;
         let name = secret_name(self.volume, generation);
@@ -78,12 +90,23 @@ impl Asker {
 
     /// Deletes what the custody calls obsolete.
     pub async fn sweep(&self, guardian: &Guardian, custody: &Custody) -> Answer {
+        self.delete_where(guardian, |generation| custody.is_obsolete(generation)).await
+    }
+
+    /// A sweep during a reshare: it spares the generation that is being stored. The others can never become current
+    /// again, so it does no harm however late it arrives.
+    pub async fn prune(self, guardian: Guardian, custody: Custody) {
+        let is_over = |generation| generation < custody.begun() && custody.is_obsolete(generation);
+        self.delete_where(&guardian, is_over).await;
+    }
+
+    async fn delete_where(&self, guardian: &Guardian, is_obsolete: impl Fn(u64) -> bool) -> Answer {
         let _turn = self.turns.acquire().await;
         let mut obsolete = match self.generations(&self.client, guardian).await {
             Ok(generations) => generations,
             Err(refusal) => return judged(guardian, "listing shares", Err(refusal)),
         };
-        obsolete.retain(|generation| custody.is_obsolete(*generation));
+        obsolete.retain(|generation| is_obsolete(*generation));
         for generation in obsolete.iter().take(SWEPT_MAX) {
             let deleted = self.client.delete(guardian.wg_ip, &secret_name(self.volume, *generation)).await;
             let answer = judged(guardian, "deleting an old share", deleted);

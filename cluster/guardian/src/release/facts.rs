@@ -44,7 +44,7 @@ impl Machine {
                 }
                 // A digest looks like an identity.
                 ["revoked", digest] if Identity::parse(digest).is_some() => {
-                    machine.revoked.insert(digest.to_owned());
+                    machine.revoked.push(digest.to_owned());
                 }
                 _ => return Err(bad),
             }
@@ -152,6 +152,39 @@ mod tests {
     }
 
     #[test]
+    fn a_revocation_is_forgotten_only_after_its_shares_are_deleted() {
+        let name = crate::names::SecretName::parse("luks-00-g1").unwrap();
+        let identity = |number: usize| Identity::parse(&format!("{number:064x}")).unwrap();
+        let mut machine = Machine::new(RULES);
+        for number in 0..REVOKED_MAX {
+            machine.show(&identity(number), place(), Sign::Stored(&name), now(0));
+            machine.revoke(&identity(number).digest()).unwrap();
+        }
+        assert!(machine.revoke(&"f".repeat(64)).is_err());
+        machine.forget(&identity(9));
+        machine.forget(&identity(5));
+        let mut machine = Machine::restore(RULES, machine.facts().as_bytes(), now(0)).unwrap();
+        machine.revoke(&"f".repeat(64)).unwrap();
+        assert_eq!([0, 5, 9].map(|number| machine.is_revoked(&identity(number))), [true, false, true]);
+    }
+
+    #[test]
+    fn after_a_thousand_replacements_the_note_has_one_owner_and_the_latest_revocations() {
+        let name = crate::names::SecretName::parse("luks-00-g1").unwrap();
+        let identity = |number: usize| Identity::parse(&format!("{number:064x}")).unwrap();
+        let mut machine = Machine::new(RULES);
+        machine.show(&identity(0), place(), Sign::Stored(&name), now(0));
+        for number in 1..=1000 {
+            let doomed = machine.revoke(&identity(number - 1).digest()).unwrap();
+            machine.forget(&doomed.unwrap());
+            machine.admit(&identity(number), place().overlay).unwrap();
+            machine.show(&identity(number), place(), Sign::Stored(&name), now(0));
+        }
+        assert_eq!(machine.facts().lines().count(), 1 + 1 + REVOKED_MAX);
+        assert!(machine.is_revoked(&identity(999)) && machine.knows(&identity(1000)));
+    }
+
+    #[test]
     fn the_longest_note_fits_into_the_store() {
         let mut machine = Machine::new(RULES);
         let long = "2001:db8:ffff:ffff:ffff:ffff:ffff:ffff".parse().unwrap();
@@ -164,7 +197,8 @@ mod tests {
         for number in 0..REVOKED_MAX {
             machine.revoke(&format!("{number:064x}")).unwrap();
         }
-        assert!(machine.revoke(&"f".repeat(64)).is_err());
+        machine.revoke(&"f".repeat(64)).unwrap();
+        assert_eq!(machine.revoked.len(), REVOKED_MAX);
         let text = machine.facts();
         assert!(text.len() <= FACTS_LIMIT_BYTES, "{}", text.len());
         let again = Machine::restore(RULES, text.as_bytes(), now(0)).unwrap();

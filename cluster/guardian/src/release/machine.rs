@@ -2,7 +2,7 @@
 //! reads no clock (time is passed in), writes nothing (`is_dirty` says when the facts must be written), and knows
 //! no network.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::names::{Identity, SecretName};
 pub const OWNERS_MAX: usize = 300;
 /// Owners at one mesh address: one, and what it was before it was enrolled anew. No few peers can fill the table.
 pub const OWNERS_PER_PEER: usize = OWNERS_MAX / 10;
-/// Identities that are refused for good.
+/// Revoked identities that are refused. An older one is forgotten once its shares are deleted: it has nothing to ask for.
 pub const REVOKED_MAX: usize = 200;
 /// How long shares go out after a hold ran out or was approved: the owner opens its volume and splits its key anew.
 pub const RELEASED_FOR: Duration = Duration::from_secs(15 * 60);
@@ -90,7 +90,7 @@ pub enum ApproveError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this guardian has reached its limit of {REVOKED_MAX} revoked identities")]
+#[error("this guardian has yet to delete the shares of {REVOKED_MAX} revoked identities; check its disk")]
 pub struct TooManyRevoked;
 
 /// Why no keys of one more owner are taken.
@@ -116,21 +116,15 @@ pub struct OldAsked {
 pub struct Machine {
     pub(super) rules: Rules,
     pub(super) owners: BTreeMap<Identity, Owner>,
-    /// Digests of owners.
-    pub(super) revoked: BTreeSet<String>,
+    /// Digests of owners, the latest last.
+    pub(super) revoked: Vec<String>,
     old_headers: Vec<OldAsked>,
     dirty: bool,
 }
 
 impl Machine {
     pub fn new(rules: Rules) -> Self {
-        Self {
-            rules,
-            owners: BTreeMap::new(),
-            revoked: BTreeSet::new(),
-            old_headers: Vec::new(),
-            dirty: false,
-        }
+        Self { rules, owners: BTreeMap::new(), revoked: Vec::new(), old_headers: Vec::new(), dirty: false }
     }
 
     /// Whether the durable facts changed since they were last written.
@@ -369,11 +363,13 @@ impl Machine {
 
     /// The owner is refused from now on. Gives its identity, if it has keys here, so that they are deleted.
     pub fn revoke(&mut self, digest: &str) -> Result<Option<Identity>, TooManyRevoked> {
-        if !self.revoked.contains(digest) {
+        if !self.revoked.iter().any(|known| known == digest) {
             if self.revoked.len() >= REVOKED_MAX {
-                return Err(TooManyRevoked);
+                let with_shares: Vec<String> = self.owners.keys().map(Identity::digest).collect();
+                let oldest = self.revoked.iter().position(|known| !with_shares.contains(known));
+                self.revoked.remove(oldest.ok_or(TooManyRevoked)?);
             }
-            self.revoked.insert(digest.to_owned());
+            self.revoked.push(digest.to_owned());
             self.dirty = true;
         }
         let identity = self.owners.keys().find(|identity| identity.digest() == digest).cloned();

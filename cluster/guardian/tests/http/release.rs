@@ -421,3 +421,21 @@ fn only_a_heartbeat_of_a_later_session_ends_an_announced_reboot() {
         assert_eq!(guardian.get(&second, NAME).status, status, "overtaken: {overtaken}");
     }
 }
+
+#[test]
+fn revocations_go_on_beyond_the_number_that_is_kept() {
+    let folder = folder();
+    let guardian = start_watched(folder.path(), None);
+    for number in 0..=202 {
+        if number > 0 {
+            let revoked = decide(&guardian, &holds(&guardian)["owners"][0]["owner"], "revoke");
+            assert_eq!((revoked.status, &revoked.body["durable"]), (200, &json!(true)), "{number}");
+        }
+        let token = guardian.session(&format!("{number:064x}"));
+        assert_eq!(guardian.put(&token, NAME, b"share", 1).status, 200, "{number}");
+    }
+    let facts = std::fs::read_to_string(folder.path().join("facts")).unwrap();
+    assert_eq!(facts.lines().count(), 1 + 1 + 200, "its title, one owner and the latest revocations");
+    let has_folder = |number: &u32| guardian.file(&format!("{number:064x}"), NAME).parent().unwrap().exists();
+    assert_eq!(Vec::from_iter((0..=202).filter(has_folder)), [202]);
+}
