@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::peers::PEERS_MAX;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
 use orama_volume::{Dismissed as Machine, EarlyState, PeerState};
@@ -73,7 +74,8 @@ pub(crate) fn may_forget(
     }
     let notes = read(root)?;
     if let Some(machine) = identity.and_then(|identity| notes.bound.get(identity)) {
-        return Ok(state.dismissed.contains(machine));
+        let removed = Checkpoint { removed: state.removed.clone() };
+        return Ok(state.dismissed.contains(machine) || removed.covers(&machine.node_id, &machine.public_key));
     }
     // Stored under the previous release, and not heard since: every machine that may be meant must be dismissed.
     let Some((node_id, key)) = at else { return Ok(false) };

@@ -9,6 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use orama_keyshare::{is_node_id, printable};
 use orama_mesh::{PrivateKey, PublicKey};
+use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::enroll::Admission;
 use orama_protocol::node_id;
 use orama_protocol::peers::{Dismissal, PEERS_MAX, Peer, PeerList};
@@ -65,6 +66,7 @@ pub(super) struct Merged {
     pub cluster: Option<String>,
     pub gone: Vec<String>,
     pub dismissed: Vec<Dismissed>,
+    pub removed: Checkpoint,
 }
 
 /// `owner` is the wallet that this node's image names.
@@ -99,7 +101,8 @@ fn merged_without(
     let mut kept: Vec<PeerState> =
         state.wireguard.peers.iter().filter(|peer| peer.node_id.is_none()).cloned().collect();
     let cluster = state.cluster.clone().or_else(|| entered(state, list, own_key, owner));
-    let mut door = cluster.as_ref().map(|cluster| Door::new(owner, cluster, state.dismissed.clone()));
+    let mut door =
+        cluster.as_ref().map(|cluster| Door::new(owner, cluster, state.dismissed.clone()).remembering(state));
     let is = |peer: &Peer, machine: &Dismissed| {
         peer.public_key == machine.public_key && peer.node_id == machine.node_id
     };
@@ -107,7 +110,11 @@ fn merged_without(
     let (on_their_way, left): (Vec<_>, Vec<_>) =
         proven.into_iter().partition(|machine| list.peers.iter().any(|peer| is(peer, machine)));
     if let Some(door) = &mut door {
-        door.shut_for([left, expelled].concat());
+        let mut machines = [left, expelled].concat();
+        let mut missed = missed_dismissals(state);
+        missed.retain(|machine| !machines.contains(machine));
+        machines.extend(missed);
+        door.shut_for(machines);
     }
     let mut needed = still_needed(state, list, door.as_ref());
     let (mut seen, mut left_out) = (BTreeSet::new(), Vec::new());
@@ -167,12 +174,20 @@ fn merged_without(
     match kept.iter().map(|peer| peer.allowed_ips.len()).sum() {
         found if found > PEERS_MAX => Err(ListProblem::TooMany(found)),
         _ => {
+            let removed = door.as_ref().map(|door| door.removed().clone()).unwrap_or_default();
             let dismissed = door.map(Door::dismissed);
             let gone = match &dismissed {
                 None => list.gone.clone(),
                 Some(machines) => gone(&state.node_id, machines, &kept),
             };
-            Ok(Merged { peers: kept, left_out, cluster, gone, dismissed: dismissed.unwrap_or_default() })
+            Ok(Merged {
+                peers: kept,
+                left_out,
+                cluster,
+                gone,
+                dismissed: dismissed.unwrap_or_default(),
+                removed,
+            })
         }
     }
 }
@@ -187,7 +202,7 @@ pub(super) fn newcomers(
     if named.len() > PEERS_MAX {
         return Err(ListProblem::TooMany(named.len()));
     }
-    let door = Door::new(owner, cluster, state.dismissed.clone());
+    let door = Door::new(owner, cluster, state.dismissed.clone()).remembering(state);
     let own: Ipv4Net =
         state.wireguard.address.parse().map_err(|error| ListProblem::Own(format!("address: {error}")))?;
     let own_key = own_key(state).map_err(ListProblem::Own)?;
@@ -295,11 +310,22 @@ pub(super) fn own_key(state: &EarlyState) -> Result<PublicKey, String> {
 fn dismissed(state: &EarlyState, list: &PeerList, door: &Door) -> Vec<Dismissed> {
     let new = list.dismissals.iter().rev().filter_map(|Dismissal { node_id, public_key, signature }| {
         let key: PublicKey = public_key.parse().ok()?;
-        let is_new = *node_id != state.node_id && !door.has_dismissed(node_id, key);
+        // In a full header it would only push out a later one.
+        let is_remembered = state.dismissed.len() >= PEERS_MAX && door.removed().covers(node_id, public_key);
+        let is_new = *node_id != state.node_id && !is_remembered && !door.has_dismissed(node_id, key);
         (is_new && door.dismisses(node_id, key, Some(signature)))
             .then(|| Dismissed { node_id: node_id.clone(), public_key: key.to_string() })
     });
     new.collect()
+}
+
+/// Peers that are remembered as removed, though the header has no dismissal of them: the node was off, or joined later.
+pub(super) fn missed_dismissals(state: &EarlyState) -> Vec<Dismissed> {
+    let removed = Checkpoint { removed: state.removed.clone() };
+    let peers = state.wireguard.peers.iter().filter_map(|peer| {
+        Some(Dismissed { node_id: peer.node_id.clone()?, public_key: peer.public_key.clone() })
+    });
+    peers.filter(|it| removed.covers(&it.node_id, &it.public_key) && !state.dismissed.contains(it)).collect()
 }
 
 /// The cluster into which this list brings the node, if its owner says so.

@@ -39,9 +39,12 @@ fn state() -> EarlyState {
         },
         gateway_url: "https://gateway.example.org".into(),
         agent_token_sha256: [0; 32],
+        first_token_sha256: None,
         peers_revision: 0,
         gone: Vec::new(),
         dismissed: Vec::new(),
+        removed: Default::default(),
+        successions: None,
         state_key: None,
         custody: Custody::wallet(),
         sealed_key: Some("04".into()),
@@ -381,4 +384,13 @@ fn an_invite_admits_one_machine_until_its_node_is_dismissed() {
     }
     let successor = Peer { admission: Some(word(6, 17, &wallet)), ..entry(6, 17) };
     assert_eq!(accepted(&state, successor), [true; 2], "the owner may still reuse the id");
+    for (void_until, is_valid) in [(invited::VALID_UNTIL, false), (invited::VALID_UNTIL - 1, true)] {
+        let mut checkpoint = Checkpoint::default();
+        checkpoint.add("node-10.0.0.6", &key(16), void_until);
+        state.removed = checkpoint.removed;
+        assert_eq!(accepted(&state, by_invite(6, 17, 3, both)), [is_valid; 2], "after a checkpoint");
+        assert_eq!(accepted(&state, by_invite(6, 16, 3, both)), [false; 2], "the removed machine");
+    }
+    state.dismissed.push(Dismissed { node_id: "node-10.0.0.6".into(), public_key: key(17) });
+    assert_eq!(accepted(&state, by_invite(6, 18, 3, both)), [false; 2], "after the next dismissal");
 }

@@ -2,13 +2,17 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::checkpoint::OpenDismissals;
 use orama_protocol::gateway::DismissalText;
 
 use super::node::NodeQuery;
 use super::{ApiError, lookup, request};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::dismissal::DismissalError;
-use crate::registry::{Node, Registry};
+use crate::registry::{Blocking as _, Node, Registry};
+
+/// Dismissals in one response, at up to seven signatures each. The next checkpoint takes the rest.
+const OPEN_MAX: usize = 900;
 
 /// For a node that is about to leave, or has left.
 pub async fn show(
@@ -22,6 +26,12 @@ pub async fn show(
         node_id => lookup::find_any(&registry, node_id, asked.wg_ip).await?,
     };
     Ok(HttpResponse::Ok().json(DismissalText { statement: membership.dismissal_text(&node).await? }))
+}
+
+pub async fn open(registry: web::Data<Registry>, _: request::NoQuery) -> Result<HttpResponse, ApiError> {
+    let mut dismissals = registry.store(Registry::open_dismissals).await?;
+    dismissals.truncate(OPEN_MAX);
+    Ok(HttpResponse::Ok().json(OpenDismissals { dismissals }))
 }
 
 /// Stores the signature that came with a command, or refuses the command with 403.

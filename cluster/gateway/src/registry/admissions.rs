@@ -31,7 +31,7 @@ impl Admissions {
 
 impl Registry {
     pub fn authority(&self, control_plane: ControlPlane) -> Result<Authority, SqlError> {
-        let wallet = self.owner(None)?.map(|key| key.address());
+        let wallet = self.current_owner(None)?;
         Ok(Authority::new(control_plane, self.setting("cluster")?, wallet))
     }
 
@@ -67,8 +67,17 @@ impl Registry {
 
     /// The latest first, as many as a node keeps.
     pub fn dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
+        self.latest_dismissals(PEERS_MAX as i64)
+    }
+
+    /// The latest first: those that a node is sent, and all that no checkpoint covers.
+    pub fn all_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
+        self.latest_dismissals(i64::from(i32::MAX))
+    }
+
+    fn latest_dismissals(&self, limit: i64) -> Result<Vec<Dismissal>, SqlError> {
         let sql = "SELECT node_id, public_key, signature FROM dismissals ORDER BY dismissed_at DESC LIMIT ?";
-        let rows = self.query(sql, vec![(PEERS_MAX as i64).into()])?;
+        let rows = self.query(sql, vec![limit.into()])?;
         let dismissal = |row| {
             let mut cells = Cells::new(row);
             Ok(Dismissal { node_id: cells.text()?, public_key: cells.text()?, signature: cells.text()? })

@@ -147,7 +147,7 @@ impl Registry {
     }
 
     /// Forgets a node or host that was leaving; false when it is gone already. A node that was enrolled at its place
-    /// meanwhile is not touched. One that was forced out may not know of it, and is revoked at the guardians.
+    /// meanwhile is not touched. One that was forced out or dismissed may not know of it, and is revoked at the guardians.
     pub fn remove_leaving(&self, node_id: &str, now: i64) -> Result<bool, SqlError> {
         let changed = self.sql.execute(&[
             Statement {
@@ -160,7 +160,8 @@ impl Registry {
             Statement {
                 sql: "INSERT INTO revocations (owner, node_id, revoked_at)
                       SELECT owner, node_id, ? FROM wireguard_peers JOIN owners USING (public_key)
-                      WHERE node_id = ? AND role = 'agent' AND leaving_forced > 0
+                      WHERE node_id = ? AND role = 'agent'
+                        AND (leaving_forced > 0 OR public_key IN (SELECT public_key FROM dismissals))
                       ON CONFLICT DO NOTHING",
                 values: vec![now.into(), node_id.into()],
             },
@@ -169,6 +170,9 @@ impl Registry {
                 values: vec![node_id.into()],
             },
         ])?;
+        if let Err(error) = self.compact() {
+            tracing::warn!(%error, "cannot delete the rows of removed nodes; the next removal tries again");
+        }
         Ok(changed.last() == Some(&1))
     }
 

@@ -72,7 +72,7 @@ pub const MIGRATIONS: &[&[&str]] = &[
     &[
         // Of the guardian of a host without enrollment; a node's follows from its agent token.
         "ALTER TABLE wireguard_peers ADD COLUMN guardian_token TEXT",
-        // owner: as guardians name it. Kept for ever: a guardian that comes later is told as well.
+        // owner: as guardians name it. A guardian that comes later is told of those that `compact` keeps.
         "CREATE TABLE revocations (owner TEXT PRIMARY KEY, node_id TEXT NOT NULL, revoked_at INTEGER NOT NULL)",
         "CREATE TABLE revocations_told (owner TEXT NOT NULL, guardian TEXT NOT NULL, PRIMARY KEY (owner, guardian))",
         // Who comes back under an old id may have lost what it was told.

@@ -98,9 +98,7 @@ impl Enrollment {
             }
         }
         // A node that was off during a leave later removes that address from its services.
-        let dismissed = self.registry.dismissals()?.into_iter().map(|dismissal| dismissal.node_id);
-        let gone: BTreeSet<String> = self.registry.gone()?.into_iter().chain(dismissed).collect();
-        for address in gone.iter().filter_map(|node_id| address_of(node_id)) {
+        for address in self.registry.retired_ids(now())?.iter().filter_map(|node_id| address_of(node_id)) {
             *claims.entry(address).or_default() += 1;
         }
         Ok((promised, claims))
