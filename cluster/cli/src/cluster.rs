@@ -1,12 +1,16 @@
 //! `orama cluster`: commands about the cluster as a whole. Backup and restore are in `backup`.
 
+mod check;
+mod checkpoint;
 pub mod recover;
 mod replicas;
+pub mod rotate;
 
 use clap::Subcommand;
 use orama_protocol::backup::RESUME_PATH;
 use orama_protocol::cluster::{CLUSTER_NAME_PATH, CLUSTER_NAME_RULE, ClusterName, is_cluster_name};
 
+pub use self::check::follow_owner;
 use crate::backup::{self, BackupArgs, RestoreArgs};
 use crate::connection::Connection;
 use crate::consent::Consent;
@@ -20,6 +24,10 @@ pub enum ClusterCommand {
     ///
     /// The backup does not contain the data of services.
     Backup(BackupArgs),
+    /// Proves, without a reboot, that each node's shares and recovery file would unlock it, and that the latest backup opens.
+    ///
+    /// Needs one of the owner's wallets, and changes nothing. Exits with 1 if a check failed.
+    Check(check::CheckArgs),
     /// Restores the registry from a backup.
     Restore(RestoreArgs),
     /// Puts a restored registry in control although `orama status` reports it as out of date.
@@ -34,6 +42,12 @@ pub enum ClusterCommand {
     Compare(replicas::CompareArgs),
     /// Replaces a node's damaged or diverged replica with a copy of the leader's.
     Rebuild(replicas::RebuildArgs),
+    /// Signs the list of all removed machines, so that new nodes refuse them and invites can reuse their ids.
+    Checkpoint(checkpoint::CheckpointArgs),
+    /// Replaces the cluster secret, everything that is derived from it, and the agent tokens.
+    ///
+    /// Shows a plan and asks for confirmation. Services restart once with new passwords. The gateways get a new certificate and first API key, which this command saves in the environment; other keys, operator wallets and open invites are withdrawn. The cluster finishes the rotation by itself, and running the command again waits for it.
+    Rotate(rotate::RotateArgs),
     /// Sets the cluster's name, which status, alarms and the fleet page show. Environment names do not change.
     Rename {
         /// 1 to 32 characters of A-Z a-z 0-9 . _ -
@@ -45,6 +59,7 @@ pub enum ClusterCommand {
 pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
     match command {
         ClusterCommand::Backup(args) => backup::back_up(&args, &connection.with_key()?, output),
+        ClusterCommand::Check(args) => check::run(&args, connection, output),
         ClusterCommand::Restore(args) => backup::restore(&args, connection, output),
         ClusterCommand::Resume(consent) => {
             let gateway = connection.with_key()?;
@@ -61,6 +76,8 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
         ClusterCommand::Reconnect(args) => crate::node::reconnect::run(&args, connection, output),
         ClusterCommand::Compare(args) => replicas::compare(&args, &connection.with_key()?, output),
         ClusterCommand::Rebuild(args) => replicas::rebuild(&args, &connection.with_key()?, output),
+        ClusterCommand::Checkpoint(args) => checkpoint::run(&args, &connection.with_key()?, output),
+        ClusterCommand::Rotate(args) => rotate::run(&args, connection, output),
         ClusterCommand::Rename { name } => {
             let gateway = connection.with_key()?;
             let body = rename(&gateway, &name).map_err(|error| {
