@@ -15,8 +15,8 @@ use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX, Pee
 use super::auth::Gate;
 use super::{Node, bad_json, operator, refuse, unavailable};
 
-/// Largest list, bytes: 250 peers with the longest texts.
-const LIST_LIMIT_BYTES: usize = 256 * 1024;
+/// Largest list, bytes: 250 invited peers and as many dismissals take a third of it, and more under several wallets.
+const LIST_LIMIT_BYTES: usize = orama_protocol::BODY_LIMIT_BYTES;
 
 /// How the list's body is read.
 pub fn body() -> web::JsonConfig {

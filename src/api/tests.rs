@@ -250,8 +250,8 @@ async fn lists_of_peers_are_bounded_and_need_an_open_volume() {
     // Larger than other bodies may be, and not too large.
     let filled = format!("{}{list}", " ".repeat(2 * BODY_LIMIT_BYTES));
     check(&node, "PUT", peers, &filled, 503, "not running").await;
-    let huge = format!("{}{list}", " ".repeat(4 * BODY_LIMIT_BYTES));
-    check(&node, "PUT", peers, &huge, 413, "over 262144 bytes").await;
+    let huge = format!("{}{list}", " ".repeat(orama_protocol::BODY_LIMIT_BYTES));
+    check(&node, "PUT", peers, &huge, 413, "over 1048576 bytes").await;
 }
 
 #[actix_web::test]
