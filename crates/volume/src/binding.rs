@@ -1,5 +1,5 @@
 //! Ties the early state to one machine: it is encrypted with a key that the machine's TPM keeps. The owner's wallet opens that key
-//! too, so a TPM that died does not cost the data; and it follows from the volume's, so the node can give it to the next TPM.
+//! too, so a TPM that died does not cost the data; and it is derived from the volume's, so the node can give it to the next TPM.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -53,8 +53,15 @@ impl Binding {
         Self { device, wanted, ..Self::default() }
     }
 
-    /// The key is known to be the volume's.
+    /// The key opens the volume. While it is being replaced two do, and the early state stays with the one it has.
     pub fn learn(&mut self, volume_key: &VolumeKey) {
+        if self.key.is_none() {
+            self.adopt(volume_key);
+        }
+    }
+
+    /// From now on the early state is encrypted under this volume key.
+    pub fn adopt(&mut self, volume_key: &VolumeKey) {
         let key = state_key(volume_key);
         if !self.key.as_ref().is_some_and(|known| known.ct_eq(&*key).into()) {
             (self.key, self.sealed) = (Some(key), None);
@@ -68,6 +75,11 @@ impl Binding {
             None => self.tpm()?.unseal(sealed).inspect(|_| self.sealed = Some(sealed.to_vec()))?,
         };
         Ok(self.key.insert(key))
+    }
+
+    /// For a token from before [`Self::adopt`], which a failed write leaves in the header.
+    pub fn unseal_former(&self, sealed: &[u8]) -> Option<Key> {
+        self.tpm().and_then(|mut tpm| tpm.unseal(sealed)).ok()
     }
 
     /// The key for this state's payload, and what stands beside that in the token.

@@ -33,6 +33,20 @@ pub trait DataVolume: Send + Sync {
     /// Opens the volume. When it is open already (the caller restarted), the key is still tested.
     fn open(&self, key: &VolumeKey) -> Result<(), OpenError>;
 
+    /// Lets `new` open the volume too. After a crash `current` still does.
+    fn add_key(&self, _current: &VolumeKey, _new: &VolumeKey) -> Result<(), KeySlotError> {
+        Err(KeySlotError::Device(std::io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Removes every other key, if there are more than `tolerated`. Refuses unless `key` opens the volume, which it
+    /// still does after a crash.
+    fn retire_other_keys(&self, _key: &VolumeKey, _tolerated: usize) -> Result<(), KeySlotError> {
+        Err(KeySlotError::Device(std::io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Where a TPM seals the early state, later writes use the [`crate::state_key`] of this key.
+    fn bind_to(&self, _key: &VolumeKey) {}
+
     /// Makes an empty filesystem on the open volume.
     fn make_filesystem(&self) -> Result<(), FilesystemError>;
 
@@ -197,6 +211,16 @@ pub enum OpenError {
         #[source]
         source: std::io::Error,
     },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum KeySlotError {
+    #[error("cannot test a key slot")]
+    Test(#[from] OpenError),
+    #[error("cannot change the key slots")]
+    Run(#[from] RunError),
+    #[error("cannot change the key slots")]
+    Device(#[from] std::io::Error),
 }
 
 #[derive(Debug, thiserror::Error)]

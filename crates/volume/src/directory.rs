@@ -13,8 +13,8 @@ use crate::seal::{HELD_TOKEN_TYPE, TOKEN_TYPE};
 use crate::uuid::{hex, parse_uuid, uuid_text, version_4};
 use crate::vault::write_atomically;
 use crate::{
-    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Held, LeaveError, MacKey,
-    MountError, OpenError, Probe, ProbeError, SealedRecord, WriteStateError,
+    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Held, KeySlotError, LeaveError,
+    MacKey, MountError, OpenError, Probe, ProbeError, SealedRecord, WriteStateError,
 };
 
 /// Where the machine loses power. What was done before stays done; every later call on the same object fails.
@@ -34,6 +34,9 @@ pub enum CrashPoint {
     /// The same of what is held for others.
     BeforeHeld,
     AfterHeld,
+    /// The same of a change of the key slots.
+    BeforeKeys,
+    AfterKeys,
     BeforeMark,
     /// The mark is on the disk, but the caller never hears of it.
     AfterMark,
@@ -65,6 +68,13 @@ struct State {
 struct Header {
     uuid: String,
     key_sha256: String,
+    /// While the key is being replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    former_keys: Vec<String>,
+}
+
+fn digest(key: &VolumeKey) -> String {
+    hex(&Sha256::digest(key.expose()))
 }
 
 impl DirectoryVolume {
@@ -166,7 +176,7 @@ impl DirectoryVolume {
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(io::Error::other)?;
         let uuid = version_4(random);
-        let header = Header { uuid: uuid_text(uuid), key_sha256: hex(&Sha256::digest(key.expose())) };
+        let header = Header { uuid: uuid_text(uuid), key_sha256: digest(key), former_keys: Vec::new() };
         let json = serde_json::to_vec(&header)?;
         if let Err(error) = self.passes(CrashPoint::InFormat) {
             std::fs::write(self.header_path(), &json[..json.len() / 2])?;
@@ -199,6 +209,15 @@ impl DirectoryVolume {
         };
         let state = uuid_text(volume_uuid);
         if header == state { Ok(()) } else { Err(WriteStateError::OtherVolume { device, state, header }) }
+    }
+
+    fn change_keys(&self, key: &VolumeKey, edit: impl FnOnce(&mut Header)) -> Result<(), KeySlotError> {
+        self.test_key(key)?;
+        let mut header = self.header()?.and_then(Result::ok).ok_or(io::Error::other("no header"))?;
+        edit(&mut header);
+        self.passes(CrashPoint::BeforeKeys)?;
+        self.write(&self.header_path(), &serde_json::to_vec(&header).map_err(io::Error::other)?)?;
+        Ok(self.passes(CrashPoint::AfterKeys)?)
     }
 
     fn write_token(&self, path: &Path, json: &[u8], around: [CrashPoint; 2]) -> Result<(), WriteStateError> {
@@ -257,7 +276,11 @@ impl DataVolume for DirectoryVolume {
         let facts = |source| OpenError::Facts { device: device.clone(), source };
         self.powered().map_err(facts)?;
         match self.header().map_err(facts)? {
-            Some(Ok(header)) if header.key_sha256 == hex(&Sha256::digest(key.expose())) => Ok(()),
+            Some(Ok(header))
+                if header.key_sha256 == digest(key) || header.former_keys.contains(&digest(key)) =>
+            {
+                Ok(())
+            }
             Some(Ok(_)) => Err(OpenError::WrongKey { device }),
             Some(Err(why)) => Err(facts(io::Error::other(why))),
             None => Err(facts(io::Error::other("no header"))),
@@ -269,6 +292,20 @@ impl DataVolume for DirectoryVolume {
         self.lock().open = true;
         self.passes(CrashPoint::AfterOpen)
             .map_err(|source| OpenError::Facts { device: self.device(), source })
+    }
+
+    fn add_key(&self, current: &VolumeKey, new: &VolumeKey) -> Result<(), KeySlotError> {
+        self.change_keys(current, |header| {
+            header.former_keys.push(std::mem::replace(&mut header.key_sha256, digest(new)));
+        })
+    }
+
+    fn retire_other_keys(&self, key: &VolumeKey, tolerated: usize) -> Result<(), KeySlotError> {
+        self.change_keys(key, |header| {
+            if header.former_keys.len() > tolerated {
+                (header.key_sha256, header.former_keys) = (digest(key), Vec::new());
+            }
+        })
     }
 
     fn make_filesystem(&self) -> Result<(), FilesystemError> {

@@ -26,8 +26,8 @@ pub mod vault;
 pub use binding::state_key;
 pub use commands::Programs;
 pub use data_volume::{
-    CloseError, Damage, DataVolume, FilesystemError, FormatError, MountError, OpenError, Probe, ProbeError,
-    UnsealError, WriteStateError,
+    CloseError, Damage, DataVolume, FilesystemError, FormatError, KeySlotError, MountError, OpenError, Probe,
+    ProbeError, UnsealError, WriteStateError,
 };
 #[cfg(feature = "stand-in")]
 pub use directory::{CrashPoint, DirectoryVolume};

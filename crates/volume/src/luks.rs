@@ -18,13 +18,14 @@ use crate::program::{Finished, Run};
 use crate::seal::{HELD_TOKEN_TYPE, TOKEN_LIMIT_BYTES};
 use crate::uuid::{uuid_text, version_4};
 use crate::{
-    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Held, LeaveError, MacKey,
-    MountError, OpenError, Probe, ProbeError, RandomError, RunError, SealedRecord, WriteStateError, leaving,
-    mapper, mounting,
+    CloseError, Damage, DataVolume, EarlyState, FilesystemError, FormatError, Held, KeySlotError, LeaveError,
+    MacKey, MountError, OpenError, Probe, ProbeError, RandomError, RunError, SealedRecord, WriteStateError,
+    leaving, mapper, mounting,
 };
 
 mod bound;
 mod growing;
+mod slots;
 mod tokens;
 
 /// Name of the opened volume under /dev/mapper.
@@ -163,7 +164,7 @@ enum Active {
     Other(String),
 }
 
-/// The only member of the header's JSON that we look at.
+/// The tokens in the header's JSON.
 #[derive(serde::Deserialize)]
 struct Metadata {
     tokens: std::collections::BTreeMap<String, serde::de::IgnoredAny>,
@@ -243,7 +244,7 @@ impl DataVolume for LuksVolume {
             .and_then(|finished| finished.success(&self.programs.cryptsetup))
             .map_err(|source| FormatError::Run { device: device.clone(), source })?;
         self.sync_device().map_err(write)?;
-        self.binding().learn(key);
+        self.binding().adopt(key);
         Ok(uuid)
     }
 
@@ -334,6 +335,18 @@ impl DataVolume for LuksVolume {
     fn write_early_state(&self, state: &EarlyState, mac_key: &MacKey) -> Result<(), WriteStateError> {
         let sealed = SealedRecord::seal(state, mac_key).map_err(WriteStateError::State)?;
         self.write_record(state, sealed)
+    }
+
+    fn add_key(&self, current: &VolumeKey, new: &VolumeKey) -> Result<(), KeySlotError> {
+        self.add_slot(current, new)
+    }
+
+    fn retire_other_keys(&self, key: &VolumeKey, tolerated: usize) -> Result<(), KeySlotError> {
+        self.kill_other_slots(key, tolerated)
+    }
+
+    fn bind_to(&self, key: &VolumeKey) {
+        self.binding().adopt(key);
     }
 
     fn can_seal(&self, state: &EarlyState) -> bool {

@@ -227,9 +227,12 @@ mod tests {
             },
             gateway_url: "https://gateway.example.org".into(),
             agent_token_sha256: [0xaa; 32],
+            first_token_sha256: None,
             peers_revision: 7,
             gone: Vec::new(),
             dismissed: Vec::new(),
+            removed: Default::default(),
+            successions: None,
             state_key: None,
             custody: Custody::shared(
                 ShareSet::new(1, Threshold::for_guardians(3).unwrap(), [1, 2, 3].map(holder).into()).unwrap(),
@@ -344,7 +347,7 @@ mod tests {
         let read = decode(&wrap(&text)).unwrap();
         assert_eq!((read.sealed_key.as_deref(), read.custody.generation()), (Some("04ab"), 0));
         for (wrong, expect) in
-            [(None, "missing"), (Some("a b".to_owned()), "printable"), (Some("a".repeat(1025)), "1025 bytes")]
+            [(None, "missing"), (Some("a b".to_owned()), "printable"), (Some("a".repeat(4097)), "4097 bytes")]
         {
             state.sealed_key = wrong;
             let error = state.encode().err().unwrap().to_string();

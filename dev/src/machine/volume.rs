@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use nix::mount::umount;
 use orama_keyshare::VolumeKey;
 use orama_volume::{
-    CloseError, DataVolume, EarlyState, FilesystemError, FormatError, Held, LeaveError, LuksVolume, MacKey,
-    MountError, OpenError, Probe, ProbeError, Programs, SealedRecord, WriteStateError,
+    CloseError, DataVolume, EarlyState, FilesystemError, FormatError, Held, KeySlotError, LeaveError,
+    LuksVolume, MacKey, MountError, OpenError, Probe, ProbeError, Programs, SealedRecord, WriteStateError,
 };
 
 pub struct PlainVolume {
@@ -86,6 +86,18 @@ impl DataVolume for PlainVolume {
 
     fn test_key(&self, key: &VolumeKey) -> Result<(), OpenError> {
         self.header.test_key(key)
+    }
+
+    fn add_key(&self, current: &VolumeKey, new: &VolumeKey) -> Result<(), KeySlotError> {
+        self.header.add_key(current, new)
+    }
+
+    fn retire_other_keys(&self, key: &VolumeKey, tolerated: usize) -> Result<(), KeySlotError> {
+        self.header.retire_other_keys(key, tolerated)
+    }
+
+    fn bind_to(&self, key: &VolumeKey) {
+        self.header.bind_to(key);
     }
 
     fn write_early_state(&self, state: &EarlyState, mac_key: &MacKey) -> Result<(), WriteStateError> {

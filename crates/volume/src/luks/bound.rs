@@ -58,7 +58,11 @@ impl LuksVolume {
         if let Some(locks) = &locks {
             let sealed = STANDARD.decode(&locks.tpm).map_err(Damage::PayloadEncoding).map_err(damaged)?;
             let plain = decrypt(self.binding().unseal(&sealed).map_err(ProbeError::Sealed)?, &record.payload);
-            record.payload = plain.map_err(damaged)?;
+            let former = |damage| match self.binding().unseal_former(&sealed) {
+                Some(key) => decrypt(&key, &record.payload),
+                None => Err(damage),
+            };
+            record.payload = plain.or_else(former).map_err(damaged)?;
         }
         let state = EarlyState::decode(&record.payload).map_err(Damage::State).map_err(damaged)?;
         self.note(locks.is_none().then(|| self.binding().seal(&state).err().unwrap_or(Unbound::Locked)));

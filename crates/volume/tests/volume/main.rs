@@ -7,5 +7,6 @@ mod held;
 mod luks;
 #[path = "../../../../tests/compatibility/mod.rs"]
 mod previous;
+mod rekey;
 mod stand_in;
 mod vault;
