@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 use crate::between::TEXT_LIMIT_BYTES;
-use crate::sealing::Recipient;
+use crate::owner::Owner;
+use crate::sealing::{Recipient, seal_to_owner};
 use crate::secret_key::random;
 use crate::{PublicKey, SealError, open_between, seal_between};
 
@@ -30,14 +31,20 @@ pub fn seal(to: &PublicKey, files: &Files) -> Result<String, SealError> {
 }
 
 pub fn seal_to(to: &Recipient, files: &Files) -> Result<String, SealError> {
+    seal_for(None, to, files)
+}
+
+/// To every wallet of `owner` if it has had a succession, else to `founder`.
+pub fn seal_for(owner: Option<&Owner>, founder: &Recipient, files: &Files) -> Result<String, SealError> {
     let key = random()?;
+    let sealed = owner.and_then(|owner| seal_to_owner(owner, &key)).unwrap_or_else(|| founder.seal(&key))?;
     let head = |path: &str, text: &str| format!("{} {path}\n", text.len());
     let bytes = files.iter().map(|(path, text)| head(path, text).len() + text.len()).sum();
     let mut plain = Zeroizing::new(String::with_capacity(bytes));
     for (path, text) in files {
         plain.extend([&*head(path, text), text]);
     }
-    let mut lines = vec![TITLE.to_owned(), to.seal(&key)?];
+    let mut lines = vec![TITLE.to_owned(), sealed];
     let parts = plain.as_bytes().chunks(TEXT_LIMIT_BYTES);
     for (index, part) in parts.clone().enumerate() {
         lines.push(seal_between(&key, &info(index, parts.len()), part)?);

@@ -12,6 +12,7 @@ mod ecies;
 mod hex;
 pub mod invite;
 pub mod keystore;
+pub mod owner;
 mod public_key;
 mod sealed_key;
 pub mod sealing;
@@ -28,7 +29,7 @@ pub use ecies::{
 };
 pub use keystore::Keystore;
 pub use public_key::{PublicKey, PublicKeyError};
-pub use sealed_key::{KEY_BYTES, OpenedKeyError, opened_key, seal_key};
+pub use sealed_key::{Derived, KEY_BYTES, OpenedKeyError, opened_key, seal_key};
 pub use secret_key::{RandomError, SecretKey, SecretKeyError};
 pub use sign_in::{SignIn, SignInError};
 pub use signature::{RecoverError, Signature, SignatureError, VerifyError, digest};

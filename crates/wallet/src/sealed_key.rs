@@ -1,6 +1,8 @@
 //! What a sealed volume key contains: its 64 hex digits, because a wallet's command prints what it opened, and
 //! only text survives every terminal, pipe and program on the way. Owns no key beyond the call.
 
+use hkdf::Hkdf;
+use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use crate::ecies::{SealError, seal, sealed_to_text};
@@ -31,6 +33,47 @@ pub fn opened_key(opened: &[u8]) -> Result<Zeroizing<[u8; KEY_BYTES]>, OpenedKey
     let trimmed = opened.trim_ascii();
     let digits = trimmed.strip_prefix(b"0x").unwrap_or(trimmed);
     if hex::decode_into(digits, key.as_mut()) { Ok(key) } else { Err(OpenedKeyError(opened.len())) }
+}
+
+/// Values that a node and the holder of its recovery key both compute from the volume key. None reveals it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Derived {
+    /// Public: tells whether two parties have the same key.
+    Fingerprint,
+    /// Encrypts a renewed recovery file on its way through the gateway.
+    FileKey,
+    /// The WireGuard private key of a renewed recovery file.
+    OperatorKey,
+    /// Proves to the node that the owner has opened the key.
+    Receipt,
+}
+
+impl Derived {
+    pub fn of(self, key: &[u8; KEY_BYTES]) -> Zeroizing<[u8; 32]> {
+        let value = self.derive(key);
+        zeroize::zeroize_stack::<{ 16 * 1024 }>();
+        value
+    }
+
+    /// In hex, for the values that travel.
+    pub fn text_of(self, key: &[u8; KEY_BYTES]) -> String {
+        hex::encode(&*self.of(key))
+    }
+
+    /// In a frame of its own, which the caller wipes.
+    #[inline(never)]
+    fn derive(self, key: &[u8; KEY_BYTES]) -> Zeroizing<[u8; 32]> {
+        let label = match self {
+            Self::Fingerprint => "orama key fingerprint v1",
+            Self::FileKey => "orama recovery file v1",
+            Self::OperatorKey => "orama recovery operator v1",
+            Self::Receipt => "orama recovery receipt v1",
+        };
+        let mut value = Zeroizing::new([0; 32]);
+        let expanded = Hkdf::<Sha256>::new(None, key).expand(label.as_bytes(), &mut *value);
+        expanded.expect("32 bytes are one block of SHA-256");
+        value
+    }
 }
 
 #[cfg(test)]

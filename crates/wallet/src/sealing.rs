@@ -5,15 +5,21 @@
 use serde::{Deserialize, Serialize};
 
 use crate::keystore::{self, Cost};
+use crate::owner::Owner;
 use crate::{
-    Address, KEY_BYTES, Keystore, PublicKey, RandomError, SealError, SecretKey, Signature, seal_key,
-    sealed_from_text, sealed_to_text,
+    Address, KEY_BYTES, Keystore, PublicKey, RandomError, SEALED_OVERHEAD_BYTES, SealError, SecretKey,
+    Signature, seal_key, sealed_from_text, sealed_to_text,
 };
 
 /// Longest text of a [`PassphraseKey`], bytes; a real one has about 900.
 pub const KEY_LIMIT_BYTES: usize = 4096;
 /// Starts the optional last line of a genesis or recovery statement.
 const SEAL_TO: &str = "\nseal to ";
+
+/// Hex digits of one sealed key.
+const SEALED_KEY_CHARS: usize = 2 * (SEALED_OVERHEAD_BYTES + 2 * KEY_BYTES);
+/// Most copies that are tried, as each may ask the operator's wallet.
+const COPIES_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealingKeyError {
@@ -102,6 +108,22 @@ pub enum Recipient {
     Passphrase(Box<PassphraseKey>),
 }
 
+/// Seals one copy to each wallet of an owner, so that any one of them opens it. `None` before the first succession,
+/// which is what names their keys.
+pub fn seal_to_owner(owner: &Owner, key: &[u8; KEY_BYTES]) -> Option<Result<String, SealError>> {
+    let holders = owner.holders();
+    (!holders.is_empty()).then(|| holders.iter().map(|holder| seal_key(&holder.seal_to, key)).collect())
+}
+
+/// The copies that [`seal_to_owner`] joined; any other text is one copy.
+pub fn copies(sealed: &str) -> Vec<&str> {
+    let count = sealed.len() / SEALED_KEY_CHARS;
+    if !sealed.is_ascii() || count * SEALED_KEY_CHARS != sealed.len() || !(1..=COPIES_MAX).contains(&count) {
+        return vec![sealed];
+    }
+    (0..count).map(|index| &sealed[index * SEALED_KEY_CHARS..][..SEALED_KEY_CHARS]).collect()
+}
+
 impl Recipient {
     pub fn owner(&self) -> Address {
         match self {
@@ -185,6 +207,17 @@ mod tests {
 
         let plain = Recipient::Wallet(key(1).public_key()).seal(&[9; 32]).unwrap();
         assert_eq!(detach(&plain).unwrap(), (None, plain));
+    }
+
+    #[test]
+    fn joined_copies_come_apart_and_any_other_text_stays_whole() {
+        let sealed = [1, 2, 3].map(|byte| seal_key(&key(byte).public_key(), &[9; 32]).unwrap());
+        assert_eq!(copies(&sealed.concat()), sealed);
+        let too_many = sealed[0].repeat(COPIES_MAX + 1);
+        for whole in ["", &sealed[0], &sealed.concat()[2..], &too_many, &"ä".repeat(SEALED_KEY_CHARS)] {
+            assert_eq!(copies(whole), [whole]);
+        }
+        assert!(seal_to_owner(&key(1).public_key().address().into(), &[9; 32]).is_none());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use orama_protocol::recovery::{SEALING_KEY_PATH, SealingKeyChoice};
 use orama_wallet::keystore::Cost;
-use orama_wallet::sealing::{PassphraseKey, Recipient, detach};
+use orama_wallet::sealing::{PassphraseKey, Recipient, copies, detach};
 use orama_wallet::{Address, PublicKey, SecretKey, seal_key};
 use zeroize::Zeroizing;
 
@@ -134,20 +134,28 @@ pub(super) fn open(wallet: &Wallet, owner: Option<&Address>, text: &str) -> Resu
             return Ok(opened);
         }
     }
+    // After a succession there is a copy for each wallet, and `owner` may be any of them or a former one.
+    let copies = copies(&sealed);
     let (owner, is_wallet_last) = match &wallet.signer {
         Signer::Keystore(key) => (Some(key.public_key().address()), false),
+        Signer::Program(_) if copies.len() > 1 => (None, false),
         Signer::Program(_) => (owner.copied(), owner.is_some()),
         Signer::Desktop(_) | Signer::External(_) => (owner.copied(), true),
     };
+    let own = wallet.only_signs().then(|| wallet.address().ok()).flatten();
+    let is_likely =
+        |key: &PassphraseKey| owner.is_none_or(|owner| key.owner() == owner) || Some(key.owner()) == own;
     // None is the wallet.
-    let stored = keyring::keys().into_iter().filter(|key| owner.is_none_or(|owner| key.owner() == owner));
+    let stored = keyring::keys().into_iter().filter(is_likely);
     let mut candidates: Vec<Option<PassphraseKey>> = stored.map(Some).collect();
     candidates.insert(if is_wallet_last { candidates.len() } else { 0 }, None);
     let mut failures = Vec::new();
     for candidate in candidates {
         let opened = match candidate {
-            Some(key) => wallet.keyring.unlock(&key).and_then(|secret| decrypt(&secret, &sealed)),
-            None => wallet.decrypt(&sealed),
+            Some(key) => {
+                wallet.keyring.unlock(&key).and_then(|secret| any(&copies, |copy| decrypt(&secret, copy)))
+            }
+            None => any(&copies, |copy| wallet.decrypt(copy)),
         };
         match opened {
             Ok(opened) => return Ok(opened),
@@ -157,6 +165,11 @@ pub(super) fn open(wallet: &Wallet, owner: Option<&Address>, text: &str) -> Resu
     // A wrong or missing passphrase is what the operator can mend.
     let likeliest = failures.iter().position(|failure| failure.exit == Exit::Usage).unwrap_or(0);
     Err(failures.swap_remove(likeliest))
+}
+
+/// The first copy that opens, or why the last one did not. There is at least one.
+fn any(copies: &[&str], open: impl Fn(&str) -> Result<Key, Failure>) -> Result<Key, Failure> {
+    copies[1..].iter().fold(open(copies[0]), |opened, copy| opened.or_else(|_| open(copy)))
 }
 
 fn failed(error: impl std::error::Error) -> Failure {
