@@ -1,0 +1,132 @@
+//! Where the volume key comes from while the node runs, and the proof that its shares would unlock it. Guardians
+//! serve a running node at its usual address at once, so a check raises no hold. It changes nothing.
+
+use std::rc::Rc;
+
+use actix::{ActorFutureExt, Handler, Message, ResponseActFuture, WrapFuture, fut};
+use orama_keyshare::{ShareSet, VolumeKey};
+use orama_protocol::diagnosis::CheckResult;
+use orama_protocol::keys::KeyCheck;
+use orama_wallet::Derived;
+
+use super::ask::Asker;
+use super::hand::Owner;
+use super::{CustodyActor, Open, Record};
+use crate::describe;
+
+/// `None`: the volume is not open, or a reshare has just replaced the shares. Ask again.
+#[derive(Clone, Copy, Debug, Message)]
+#[rtype(result = "Option<KeyCheck>")]
+pub struct CheckKey;
+
+pub(super) struct KeySource {
+    pub record: Record,
+    pub asker: Asker,
+    pub owner: Rc<Owner>,
+    set: Option<ShareSet>,
+}
+
+impl Open {
+    pub(super) fn key_source(&self) -> KeySource {
+        KeySource {
+            record: self.record.clone(),
+            asker: self.asker.clone(),
+            owner: Rc::clone(&self.owner),
+            set: self.lifecycle.as_ref().and_then(|lifecycle| lifecycle.custody().shares().cloned()),
+        }
+    }
+}
+
+pub(super) fn fingerprint(key: &VolumeKey) -> String {
+    Derived::Fingerprint.text_of(key.expose())
+}
+
+impl KeySource {
+    /// The key, tested against the volume: from the holders of the current split, or from inside the volume.
+    pub async fn current(&self) -> Option<VolumeKey> {
+        let Some(set) = self.set.clone() else { return self.record.kept_key().await };
+        // After a recovery there may be nobody to gather from.
+        match self.record.recovered_key(set.generation()).await {
+            Some(key) => Some(key),
+            None => self.record.tested(self.asker.gather(self.owner.collector(set)).await?).await,
+        }
+    }
+
+    /// The key to split: the new one, while the key is being replaced.
+    pub async fn for_reshare(self) -> Option<VolumeKey> {
+        match self.record.next_key().await {
+            Ok(Some(key)) => Some(key),
+            Ok(None) => self.current().await,
+            Err(error) => {
+                tracing::error!("cannot tell which key to reshare: {}", describe(&error));
+                None
+            }
+        }
+    }
+
+    /// `last` is the fingerprint of the key that was last reshared, for when the shares are lost.
+    async fn check(self, last: Option<String>) -> Option<KeyCheck> {
+        let (shares, detail, mut fingerprints) = match self.set.clone() {
+            None => {
+                let kept = self.record.kept_key().await.as_ref().map(fingerprint);
+                (CheckResult::Skipped, "the owner's wallet keeps the key".to_owned(), Vec::from_iter(kept))
+            }
+            Some(set) => self.check_shares(set, last).await,
+        };
+        fingerprints.extend(self.record.next_key().await.ok().flatten().as_ref().map(fingerprint));
+        let header = self.record.look(|state| (state.custody.generation(), state.sealed_key.clone()));
+        let (generation, sealed_key) = header.await.ok()?;
+        let public_key = self.owner.private_key.public().to_string();
+        (generation == self.set.as_ref().map_or(0, ShareSet::generation)).then_some(KeyCheck {
+            shares,
+            detail,
+            public_key,
+            fingerprints,
+            sealed_key,
+        })
+    }
+
+    async fn check_shares(&self, set: ShareSet, last: Option<String>) -> (CheckResult, String, Vec<String>) {
+        let (k, n) = (set.k(), set.n());
+        let mut collector = self.owner.collector(set);
+        self.asker.hear_all(&mut collector).await;
+        let Some(key) = collector.key() else {
+            return (CheckResult::Failed, collector.describe(), Vec::from_iter(last));
+        };
+        let tested = match key {
+            Ok(key) => self.record.tested(key).await,
+            Err(_) => None,
+        };
+        let Some(key) = tested else {
+            return (
+                CheckResult::Failed,
+                "the key from the shares does not open the volume".into(),
+                Vec::new(),
+            );
+        };
+        let (result, detail) = if collector.good() == n {
+            (CheckResult::Ok, format!("all {n} are valid, and {k} unlock the node"))
+        } else {
+            (CheckResult::Warning, collector.describe())
+        };
+        (result, detail, vec![fingerprint(&key)])
+    }
+}
+
+impl Handler<CheckKey> for CustodyActor {
+    type Result = ResponseActFuture<Self, Option<KeyCheck>>;
+
+    fn handle(&mut self, _: CheckKey, _: &mut Self::Context) -> Self::Result {
+        // Guardians report a request for shares that a commit has just made obsolete.
+        let is_stable =
+            |open: &&Open| open.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.state() != "committing");
+        let Some(open) = self.open.as_ref().filter(is_stable) else { return Box::pin(fut::ready(None)) };
+        let check = open.key_source().check(open.fingerprint.clone());
+        Box::pin(check.into_actor(self).map(|check, actor, _| {
+            if let (Some(open), Some(check)) = (actor.open.as_mut(), &check) {
+                open.fingerprint = check.fingerprints.last().cloned();
+            }
+            check
+        }))
+    }
+}

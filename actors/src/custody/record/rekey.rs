@@ -1,0 +1,160 @@
+//! The writes of a key replacement, under the record's lock: its note in the volume, the key slots and the header.
+//! `custody::rekey` orders them.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use orama_keyshare::{KEY_BYTES, KeyError, VolumeKey};
+use orama_volume::vault::{AGENT_DIRECTORY, Vault, VaultError, read_bounded, write_atomically};
+use orama_volume::{KeySlotError, OpenError, PeerState};
+use orama_wallet::SealError;
+use orama_wallet::owner::Owner;
+use orama_wallet::sealing::seal_to_owner;
+use zeroize::Zeroizing;
+
+use super::{PeersChange, Record, RecordProblem, change, take};
+
+const FILE: &str = "rekey";
+const NUMBER_BYTES: usize = 8;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RekeyProblem {
+    #[error(transparent)]
+    Record(#[from] RecordProblem),
+    #[error(transparent)]
+    Files(#[from] VaultError),
+    #[error(transparent)]
+    Slots(#[from] KeySlotError),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error("cannot seal the key to the owner")]
+    Seal(#[from] SealError),
+    #[error("cannot reconstruct the current key from the guardians' shares")]
+    NoKey,
+    #[error("the cluster's owner has never changed")]
+    NoSuccession,
+}
+
+/// What the volume knows of the latest replacement.
+#[derive(Default)]
+pub struct Note {
+    /// The number of the owner that it is for.
+    pub owner: u64,
+    /// The new key, until it is the only one.
+    pub key: Option<Arc<VolumeKey>>,
+}
+
+pub fn seal(owner: &Owner, key: &[u8; KEY_BYTES]) -> Result<String, RekeyProblem> {
+    Ok(seal_to_owner(owner, key).ok_or(RekeyProblem::NoSuccession)??)
+}
+
+/// The peer of a node or recovery file: a gateway's has no node id either, but it has an endpoint.
+pub fn is_operator(peer: &PeerState) -> bool {
+    peer.node_id.is_none() && peer.endpoint.is_none() && peer.allowed_ips.len() == 1
+}
+
+fn path(root: &Path) -> PathBuf {
+    root.join(AGENT_DIRECTORY).join(FILE)
+}
+
+/// A damaged note counts as none: the replacement then starts again from the key that unlocks the node.
+fn read(root: &Path) -> Result<Note, RekeyProblem> {
+    let is_mounted = root.join(AGENT_DIRECTORY).is_dir();
+    let bytes = match read_bounded(&path(root), NUMBER_BYTES + KEY_BYTES) {
+        Ok(bytes) => bytes,
+        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound && is_mounted => {
+            Zeroizing::default()
+        }
+        Err(VaultError::Content { .. }) => Zeroizing::default(),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(match bytes.split_first_chunk::<NUMBER_BYTES>() {
+        Some((owner, [])) => Note { owner: u64::from_be_bytes(*owner), key: None },
+        Some((owner, key)) if key.len() == KEY_BYTES => {
+            Note { owner: u64::from_be_bytes(*owner), key: Some(Arc::new(VolumeKey::from_slice(key)?)) }
+        }
+        Some(_) | None => Note::default(),
+    })
+}
+
+impl Record {
+    pub(in crate::custody) async fn note(&self) -> Result<Note, RekeyProblem> {
+        self.blocking(|volume, _| Ok(read(volume.root()))).await?
+    }
+
+    pub(in crate::custody) async fn write_note(&self, note: Note) -> Result<(), RekeyProblem> {
+        let written = self.blocking(move |volume, _| {
+            let key = note.key.as_ref().map_or(&[][..], |key| &key.expose()[..]);
+            let bytes = Zeroizing::new([&note.owner.to_be_bytes()[..], key].concat());
+            write_atomically(&path(volume.root()), &bytes, 0o600).map_err(RecordProblem::Files)
+        });
+        Ok(written.await?)
+    }
+
+    /// The note's key, if it opens the volume. A doubt is an error, as the caller would split the former key instead.
+    pub(in crate::custody) async fn next_key(&self) -> Result<Option<VolumeKey>, RekeyProblem> {
+        let Some(key) = self.note().await?.key else { return Ok(None) };
+        let key = VolumeKey::from_slice(key.expose())?;
+        match self.blocking(move |volume, _| Ok(volume.test_key(&key).map(|()| key))).await? {
+            Ok(key) => Ok(Some(key)),
+            Err(OpenError::WrongKey { .. }) => Ok(None),
+            Err(error) => Err(KeySlotError::Test(error).into()),
+        }
+    }
+
+    pub(in crate::custody) async fn add_key(
+        &self,
+        current: VolumeKey,
+        new: Arc<VolumeKey>,
+    ) -> Result<(), RekeyProblem> {
+        Ok(self.blocking(move |volume, _| Ok(volume.add_key(&current, &new))).await??)
+    }
+
+    pub(in crate::custody) async fn retire_other_keys(
+        &self,
+        key: Arc<VolumeKey>,
+        tolerated: usize,
+    ) -> Result<(), RekeyProblem> {
+        Ok(self.blocking(move |volume, _| Ok(volume.retire_other_keys(&key, tolerated))).await??)
+    }
+
+    /// Seals what the header keeps for the owner anew: the TPM's key, and the volume's while the wallet keeps that.
+    pub(in crate::custody) async fn write_sealed(
+        &self,
+        owner: &Owner,
+        key: Arc<VolumeKey>,
+    ) -> Result<(), RekeyProblem> {
+        let sealed_key = seal(owner, key.expose())?;
+        let state_key = seal(owner, &orama_volume::state_key(&key))?;
+        let written = self.blocking(move |volume, kept| {
+            let now = take(volume, kept)?;
+            let sealed_key = now.state.sealed_key.is_some().then_some(sealed_key);
+            *kept = Some(now);
+            if sealed_key.is_some() {
+                Vault::at(volume.root()).write_volume_key(&key).map_err(RecordProblem::Files)?;
+            }
+            volume.bind_to(&key);
+            change(volume, kept, |state| (state.sealed_key, state.state_key) = (sealed_key, Some(state_key)))
+        });
+        Ok(written.await?)
+    }
+
+    /// Makes this the only peer of a node or recovery file.
+    pub(in crate::custody) async fn write_operator(
+        &self,
+        operator: PeerState,
+    ) -> Result<PeersChange, RecordProblem> {
+        self.blocking(move |volume, kept| {
+            let mut peers = PeersChange { before: Vec::new(), after: Vec::new() };
+            change(volume, kept, |state| {
+                peers.before.clone_from(&state.wireguard.peers);
+                state.wireguard.peers.retain(|peer| !is_operator(peer));
+                state.wireguard.peers.push(operator);
+                peers.after.clone_from(&state.wireguard.peers);
+            })?;
+            Ok(peers)
+        })
+        .await
+    }
+}

@@ -1,0 +1,36 @@
+//! `POST /v1/agent/key-check` and `POST /v1/agent/recovery/renewed`. Both need the open volume.
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use orama_actors::custody::{CheckKey, RenewRecovery};
+use orama_actors::describe;
+use orama_protocol::keys::RenewalRequest;
+
+use super::auth::Gate;
+use super::{Node, refuse, unavailable};
+
+pub async fn check(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    match node.registry.custody.ask(CheckKey).await {
+        Ok(Some(check)) => HttpResponse::Ok().json(check),
+        Ok(None) => refuse(503, "cannot check the key: its shares are changing; try again in a second"),
+        Err(error) => unavailable(error),
+    }
+}
+
+pub async fn renew(
+    request: HttpRequest,
+    gate: web::Data<Gate>,
+    node: web::Data<Node>,
+    body: web::Json<RenewalRequest>,
+) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    match node.registry.custody.ask(RenewRecovery(body.into_inner())).await {
+        Ok(Ok(renewed)) => HttpResponse::Ok().json(renewed),
+        Ok(Err(problem)) => refuse(problem.status(), describe(&problem)),
+        Err(error) => unavailable(error),
+    }
+}
