@@ -3,6 +3,8 @@
 
 mod commands;
 mod create;
+mod key;
+mod lineage;
 mod read;
 mod restore;
 mod source;
@@ -16,10 +18,14 @@ use orama_protocol::backup::{
     BACKUP_PATH, Backup, BackupRequest, CERTIFICATE_FILE, CONFIG_FILE, Cell, DUMP_FILE, Dump, KEY_FILE,
     RESTORE_PATH,
 };
-use orama_wallet::archive::Files;
+use orama_wallet::archive::{Files, seal_for};
+use orama_wallet::owner::Owner;
 use serde_json::json;
 
-pub use self::commands::{BackupCommand, run};
+pub use self::commands::{BackupCommand, run, status};
+pub use self::key::{owner, replace_key};
+pub use self::read::read_whole;
+pub use self::source::SourceArgs;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -114,7 +120,12 @@ pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<
             }
             files.insert(name, content.into());
         }
-        sealed = archive::seal(key.recipient(), &files)?;
+        // Only successions that this wallet is part of, so that a gateway cannot add a reader.
+        let successions = status(gateway).ok().and_then(|status| status.successions);
+        let owner =
+            Owner::of(key.owner(), successions.as_deref()).ok().filter(|owner| owner.has(&key.owner()));
+        sealed = seal_for(owner.as_ref(), key.recipient(), &files)
+            .map_err(|error| Failure::because(Exit::Failed, &error))?;
     }
     write_private(&path, sealed.as_bytes())?;
     let path = path.display().to_string();
@@ -213,7 +224,7 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
 }
 
 /// The wallet of the flags, or else that of the selected environment.
-fn wallet(args: &WalletArgs, connection: &Connection) -> Result<Wallet, Failure> {
+pub fn wallet(args: &WalletArgs, connection: &Connection) -> Result<Wallet, Failure> {
     if let Some(environment) = connection.target().ok().and_then(|target| target.environment) {
         connection.use_wallet_of(&environment);
     }

@@ -16,6 +16,7 @@ pub mod age;
 mod bech32;
 mod bucket;
 mod checked;
+pub mod earlier;
 pub mod frames;
 mod manifest;
 mod notice;

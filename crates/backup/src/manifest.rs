@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read, Result};
 
-use orama_config::statement::{self, Authority};
+use orama_config::statement;
 use orama_protocol::backup::{BackupKey, BackupList, Part, Summary, split_part};
 use orama_protocol::statement::OwnerStatement;
+use orama_wallet::owner::{Owner, SEPARATOR};
 use orama_wallet::{Address, SecretKey, Signature};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -32,6 +33,9 @@ pub struct Manifest {
     pub at: i64,
     /// Of kind `backup-key`.
     pub key: OwnerStatement,
+    /// How the owner had changed by then, for a reader that has no cluster to ask.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
     pub parts: Vec<Part>,
     /// By the name of each part that is a list of pins.
     pub pins: BTreeMap<String, PinIndex>,
@@ -88,15 +92,21 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub fn read(source: &dyn Source, id: &str, owner: &Address) -> Result<Self> {
+    /// `owner` may be one wallet that is or was part of the cluster's owner. The key counts if any owner, current or
+    /// former, signed it.
+    pub fn read(source: &dyn Source, id: &str, owner: impl Into<Owner>) -> Result<Self> {
+        let owner: Owner = owner.into();
         let mut bytes = Vec::new();
         source.open(&backup_key(id, MANIFEST))?.take(MANIFEST_LIMIT_BYTES).read_to_end(&mut bytes)?;
         let damaged = |_| invalid("its manifest is damaged or truncated");
         let signed: Signed = serde_json::from_slice(&bytes).map_err(damaged)?;
         let manifest: Manifest = serde_json::from_str(signed.manifest.get()).map_err(damaged)?;
-        Authority::of_node(Some(*owner), None)
-            .verify(&manifest.key)
-            .map_err(|_| invalid(format!("its key is not signed by the wallet {owner}")))?;
+        let (key_text, signature) = (manifest.key.text(), manifest.key.signatures.join(SEPARATOR));
+        let has_signed = |owner: &Owner| owner.verify_ever(&key_text, &signature).is_ok();
+        let own = || Owner::of(owner.founder(), manifest.successions.as_deref());
+        if !has_signed(&owner) && !own().is_ok_and(|own| has_signed(&own)) {
+            return Err(invalid(format!("its key is not signed by the wallet {owner}")));
+        }
         let key: BackupKey = statement::body(&manifest.key).map_err(|error| invalid(error.to_string()))?;
         let text = format!("{TITLE}{}", signed.manifest);
         let signer = signed.signature.parse::<Signature>().ok().zip(key.signer.parse::<Address>().ok());
@@ -203,10 +213,10 @@ impl Catalog {
     }
 
     /// Reads every manifest.
-    pub fn list(&self, source: &dyn Source, owner: &Address) -> Result<BackupList> {
-        let mut list = BackupList::default();
+    pub fn list(&self, source: &dyn Source, owner: impl Into<Owner>) -> Result<BackupList> {
+        let (owner, mut list): (Owner, _) = (owner.into(), BackupList::default());
         for id in self.ids() {
-            match Backup::read(source, id, owner) {
+            match Backup::read(source, id, &owner) {
                 Ok(backup) => list.backups.push(backup.summary()),
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
                     list.rejected.insert(id.into(), error.to_string());

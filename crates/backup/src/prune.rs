@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
-use orama_wallet::Address;
+use orama_wallet::owner::Owner;
 
 use crate::manifest::{Backup, Catalog, read_names};
 use crate::store::{MANIFEST, Sink, Source, backup_key, content_key, content_name, content_prefix};
@@ -39,11 +39,11 @@ fn began(id: &str, cluster_id: &str) -> Option<i64> {
 pub fn prune(
     source: &(impl Source + Sink),
     delete: &mut dyn FnMut(&str) -> Result<()>,
-    (owner, cluster_id): (&Address, &str),
+    (owner, cluster_id): (impl Into<Owner>, &str),
     retention: Retention,
     now: i64,
 ) -> Result<Pruned> {
-    let catalog = Catalog::read(source)?;
+    let (owner, catalog): (Owner, _) = (owner.into(), Catalog::read(source)?);
     let mut unused = BTreeSet::new();
     source.list(&content_prefix(cluster_id), &mut |key| {
         // Bounds the memory; the next run finds the rest.
@@ -57,7 +57,7 @@ pub fn prune(
     for (id, files) in catalog.folders.iter().rev() {
         let Some(age) = began(id, cluster_id).map(|began| now - began) else { continue };
         if files.contains(MANIFEST) {
-            let backup = match Backup::read(source, id, owner) {
+            let backup = match Backup::read(source, id, &owner) {
                 Ok(backup) if backup.key.cluster_id == cluster_id => backup,
                 Ok(_) => continue,
                 Err(error) if error.kind() == ErrorKind::InvalidData => {

@@ -78,6 +78,8 @@ impl Cluster {
             signer: self.keys.signer().to_string(),
             sealed_identity: orama_wallet::seal_key(&self.wallet.public_key(), self.identity.expose())
                 .unwrap(),
+            owner: None,
+            earlier: None,
         };
         let mut key = orama_config::statement::draft(&self.id, 1, &key).unwrap();
         key.signatures.push(self.wallet.sign(&key.text()).to_string());
@@ -105,7 +107,7 @@ impl Cluster {
 
     /// The database and the content of each pin, verified.
     pub fn read(&self, source: &dyn Source, id: &str) -> Result<(Vec<u8>, Vec<String>)> {
-        let backup = Backup::read(source, id, &self.owner())?;
+        let backup = Backup::read(source, id, self.owner())?;
         let (mut parts, mut contents) = ([Vec::new(), Vec::new()], Vec::new());
         for (part, bytes) in backup.manifest.parts.iter().zip(&mut parts) {
             backup.open_part(source, &self.identity, part)?.read_to_end(bytes)?;
@@ -154,16 +156,48 @@ mod tests {
     fn a_manifest_counts_only_under_its_own_id_from_the_signer_that_the_owner_named() {
         let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
         let id = cluster.back_up(&store, 0, b"rows", &[]).unwrap().id;
-        let why = |id: &str, owner: Address| Backup::read(&store, id, &owner).unwrap_err().to_string();
+        let why = |id: &str, owner: Address| Backup::read(&store, id, owner).unwrap_err().to_string();
         assert!(why(&id, Cluster::new(2, 1).owner()).contains("not signed by the wallet"));
 
-        let genuine = Backup::read(&store, &id, &cluster.owner()).unwrap().manifest;
+        let genuine = Backup::read(&store, &id, cluster.owner()).unwrap().manifest;
         let key = format!("backups/{id}/manifest.json");
         let replayed = store.objects()[&key].clone();
         store.objects().insert("backups/newer/manifest.json".into(), replayed);
         assert!(why("newer", cluster.owner()).contains("belongs to another backup"));
         store.objects().insert(key, genuine.sign(&SecretKey::generate().unwrap()));
         assert!(why(&id, cluster.owner()).contains("the cluster did not sign it"));
+    }
+
+    #[test]
+    fn a_later_wallet_accepts_backups_through_the_successions_and_opens_them_through_a_later_key() {
+        use orama_wallet::owner::{Holder, Owner, Succession};
+        let (store, old, mut new) = (Memory::default(), Cluster::new(1, 1), Cluster::new(2, 1));
+        new.identity = Identity::from_bytes(&[9; 32]);
+        let holders = vec![Holder { wallet: new.owner(), seal_to: new.wallet.public_key() }];
+        let cluster = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+        let next = Succession::new((&Owner::from(old.owner()), cluster), (1, holders), []).unwrap();
+        let owner = next.signed(&[&old, &new].map(|it| it.wallet.sign(&next.text()))).unwrap();
+        let before = old.back_up(&store, 0, b"rows", &[]).unwrap().id;
+        // Made after the succession, before the key was replaced.
+        let between = old.writer(&store, 1).with_successions(owner.successions()).finish().unwrap().id;
+
+        let accepts = |id: &str, by: Owner| Backup::read(&store, id, by).is_ok();
+        assert!(!accepts(&before, new.owner().into()) && accepts(&before, owner.clone()));
+        assert!(
+            accepts(&between, new.owner().into()) && !accepts(&between, Cluster::new(3, 1).owner().into())
+        );
+        let stranger = Cluster::new(3, 1);
+        let forged = stranger.writer(&store, 2).with_successions(owner.successions()).finish().unwrap().id;
+        assert!(!accepts(&forged, new.owner().into()) && !accepts(&forged, owner.clone()));
+
+        let earlier =
+            Some(crate::earlier::carry(&new.identity, std::slice::from_ref(&old.identity)).unwrap());
+        let key = BackupKey { earlier, ..Backup::read(&store, &before, &owner).unwrap().key };
+        let opened = |with: u8| {
+            let found = crate::earlier::identities(&key, Identity::from_bytes(&[with; 32]));
+            Vec::from_iter(found.iter().map(|identity| identity.expose()[0]))
+        };
+        assert_eq!((opened(9), opened(1)), (vec![9, 1], vec![1]));
     }
 
     #[test]

@@ -138,8 +138,15 @@ impl<'a> Writer<'a> {
         let id = format!("{}-{cluster_id:.8}-{:03}", at.strftime(ID_TIME), at.subsec_millisecond());
         let at = at.as_second();
         let (parts, pins, gaps) = Default::default();
-        let manifest = Manifest { version: VERSION, id, cluster_name, at, key, parts, pins, gaps };
+        let manifest =
+            Manifest { version: VERSION, id, cluster_name, at, key, successions: None, parts, pins, gaps };
         Ok(Self { sink, keys, recipient, cluster_id, manifest })
+    }
+
+    /// Stores the owner's successions in the manifest.
+    pub fn with_successions(mut self, successions: Option<&str>) -> Self {
+        self.manifest.successions = successions.map(str::to_owned);
+        self
     }
 
     fn put(

@@ -127,6 +127,12 @@ pub struct BackupKey {
     pub signer: String,
     /// The recipient's secret key, sealed to the owner.
     pub sealed_identity: String,
+    /// The number of the succession whose wallets it is sealed to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<u64>,
+    /// Earlier secret keys, encrypted under this one, so that a new wallet opens older backups; hex.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier: Option<String>,
 }
 
 impl Body for BackupKey {
@@ -186,6 +192,12 @@ pub struct BackupStatus {
     pub statement_cluster: String,
     /// The wallet that must sign a restore, if any.
     pub owner: Option<String>,
+    /// The successions that lead from that wallet to the current owner, if there were any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
+    /// The key is sealed to a former owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub key_outdated: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,24 +1,23 @@
 //! `orama backup`: its subcommands, the key, the status, and what they share in talking to the gateway.
 
 use clap::Subcommand;
-use orama_backup::age::Identity;
 use orama_backup::frames::Frame;
-use orama_protocol::backup::{BACKUP_STATUS_PATH, BackupKey, BackupStatus, RESTORE_CANCEL_PATH, Summary};
+use orama_protocol::backup::{BACKUP_STATUS_PATH, BackupStatus, RESTORE_CANCEL_PATH, Summary};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::{create, read, restore};
+use super::{create, key, read, restore};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::wallet::{SealingKey, Wallet, WalletArgs};
-use crate::{statement, suggest, text};
+use crate::wallet::WalletArgs;
+use crate::{suggest, text};
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
-    /// Creates the key that backups are encrypted to. Only the owner's wallet opens it.
+    /// Creates the key that backups are encrypted to, or replaces a former owner's. Only the owner's wallets open it.
     Init {
         /// Replace the key. Earlier backups keep theirs, and all content is uploaded again.
         #[arg(long)]
@@ -46,7 +45,7 @@ pub enum BackupCommand {
 
 pub fn run(command: BackupCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
     match command {
-        BackupCommand::Init { rotate, wallet } => init(rotate, &wallet, &connection.with_key()?, output),
+        BackupCommand::Init { rotate, wallet } => key::init(rotate, &wallet, &connection.with_key()?, output),
         BackupCommand::Status => show(&status(&connection.with_key()?)?, output),
         BackupCommand::Create(args) => create::run(&args, &connection.with_key()?, output),
         BackupCommand::List(args) => read::list(&args, connection, output),
@@ -80,7 +79,7 @@ fn see_status() -> String {
     format!("see `{}`", suggest::command(&["backup", "status"]))
 }
 
-pub(super) fn status(gateway: &Gateway) -> Result<BackupStatus, Failure> {
+pub fn status(gateway: &Gateway) -> Result<BackupStatus, Failure> {
     let answer = gateway.get(BACKUP_STATUS_PATH).and_then(|body| gateway::decode(BACKUP_STATUS_PATH, &body));
     answer.map_err(refused("cannot read the state of backups"))
 }
@@ -117,35 +116,6 @@ pub(super) fn follow<T: DeserializeOwned>(
     }
 }
 
-fn init(rotate: bool, wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let BackupStatus { cluster_id, signer, recipient, owner, .. } = status(gateway)?;
-    let recipient = match recipient.filter(|_| !rotate) {
-        Some(recipient) => text::printable(&recipient, 80),
-        None => {
-            let (wallet, owner) = (Wallet::find(wallet)?, owner.and_then(|owner| owner.parse().ok()));
-            let sealing = SealingKey::prove(&wallet, owner.as_ref(), output)?;
-            let identity = Identity::generate().map_err(|error| Failure::because(Exit::Failed, &error))?;
-            let (recipient, sealed_identity) =
-                (identity.recipient().to_string(), sealing.seal(identity.expose())?);
-            let key = BackupKey { cluster_id, recipient, signer, sealed_identity };
-            // Signed even where the nodes ask for no signature: a restore trusts nothing else.
-            let (mut draft, _) = statement::next(gateway, &key)?;
-            draft.signatures.push(wallet.sign_as(&sealing.owner(), &draft.text())?.to_string());
-            statement::send(gateway, &draft)?;
-            if status(gateway)?.recipient.as_ref() != Some(&key.recipient) {
-                return Err(Failure::new(
-                    Exit::Failed,
-                    "cannot set the backup key: the gateway does not use it",
-                )
-                .next("use the wallet that the gateway's [owner] section names"));
-            }
-            key.recipient
-        }
-    };
-    output.answer(&json!({ "recipient": recipient }), &format!("backups are encrypted to {recipient}"));
-    Ok(())
-}
-
 /// Its parts and their sizes, on one line.
 pub(super) fn contents(summary: &Summary) -> String {
     let parts = summary.parts.iter().map(|(name, bytes)| format!("{name} {}", text::size(*bytes)));
@@ -173,6 +143,10 @@ fn show(status: &BackupStatus, output: &Output) -> Result<(), Failure> {
         status.interrupted_restore.as_ref().map(|id| format!("the restore of {id}; run it again"));
     let lines = [
         ("key", or(&status.recipient, "none; run `orama backup init`")),
+        (
+            "outdated",
+            status.key_outdated.then(|| "a former owner opens the key; run `orama backup init`".into()),
+        ),
         ("bucket", or(&status.target, "none; add [backup] to the settings")),
         ("last", or(&last, "none")),
         ("next", or(&status.next, "on demand")),

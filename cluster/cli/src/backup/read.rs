@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use orama_backup::{Retention, context, pins};
-use orama_protocol::backup::{BACKUP_LIST_PATH, BackupList};
+use orama_protocol::backup::{BACKUP_LIST_PATH, BackupList, Summary};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::commands::{check_complete, contents, refused, status};
-use super::source::{self, ChoiceArgs, SourceArgs, unreadable};
+use super::lineage::Lineage;
+use super::source::{self, ChoiceArgs, Chosen, SourceArgs, unreadable};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -110,7 +111,8 @@ pub fn list(args: &ListArgs, connection: &Connection, output: &Output) -> Result
             .map_err(refused("cannot list the backups"))?
     } else {
         let source = args.source.open(connection)?;
-        source::list(&*source, &super::wallet(&args.wallet, connection)?.public_key()?.address())?
+        let wallet = super::wallet(&args.wallet, connection)?.public_key()?.address();
+        source::list(&*source, &Lineage::of(wallet))?
     };
     for (id, why) in &list.rejected {
         output.warning(&text::printable(&format!("{id} is not a usable backup: {why}"), 500));
@@ -126,7 +128,13 @@ pub fn list(args: &ListArgs, connection: &Connection, output: &Output) -> Result
 }
 
 pub fn verify(args: &VerifyArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let chosen = args.choice.choose(connection, None)?;
+    let summary = read_whole(&args.choice.choose(connection, None)?, output)?;
+    output.answer(&json!(summary), &format!("backup {} is intact: {}", summary.id, contents(&summary)));
+    check_complete(&summary, output)
+}
+
+/// Decrypts everything, and checks every hash.
+pub fn read_whole(chosen: &Chosen, output: &Output) -> Result<Summary, Failure> {
     let (identity, backup, source) = (chosen.identity()?, &chosen.backup, &*chosen.source);
     let mut meter = Meter::new(output, "verified");
     let mut check = || {
@@ -145,8 +153,7 @@ pub fn verify(args: &VerifyArgs, connection: &Connection, output: &Output) -> Re
     };
     let summary = backup.summary();
     check().map_err(unreadable(&format!("cannot verify backup {}", summary.id)))?;
-    output.answer(&json!(summary), &format!("backup {} is intact: {}", summary.id, contents(&summary)));
-    check_complete(&summary, output)
+    Ok(summary)
 }
 
 pub fn identity(args: &IdentityArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
@@ -163,9 +170,9 @@ pub fn identity(args: &IdentityArgs, connection: &Connection, output: &Output) -
 
 pub fn prune(args: &PruneArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let (bucket, settings) = source::bucket(args.settings.as_ref(), connection)?;
-    let owner = super::wallet(&args.wallet, connection)?.public_key()?.address();
+    let lineage = Lineage::of(super::wallet(&args.wallet, connection)?.public_key()?.address());
     let cluster_id = match &args.from_cluster {
-        Some(wanted) => source::newest(&source::list(&bucket, &owner)?, Some(wanted))?.cluster_id.clone(),
+        Some(wanted) => source::newest(&source::list(&bucket, &lineage)?, Some(wanted))?.cluster_id.clone(),
         None => text::printable(&status(&connection.with_key()?)?.cluster_id, 64),
     };
     let retention @ Retention { keep_last, keep_days } =
@@ -181,6 +188,7 @@ pub fn prune(args: &PruneArgs, connection: &Connection, output: &Output) -> Resu
         }
         bucket.delete(key)
     };
+    let owner = lineage.owner(&bucket, &cluster_id);
     let pruned = orama_backup::prune(&bucket, &mut delete, (&owner, &cluster_id), retention, now);
     let pruned = pruned.map_err(unreadable("cannot prune"))?;
     let said = format!(

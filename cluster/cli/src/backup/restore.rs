@@ -101,10 +101,12 @@ fn carry_out(
     output: &Output,
     mut stage: impl FnMut(&mut Stager<'_>, &Part) -> Result<(), Stop>,
 ) -> Result<Restored, Failure> {
-    let BackupStatus { challenge, statement_cluster, owner, .. } = status(gateway)?;
+    let found = status(gateway)?;
+    let owner = super::key::owner(&found)?;
+    let BackupStatus { challenge, statement_cluster, .. } = found;
     let order = Restore { backup: backup.into(), from_other_cluster, challenge, parts };
     // The challenge prevents a replay, so the sequence number does not count.
-    let statement = match owner.and_then(|owner| owner.parse().ok()) {
+    let statement = match owner {
         Some(owner) => statement::sign_as(wallet, &owner, &statement_cluster, 1, &order, output)?,
         None => {
             orama_config::statement::draft(&statement_cluster, 1, &order).map_err(statement::unwritable)?

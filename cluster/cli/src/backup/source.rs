@@ -6,15 +6,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use orama_backup::age::Identity;
-use orama_backup::{Backup, Bucket, Catalog, Source, TarReader, context};
+use orama_backup::{Backup, Bucket, Source, TarReader, context};
 use orama_config::settings::Settings;
 use orama_config::settings::backup::Backup as BucketSettings;
 use orama_protocol::backup::{BackupList, Part, Summary};
-use orama_wallet::Address;
 use ureq::tls::RootCerts;
 use zeroize::Zeroizing;
 
 use super::commands::status;
+use super::lineage::Lineage;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::wallet::{Wallet, WalletArgs};
@@ -104,10 +104,8 @@ impl SourceArgs {
     }
 }
 
-pub fn list(source: &dyn Source, owner: &Address) -> Result<BackupList, Failure> {
-    Catalog::read(source)
-        .and_then(|catalog| catalog.list(source, owner))
-        .map_err(unreadable("cannot list the backups"))
+pub fn list(source: &dyn Source, lineage: &Lineage) -> Result<BackupList, Failure> {
+    lineage.list(source).map_err(unreadable("cannot list the backups"))
 }
 
 pub fn is_cluster(summary: &Summary, wanted: &str) -> bool {
@@ -147,7 +145,7 @@ pub struct Chosen {
     pub source: Box<dyn Source>,
     pub backup: Backup,
     pub wallet: Wallet,
-    pub owner: Address,
+    lineage: Lineage,
 }
 
 impl ChoiceArgs {
@@ -159,39 +157,55 @@ impl ChoiceArgs {
     pub fn choose(&self, connection: &Connection, own: Option<&str>) -> Result<Chosen, Failure> {
         let source = self.source.open(connection)?;
         let wallet = super::wallet(&self.wallet, connection)?;
-        let owner = wallet.address()?;
-        let id = if self.is_latest() {
-            let list = list(&*source, &owner)?;
-            let wanted = match (&self.from_cluster, own) {
-                (Some(wanted), _) => Some(wanted.clone()),
-                (None, _) if self.source.file.is_some() => None,
-                (None, None) if self.source.is_the_clusters() => {
-                    Some(status(&connection.with_key()?)?.cluster_id)
-                }
+        self.source.choose(source, wallet, (&self.id, self.from_cluster.as_deref()), connection, own)
+    }
+}
+
+impl SourceArgs {
+    /// The latest backup of the selected cluster.
+    pub fn latest(&self, wallet: Wallet, connection: &Connection) -> Result<Chosen, Failure> {
+        let own = status(&connection.with_key()?)?.cluster_id;
+        self.choose(self.open(connection)?, wallet, (LATEST, Some(&own)), connection, None)
+    }
+
+    fn choose(
+        &self,
+        source: Box<dyn Source>,
+        wallet: Wallet,
+        (id, from_cluster): (&str, Option<&str>),
+        connection: &Connection,
+        own: Option<&str>,
+    ) -> Result<Chosen, Failure> {
+        let lineage = Lineage::of(wallet.address()?);
+        let id = if id == LATEST {
+            let list = list(&*source, &lineage)?;
+            let wanted = match (from_cluster, own) {
+                (Some(wanted), _) => Some(wanted.to_owned()),
+                (None, _) if self.file.is_some() => None,
+                (None, None) if self.is_the_clusters() => Some(status(&connection.with_key()?)?.cluster_id),
                 // A registry that was lost has a new id, which no backup has.
                 (None, own) => {
                     own.filter(|own| list.backups.iter().any(|it| it.cluster_id == *own)).map(str::to_owned)
                 }
             };
             newest(&list, wanted.as_deref())?.id.clone()
-        } else if self.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-            self.id.clone()
+        } else if id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+            id.to_owned()
         } else {
             return Err(Failure::new(
                 Exit::Usage,
-                format!("{} is not a backup's id", text::printable(&self.id, 200)),
+                format!("{} is not a backup's id", text::printable(id, 200)),
             )
             .next("name a file with --file FILE"));
         };
-        let backup =
-            Backup::read(&*source, &id, &owner).map_err(unreadable(&format!("cannot use backup {id}")))?;
-        Ok(Chosen { source, backup, wallet, owner })
+        let backup = lineage.read(&*source, &id).map_err(unreadable(&format!("cannot use backup {id}")))?;
+        Ok(Chosen { source, backup, wallet, lineage })
     }
 }
 
 impl Chosen {
     pub fn identity(&self) -> Result<Identity, Failure> {
-        Ok(Identity::from_bytes(&*self.wallet.open_key_of(&self.owner, &self.backup.key.sealed_identity)?))
+        self.lineage.identity(&*self.source, &self.backup.key, &self.wallet)
     }
 
     /// A part that is used whole, such as a list of pins. Its signed size bounds the memory.

@@ -79,7 +79,9 @@ impl Backups {
             }
             files.insert(CONFIG_FILE.into(), self.config.text.clone().into());
         }
-        Ok(Some(Backup { at: rfc3339(now()), archive: archive::seal_to(&owner, &files).map_err(failed)? }))
+        let current = self.registry.current_owner(self.config.owner)?;
+        let archive = archive::seal_for(current.as_ref(), &owner, &files).map_err(failed)?;
+        Ok(Some(Backup { at: rfc3339(now()), archive }))
     }
 
     /// Once for each release, before the first node is sent into it. Blocks.

@@ -77,7 +77,8 @@ pub async fn status(
     };
     let statement_cluster = authority.cluster().unwrap_or("external").into();
     let owner = authority.wallet().map(|owner| owner.to_string());
-    Ok(HttpResponse::Ok().json(BackupStatus { statement_cluster, owner, ..status }))
+    let successions = authority.current().and_then(|owner| owner.successions()).map(str::to_owned);
+    Ok(HttpResponse::Ok().json(BackupStatus { statement_cluster, owner, successions, ..status }))
 }
 
 pub async fn list(_: request::NoQuery, jobs: Data<BackupJobs>) -> Result<HttpResponse, ApiError> {

@@ -161,10 +161,12 @@ impl BackupJobs {
             .and_then(|(settings, history)| history.due(target::interval(settings), now()));
         let History { last, failure, not_pruned, .. } = history.unwrap_or_default();
         let running = lock(&self.running).as_ref().map(|(what, _)| (*what).to_owned());
+        let key = Key::read(&self.registry, &self.config).ok();
         Ok(BackupStatus {
             cluster_id: self.registry.cluster().map(|cluster| cluster.id).unwrap_or_default(),
             signer: target::keys(&self.registry).map(|keys| keys.signer().to_string()).unwrap_or_default(),
-            recipient: Key::read(&self.registry, &self.config).ok().map(|key| key.body.recipient),
+            key_outdated: key.as_ref().is_some_and(Key::is_outdated),
+            recipient: key.map(|key| key.body.recipient),
             target: settings.map(|settings| settings.url()),
             last,
             failure,
@@ -178,6 +180,7 @@ impl BackupJobs {
             challenge: challenge.unwrap_or_default(),
             statement_cluster: String::new(),
             owner: None,
+            successions: None,
         })
     }
 
@@ -338,8 +341,11 @@ impl BackupJobs {
             }
         }
         alarm("backup-overdue", history.overdue(interval, now()));
+        let key = Key::read(&self.registry, &self.config);
+        let outdated = "backups are still encrypted to the former owner; run `orama backup init`";
+        alarm("backup-key", key.as_ref().is_ok_and(Key::is_outdated).then(|| outdated.to_owned()));
         // Not an attempt, so that the first backup follows the key at once.
-        let no_key = if interval > 0 { Key::read(&self.registry, &self.config).err() } else { None };
+        let no_key = key.err().filter(|_| interval > 0);
         let due = no_key.is_none() && history.due(interval, now()).is_some_and(|due| due <= now());
         let failure = no_key.map(|error| error.to_string()).or(history.failure.filter(|_| interval > 0));
         alarm("backup-failed", failure.map(|why| format!("cannot back up: {why}")));

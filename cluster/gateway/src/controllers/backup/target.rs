@@ -6,9 +6,12 @@ use std::io::{Error, ErrorKind, Result};
 use orama_backup::frames::FrameSink;
 use orama_backup::{Bucket, Catalog, ClusterKeys, Retention, Sink, Writer};
 use orama_config::settings::backup::Backup as Settings;
+use orama_policy::ClusterSecret;
+use orama_protocol::Redacted;
 use orama_protocol::backup::{BackupKey, BackupList, CreateRequest, Summary};
 use orama_protocol::statement::{Body as _, OwnerStatement};
-use orama_wallet::{Address, Signature};
+use orama_wallet::Signature;
+use orama_wallet::owner::{Owner, SEPARATOR};
 use ureq::tls::RootCerts;
 
 use super::Backups;
@@ -25,7 +28,8 @@ fn missing(what: &str) -> Error {
 }
 
 pub fn keys(registry: &Registry) -> Result<ClusterKeys> {
-    ClusterKeys::derive(&registry.cluster_secret().map_err(Error::other)?)
+    let secret = registry.cluster_secret().map_err(Error::other)?;
+    ClusterKeys::derive(&Redacted::new(ClusterSecret::of(secret.expose()).current().to_owned()))
 }
 
 pub fn interval(settings: &Settings) -> i64 {
@@ -51,8 +55,8 @@ fn bucket(settings: &Settings) -> Result<Bucket> {
 pub struct Key {
     statement: OwnerStatement,
     pub body: BackupKey,
-    /// Who signed it.
-    owner: Address,
+    /// The cluster's owner, or else who signed it.
+    owner: Owner,
     keys: ClusterKeys,
 }
 
@@ -61,21 +65,27 @@ impl Key {
         let none = || missing("the cluster has no backup key; run `orama backup init`");
         let statement = registry.statement(BackupKey::KIND).map_err(Error::other)?.ok_or_else(none)?;
         let body: BackupKey = orama_config::statement::body(&statement).map_err(|_| none())?;
-        let signature = statement.signatures.first().and_then(|text| text.parse::<Signature>().ok());
-        let owner = signature.and_then(|it| it.recover(&statement.text()).ok()).ok_or_else(none)?.address();
-        let known = registry.owner(config.owner).map_err(Error::other)?;
+        let (text, signature) = (statement.text(), statement.signatures.join(SEPARATOR));
+        let signer = || Some(signature.parse::<Signature>().ok()?.recover(&text).ok()?.address().into());
+        let owner: Owner =
+            registry.current_owner(config.owner).map_err(Error::other)?.or_else(signer).ok_or_else(none)?;
         let (keys, cluster) = (keys(registry)?, registry.cluster().map_err(Error::other)?);
         let is_ours = body.signer == keys.signer().to_string() && body.cluster_id == cluster.id;
-        if !is_ours || known.is_some_and(|known| known.address() != owner) {
+        if !is_ours || owner.verify(&text, &signature).is_err() {
             return Err(none());
         }
         Ok(Self { statement, body, owner, keys })
     }
+
+    /// Backups go on under such a key: one that a former owner can read is better than none.
+    pub fn is_outdated(&self) -> bool {
+        self.body.owner.unwrap_or(0) != self.owner.number()
+    }
 }
 
 pub fn list(registry: &Registry, config: &Config) -> Result<BackupList> {
-    let owner = match registry.owner(config.owner).map_err(Error::other)? {
-        Some(owner) => owner.address(),
+    let owner = match registry.current_owner(config.owner).map_err(Error::other)? {
+        Some(owner) => owner,
         None => Key::read(registry, config)?.owner,
     };
     let bucket = bucket(&settings(registry)?)?;
@@ -94,6 +104,7 @@ pub fn back_up(
         let (key, services) = (Key::read(registry, config)?, services?);
         let name = registry.cluster().map_err(Error::other)?.name;
         let writer = Writer::begin(sink, &key.keys, key.statement.clone(), name, jiff::Timestamp::now())?;
+        let writer = writer.with_successions(key.owner.successions());
         let summary =
             Export { job, writer, services: &services, full }.run(&backups.dump().map_err(Error::other)?)?;
         tracing::info!(id = summary.id, gaps = summary.gaps.len(), download, "made a backup");

@@ -1,0 +1,103 @@
+//! The backup key: making one that the owner's wallets open, and `orama backup init`.
+
+use orama_backup::age::Identity;
+use orama_backup::earlier;
+use orama_protocol::backup::{BackupKey, BackupStatus};
+use orama_protocol::statement::Body as _;
+use orama_wallet::owner::Owner;
+use orama_wallet::sealing::seal_to_owner;
+use serde_json::json;
+
+use super::commands::status;
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::wallet::{SealingKey, Wallet, WalletArgs};
+use crate::{statement, text};
+
+pub fn init(rotate: bool, wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let BackupStatus { recipient, key_outdated, .. } = status(gateway)?;
+    let recipient = match recipient.filter(|_| !rotate && !key_outdated) {
+        Some(recipient) => text::printable(&recipient, 80),
+        None => replace_key(gateway, &Wallet::find(wallet)?, output)?,
+    };
+    output.answer(&json!({ "recipient": recipient }), &format!("backups are encrypted to {recipient}"));
+    Ok(())
+}
+
+/// As the gateway reports it.
+pub fn owner(status: &BackupStatus) -> Result<Option<Owner>, Failure> {
+    let founder = status.owner.as_deref().and_then(|owner| owner.parse().ok());
+    let owner = founder.map(|founder| Owner::of(founder, status.successions.as_deref())).transpose();
+    owner.map_err(|error| Failure::new(Exit::Failed, format!("cannot read the cluster's owner: {error}")))
+}
+
+/// The cluster's latest key, whether the gateway uses it or not.
+pub fn latest(gateway: &Gateway) -> Result<Option<BackupKey>, Failure> {
+    let state = statement::state(gateway)?;
+    Ok(state.latest(BackupKey::KIND).and_then(|key| orama_config::statement::body(key).ok()))
+}
+
+/// Its identity, then those of the keys before it.
+pub fn open(key: &BackupKey, wallet: &Wallet) -> Result<Vec<Identity>, Failure> {
+    Ok(earlier::identities(key, Identity::from_bytes(&*wallet.open_key(&key.sealed_identity)?)))
+}
+
+/// Returns the new key's recipient.
+pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Result<String, Failure> {
+    let failed = |error: &dyn std::error::Error| Failure::because(Exit::Failed, error);
+    let found = status(gateway)?;
+    let identity = Identity::generate().map_err(|error| failed(&error))?;
+    let known = owner(&found)?;
+    let sealed =
+        known.as_ref().and_then(|owner| Some((owner.clone(), seal_to_owner(owner, identity.expose())?)));
+    let (owner, sealed_identity, earlier) = match sealed {
+        Some((owner, sealed)) => {
+            (owner, sealed.map_err(|error| failed(&error))?, carried(&identity, gateway, wallet, output)?)
+        }
+        None => {
+            let sealing = SealingKey::prove(wallet, known.map(|owner| owner.founder()).as_ref(), output)?;
+            (Owner::from(sealing.owner()), sealing.seal(identity.expose())?, None)
+        }
+    };
+    let key = BackupKey {
+        cluster_id: found.cluster_id,
+        recipient: identity.recipient().to_string(),
+        signer: found.signer,
+        sealed_identity,
+        owner: Some(owner.number()).filter(|number| *number > 0),
+        earlier,
+    };
+    // Signed even where the nodes ask for no signature: a restore trusts nothing else.
+    let (draft, _) = statement::next(gateway, &key)?;
+    statement::send(gateway, &statement::signed(draft, wallet, &owner, output)?)?;
+    if status(gateway)?.recipient.as_ref() != Some(&key.recipient) {
+        return Err(Failure::new(Exit::Failed, "cannot set the backup key: the gateway does not use it")
+            .next("use the wallet that the gateway's [owner] section names"));
+    }
+    Ok(key.recipient)
+}
+
+/// A wallet that cannot open the former key must still be able to replace it: the other may be lost.
+fn carried(
+    new: &Identity,
+    gateway: &Gateway,
+    wallet: &Wallet,
+    output: &Output,
+) -> Result<Option<String>, Failure> {
+    let Some(former) = latest(gateway)? else { return Ok(None) };
+    match open(&former, wallet) {
+        Ok(identities) => {
+            earlier::carry(new, &identities).map(Some).map_err(|error| Failure::because(Exit::Failed, &error))
+        }
+        // A mistyped passphrase.
+        Err(failure) if failure.exit == Exit::Usage => Err(failure),
+        Err(failure) => {
+            output.warning(&format!(
+                "earlier backups will open only with the wallets of their time: {}",
+                failure.what()
+            ));
+            Ok(None)
+        }
+    }
+}
