@@ -179,7 +179,11 @@ impl OwnedCluster {
     pub fn file_of(&self, node_id: &str) -> Option<PathBuf> {
         let files = |folder: &str| std::fs::read_dir(self.fleet.folder().join("orama").join(folder));
         let files = ["nodes", "recovery"].into_iter().filter_map(|folder| files(folder).ok()).flatten();
-        let mut paths = files.flatten().map(|entry| entry.path());
+        // Files that were replaced stay under another extension.
+        let mut paths = files
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.extension() == Some("toml".as_ref()));
         paths.find(|path| NodeFile::read(path).is_ok_and(|file| file.node_id == node_id))
     }
 

@@ -24,12 +24,17 @@ pub fn run(args: &DoctorArgs, gateway: &Gateway, output: &Output) -> Result<(), 
 }
 
 fn render(diagnosis: &Diagnosis) -> String {
+    table(&diagnosis.checks)
+}
+
+/// The checks, then the fix for each problem.
+pub fn table(checks: &[Check]) -> String {
     let shown = |text: &str| text::printable(text, TEXT_CHARS);
     let row =
         |check: &Check| [check.result.name(), &check.name, &check.target, &check.detail].map(shown).into();
-    let rows: Vec<Vec<String>> = diagnosis.checks.iter().map(row).collect();
+    let rows: Vec<Vec<String>> = checks.iter().map(row).collect();
     let mut report = text::table(&["RESULT", "CHECK", "TARGET", "DETAIL"], &rows);
-    for check in diagnosis.checks.iter().filter(|check| !check.fix.is_empty()) {
+    for check in checks.iter().filter(|check| !check.fix.is_empty()) {
         let subject = shown(&format!("{} {}", check.name, check.target));
         // Writing to a String cannot fail.
         let _ = write!(report, "\n{}", text::wrapped(&format!("To fix {subject}: {}", shown(&check.fix)), 0));

@@ -27,7 +27,13 @@ use crate::wallet::{Wallet, WalletArgs};
 
 pub fn run(wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let opened = OnceCell::new();
-    let files = all(gateway, &|| Wallet::find_once(wallet, &opened), output)?;
+    let wallet = || Wallet::find_once(wallet, &opened);
+    // An invite's file comes first, as the renewed one replaces it. One that does not open must not hold that up.
+    let invited = all(gateway, &wallet, output);
+    let renewed = super::renewed::export(gateway, &wallet, output)?;
+    let mut files = invited?;
+    files.retain(|(node_id, _)| renewed.iter().all(|(other, _)| other != node_id));
+    files.extend(renewed);
     let said = match files.len() {
         0 => "the gateway has no recovery file to export".to_owned(),
         count => format!("recovery files exported: {count}"),
@@ -112,7 +118,7 @@ fn verified(sealed: &SealedRecovery) -> Option<(InviteSignature, PublicKey, Reci
         (None, _) => Recipient::Wallet(chain.invite().seal_to),
     };
     let node = sealed.public_key.parse().ok()?;
-    chain.admits(&machine, &chain.signed_invite().owner()).then_some((chain, node, recipient))
+    chain.chose(&machine).then_some((chain, node, recipient))
 }
 
 /// An export that was interrupted, or repeated after a restore, finds its own file.

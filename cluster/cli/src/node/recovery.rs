@@ -15,6 +15,7 @@ use orama_protocol::recovery::{
     RecoveryRequest,
 };
 use orama_protocol::states::RecoveryState;
+use orama_wallet::owner::Owner;
 use orama_wallet::sealing::Recipient;
 use orama_wallet::statement::{Recovery, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, open_between, sealed_from_text};
@@ -101,7 +102,7 @@ pub fn own_path(
 pub fn request(
     path: &Path,
     args: &EnrollArgs,
-    node: (Option<PublicKey>, Option<Address>),
+    node: (Option<PublicKey>, Option<&Owner>),
     gateway: &Gateway,
     token: &Redacted,
     (wallet, output): (&Wallet, &Output),
@@ -122,7 +123,7 @@ pub fn request(
         }
         error => error.into_failure("the node is not enrolled"),
     })?;
-    let sealing_key = SealingKey::prove(wallet, Some(&owner), output)?;
+    let sealing_key = SealingKey::prove(wallet, crate::owner::sole(owner), output)?;
     let operator = PrivateKey::generate();
     let statement = Recovery {
         wireguard: WireguardKey::from_bytes(*node.as_bytes()),
@@ -130,8 +131,8 @@ pub fn request(
         valid_until: valid_until()?,
     };
     let statement = sealing_key.recipient().name_in(&statement);
-    let signature = wallet.sign_as(&owner, &statement)?;
-    let request = RecoveryRequest { statement, signature: signature.to_string() };
+    let signature = wallet.sign_for(owner, &statement)?;
+    let request = RecoveryRequest { statement, signature };
     Ok(PendingRecovery { request, path: path.to_owned(), operator, node, sealing_key })
 }
 
@@ -199,6 +200,19 @@ pub fn file(
     recipient: &Recipient,
 ) -> Result<NodeFile, String> {
     let answer = open(sealed, node, operator).map_err(|why| format!("the node's answer: {why}"))?;
+    let mut file = from_answer(answer, (node_id, node, node_ip), operator, recipient.owner())?;
+    if let Some(key) = &mut file.recovery {
+        key.sealed_key = recipient.attach(&key.sealed_key);
+    }
+    Ok(file)
+}
+
+pub fn from_answer(
+    answer: RecoveryAnswer,
+    (node_id, node, node_ip): (&str, PublicKey, Ipv4Addr),
+    operator: &PrivateKey,
+    owner: Address,
+) -> Result<NodeFile, String> {
     if answer.node_id != node_id {
         return Err("the answer is another node's".to_owned());
     }
@@ -209,14 +223,12 @@ pub fn file(
     let own = own.ok_or("operator_address is not in the mesh")?;
     sealed_from_text(&answer.sealed_key).map_err(|error| format!("sealed_key: {error}"))?;
     let token = bearer(answer.agent_token.expose()).ok_or("agent_token is invalid")?;
-    let mut file =
-        NodeFile::new(node_ip, address, (node, answer.wireguard_port), recipient.owner(), (operator, own));
+    let mut file = NodeFile::new(node_ip, address, (node, answer.wireguard_port), owner, (operator, own));
     if file.node_id != answer.node_id {
         return Err(format!("wireguard_address {address} is not that of {}", answer.node_id));
     }
     file.agent_token = Some(token);
-    file.recovery =
-        Some(SealedKey { volume: answer.volume, sealed_key: recipient.attach(&answer.sealed_key) });
+    file.recovery = Some(SealedKey { volume: answer.volume, sealed_key: answer.sealed_key });
     Ok(file)
 }
 
