@@ -24,10 +24,51 @@ fn signed(mut statement: OwnerStatement, wallets: &[u8]) -> OwnerStatement {
     statement
 }
 
+const CLUSTER: &str = "BQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQUFBQU=";
+
+/// All of the wallets sign.
+fn succeeded(owner: &Owner, threshold: usize, wallets: &[u8]) -> Owner {
+    let holder =
+        |number: &u8| owner::Holder { wallet: address(*number), seal_to: wallet(*number).public_key() };
+    let next =
+        owner::Succession::new((owner, CLUSTER), (threshold, wallets.iter().map(holder).collect()), []);
+    let next = next.unwrap();
+    next.signed(&Vec::from_iter(wallets.iter().map(|number| wallet(*number).sign(&next.text())))).unwrap()
+}
+
+#[test]
+fn a_statement_of_successions_is_no_replay_no_fork_and_for_this_cluster() {
+    let founder = Owner::from(address(1));
+    let second = succeeded(&founder, 2, &[1, 2, 3]);
+    let third = succeeded(&second, 2, &[2, 3, 4]);
+    let status = |held: &Owner, cluster, offered: &OwnerStatement| {
+        Authority::of(Some(held.clone()), cluster).verify(offered).err().map(|refusal| refusal.status())
+    };
+    let latest = of_successions(&third).unwrap();
+    assert_eq!(status(&founder, Some(CLUSTER), &latest), None);
+    assert_eq!(status(&third, Some(CLUSTER), &latest), None);
+    assert_eq!(status(&third, Some(CLUSTER), &of_successions(&second).unwrap()), Some(409));
+    assert_eq!(
+        status(&second, Some(CLUSTER), &of_successions(&succeeded(&founder, 1, &[1])).unwrap()),
+        Some(409)
+    );
+    assert_eq!(status(&founder, Some(CLUSTER), &OwnerStatement { sequence: 9, ..latest.clone() }), Some(400));
+    assert_eq!(
+        status(&founder, Some("other"), &OwnerStatement { cluster: "other".into(), ..latest.clone() }),
+        Some(403)
+    );
+    assert_eq!(status(&founder, None, &latest), Some(403));
+    assert_eq!(status(&address(9).into(), Some(CLUSTER), &latest), Some(403));
+    assert_eq!(Authority::Gateway.verify(&latest), Err(Refusal::NoOwner));
+
+    let blocking = signed(unsigned(i64::MAX as u64), &[1]);
+    let held = BTreeMap::from([(blocking.kind.clone(), blocking)]);
+    assert_eq!(Authority::of(Some(third), None).admit(&held, &signed(unsigned(2), &[2, 4])), Ok(Taken::New));
+}
+
 #[test]
 fn the_threshold_counts_different_wallets_of_the_owner() {
-    let two_of_three =
-        Authority::Owner { wallets: [1, 2, 3].map(address).into(), threshold: 2, cluster: None };
+    let two_of_three = Authority::of(Some(succeeded(&address(1).into(), 2, &[1, 2, 3])), None);
     let verify = |wallets: &[u8]| two_of_three.verify(&signed(unsigned(1), wallets));
     assert_eq!(verify(&[3, 1]), Ok(()));
     assert_eq!(verify(&[1]), Err(Refusal::TooFewSignatures { found: 1, needed: 2 }));

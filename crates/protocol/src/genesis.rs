@@ -96,6 +96,9 @@ pub struct GenesisKey {
     /// UUID of the volume.
     pub volume: String,
     pub expires_seconds: u64,
+    /// The successions in the node's header, which say whose signature it needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -93,4 +93,7 @@ pub struct UnlockChallenge {
     pub node_id: String,
     pub volume: String,
     pub expires_seconds: u64,
+    /// The successions in the node's header, which say whose signature it needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successions: Option<String>,
 }

@@ -8,6 +8,7 @@ use k256::ecdsa::{RecoveryId, VerifyingKey};
 use k256::elliptic_curve::scalar::IsHigh;
 use sha3::{Digest, Keccak256};
 
+use crate::owner::SIGNATURES_MAX;
 use crate::{Address, PublicKey, hex};
 
 /// r, s and v.
@@ -44,6 +45,16 @@ pub enum VerifyError {
         "for this very text the signature is one of {found}, not of {expected}: either another wallet signed, or another text was signed"
     )]
     Signer { expected: Address, found: Address },
+    #[error(transparent)]
+    Malformed(SignatureError),
+    #[error("a signature is one of {0}, which is not a wallet of the owner, or it is for another text")]
+    Stranger(Address),
+    #[error("wallet {0} signed twice")]
+    Twice(Address),
+    #[error("it has {found} of the {needed} signatures of the owner that it needs")]
+    TooFew { found: usize, needed: usize },
+    #[error("it has more than {SIGNATURES_MAX} signatures")]
+    TooMany,
 }
 
 /// What a wallet signs for a text: Keccak-256 of the prefix, the length in bytes (decimal) and the text.

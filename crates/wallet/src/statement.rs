@@ -10,7 +10,8 @@ use std::str::FromStr;
 pub use values::{GatewayUrl, NodeId, OneTimeKey, UtcSeconds, ValueError, VolumeId, WireguardKey};
 use values::{hex_bytes, hex_text};
 
-use crate::{Address, Signature};
+use crate::Address;
+use crate::owner::Owner;
 
 /// Longest statement, bytes; the longest possible one has 405.
 const TEXT_LIMIT_BYTES: usize = 512;
@@ -177,7 +178,7 @@ const ADMISSION_LABELS: [&str; 3] = ["node ", "wireguard ", "cluster "];
 
 impl Admission {
     /// Whether it is the owner's word. It is never sent: everybody makes the text from what he knows.
-    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_signed(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         is_word_of(owner, signature, self)
     }
 
@@ -204,7 +205,7 @@ const DISMISSAL_TITLE: &str = "OramaOS dismissal 1";
 
 impl Dismissal {
     /// As [`Admission::is_signed`].
-    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_signed(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         is_word_of(owner, signature, self)
     }
 }
@@ -233,7 +234,7 @@ pub struct Certificate(pub [u8; 32]);
 
 impl Certificate {
     /// As [`Admission::is_signed`].
-    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_signed(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         is_word_of(owner, signature, self)
     }
 }
@@ -255,7 +256,7 @@ pub struct Appointment {
 
 impl Appointment {
     /// As [`Admission::is_signed`].
-    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_signed(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         is_word_of(owner, signature, self)
     }
 }
@@ -286,7 +287,7 @@ pub enum Deed<'a> {
 
 impl Order<'_> {
     /// As [`Admission::is_signed`].
-    pub fn is_signed(&self, signature: &str, owner: &Address) -> bool {
+    pub fn is_signed(&self, signature: &str, owner: impl Into<Owner>) -> bool {
         is_word_of(owner, signature, self)
     }
 }
@@ -309,10 +310,8 @@ impl fmt::Display for Deed<'_> {
     }
 }
 
-fn is_word_of(owner: &Address, signature: &str, statement: &impl fmt::Display) -> bool {
-    signature
-        .parse()
-        .is_ok_and(|signature: Signature| signature.verify(&statement.to_string(), owner).is_ok())
+fn is_word_of(owner: impl Into<Owner>, signature: &str, statement: &impl fmt::Display) -> bool {
+    owner.into().verify(&statement.to_string(), signature).is_ok()
 }
 
 /// Which sealed key the wallet is about to give out.

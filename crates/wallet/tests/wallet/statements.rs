@@ -225,16 +225,16 @@ fn an_admission_is_the_owners_for_one_key_at_one_place_in_one_cluster() {
         [0x11, 0x12].map(|byte| orama_wallet::SecretKey::from_bytes(&[byte; 32]).unwrap());
     let (admission, owner) = (documented_admission(), wallet.public_key().address());
     let signature = wallet.sign(&admission.to_string()).to_string();
-    assert!(admission.is_signed(&signature, &owner));
-    assert!(!admission.is_signed(&stranger.sign(&admission.to_string()).to_string(), &owner));
-    assert!(!admission.is_signed("", &owner));
+    assert!(admission.is_signed(&signature, owner));
+    assert!(!admission.is_signed(&stranger.sign(&admission.to_string()).to_string(), owner));
+    assert!(!admission.is_signed("", owner));
     let other = WireguardKey::from_bytes([3; 32]);
     for changed in [
         Admission { node: "node-10.0.0.3".parse().unwrap(), ..admission.clone() },
         Admission { wireguard: other, ..admission.clone() },
         Admission { cluster: other, ..admission.clone() },
     ] {
-        assert!(!changed.is_signed(&signature, &owner), "{changed}");
+        assert!(!changed.is_signed(&signature, owner), "{changed}");
     }
 }
 
@@ -246,8 +246,8 @@ fn a_dismissal_reads_back_and_is_no_admission() {
     assert!(dismissal.0.to_string().parse::<Dismissal>().is_err());
     let [ends, begins] =
         [dismissal.to_string(), dismissal.0.to_string()].map(|text| wallet.sign(&text).to_string());
-    assert!(dismissal.is_signed(&ends, &owner) && dismissal.0.is_signed(&begins, &owner));
-    assert!(!dismissal.is_signed(&begins, &owner) && !dismissal.0.is_signed(&ends, &owner));
+    assert!(dismissal.is_signed(&ends, owner) && dismissal.0.is_signed(&begins, owner));
+    assert!(!dismissal.is_signed(&begins, owner) && !dismissal.0.is_signed(&ends, owner));
 }
 
 #[test]
