@@ -124,7 +124,7 @@ impl Ownership {
             self.running = self.image.clone().or(kept);
         }
         if named.iter().any(|seed| seed.owner.is_some() && seed.owner != self.running.owner) {
-            console.line("seed: ignoring another owner: only a reflash changes the owner");
+            console.line("seed: ignoring another owner: use `orama owner`, or reflash");
         }
         if let Some(owner) = self.running.owner.filter(|_| self.image.owner.is_none()) {
             console.line(&format!("seed: the owner is {owner}"));

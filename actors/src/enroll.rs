@@ -114,6 +114,7 @@ struct Agreed {
     agent_token: AgentToken,
     first: Option<bool>,
     cluster: Option<String>,
+    successions: Option<String>,
     recovery: Option<recovery::Wish>,
     /// Whether a peer will make a WireGuard handshake before the volume is formatted.
     handshake: bool,
@@ -411,7 +412,10 @@ impl EnrollActor {
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
         let own = check::Own { key, port, overlay: self.overlay, owner: self.settings.owner };
         let mut checked = check::check(&config, own).map_err(|error| describe(&error))?;
-        let expected = recovery::Expected::now(self.settings.owner, self.overlay);
+        let expected = recovery::Expected {
+            successions: config.successions.clone(),
+            ..recovery::Expected::now(self.settings.owner, self.overlay)
+        };
         let recovery = recovery::wish(config.admission.as_ref(), recovery, &expected, &mut checked);
         let recovery = recovery.map_err(|error| describe(&error))?;
         let agent_token = AgentToken::generate().map_err(|error| describe(&error))?;
@@ -425,6 +429,7 @@ impl EnrollActor {
             // With whom it begins, the first list of peers says.
             first: config.common_data.then_some(false),
             cluster: checked.cluster,
+            successions: expected.successions,
             recovery,
             handshake: true,
         });

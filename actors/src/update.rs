@@ -104,6 +104,8 @@ struct Track {
     /// Unless the settings name another.
     channel: String,
     flavour: Option<String>,
+    /// The image's wallet, if the image names no release signers.
+    owner: Option<orama_wallet::Address>,
 }
 
 pub struct UpdateActor {
@@ -179,7 +181,7 @@ impl UpdateActor {
     pub fn new(links: impl Into<Links>, settings: Arc<UpdateSettings>, console: Arc<dyn Console>) -> Self {
         Self {
             links: links.into(),
-            track: Track { channel: DEFAULT_CHANNEL.into(), flavour: None },
+            track: Track { channel: DEFAULT_CHANNEL.into(), flavour: None, owner: None },
             settings,
             console,
             first_check: FIRST_CHECK,
@@ -200,6 +202,12 @@ impl UpdateActor {
 
     pub fn of_flavour(mut self, flavour: Option<String>) -> Self {
         self.track.flavour = flavour;
+        self
+    }
+
+    /// Releases are signed by this wallet or its successors, in place of the settings' `trust`.
+    pub fn signed_by_owner(mut self, wallet: Option<orama_wallet::Address>) -> Self {
+        self.track.owner = wallet;
         self
     }
 

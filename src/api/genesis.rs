@@ -10,11 +10,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
 use orama_actors::supervise::Unavailable;
-use orama_actors::unlock::{GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock};
+use orama_actors::unlock::{
+    CosignedUnlock, GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock,
+};
 use orama_keyshare::VolumeKey;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::genesis::UnlockRequest;
-use orama_wallet::Signature;
 use orama_wallet::statement::UnlockKind;
 use zeroize::Zeroizing;
 
@@ -62,7 +63,7 @@ async fn read(mut body: web::Payload) -> Result<UnlockRequest, (u16, String)> {
 }
 
 /// Or a status and the reason.
-fn message(request: &UnlockRequest) -> Result<OwnerUnlock, (u16, String)> {
+fn message(request: &UnlockRequest) -> Result<CosignedUnlock, (u16, String)> {
     let key = STANDARD
         .decode(request.key.expose())
         .map(Zeroizing::new)
@@ -77,13 +78,15 @@ fn message(request: &UnlockRequest) -> Result<OwnerUnlock, (u16, String)> {
         _ => return Err((400, "kind is neither genesis nor recovery".to_owned())),
     };
     if request.challenge.is_empty() && request.signature.is_empty() {
-        return Ok(OwnerUnlock { key, kind, answer: None });
+        return Ok(CosignedUnlock(OwnerUnlock { key, kind, answer: None }, Vec::new()));
     }
     let challenge = challenge(&request.challenge)
         .ok_or_else(|| (400, "challenge is not 64 lowercase hex digits".to_owned()))?;
-    let signature: Signature =
-        request.signature.parse().map_err(|error| (400, format!("signature: {error}")))?;
-    Ok(OwnerUnlock { key, kind, answer: Some((challenge, signature)) })
+    let signatures = orama_wallet::owner::split(&request.signature)
+        .map_err(|error| (400, format!("signature: {error}")))?;
+    let (first, others) =
+        signatures.split_first().ok_or_else(|| (400, "signature: it is missing".to_owned()))?;
+    Ok(CosignedUnlock(OwnerUnlock { key, kind, answer: Some((challenge, *first)) }, others.to_vec()))
 }
 
 fn challenge(text: &str) -> Option<[u8; 32]> {

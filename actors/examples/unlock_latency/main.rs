@@ -122,6 +122,7 @@ async fn provision(base: &std::path::Path) -> Result<(), Failure> {
     let setup = NodeSetup {
         first: None,
         cluster: None,
+        successions: None,
         node_id: format!("node-{NODE}"),
         private_key: PrivateKey::generate(),
         address: format!("{NODE}/24").parse()?,

@@ -169,6 +169,7 @@ fn agreed(accepted: Accepted, own: PrivateKey, agent_token: AgentToken) -> Resul
         first: Some(true),
         // Its gateway's first list of peers names it, if the owner admits each.
         cluster: None,
+        successions: None,
         recovery: None,
         handshake: false,
     })

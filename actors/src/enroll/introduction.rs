@@ -5,8 +5,9 @@ use actix::{Context, Handler, Message};
 use orama_mesh::PublicKey;
 use orama_protocol::enroll::GatewayIntroduction;
 use orama_wallet::invite::InviteSignature;
+use orama_wallet::owner::{Owner, OwnerError};
 use orama_wallet::statement::{Gateway, StatementError, UtcSeconds, WireguardKey};
-use orama_wallet::{Address, Signature, SignatureError, VerifyError};
+use orama_wallet::{Address, SignatureError, VerifyError};
 
 use super::EnrollActor;
 use super::genesis_check::{clock, is_valid};
@@ -29,6 +30,8 @@ pub enum IntroductionRejected {
     Signature(#[source] SignatureError),
     #[error("signature: {0}")]
     Signer(VerifyError),
+    #[error("signature: {0}")]
+    Successions(OwnerError),
     #[error("statement")]
     Statement(#[source] StatementError),
     #[error("the statement is for WireGuard key {0}, which is not this node's")]
@@ -49,14 +52,16 @@ fn judge(
     now: u64,
 ) -> Result<Gateway, IntroductionRejected> {
     let invited = introduction.signature.parse::<InviteSignature>().ok();
+    let owner =
+        Owner::of(*owner, introduction.successions.as_deref()).map_err(IntroductionRejected::Successions)?;
     let verified = match &invited {
-        Some(signature) => signature.verify(&introduction.statement, owner),
-        None => {
-            let signature = introduction.signature.parse::<Signature>();
-            signature.map_err(IntroductionRejected::Signature)?.verify(&introduction.statement, owner)
-        }
+        Some(signature) => signature.verify(&introduction.statement, &owner),
+        None => owner.verify(&introduction.statement, &introduction.signature),
     };
-    verified.map_err(IntroductionRejected::Signer)?;
+    verified.map_err(|error| match error {
+        VerifyError::Malformed(error) => IntroductionRejected::Signature(error),
+        error => IntroductionRejected::Signer(error),
+    })?;
     let gateway: Gateway = introduction.statement.parse().map_err(IntroductionRejected::Statement)?;
     if gateway.wireguard.as_bytes() != own.as_bytes() {
         return Err(IntroductionRejected::WireguardKey(gateway.wireguard));
@@ -119,7 +124,7 @@ mod tests {
             };
             let statement = gateway.to_string();
             let signature = wallet.sign(&statement).to_string();
-            judge(&GatewayIntroduction { statement, signature }, &owner, own, now)
+            judge(&GatewayIntroduction { statement, signature, successions: None }, &owner, own, now)
         };
         assert_eq!(named(own, now + 60, &wallet).unwrap().url.to_string(), "https://203.0.113.7");
         let other = PrivateKey::generate().public();
@@ -145,7 +150,12 @@ mod tests {
             };
             let statement = gateway.to_string();
             let signature = invite("node-10.0.0.4", own, owner).sign(&key(holder), &statement).to_string();
-            judge(&GatewayIntroduction { statement, signature }, &key(OWNER).public_key().address(), own, now)
+            judge(
+                &GatewayIntroduction { statement, signature, successions: None },
+                &key(OWNER).public_key().address(),
+                own,
+                now,
+            )
         };
         let (signers, now) = ([OWNER, HOLDER], VALID_UNTIL - 7 * 86_400);
         assert!(named(signers, [6; 32], now).is_ok());

@@ -158,6 +158,7 @@ async fn gateway(request: HttpRequest, page: web::Data<Page>, body: web::Payload
                 | IntroductionRejected::Signer(_)
                 | IntroductionRejected::WireguardKey(_)
                 | IntroductionRejected::OtherCluster
+                | IntroductionRejected::Successions(_)
                 | IntroductionRejected::Time { .. } => StatusCode::UNAUTHORIZED,
             };
             error(status, &crate::describe(&rejected))
@@ -176,7 +177,10 @@ async fn owners_request<'a, T: DeserializeOwned>(
     if request.method() != Method::POST {
         return Err(not_allowed("POST"));
     }
-    let bytes = read_body(body, GENESIS_BODY_LIMIT_BYTES).await?;
+    // An introduction carries the owner's successions, which escaping doubles at most.
+    let successions =
+        if request.path() == GATEWAY_PATH { 2 * orama_wallet::owner::SUCCESSIONS_LIMIT_BYTES } else { 0 };
+    let bytes = read_body(body, GENESIS_BODY_LIMIT_BYTES + successions).await?;
     let wrong =
         |problem| error(StatusCode::BAD_REQUEST, &format!("the body is not a valid request: {problem}"));
     Ok((enroll, serde_json::from_slice(&bytes).map_err(wrong)?))

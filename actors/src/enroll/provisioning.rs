@@ -140,6 +140,7 @@ async fn run(
         agent_token,
         first,
         cluster,
+        successions,
         recovery: _,
         handshake,
     } = agreed;
@@ -167,6 +168,7 @@ async fn run(
         private_key,
         first,
         cluster,
+        successions,
         recovery,
     };
     let config = orama_mesh::WgConfig { private_key: Some(copy(&setup)), ..wireguard };

@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 use super::Agreed;
 use super::check::Checked;
 use super::genesis_check::{clock, is_valid};
+use crate::admission::following;
 use crate::unlock::{Keeper, Recovered};
 
 /// Seconds between packets to the operator's machine that keep its way to us open.
@@ -57,7 +58,7 @@ pub enum RecoveryProblem {
 
 /// A wish that the node will fulfil.
 pub(super) struct Wish {
-    /// The sealing key that the statement names, or else its signer.
+    /// The sealing key that the statement names, or else its first signer.
     pub owner: PublicKey,
     operator: WireguardPublic,
     operator_address: Ipv4Addr,
@@ -68,12 +69,14 @@ pub(super) struct Expected {
     pub owner: Option<Address>,
     pub overlay: Ipv4Net,
     pub now_unix_seconds: u64,
+    /// The configuration's, which have been checked.
+    pub successions: Option<String>,
 }
 
 impl Expected {
     pub fn now(owner: Option<Address>, overlay: Ipv4Net) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { owner, overlay, now_unix_seconds: now.as_secs() }
+        Self { owner, overlay, now_unix_seconds: now.as_secs(), successions: None }
     }
 }
 
@@ -96,10 +99,11 @@ pub(super) fn judge(
     expected: &Expected,
     checked: &mut Checked,
 ) -> Result<Wish, RecoveryProblem> {
-    let owner = expected.owner.ok_or(RecoveryProblem::NoOwner)?;
-    let signature: Signature = request.signature.parse().map_err(RecoveryProblem::Signature)?;
+    let owner = following(expected.owner.ok_or(RecoveryProblem::NoOwner)?, expected.successions.as_deref());
+    let first = request.signature.split(orama_wallet::owner::SEPARATOR).next().unwrap_or_default();
+    let signature: Signature = first.parse().map_err(RecoveryProblem::Signature)?;
     let signer = signature.recover(&request.statement).map_err(RecoveryProblem::Recover)?;
-    signature.verify(&request.statement, &owner).map_err(RecoveryProblem::Signer)?;
+    owner.verify(&request.statement, &request.signature).map_err(RecoveryProblem::Signer)?;
     let (statement, sealing_key) = orama_wallet::sealing::named_in(&request.statement);
     let statement: Recovery = statement.parse().map_err(RecoveryProblem::Statement)?;
     let (until, now) = (statement.valid_until, expected.now_unix_seconds);

@@ -16,6 +16,7 @@ fn expected() -> Expected {
         owner: Some(wallet(1).public_key().address()),
         overlay: "10.0.0.0/24".parse().unwrap(),
         now_unix_seconds: NOW,
+        successions: None,
     }
 }
 

@@ -10,13 +10,14 @@ use orama_protocol::genesis::GenesisKey;
 use orama_protocol::recovery::UnlockChallenge;
 use orama_volume::{DataVolume, EarlyState, OpenError, Probe, uuid_text};
 use orama_wallet::statement::{Unlock as UnlockStatement, UnlockKind, VolumeId};
-use orama_wallet::{Address, Signature, VerifyError};
+use orama_wallet::{Signature, VerifyError};
 use tokio::sync::oneshot;
 
 use super::UnlockActor;
 use super::challenges::{Challenge, ChallengeError, Challenges, LIFETIME, TooSoon};
 use super::gather::{OpenProblem, open_volume};
 use super::recovery::Kept;
+use crate::admission::owner_of;
 use crate::boot::event::BootEvent;
 use crate::boot::machine::Event;
 
@@ -61,6 +62,11 @@ pub struct OwnerUnlock {
     pub answer: Option<(Challenge, Signature)>,
 }
 
+/// The same for an owner of several wallets, with the signatures of the others.
+#[derive(Message)]
+#[rtype(result = "Result<(), OwnerRejection>")]
+pub struct CosignedUnlock(pub OwnerUnlock, pub Vec<Signature>);
+
 #[derive(Debug, thiserror::Error)]
 pub enum OwnerRejection {
     /// In words: who has the key, or that nobody needs it now.
@@ -97,8 +103,9 @@ impl UnlockActor {
         state: Arc<EarlyState>,
         sealed_key: String,
     ) -> ResponseActFuture<Self, ()> {
+        let owner = owner_of(self.settings.owner, &state);
         let (owner_wait, wait) = OwnerWait::new(state, Some(sealed_key));
-        let why = match self.settings.owner {
+        let why = match owner {
             Some(owner) => format!(
                 "waiting for the owner {owner}: orama node unlock --genesis --node-ip <this node's address>, or \
                  --recovery FILE instead of --genesis when it joined through a gateway"
@@ -123,8 +130,8 @@ impl UnlockActor {
         let (Some(sealed_key), Some(given)) = (sealed, self.challenge(UnlockKind::Genesis)?) else {
             return Ok(None);
         };
-        let UnlockChallenge { challenge, node_id, volume, expires_seconds } = given;
-        Ok(Some(GenesisKey { sealed_key, challenge, node_id, volume, expires_seconds }))
+        let UnlockChallenge { challenge, node_id, volume, expires_seconds, successions } = given;
+        Ok(Some(GenesisKey { sealed_key, challenge, node_id, volume, expires_seconds, successions }))
     }
 
     fn challenge(&mut self, kind: UnlockKind) -> Result<Option<UnlockChallenge>, OwnerRejection> {
@@ -137,6 +144,7 @@ impl UnlockActor {
             node_id: wait.state.node_id.clone(),
             volume: uuid_text(wait.state.volume_uuid),
             expires_seconds: LIFETIME.as_secs(),
+            successions: wait.state.successions.clone(),
         }))
     }
 
@@ -147,10 +155,14 @@ impl UnlockActor {
     }
 
     /// Everything that can be judged without the disk. `None`: the node waits for nobody.
-    fn admit(&mut self, message: &OwnerUnlock) -> Result<Option<()>, OwnerRejection> {
+    fn admit(
+        &mut self,
+        message: &OwnerUnlock,
+        cosignatures: &[Signature],
+    ) -> Result<Option<()>, OwnerRejection> {
         let owner = self.settings.owner;
         let Some(wait) = self.waiting(message.kind) else { return Ok(None) };
-        let owner: Address = owner.ok_or(OwnerRejection::NoOwner)?;
+        let owner = owner_of(owner, &wait.state).ok_or(OwnerRejection::NoOwner)?;
         let (challenge, signature) = message.answer.ok_or(OwnerRejection::NoAnswer)?;
         let now = Instant::now();
         wait.challenges.may_try(now).map_err(OwnerRejection::TooSoon)?;
@@ -161,7 +173,8 @@ impl UnlockActor {
             volume: VolumeId::from_bytes(wait.state.volume_uuid),
             challenge,
         };
-        signature.verify(&statement.to_string(), &owner).map_err(OwnerRejection::Signer)?;
+        let signature = orama_wallet::owner::join(&[&[signature][..], cosignatures].concat());
+        owner.verify(&statement.to_string(), &signature).map_err(OwnerRejection::Signer)?;
         wait.challenges.begin_try();
         Ok(Some(()))
     }
@@ -239,7 +252,19 @@ impl Handler<OwnerUnlock> for UnlockActor {
     type Result = ResponseActFuture<Self, Result<(), OwnerRejection>>;
 
     fn handle(&mut self, message: OwnerUnlock, context: &mut Self::Context) -> Self::Result {
-        match self.admit(&message) {
+        self.handle(CosignedUnlock(message, Vec::new()), context)
+    }
+}
+
+impl Handler<CosignedUnlock> for UnlockActor {
+    type Result = ResponseActFuture<Self, Result<(), OwnerRejection>>;
+
+    fn handle(
+        &mut self,
+        CosignedUnlock(message, cosignatures): CosignedUnlock,
+        context: &mut Self::Context,
+    ) -> Self::Result {
+        match self.admit(&message, &cosignatures) {
             Err(refusal) => {
                 tracing::warn!("an unlock was refused: {refusal}");
                 Box::pin(fut::ready(Err(refusal)))

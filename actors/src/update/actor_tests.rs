@@ -309,6 +309,7 @@ impl Node {
             move |_| {
                 UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen))
                     .of_flavour(Some("mainnet".into()))
+                    .signed_by_owner(Some(wallet().public_key().address()))
             },
         ));
         facts.set_phase(Phase::Running, "");
@@ -539,4 +540,27 @@ async fn what_is_not_signed_or_not_newer_is_told_and_left() {
     let status = node.wait(|status| status.why.as_ref().is_some_and(|why| !why.starts_with("1.0.0"))).await;
     assert!(status.why.as_ref().is_some_and(|why| why.contains("which is no signer")), "{status:?}");
     assert_eq!(*node.installed.lock().unwrap(), None);
+}
+
+#[actix::test]
+async fn after_a_succession_the_new_owner_signs_releases_and_the_founder_does_not() {
+    use orama_wallet::owner::{Holder, Succession};
+
+    let (founder, successor) = (wallet().public_key().address(), SecretKey::from_bytes(&[0x22; 32]).unwrap());
+    let holder = Holder { wallet: successor.public_key().address(), seal_to: successor.public_key() };
+    let cluster = PrivateKey::generate().public().to_string();
+    let next = Succession::new((&founder.into(), &cluster), (1, vec![holder]), []).unwrap();
+    let owner = next.signed(&[wallet().sign(&next.text()), successor.sign(&next.text())]).unwrap();
+    for (address, (signer, is_taken)) in
+        addresses(19, 2).into_iter().zip([(wallet(), false), (successor, true)])
+    {
+        let folder = tempfile::tempdir().unwrap();
+        publish_by(folder.path(), "1.1.0", &[2; 8192], 0, &[signer]);
+        let node = Node::start(address, vec![], &[1; 8192], Some(Server::start(folder.path()).url));
+        node.facts.set_successions(owner.successions().map(str::to_owned));
+        node.order(UpdateOrder::Check).await;
+        let status = node.wait(|status| status.state == UpdateState::Ready || status.why.is_some()).await;
+        let is_refused = status.why.as_ref().is_some_and(|why| why.contains("which is no signer"));
+        assert_eq!((status.state == UpdateState::Ready, is_refused), (is_taken, !is_taken), "{status:?}");
+    }
 }

@@ -49,6 +49,10 @@ impl Job {
     pub async fn check(&self, memory: &Memory, look: &Look) -> Result<Checked, CheckFailed> {
         let (settings, live) = (&self.settings, self.links.facts.settings());
         let trust = settings.trust.as_ref().ok_or_else(|| super::NO_SIGNER.to_owned())?;
+        let owner = self.track.owner.map(|wallet| self.links.facts.owner(wallet)).map(|owner| {
+            orama_release::Trust { threshold: owner.threshold() as u8, signers: owner.wallets().to_vec() }
+        });
+        let trust = owner.as_ref().unwrap_or(trust);
         let client = source::client().map_err(|error| describe(&error))?;
         let mut sources = self.nodes().await;
         sources.extend(live.update.url(settings.url.clone()).map(|url| Source::Server { url }));

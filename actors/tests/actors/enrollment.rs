@@ -125,7 +125,7 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     };
     let statement = statement.to_string();
     let signature = wallet.sign(&statement).to_string();
-    let named = GatewayIntroduction { statement, signature };
+    let named = GatewayIntroduction { statement, signature, successions: None };
     node.registry.enroll.ask(UseGateway(named.clone())).await.unwrap().unwrap();
     let mut socket = gateway.socket().await;
     assert_eq!(socket.hello().await.1, key);

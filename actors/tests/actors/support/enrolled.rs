@@ -20,6 +20,7 @@ pub fn setup() -> NodeSetup {
     NodeSetup {
         first: None,
         cluster: None,
+        successions: None,
         node_id: "node-127.0.0.4".into(),
         private_key: PrivateKey::generate(),
         address: "127.0.0.4/24".parse().unwrap(),

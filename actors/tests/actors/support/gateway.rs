@@ -172,6 +172,7 @@ pub fn config() -> NodeConfig {
     let allowed: Vec<String> = indices.clone().map(|index| format!("{}/32", guardians::ip(index))).collect();
     NodeConfig {
         common_data: false,
+        successions: None,
         admission: None,
         node_id: "node-127.0.0.4".into(),
         wireguard_config: format!(
