@@ -2,7 +2,8 @@
 //! Nodes verify the same signatures themselves. Checking here keeps the registry from recording what they would reject.
 
 use orama_protocol::enroll::Admission;
-use orama_wallet::{Address, statement};
+use orama_wallet::owner::Owner;
+use orama_wallet::statement;
 
 use crate::config::ControlPlane;
 use crate::node::{Node, Role};
@@ -14,7 +15,7 @@ pub enum Authority {
         /// The cluster id: the WireGuard key of its first node.
         cluster: String,
         /// If it is not known, no signature is valid.
-        wallet: Option<Address>,
+        wallet: Option<Owner>,
     },
     /// The nodes trust the external gateway that enrolled them; an operator's key is enough.
     Gateway,
@@ -34,11 +35,19 @@ pub enum Refusal {
 
 impl Authority {
     /// A missing cluster id waives signatures only off the nodes: a self-hosted cluster always has an owner.
-    pub fn new(control_plane: ControlPlane, cluster: Option<String>, wallet: Option<Address>) -> Self {
+    pub fn new(control_plane: ControlPlane, cluster: Option<String>, wallet: Option<Owner>) -> Self {
         match (cluster, control_plane) {
             (Some(cluster), _) => Self::Owner { cluster, wallet },
             (None, ControlPlane::SelfHosted) => Self::Unadopted,
             (None, ControlPlane::External { .. } | ControlPlane::Detached) => Self::Gateway,
+        }
+    }
+
+    /// For the nodes, which verify them themselves.
+    pub fn successions(&self) -> Option<String> {
+        match self {
+            Self::Owner { wallet, .. } => wallet.as_ref()?.successions().map(str::to_owned),
+            Self::Gateway | Self::Unadopted => None,
         }
     }
 
@@ -87,7 +96,7 @@ impl Authority {
     }
 }
 
-fn admission(node_id: &str, public_key: &str, cluster: &str) -> Option<statement::Admission> {
+pub fn admission(node_id: &str, public_key: &str, cluster: &str) -> Option<statement::Admission> {
     Some(statement::Admission {
         node: node_id.parse().ok()?,
         wireguard: public_key.parse().ok()?,

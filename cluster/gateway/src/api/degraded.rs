@@ -43,6 +43,7 @@ const READS: &[&str] = &[
     RECOVERY_FILES_PATH,
     CLUSTER_PATH,
     CLUSTER_NAME_PATH,
+    orama_protocol::owner::OWNER_PATH,
     "/v1/openapi.json",
     "/",
     "/page/style.css",
@@ -160,8 +161,10 @@ pub async fn permit_operator(request: &HttpRequest, operator: &Operator) -> Resu
     if !standby_of(request).is_some_and(|standby| standby.is_outdated(now())) {
         return Ok(());
     }
-    let owner = request::data::<Operators>(request)?.store(Operators::owner).await?;
-    if owner.is_some_and(|owner| operator.name == format!("wallet {owner}")) {
+    let owner = request::data::<Operators>(request)?.store(Operators::current_owner).await?;
+    if owner
+        .is_some_and(|owner| owner.wallets().iter().any(|wallet| operator.name == format!("wallet {wallet}")))
+    {
         return Ok(());
     }
     let message = format!(

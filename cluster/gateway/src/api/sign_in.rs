@@ -22,7 +22,7 @@ pub async fn appoint(
 ) -> Result<HttpResponse, ApiError> {
     let mut row: OperatorWallet = request::json(&request::body(payload).await?)?;
     row.address = canonical(&row.address)?;
-    let owner = operators.store(Operators::owner).await?;
+    let owner = operators.store(Operators::current_owner).await?;
     if !owner.is_some_and(|owner| operators.is_appointed(&row, &owner)) {
         return Err(ApiError::bad_request("the cluster's owner did not sign that this wallet has this role"));
     }
@@ -67,7 +67,7 @@ pub async fn cluster(
     identity: web::Data<Identity>,
     registry: web::Data<Registry>,
 ) -> Result<HttpResponse, ApiError> {
-    let owner = operators.store(Operators::owner).await?;
+    let owner = operators.store(Operators::current_owner).await?;
     let (Some(owner), Some(signature)) = (owner, registry.store(Registry::certificate_signature).await?)
     else {
         return Err(unsigned());
@@ -76,7 +76,8 @@ pub async fn cluster(
     if !Certificate(identity.sha256).is_signed(&signature, &owner) {
         return Err(unsigned());
     }
-    Ok(HttpResponse::Ok().json(ClusterIdentity { certificate: identity.pem.clone(), signature }))
+    let successions = owner.successions().map(str::to_owned);
+    Ok(HttpResponse::Ok().json(ClusterIdentity { certificate: identity.pem.clone(), successions, signature }))
 }
 
 pub async fn certificate(
@@ -87,7 +88,7 @@ pub async fn certificate(
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let CertificateSignature { signature } = request::json(&request::body(payload).await?)?;
-    let owner = operators.store(Operators::owner).await?;
+    let owner = operators.store(Operators::current_owner).await?;
     if !owner.is_some_and(|owner| Certificate(identity.sha256).is_signed(&signature, &owner)) {
         return Err(ApiError::bad_request("the cluster's owner did not sign this gateway's certificate"));
     }

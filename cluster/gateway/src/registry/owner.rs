@@ -4,12 +4,13 @@ use std::net::Ipv4Addr;
 
 use orama_protocol::Redacted;
 use orama_wallet::PublicKey;
+use orama_wallet::owner::Owner;
 
 use super::{Cells, Node, Registry, beginning};
 use crate::clients::sql::{SqlError, Statement};
 
 /// Who may sign in with his wallet.
-const OWNER: &str = "the owner's public key";
+pub(super) const OWNER: &str = "the owner's public key";
 
 impl Registry {
     /// The wallet's secp256k1 key in hex.
@@ -18,9 +19,16 @@ impl Registry {
         stored.map(|key| Ok(self.reveal(OWNER, key)?.expose().to_owned())).transpose()
     }
 
-    /// The owner's wallet: the one in the configuration, or else the one that came with the first adopted node.
+    /// The founder's wallet: the one in the configuration, or else the one that came with the first adopted node.
     pub fn owner(&self, configured: Option<PublicKey>) -> Result<Option<PublicKey>, SqlError> {
         Ok(configured.or(self.owner_public_key()?.and_then(|key| key.parse().ok())))
+    }
+
+    /// The founder, or whom the stored successions lead to.
+    pub fn current_owner(&self, configured: Option<PublicKey>) -> Result<Option<Owner>, SqlError> {
+        let Some(founder) = self.owner(configured)?.map(|key| key.address()) else { return Ok(None) };
+        // Damaged successions are left out, like any statement, so that the nodes' copy can replace them.
+        Ok(Some(Owner::of(founder, self.successions()?.as_deref()).unwrap_or_else(|_| founder.into())))
     }
 
     /// The owner's signature over the gateways' certificate.

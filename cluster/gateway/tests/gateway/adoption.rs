@@ -183,7 +183,7 @@ async fn the_owners_wallet_alone_opens_the_gateway() {
     assert_eq!(status, 200);
     assert_eq!(rustls::pki_types::CertificateDer::from_pem_slice(pem).unwrap(), shown);
     let owner = key.public_key().address();
-    assert!(statement::Certificate(sha256).is_signed(known["signature"].as_str().unwrap(), &owner));
+    assert!(statement::Certificate(sha256).is_signed(known["signature"].as_str().unwrap(), owner));
 }
 
 #[actix_web::test]

@@ -9,7 +9,8 @@ use orama_protocol::invite::{InviteTerms, SealedRecovery, SignedInviteRequest};
 use orama_protocol::statement::ClusterStatements;
 use orama_protocol::{Redacted, node_id};
 use orama_wallet::invite::{InviteSignature, SignedInvite};
-use orama_wallet::{Address, SecretKey, statement};
+use orama_wallet::owner::Owner;
+use orama_wallet::{SecretKey, statement};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
@@ -34,7 +35,7 @@ pub(super) struct Invited {
 }
 
 impl Enrollment {
-    /// Reserves a node id that was never used, as a dismissal voids every invite for its id. Blocks.
+    /// Reserves a node id that is unused or that a checkpoint has freed, as a dismissal voids every invite for its id. Blocks.
     pub fn invite_terms(
         &self,
         nodes: &ClusterStatements,
@@ -52,7 +53,7 @@ impl Enrollment {
         Ok(InviteTerms {
             node_id,
             cluster,
-            owner: owner.to_string(),
+            owner: owner.founder().to_string(),
             countersigner: self.countersigner()?.public_key().address().to_string(),
             certificate,
             gateways: running.map(|node| node.public_ip).collect(),
@@ -66,7 +67,7 @@ impl Enrollment {
         request: SignedInviteRequest,
     ) -> Result<Redacted, AttemptError> {
         let ((cluster, owner), invite) = (self.owner()?, signed.invite());
-        if signed.owner() != owner
+        if signed.verify(&owner).is_err()
             || invite.cluster.to_string() != cluster
             || invite.countersigner != self.countersigner()?.public_key().address()
         {
@@ -123,8 +124,8 @@ impl Enrollment {
         Ok(Invited { address, recovery })
     }
 
-    /// The cluster id and the owner's wallet.
-    fn owner(&self) -> Result<(String, Address), AttemptError> {
+    /// The cluster id and the owner.
+    fn owner(&self) -> Result<(String, Owner), AttemptError> {
         match self.registry.authority(self.control_plane)? {
             Authority::Owner { cluster, wallet: Some(wallet) } => Ok((cluster, wallet)),
             Authority::Owner { wallet: None, .. } | Authority::Gateway => Err(AttemptError::NoOwner),
@@ -143,7 +144,7 @@ impl Enrollment {
 }
 
 /// Why some node might reject an invited one, as releases from before finalizing do.
-fn obstacle(state: &ClusterStatements, was_ever_finalized: bool) -> Option<String> {
+pub fn obstacle(state: &ClusterStatements, was_ever_finalized: bool) -> Option<String> {
     let silent = state.silent.iter().find(|(_, why)| !was_ever_finalized || *why == TOO_OLD);
     if let Some((id, why)) = silent {
         return Some(format!("{id}: {why}"));

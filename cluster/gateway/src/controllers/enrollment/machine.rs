@@ -171,6 +171,7 @@ mod tests {
     fn config() -> Box<NodeConfig> {
         Box::new(NodeConfig {
             common_data: false,
+            successions: None,
             admission: None,
             node_id: "node-10.0.0.4".into(),
             wireguard_config: String::new(),
