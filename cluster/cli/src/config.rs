@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
-use orama_config::statement::Authority;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
 use orama_release::Hash;
@@ -159,13 +158,10 @@ pub fn sequence(state: &ClusterStatements) -> u64 {
 
 /// What the gateway says goes into the next signed text only if the owner has signed it before.
 fn verified(state: &ClusterStatements, statement: &OwnerStatement) -> Result<Document, Failure> {
-    let owner = statement::position(state, Document::KIND)?.1;
-    Authority::of_node(owner, owner.and(Some(state.cluster.as_str()))).verify(statement).map_err(
-        |refusal| {
-            Failure::new(Exit::Failed, format!("cannot use revision {}: {refusal}", statement.sequence))
-                .next("apply a whole file of your own, and check the gateway")
-        },
-    )?;
+    statement::authority(state)?.verify(statement).map_err(|refusal| {
+        Failure::new(Exit::Failed, format!("cannot use revision {}: {refusal}", statement.sequence))
+            .next("apply a whole file of your own, and check the gateway")
+    })?;
     Document::of(statement).map_err(|error| Failure::because(Exit::Failed, &error))
 }
 

@@ -109,6 +109,11 @@ impl Gateway {
         Some((self.client.route.as_ref()?.url(), pin))
     }
 
+    /// Only an external gateway can be reached without it.
+    pub fn uses_tls(&self) -> bool {
+        self.client.base.starts_with("https:")
+    }
+
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }

@@ -27,6 +27,7 @@ mod monitor;
 mod node;
 mod operator;
 mod output;
+mod owner;
 mod platform;
 mod policy;
 #[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
@@ -115,6 +116,9 @@ enum Command {
     /// Manages operators: API keys, wallets and their roles.
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
+    /// Shows and changes the cluster's owner: which wallets, and how many of them, must sign.
+    #[command(subcommand)]
+    Owner(owner::OwnerCommand),
     /// Signs in with your wallet for 12 hours, and activates the cluster's environment, creating it if necessary.
     Login(login::LoginArgs),
     /// Removes the sign-in of the active environment, or of --env, from this machine.
@@ -255,6 +259,7 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Dev { arguments } => dev::run(arguments)?,
         Command::Image(args) => image::run(*args, output)?,
         Command::Operator(command) => operator::run(command, &connection.with_key()?, output)?,
+        Command::Owner(command) => owner::run(command, connection, output)?,
         Command::Mesh(command) => mesh::run(command, output)?,
         Command::Release(command) => release::run(command, output)?,
         Command::Policy(command) => return policy::run(command, connection, output),

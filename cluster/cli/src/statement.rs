@@ -7,6 +7,7 @@ use orama_protocol::statement::{
     OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
 };
 use orama_wallet::Address;
+use orama_wallet::owner::{KIND, Owner};
 
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
@@ -35,16 +36,38 @@ fn read_state(answer: Result<Vec<u8>, CallError>) -> Result<ClusterStatements, F
     })
 }
 
-/// The number of the next statement of this kind, and the wallet that must sign it.
-pub fn position(state: &ClusterStatements, kind: &str) -> Result<(u64, Option<Address>), Failure> {
-    let owner = owner(state.owner.as_deref())?;
-    let claimed = state.nodes.values().filter_map(|node| Some(node.held.get(kind)?.sequence));
-    let authority = Authority::of_node(owner, owner.and(Some(state.cluster.as_str())));
-    Ok((authority.next_sequence(state.latest(kind), claimed), owner))
+/// `None` if the nodes trust the gateway.
+pub fn owner_of(state: &ClusterStatements) -> Result<Option<Owner>, Failure> {
+    let successions = state.latest(KIND).map(|latest| latest.body.as_str());
+    let found = owner(state.owner.as_deref())?
+        .map(|founder| crate::owner::following(founder, successions))
+        .transpose()?;
+    if found.as_ref().and_then(Owner::cluster).is_some_and(|cluster| cluster != state.cluster) {
+        return Err(Failure::new(
+            Exit::Unauthorized,
+            "cannot tell who owns the cluster: its successions are another cluster's",
+        )
+        .next("check that this is the gateway of your cluster"));
+    }
+    Ok(found)
 }
 
-/// An unsigned statement, and the wallet that must sign it.
-pub fn next<B: Body>(gateway: &Gateway, body: &B) -> Result<(OwnerStatement, Option<Address>), Failure> {
+/// Whose signature a statement of this cluster needs.
+pub fn authority(state: &ClusterStatements) -> Result<Authority, Failure> {
+    let owner = owner_of(state)?;
+    let cluster = owner.is_some().then_some(state.cluster.as_str());
+    Ok(Authority::of(owner, cluster))
+}
+
+/// The number of the next statement of this kind, and who must sign it.
+pub fn position(state: &ClusterStatements, kind: &str) -> Result<(u64, Option<Owner>), Failure> {
+    let claimed = state.nodes.values().filter_map(|node| Some(node.held.get(kind)?.sequence));
+    let authority = authority(state)?;
+    Ok((authority.next_sequence(state.latest(kind), claimed), authority.current().cloned()))
+}
+
+/// An unsigned statement, and who must sign it.
+pub fn next<B: Body>(gateway: &Gateway, body: &B) -> Result<(OwnerStatement, Option<Owner>), Failure> {
     let state = state(gateway)?;
     let (sequence, owner) = position(&state, B::KIND)?;
     Ok((draft(&state.cluster, sequence, body).map_err(unwritable)?, owner))
@@ -113,13 +136,24 @@ pub fn sign_for<B: Body>(
             .next("send the command through their gateway"));
     };
     let earlier = reports.iter().flat_map(|report| &report.statements).filter(|held| held.kind == B::KIND);
-    let sequence = Authority::owner(owner, &cluster).next_sequence(earlier, []);
+    let held = reports.iter().flat_map(|report| &report.statements).filter(|held| held.kind == KIND);
+    let latest = held.max_by_key(|held| held.sequence);
+    let owner = crate::owner::following(owner, latest.map(|latest| latest.body.as_str()))?;
+    for (agent, report) in agents.iter().zip(&reports) {
+        // A node that missed a succession would refuse the new owner's statement.
+        if let Some(latest) =
+            latest.filter(|latest| report.held.get(KIND).is_none_or(|own| own.sequence < latest.sequence))
+        {
+            deliver(agent, latest).map_err(|error| failure(error, "cannot tell a node of the new owner"))?;
+        }
+    }
+    let sequence = Authority::of(Some(owner.clone()), Some(&cluster)).next_sequence(earlier, []);
     sign_as(wallet, &owner, &cluster, sequence, body, output)
 }
 
 pub fn sign_as<B: Body>(
     wallet: &Wallet,
-    owner: &Address,
+    owner: &Owner,
     cluster: &str,
     sequence: u64,
     body: &B,
@@ -150,13 +184,13 @@ fn new_cluster_id() -> Result<String, Failure> {
 pub fn signed(
     mut statement: OwnerStatement,
     wallet: &Wallet,
-    owner: &Address,
+    owner: &Owner,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     let OwnerStatement { kind, sequence, cluster, .. } = &statement;
     output.progress(&format!("signing {kind} statement {sequence} for the cluster with id {cluster}"));
-    let signature = wallet.sign_as(owner, &statement.text())?;
-    statement.signatures.push(signature.to_string());
+    let signatures = wallet.signatures_for(owner, &statement.text())?;
+    statement.signatures.extend(signatures.iter().map(ToString::to_string));
     Ok(statement)
 }
 

@@ -1,6 +1,7 @@
 //! The operator's wallet: a keystore file, the program `rw`, the desktop wallet or an external signer. Signs statements
 //! and decrypts sealed keys, and never prints a private key. Commands do not know which kind they use.
 
+mod cosign;
 mod desktop;
 mod external;
 mod keyring;
@@ -18,6 +19,7 @@ use orama_wallet::{
 };
 use zeroize::Zeroizing;
 
+use self::cosign::{CosignerArgs, Cosigners};
 use self::desktop::Desktop;
 use self::keyring::Keyring;
 pub use self::sealing::SealingKey;
@@ -49,6 +51,8 @@ pub struct WalletArgs {
     /// File with the passphrase of the sealing key, which a wallet that cannot decrypt needs; `-` for stdin; without it, the CLI prompts [env: ORAMA_PASSPHRASE_FILE].
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    #[command(flatten)]
+    cosigners: CosignerArgs,
 }
 
 impl WalletArgs {
@@ -70,6 +74,7 @@ impl WalletArgs {
 pub struct Wallet {
     signer: Signer,
     keyring: Keyring,
+    cosigners: Cosigners,
 }
 
 enum Signer {
@@ -90,7 +95,8 @@ impl Wallet {
                 Failure::new(Exit::Usage, what).next("give --passphrase-file FILE, or let the CLI prompt")
             );
         }
-        Ok(Self { signer: Self::signer(args)?, keyring: Keyring::new(passphrase_file) })
+        let (signer, cosigners) = (Self::signer(args)?, Cosigners::open(&args.cosigners)?);
+        Ok(Self { signer, keyring: Keyring::new(passphrase_file), cosigners })
     }
 
     /// For a command that may not need it. It is opened only once, as its password may come from stdin.
@@ -178,7 +184,7 @@ impl Wallet {
         self.sign(ADDRESS_TEXT)?.recover(ADDRESS_TEXT).map_err(|error| Failure::because(Exit::Failed, &error))
     }
 
-    /// Signs, and fails unless this is the owner's wallet.
+    /// Signs, and fails unless this is that wallet. For an owner who may have several, see [`Self::sign_for`].
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
         self.expect_owner(owner)?;
         let signature = self.sign(text)?;
@@ -223,7 +229,7 @@ fn not_the_owner(cause: &str) -> Failure {
 #[cfg(test)]
 impl From<SecretKey> for Wallet {
     fn from(key: SecretKey) -> Self {
-        Self { signer: Signer::Keystore(key), keyring: Keyring::new(None) }
+        Self { signer: Signer::Keystore(key), keyring: Keyring::new(None), cosigners: Cosigners::default() }
     }
 }
 

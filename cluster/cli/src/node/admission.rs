@@ -3,7 +3,7 @@
 use orama_mesh::PublicKey;
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{Admission, PLACE_PATH, PlaceAnswer};
-use orama_wallet::Address;
+use orama_wallet::owner::Owner;
 use orama_wallet::statement::{self, WireguardKey};
 
 use crate::failure::{Exit, Failure};
@@ -14,7 +14,7 @@ use crate::wallet::Wallet;
 /// Asks the gateway for the machine's node id, and the wallet for a signature. None: this cluster requires none.
 pub fn of_new_node<'a>(
     node: PublicKey,
-    owner: &Address,
+    owner: &Owner,
     (gateway, token): (&Gateway, &Redacted),
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
@@ -36,7 +36,7 @@ pub fn of_new_node<'a>(
 /// The signature over the admission of this machine.
 pub fn signed(
     wallet: &Wallet,
-    owner: &Address,
+    owner: impl Into<Owner>,
     (node_id, key): (&str, PublicKey),
     cluster: &str,
     output: &Output,
@@ -48,5 +48,5 @@ pub fn signed(
         cluster: cluster.parse().map_err(|error| malformed(&error))?,
     };
     output.progress(&format!("signing: the machine with WireGuard key {key} is {node_id} of your cluster"));
-    Ok(wallet.sign_as(owner, &statement.to_string())?.to_string())
+    wallet.sign_for(&owner.into(), &statement.to_string())
 }

@@ -14,6 +14,7 @@ use super::{Node, file};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::owner;
 use crate::wallet::{Wallet, WalletArgs};
 
 /// Sends a request that removes the node, with the `known` signature. If the gateway asks for one, signs and sends it again.
@@ -75,7 +76,7 @@ fn sign_at(
         wireguard: public_key.parse().map_err(malformed)?,
         cluster,
     };
-    let signature = sign(&Dismissal(machine), wallet, output)?;
+    let signature = sign(&Dismissal(machine), owner::successions_at_node(agent)?, wallet, output)?;
     Ok(Some(peers::Dismissal { node_id: gone.to_owned(), public_key, signature }))
 }
 
@@ -90,13 +91,18 @@ fn cluster_of(agent: &NodeAgent) -> Result<Option<String>, CallError> {
     }
 }
 
-fn sign(dismissal: &Dismissal, wallet: &Wallet, output: &Output) -> Result<String, Failure> {
+fn sign(
+    dismissal: &Dismissal,
+    successions: Option<String>,
+    wallet: &Wallet,
+    output: &Output,
+) -> Result<String, Failure> {
     let Dismissal(machine) = dismissal;
     output.progress(&format!(
         "signing the removal of {1} (WireGuard key {0}) from the cluster with genesis key {2}",
         machine.wireguard, machine.node, machine.cluster
     ));
-    Ok(wallet.sign(&dismissal.to_string())?.to_string())
+    owner::sign_under(successions.as_deref(), wallet, &dismissal.to_string())
 }
 
 /// `None` if the gateway needs no signature, and refused for another reason.
@@ -120,5 +126,5 @@ fn signed(
         )
         .next("check that this is the gateway of your cluster"));
     };
-    Ok(Some(sign(&dismissal, &Wallet::find(wallet)?, output)?))
+    Ok(Some(sign(&dismissal, owner::successions_at(gateway)?, &Wallet::find(wallet)?, output)?))
 }

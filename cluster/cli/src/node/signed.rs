@@ -2,6 +2,7 @@
 
 use orama_protocol::agent::{NEEDS_OWNER, Status};
 use orama_protocol::recovery::OWNER_PARAMETER;
+use orama_wallet::owner::OF_THE_WALLETS;
 use orama_wallet::statement::{Deed, Order};
 
 use super::agent::{NodeAgent, failure};
@@ -10,6 +11,7 @@ use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
+use crate::owner;
 use crate::wallet::{Wallet, WalletArgs};
 
 /// A node that is reached with its file instead of a gateway. The file alone may only read.
@@ -27,10 +29,15 @@ impl Direct<'_> {
         output: &Output,
         call: impl Fn(&str) -> Result<T, CallError>,
     ) -> Result<Result<T, CallError>, Failure> {
-        match call(path) {
-            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {}
+        let owner = match call(path) {
+            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {
+                match error.contains(OF_THE_WALLETS) {
+                    true => owner::at_node(self.agent, &self.file.owner)?,
+                    false => self.file.owner.into(),
+                }
+            }
             answer => return Ok(answer),
-        }
+        };
         let node = &self.file.node_id;
         let doing = format!("cannot get the status of {node}");
         let status = self.agent.status().map_err(|error| failure(error, &doing))?;
@@ -39,7 +46,7 @@ impl Direct<'_> {
             .map_err(|_| Failure::new(Exit::Failed, format!("{doing}: its boot id is invalid")))?;
         output.progress(&format!("signing the command for {node}: {}", Deed::Manage));
         let order = Order { node, boot: &boot, deed: Deed::Manage };
-        let signature = (self.wallet)()?.sign_as(&self.file.owner, &order.to_string())?;
+        let signature = (self.wallet)()?.sign_for(&owner, &order.to_string())?;
         Ok(call(&format!("{path}?{OWNER_PARAMETER}={signature}")))
     }
 }
@@ -82,8 +89,11 @@ impl<'a> Signer<'a> {
         }
         output.progress(&format!("signing the command for {id}: {deed}"));
         let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
-        let signature =
-            self.opened.insert(wallet).sign(&Order { node: &id, boot: &status.boot_id, deed }.to_string())?;
-        Ok(give(Some(signature.to_string())))
+        let (wallet, order) = (self.opened.insert(wallet), Order { node: &id, boot: &status.boot_id, deed });
+        Ok(give(Some(owner::sign_under(
+            owner::successions_at(gateway)?.as_deref(),
+            wallet,
+            &order.to_string(),
+        )?)))
     }
 }

@@ -87,11 +87,11 @@ fn add(
     }
     output.progress(&format!("signing the role {} for {address}", role.name()));
     let text = Appointment { wallet: address, role: role.name(), certificate }.to_string();
-    let signature = wallet.sign_as(&owner, &text)?.to_string();
+    let signature = wallet.sign_for(&owner, &text)?;
     let row = OperatorWallet { address: address.to_string(), role, signature };
     let body = gateway.post(WALLETS_PATH, &row).map_err(failed)?;
     let url = own.map_or("URL", |(url, _)| url);
-    let login = suggest::local_command(&["login", "--gateway", url, "--owner", &owner.to_string()]);
+    let login = suggest::local_command(&["login", "--gateway", url, "--owner", &owner.founder().to_string()]);
     output.pass(&body, || format!("{address} can now sign in with `{login}`"));
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::suggest;
 mod tests;
 
 /// The subcommands that act on a cluster.
-const CLUSTER_COMMANDS: [&str; 12] = [
+const CLUSTER_COMMANDS: [&str; 13] = [
     "alarms",
     "audit",
     "bundle",
@@ -17,13 +17,22 @@ const CLUSTER_COMMANDS: [&str; 12] = [
     "monitor",
     "node",
     "operator",
+    "owner",
     "secret",
     "service",
     "status",
 ];
 /// A command with one of these selects its own cluster, creates one, or needs none.
-const SELECTORS: [&str; 6] =
-    [" service sign ", " --env ", " --gateway ", " --ca ", " --api-key-file ", " enroll --genesis"];
+const SELECTORS: [&str; 8] = [
+    " service sign ",
+    " owner sign",
+    " owner key",
+    " --env ",
+    " --gateway ",
+    " --ca ",
+    " --api-key-file ",
+    " enroll --genesis",
+];
 
 /// Adds the flags that select this run's cluster to each `orama …` in the text that lacks them.
 pub fn on_this_cluster(text: &str) -> String {

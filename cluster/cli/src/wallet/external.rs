@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead, IsTerminal as _};
 
-use orama_wallet::{Address, Signature};
+use orama_wallet::{Address, Signature, SignatureError};
 use serde_json::json;
 
 use crate::failure::{Exit, Failure};
@@ -14,8 +14,7 @@ use crate::text::printable_lines;
 const INPUT_LIMIT_BYTES: u64 = 4096;
 
 pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
-    // Hex survives copying, unlike line ends, and is what `personal_sign` takes.
-    let hex = format!("0x{}", base16ct::lower::encode_string(text.as_bytes()));
+    let hex = in_hex(text);
     stderr_line(&if crate::wants_json() {
         json!({ "sign": { "address": address.to_string(), "text": text, "hex": hex } }).to_string()
     } else {
@@ -24,13 +23,48 @@ pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
             "Sign this text with {address} (personal_sign):\n\n{shown}\n\nThe same in hex:\n\n{hex}\n\nPaste the signature:"
         )
     });
+    paste(|line| verified(line, address, text))
+}
+
+/// The signature of one of these wallets, and whose it is.
+pub fn cosign(wallets: &[Address], text: &str) -> Result<(Signature, Address), Failure> {
+    let (hex, names) = (in_hex(text), Vec::from_iter(wallets.iter().map(Address::to_string)));
+    stderr_line(&if crate::wants_json() {
+        json!({ "sign": { "address": names.first(), "any_of": names, "text": text, "hex": hex } }).to_string()
+    } else {
+        let (shown, names) = (printable_lines(text), names.join(" or "));
+        format!(
+            "This text also needs the signature of {names}:\n\n{shown}\n\nOn a machine with that wallet, run:\n\norama owner sign {hex}\n\nPaste the signature:"
+        )
+    });
+    paste(|line| {
+        let signature = parse(line).map_err(|error| unusable(Exit::Usage, &error))?;
+        let signer = signature.recover(text).map_err(|error| unusable(Exit::Usage, &error))?.address();
+        if wallets.contains(&signer) {
+            return Ok((signature, signer));
+        }
+        let what = format!("cannot use the signature: it is for another text, or {signer} has signed already or is not asked");
+        Err(Failure::new(Exit::Unauthorized, what).next(format!("sign with {}", names.join(" or "))))
+    })
+    .map_err(|failure| match failure.exit {
+        Exit::Usage => failure.next("give another wallet of the owner with --cosigner FILE, or paste its signature from `orama owner sign`"),
+        _ => failure,
+    })
+}
+
+/// Hex survives copying, unlike line ends, and is what `personal_sign` takes.
+fn in_hex(text: &str) -> String {
+    format!("0x{}", base16ct::lower::encode_string(text.as_bytes()))
+}
+
+fn paste<T>(check: impl Fn(&str) -> Result<T, Failure>) -> Result<T, Failure> {
     let stdin = io::stdin();
     loop {
         let line = read_line(stdin.lock()).map_err(|error| {
             Failure::new(Exit::Usage, format!("cannot read the signature from stdin: {error}"))
                 .next("run the command in a terminal, or answer each request with one line; nothing else may use stdin")
         })?;
-        match verified(&line, address, text) {
+        match check(&line) {
             // A bad paste must not end a command that is halfway done.
             Err(failure) if stdin.is_terminal() => {
                 crate::warn(&format!("{}; paste it again, or press Ctrl-D to give up", failure.what()));
@@ -57,14 +91,21 @@ fn read_line(input: impl BufRead) -> io::Result<String> {
 }
 
 /// The signature is the longest word, as programs print labels and quotes around it.
+fn parse(line: &str) -> Result<Signature, SignatureError> {
+    let word = line.split(|c: char| !c.is_ascii_alphanumeric()).max_by_key(|word| word.len());
+    word.unwrap_or_default().to_ascii_lowercase().parse()
+}
+
+fn unusable(exit: Exit, error: &dyn std::error::Error) -> Failure {
+    Failure::new(exit, format!("cannot use the signature: {}", orama_failure::chain(error)))
+}
+
 fn verified(line: &str, address: &Address, text: &str) -> Result<Signature, Failure> {
     let refused = |exit, error: &dyn std::error::Error| {
-        Failure::new(exit, format!("cannot use the signature: {}", orama_failure::chain(error)))
+        unusable(exit, error)
             .next(format!("sign the bytes that the hex stands for with {address}, using personal_sign"))
     };
-    let word = line.split(|c: char| !c.is_ascii_alphanumeric()).max_by_key(|word| word.len());
-    let word = word.unwrap_or_default().to_ascii_lowercase();
-    let signature: Signature = word.parse().map_err(|error| refused(Exit::Usage, &error))?;
+    let signature = parse(line).map_err(|error| refused(Exit::Usage, &error))?;
     signature.verify(text, address).map_err(|error| refused(Exit::Unauthorized, &error))?;
     Ok(signature)
 }

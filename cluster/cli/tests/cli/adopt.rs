@@ -152,5 +152,5 @@ fn a_node_that_asks_for_the_owners_signature_gets_it() {
     assert_eq!(ran.code, 0, "{ran:?}");
     let line = requests.lock().unwrap().pop().unwrap().line;
     let order = Order { node: &format!("node-{address}"), boot: "b00t", deed: Deed::Manage };
-    assert!(order.is_signed(line.split_once("?owner=").unwrap().1, &owner.public_key().address()));
+    assert!(order.is_signed(line.split_once("?owner=").unwrap().1, owner.public_key().address()));
 }

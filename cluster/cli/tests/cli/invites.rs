@@ -77,7 +77,7 @@ fn an_invite_alone_enrolls_a_node_and_its_key_reaches_nobody() {
     let signature: InviteSignature = body["admission"]["signature"].as_str().unwrap().parse().unwrap();
     let wireguard = key.public().to_string().parse().unwrap();
     let machine = Admission { node: NODE.parse().unwrap(), wireguard, cluster: CLUSTER.parse().unwrap() };
-    signature.verify(&machine.to_string(), &owner().public_key().address()).unwrap();
+    signature.verify(&machine.to_string(), owner().public_key().address()).unwrap();
 
     let secret = invite.out.lines().next().unwrap().rsplit('.').next().unwrap();
     assert_eq!(secret.len(), 64);

@@ -76,7 +76,7 @@ fn assert_admitted(node_id: &str, node: &PrivateKey, request: &Request) {
     let admission = Admission { node: node_id.parse().unwrap(), wireguard, cluster };
     assert_eq!(body["admission"]["cluster"], CLUSTER);
     let signature = body["admission"]["signature"].as_str().unwrap();
-    assert!(admission.is_signed(signature, &owner().public_key().address()), "{body}");
+    assert!(admission.is_signed(signature, owner().public_key().address()), "{body}");
 }
 
 /// A gateway that enrolls the node at this address and then has the answer, or what a test makes of it.

@@ -196,8 +196,8 @@ fn fetch(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String
             let body = agent.get(GENESIS_KEY_PATH).map_err(|error| failure(error, &doing))?;
             let key: GenesisKey =
                 gateway::decode(GENESIS_KEY_PATH, &body).map_err(|error| failure(error, &doing))?;
-            let GenesisKey { sealed_key, challenge, node_id, volume, expires_seconds } = key;
-            Ok((sealed_key, UnlockChallenge { challenge, node_id, volume, expires_seconds }))
+            let GenesisKey { sealed_key, challenge, node_id, volume, expires_seconds, successions } = key;
+            Ok((sealed_key, UnlockChallenge { challenge, node_id, volume, expires_seconds, successions }))
         }
     }
 }
@@ -233,6 +233,9 @@ fn sign(
         challenge,
     }
     .to_string();
+    if let Some(successions) = &fresh.successions {
+        return wallet.sign_for(&crate::owner::following(file.owner, Some(successions))?, &statement);
+    }
     let signature = wallet.sign(&statement)?;
     signature.verify(&statement, &file.owner).map_err(|error| {
         let cause = Failure::because(Exit::Unauthorized, &error);

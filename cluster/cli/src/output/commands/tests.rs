@@ -99,10 +99,13 @@ fn in_calls(code: &str) -> Vec<Suggestion> {
     lists.filter(|list| list.trim_start().starts_with('"')).map(suggestion).collect()
 }
 
+const HOLDER: &str = "0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf:0479be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798\
+                      483ada7726a3c4655da4fbfc0e1108a8fd17b448a68554199c47d08ffb10d4b8";
+
 /// Parses the words, trying each kind of value for each placeholder.
 fn parse(cli: &mut clap::Command, words: &[String]) -> Result<(), clap::Error> {
-    const VALUES: [&str; 6] =
-        ["10.0.0.4", "rqlite", "5m", "8", "read", "0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf"];
+    const VALUES: [&str; 7] =
+        ["10.0.0.4", "rqlite", "5m", "8", "read", "0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf", HOLDER];
     let is_placeholder =
         |word: &String| word.contains(['{', '<']) || word.chars().all(|c| c.is_ascii_uppercase());
     let Some(at) = words.iter().position(is_placeholder) else {

@@ -1,0 +1,80 @@
+//! Collects the signatures of several wallets over one text: from this wallet, from `--cosigner` keystores, and then from
+//! other machines, whose signatures are pasted while the command waits.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use orama_wallet::owner::{self, Owner};
+use orama_wallet::{Address, SecretKey, Signature};
+
+use super::{Wallet, external, not_the_owner, open_keystore};
+use crate::failure::{Exit, Failure};
+
+#[derive(Args)]
+pub struct CosignerArgs {
+    /// Keystore of another of the owner's wallets; repeatable. Signatures that are still missing are read from stdin.
+    #[arg(long, value_name = "FILE")]
+    cosigner: Vec<PathBuf>,
+    /// File with the password of each --cosigner, in the same order; without it, the CLI prompts.
+    #[arg(long, value_name = "FILE", requires = "cosigner")]
+    cosigner_password_file: Vec<PathBuf>,
+}
+
+#[derive(Default)]
+pub(super) struct Cosigners(Vec<SecretKey>);
+
+impl Cosigners {
+    pub fn open(args: &CosignerArgs) -> Result<Self, Failure> {
+        let open = |(index, path): (usize, &PathBuf)| {
+            open_keystore(path, args.cosigner_password_file.get(index).map(PathBuf::as_path))
+        };
+        args.cosigner.iter().enumerate().map(open).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl Wallet {
+    /// The owner's signature. This wallet must be one of the owner's, and signs first.
+    pub fn sign_for(&self, owner: &Owner, text: &str) -> Result<String, Failure> {
+        Ok(owner::join(&self.signatures_for(owner, text)?))
+    }
+
+    /// The same, wallet by wallet.
+    pub fn signatures_for(&self, owner: &Owner, text: &str) -> Result<Vec<Signature>, Failure> {
+        if let [only] = owner.wallets() {
+            return Ok(vec![self.sign_as(only, text)?]);
+        }
+        self.collect(text, &|signers| {
+            let absent = owner.wallets().iter().copied().filter(|wallet| !signers.contains(wallet));
+            absent.filter(|_| signers.len() < owner.threshold()).collect()
+        })
+    }
+
+    /// Asks until `missing`, which names the wallets whose signature would help, names none.
+    pub fn collect(
+        &self,
+        text: &str,
+        missing: &dyn Fn(&[Address]) -> Vec<Address>,
+    ) -> Result<Vec<Signature>, Failure> {
+        let first = self.sign(text)?;
+        let own = first.recover(text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
+        if !missing(&[]).contains(&own) {
+            return Err(
+                not_the_owner(&format!("it is {own}")).next("use a wallet that `orama owner show` lists")
+            );
+        }
+        let (mut signatures, mut signers) = (vec![first], vec![own]);
+        loop {
+            let wanted = missing(&signers);
+            if wanted.is_empty() {
+                return Ok(signatures);
+            }
+            let mut local = self.cosigners.0.iter().map(|key| (key, key.public_key().address()));
+            let (signature, signer) = match local.find(|(_, address)| wanted.contains(address)) {
+                Some((key, address)) => (key.sign(text), address),
+                None => external::cosign(&wanted, text)?,
+            };
+            signatures.push(signature);
+            signers.push(signer);
+        }
+    }
+}
