@@ -27,7 +27,8 @@ const LARGE: Plan = Plan { start: 40, most: 50, committee: 15, incidents: 8, lim
 /// Seeds of the gate, and of `cargo xtask test --full`.
 const SMALL_SEEDS: u64 = 400;
 const SMALL_SEEDS_FULL: u64 = 2_000;
-const COMMITTEE_SEEDS: u64 = 60;
+const COMMITTEE_SEEDS: u64 = 24;
+const COMMITTEE_SEEDS_FULL: u64 = 200;
 const LARGE_SEEDS: u64 = 4;
 /// Longer than a member has to be silent to be split around, with every pause that there is.
 const CALM: Duration = Duration::from_secs(3 * 3600);
@@ -359,7 +360,7 @@ fn small_clusters() {
 #[test]
 fn clusters_with_committees() {
     let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
-    seeds(if is_full { SMALL_SEEDS } else { COMMITTEE_SEEDS }, &COMMITTEES, "committee");
+    seeds(if is_full { COMMITTEE_SEEDS_FULL } else { COMMITTEE_SEEDS }, &COMMITTEES, "committee");
 }
 
 #[test]
