@@ -5,6 +5,7 @@
 //! notifier -> fleet -> alarms, rollout, standby, certificates
 //! membership -> rollout -> budget, audit, backup
 //! standby -> audit, certificates
+//! rotation -> statements, certificates
 //! backup, operators -> certificates
 //! ```
 
@@ -24,6 +25,7 @@ pub mod named_alarms;
 pub mod notifier;
 pub mod operators;
 pub mod rollout;
+pub mod rotation;
 pub mod standby;
 pub mod statements;
 

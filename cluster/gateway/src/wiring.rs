@@ -28,6 +28,7 @@ use crate::controllers::named_alarms::NamedAlarms;
 use crate::controllers::notifier::Notifier;
 use crate::controllers::operators::Operators;
 use crate::controllers::rollout::Rollouts;
+use crate::controllers::rotation::Rotations;
 use crate::controllers::standby::Standby;
 use crate::controllers::statements::Statements;
 use crate::registry::Registry;
@@ -48,12 +49,13 @@ pub struct Wiring {
     membership: Arc<Membership>,
     notifier: Arc<Notifier>,
     rollouts: Arc<Rollouts>,
+    rotations: Arc<Rotations>,
     statements: Arc<Statements>,
 }
 
 impl Wiring {
-    /// `identity` is that of the public listener, if there is one. With a `standby`, these are the controllers of a degraded
-    /// gateway, and `registry` is its copy.
+    /// `identity` is that of the public listener, if there is one. If `registry` is the copy in `standby`, these are the
+    /// controllers of a degraded gateway.
     pub fn new(
         config: Arc<Config>,
         registry: Arc<Registry>,
@@ -70,11 +72,14 @@ impl Wiring {
 
         let counters = Arc::new(Counters::default());
         let named_alarms = Arc::new(NamedAlarms::default());
-        let journal = standby.as_ref().map(|standby| standby.journal.clone());
+        let degraded = standby.clone().filter(|standby| Arc::ptr_eq(&standby.copy, &registry));
+        let journal = degraded.as_ref().map(|standby| standby.journal.clone());
         let audit = Arc::new(AuditLog::new(store()).with_journal(journal));
         let last_seen = Arc::new(LastSeen::new(store()));
         let budget = Arc::new(Budget::new(store(), plane));
         let statements = Arc::new(Statements::new(store(), plane, config.owner));
+        let certificate = identity.as_ref().map(|own| orama_protocol::hex(&own.sha256)).unwrap_or_default();
+        let rotations = Rotations::new(store(), plane, certificate, statements.clone(), named_alarms.clone());
         let backups = Arc::new(Backups::new(store(), config.clone(), identity.clone(), changed.clone()));
         let backup_jobs = BackupJobs::new(store(), config.clone(), backups.clone(), named_alarms.clone());
         let rules = config.updates.clone();
@@ -97,7 +102,7 @@ impl Wiring {
             identity,
             changed.clone(),
         );
-        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(standby));
+        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(degraded));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
         let enrollment =
             Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
@@ -114,10 +119,11 @@ impl Wiring {
             backups,
             budget,
             counters,
-            enrollment: Arc::new(enrollment),
+            enrollment: Arc::new(enrollment.with_standby(standby)),
             membership: Arc::new(membership),
             notifier: Arc::new(notifier),
             rollouts,
+            rotations: Arc::new(rotations),
             statements,
         }
     }
@@ -143,6 +149,7 @@ impl Wiring {
             .app_data(Data::from(self.membership.clone()))
             .app_data(Data::from(self.notifier.clone()))
             .app_data(Data::from(self.rollouts.clone()))
+            .app_data(Data::from(self.rotations.clone()))
             .app_data(Data::from(self.statements.clone()));
     }
 
@@ -170,6 +177,7 @@ impl Wiring {
             spawn(self.rollouts.clone().run(agents())),
             spawn(self.membership.clone().run(agents())),
             spawn(self.statements.clone().run(agents())),
+            spawn(self.rotations.clone().run(agents())),
             spawn(self.backup_jobs.clone().run(agents())),
         ]
     }

@@ -182,6 +182,7 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         AttemptError::UnknownCode => StatusCode::NOT_FOUND,
         AttemptError::Busy
         | AttemptError::NotAdopted
+        | AttemptError::Rotating
         | AttemptError::TooFewGuardians { .. }
         | AttemptError::NoRecoveryFile { .. }
         | AttemptError::KeyTaken(_)

@@ -67,7 +67,7 @@ pub enum RestoreError {
     #[error("cannot restore: this registry knows nodes; if it is damaged, replace it with `--replace`")]
     InUse,
     #[error(
-        "cannot restore: the backup is from another cluster; take over its alarm targets with `--new-cluster`"
+        "cannot restore: the backup is from another cluster, or from before a rotation of this one's secret; take over its alarm targets with `--new-cluster`"
     )]
     Foreign,
     #[error(transparent)]

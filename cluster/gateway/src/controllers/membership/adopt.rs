@@ -109,6 +109,14 @@ impl Membership {
         // The row first: without its peer it gets it at the next start, but a peer without a row would be in everybody's way.
         let (secret, cluster) = (candidate.cluster_secret.as_ref(), candidate.cluster.as_deref());
         self.registry.take_admissions(&node.node_id, cluster, &candidate.admissions)?;
+        // After a rotation the node takes its file's token only from the operator's machine.
+        let mut node = node.clone();
+        if let Some(stored) = room.nodes.iter().find(|other| other.public_key == node.public_key)
+            && self.registry.rotated()?.epoch > 0
+        {
+            node.agent_token.clone_from(&stored.agent_token);
+        }
+        let node = &node;
         self.registry.adopt(node, &candidate.owner_public_key, candidate.operator, secret, now())?;
         let own_admission = candidate.admissions.get(&node.public_key).cloned();
         if !is_own && let Err(error) = mesh.set_peer(mesh_peer(node), own_admission) {
