@@ -3,10 +3,11 @@
 //! `cargo xtask chaos` sets the variables below; without them the rounds of [`GATE`] run.
 
 mod checks;
-mod clients;
-mod cluster;
+pub mod clients;
+pub mod cluster;
 mod faults;
 mod health;
+mod rotation;
 mod schedule;
 mod tally;
 
@@ -16,7 +17,8 @@ use cluster::Cluster;
 use schedule::{Round, Schedule};
 
 const NODES: usize = 6;
-/// Seeds, and how many rounds of each. Between them they have every kind of fault; `rolling_update` has the update.
+/// Seeds, and how many rounds of each. Between them they have every kind of fault; `rolling_update` has the update, and
+/// `rotation` a rotation and a succession.
 const GATE: [(u64, usize); 2] = [(3, 4), (9, 3)];
 
 #[test]
@@ -26,14 +28,14 @@ fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
         Some(text.parse::<u64>().unwrap_or_else(|_| panic!("ORAMA_CHAOS_{name} is no number: {text:?}")))
     };
     let Some(seed) = number("SEED") else {
-        let mut cluster = Cluster::start(NODES);
+        let mut cluster = Cluster::start("chaos", NODES);
         for (seed, rounds) in GATE {
             cluster.endure(seed, Schedule::new(seed, NODES).take(rounds));
         }
         return cluster.summarize();
     };
     let nodes = number("NODES").map_or(NODES, |nodes| nodes as usize);
-    let mut cluster = Cluster::start(nodes);
+    let mut cluster = Cluster::start("chaos", nodes);
     let end = Instant::now() + Duration::from_secs(60 * number("MINUTES").unwrap_or(1));
     cluster.endure(seed, Schedule::new(seed, nodes).take_while(|_| Instant::now() < end));
     cluster.summarize();
@@ -50,6 +52,10 @@ impl Cluster {
                 Round::Faults { faults, seconds } => self.suffer(&faults, Duration::from_secs(seconds)),
                 Round::Replace { node, dead } => self.replace(node, dead),
                 Round::Update => self.update(),
+                Round::Rotate { cut, after_ms } => {
+                    self.rotate_through_power_cut(&cut, Duration::from_millis(after_ms));
+                }
+                Round::Succeed => self.succeed(),
             }
             self.check();
             if let Some(before) = must_not_restart {

@@ -23,6 +23,8 @@ pub struct Ledger {
     next: AtomicU64,
     paused: AtomicBool,
     acknowledged: Mutex<BTreeSet<u64>>,
+    /// When any client's write was last acknowledged, and the longest time between two.
+    pace: Mutex<(Option<Instant>, Duration)>,
 }
 
 impl Ledger {
@@ -31,9 +33,27 @@ impl Ledger {
         self.paused.store(paused, Ordering::Relaxed);
     }
 
+    fn acknowledge(&self, id: u64) {
+        self.acknowledged.lock().expect("no client panics").insert(id);
+        let (last, longest) = &mut *self.pace.lock().expect("no client panics");
+        *longest = last.replace(Instant::now()).map_or(*longest, |last| last.elapsed().max(*longest));
+    }
+
+    /// Since the last call.
+    pub fn take_longest_pause(&self) -> Duration {
+        std::mem::take(&mut self.pace.lock().expect("no client panics").1)
+    }
+
     pub fn acknowledged(&self) -> BTreeSet<u64> {
         self.acknowledged.lock().expect("no client panics").clone()
     }
+}
+
+/// Of `rqlite` or `registry`, from the node's volume, so that a client follows a rotation at once.
+pub fn password(node: &Inside, service: &str) -> Result<String, String> {
+    let users = std::fs::read(node.data(service).join("auth.json")).map_err(|error| error.to_string())?;
+    let users: Value = serde_json::from_slice(&users).unwrap_or_default();
+    users[0]["password"].as_str().map(str::to_owned).ok_or_else(|| format!("{service} has no user"))
 }
 
 /// One node's rqlite, reached from inside that node.
@@ -41,7 +61,6 @@ impl Ledger {
 pub struct Replica {
     pub inside: Inside,
     pub address: Ipv4Addr,
-    pub password: String,
 }
 
 impl Replica {
@@ -50,7 +69,8 @@ impl Replica {
         request: impl Fn(&Database, Ipv4Addr) -> Result<Answer, HttpError>,
     ) -> Result<Value, String> {
         let network = self.inside.network().map_err(|error| error.to_string())?;
-        let answer = request(&Database::new(Arc::new(network), &self.password), self.address);
+        let database = Database::new(Arc::new(network), &password(&self.inside, "rqlite")?);
+        let answer = request(&database, self.address);
         let answer = answer.map_err(|error| error.to_string())?;
         let json = answer.json();
         let failed = answer.status != 200 || json.get("error").or(json["results"][0].get("error")).is_some();
@@ -68,15 +88,12 @@ impl Replica {
         Ok(row[0].as_str().unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect())
     }
 
-    /// This node's copy of the registry as SQL. Its password is on the node's volume only.
+    /// This node's copy of the registry as SQL.
     pub fn registry_dump(&self) -> Result<String, String> {
-        let users = std::fs::read(self.inside.data("registry").join("auth.json"));
-        let users: Value =
-            serde_json::from_slice(&users.map_err(|error| error.to_string())?).unwrap_or_default();
-        let password = users[0]["password"].as_str().ok_or("the registry has no user")?;
+        let password = password(&self.inside, "registry")?;
         let network = self.inside.network().map_err(|error| error.to_string())?;
         let dump =
-            Database::registry(Arc::new(network), password).get(self.address, "/db/backup?fmt=sql&noleader");
+            Database::registry(Arc::new(network), &password).get(self.address, "/db/backup?fmt=sql&noleader");
         match dump.map_err(|error| error.to_string())? {
             dump if dump.status == 200 => Ok(dump.text()),
             refused => Err(format!("{}: {}", refused.status, refused.text())),
@@ -111,7 +128,7 @@ impl Client {
                 let insert = format!("INSERT INTO rows SELECT id, {BODY} FROM (SELECT {id} AS id)");
                 let answer = replica.ask(|database, address| database.execute_soon(address, &insert));
                 if answer.is_ok_and(|answer| answer["results"][0]["rows_affected"] == 1) {
-                    ledger.acknowledged.lock().expect("no client panics").insert(id);
+                    ledger.acknowledge(id);
                     *last.lock().expect("no client panics") = Some(sent);
                 }
                 std::thread::sleep(PACE.saturating_sub(sent.elapsed()));

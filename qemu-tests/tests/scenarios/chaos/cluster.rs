@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use orama_protocol::gateway::ServiceSecret;
 use orama_protocol::update::UpdateState;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
@@ -48,7 +47,6 @@ pub struct Cluster {
     pub restarts: BTreeMap<String, (u32, String)>,
     pub tally: Tally,
     history: Vec<String>,
-    password: String,
     publisher: Option<Publisher>,
     artifacts: Artifacts,
     pub owned: OwnedCluster,
@@ -56,18 +54,17 @@ pub struct Cluster {
 
 impl Cluster {
     /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
-    pub fn start(nodes: usize) -> Self {
+    pub fn start(name: &str, nodes: usize) -> Self {
         assert!(nodes >= 6, "fewer than six nodes do not unlock each other after a power cut");
         let artifacts = Artifacts::from_environment().or_fail();
         let machines = u8::try_from(nodes + SPARE).or_fail();
-        let mut owned = OwnedCluster::prepare(&artifacts, "chaos", Image::Database, machines).or_fail();
+        let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Database, machines).or_fail();
         let began = Instant::now();
         owned.fleet.start_enrolling(0..nodes).or_fail();
         owned.begins().or_fail();
         let mut ids = vec!["node-10.0.0.1".to_owned()];
         ids.extend((1..nodes).map(|machine| owned.joins(machine).or_fail()));
         owned.told(&format!("{nodes} nodes were enrolled in {:.1} s", began.elapsed().as_secs_f64()));
-        let ServiceSecret { secret } = owned.orama(&["secret", "rqlite"]).or_fail();
         let mut cluster = Self {
             members: Vec::new(),
             removed: VecDeque::new(),
@@ -77,7 +74,6 @@ impl Cluster {
             restarts: BTreeMap::new(),
             tally: Tally::default(),
             history: Vec::new(),
-            password: secret.expose().to_owned(),
             publisher: None,
             artifacts,
             owned,
@@ -97,7 +93,6 @@ impl Cluster {
         let replica = Replica {
             inside: self.owned.fleet.machine(machine).inside(),
             address: id.trim_start_matches("node-").parse().or_fail(),
-            password: self.password.clone(),
         };
         let client = Client::start(replica.clone(), Arc::clone(&self.ledger));
         self.members.push(Member { machine, id, replica, client });

@@ -9,6 +9,10 @@ pub enum Round {
     Replace { node: usize, dead: bool },
     /// Every node gets the next release. There is only one.
     Update,
+    /// The cluster secret is rotated, and these lose power so long after the gateway has the request.
+    Rotate { cut: Vec<usize>, after_ms: u64 },
+    /// The owner changes.
+    Succeed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,8 @@ enum Kind {
     Leave,
     Dismiss,
     Update,
+    Rotate,
+    Succeed,
 }
 
 /// Faults that may last while another begins.
@@ -65,6 +71,8 @@ const OTHERS: [Kind; 5] = [Kind::CutOne, Kind::CutSeveral, Kind::CutAll, Kind::L
 const SECONDS: std::ops::Range<usize> = 4..13;
 /// A replacement takes as long as several faults, so only one deck in this many has them.
 const REPLACING_DECKS: usize = 4;
+/// A rotation takes about so long, milliseconds: the power fails at any of its steps.
+const ROTATION_MS: usize = 10_000;
 
 pub struct Schedule {
     state: u64,
@@ -108,7 +116,9 @@ impl Schedule {
             Kind::FullDisk => Fault::FullDisk(free.remove(0)),
             Kind::Pause => Fault::Pause(free.remove(0)),
             Kind::Starve => Fault::Starve(free.remove(0)),
-            Kind::Leave | Kind::Dismiss | Kind::Update => unreachable!("{kind:?} is a round by itself"),
+            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed => {
+                unreachable!("{kind:?} is a round by itself")
+            }
         }
     }
 }
@@ -122,12 +132,20 @@ impl Iterator for Schedule {
             if !self.decks.is_multiple_of(REPLACING_DECKS) {
                 deck.retain(|kind| !matches!(kind, Kind::Leave | Kind::Dismiss));
             }
+            if self.decks % REPLACING_DECKS == 1 {
+                deck.extend([Kind::Rotate, Kind::Succeed]);
+            }
             (self.deck, self.decks) = (self.shuffled(deck), self.decks + 1);
         }
         let first = self.deck.pop()?;
         let mut free = self.shuffled((0..self.nodes).collect());
         match first {
             Kind::Update => return Some(Round::Update),
+            Kind::Succeed => return Some(Round::Succeed),
+            Kind::Rotate => {
+                free.truncate(1 + self.below(self.nodes));
+                return Some(Round::Rotate { cut: free, after_ms: self.below(ROTATION_MS) as u64 });
+            }
             Kind::Leave | Kind::Dismiss => {
                 return Some(Round::Replace { node: free[0], dead: first == Kind::Dismiss });
             }
@@ -167,6 +185,8 @@ mod tests {
             Round::Faults { faults, .. } => faults.iter().map(kind).collect(),
             Round::Replace { dead, .. } => vec![if dead { "dismiss" } else { "leave" }],
             Round::Update => vec!["update"],
+            Round::Rotate { .. } => vec!["rotate"],
+            Round::Succeed => vec!["succeed"],
         }
     }
 
@@ -183,6 +203,7 @@ mod tests {
             let found: Vec<_> = Schedule::new(seed, NODES).take(40).flat_map(kinds).collect();
             assert_eq!(BTreeSet::from_iter(&found[..11]).len(), 11, "seed {seed}: {found:?}");
             assert_eq!(found.iter().filter(|kind| **kind == "update").count(), 1, "seed {seed}");
+            assert!(found.contains(&"rotate") && found.contains(&"succeed"), "seed {seed}");
         }
     }
 }

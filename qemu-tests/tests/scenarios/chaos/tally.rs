@@ -13,6 +13,8 @@ pub struct Tally {
     power_cuts: usize,
     replacements: usize,
     updates: usize,
+    rotations: usize,
+    successions: usize,
 }
 
 impl Tally {
@@ -26,14 +28,17 @@ impl Tally {
             }
             Round::Replace { .. } => self.replacements += 1,
             Round::Update => self.updates += 1,
+            Round::Rotate { .. } => self.rotations += 1,
+            Round::Succeed => self.successions += 1,
         }
     }
 
     pub fn line(&self, writes: usize) -> String {
-        let Self { seeds, rounds, faults, power_cuts, replacements, updates } = self;
+        let Self { seeds, rounds, faults, power_cuts, replacements, updates, rotations, successions } = self;
         format!(
             "chaos passed: seeds={} rounds={rounds} faults={faults} power_cuts={power_cuts} \
-             replacements={replacements} updates={updates} writes={writes}",
+             replacements={replacements} updates={updates} rotations={rotations} successions={successions} \
+             writes={writes}",
             seeds.len()
         )
     }
