@@ -72,7 +72,7 @@ impl<'a> Owner<'a> {
         output: &Output,
     ) -> Result<Self, Failure> {
         let node = (file.node_id.as_str(), file.wireguard_public_key);
-        let signature = admission::signed(wallet, &file.owner, node, &cluster, output)?;
+        let signature = admission::signed(wallet, file.owner, node, &cluster, output)?;
         Ok(Self { wallet, cluster, signature })
     }
 }
@@ -246,7 +246,7 @@ pub fn take_in(
         for host in hosts {
             let key: PublicKey =
                 host.public_key.parse().map_err(|error| Failure::because(Exit::Failed, &error))?;
-            let signature = admission::signed(wallet, &file.owner, (&host.node_id, key), cluster, output)?;
+            let signature = admission::signed(wallet, file.owner, (&host.node_id, key), cluster, output)?;
             request.admissions.insert(key.to_string(), signature);
         }
         if request.admissions.len() > signed {
