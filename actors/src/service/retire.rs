@@ -46,7 +46,7 @@ impl Retirement {
             let problem = self.retire(&own).await.err();
             stuck = problem.as_ref().map(|_| stuck.unwrap_or_else(Instant::now));
             match problem.filter(|_| stuck.is_some_and(|since| since.elapsed() >= self.patience)) {
-                Some(why) => self.facts.set_alarm(ALARM, &format!("{why}; see `orama cluster status`")),
+                Some(why) => self.facts.set_alarm(ALARM, &format!("{why}; bring back the nodes that run it")),
                 None => self.facts.clear_alarm(ALARM),
             }
             let is_settled = self.remove_strays(&own, &mut strays).await && stuck.is_none();

@@ -16,8 +16,9 @@ fn an_invite_is_enough() {
     let mut owned = OwnedCluster::prepare(&artifacts, "invite", Image::Small, 3).or_fail();
     owned.fleet.start_enrolling(0..3).or_fail();
     owned.begins().or_fail();
-    let invite = |owned: &OwnedCluster| {
-        let invite = owned.with_wallet(&["node", "invite", "--expiry", "24h", "--signed"]).or_fail();
+    let invite = |owned: &OwnedCluster, role: &[&str]| {
+        let invite =
+            owned.with_wallet(&[&["node", "invite", "--expiry", "24h", "--signed"], role].concat()).or_fail();
         invite["token"].as_str().expect("a token").to_owned()
     };
     let elsewhere = owned.fleet.folder().join("elsewhere");
@@ -31,7 +32,7 @@ fn an_invite_is_enough() {
         ran.status.code() == Some(4) && String::from_utf8_lossy(&ran.stderr).contains("already used")
     };
 
-    let token = invite(&owned);
+    let token = invite(&owned, &["--control-plane"]);
     let ran = enroll(&owned, 1, &token);
     assert!(ran.status.success() && !elsewhere.exists(), "{ran:?}");
     let report = owned.wait_healthy(2);
@@ -42,9 +43,10 @@ fn an_invite_is_enough() {
 
     the_owner_unlocks_it_without_quorum(&mut owned);
 
-    // Now each of two nodes has to verify the other's invite.
-    let (token, public) = (invite(&owned), owned.fleet.public_address(2).to_string());
-    let enrolled = owned.with_wallet(&["node", "enroll", "--node-ip", &public, "--token", &token]).or_fail();
+    // Now each of two nodes has to verify the other's invite. The second is a worker.
+    let (token, public) = (invite(&owned, &[]), owned.fleet.public_address(2).to_string());
+    let enrolled =
+        owned.with_wallet(&["node", "enroll", "--worker", "--node-ip", &public, "--token", &token]).or_fail();
     let node_id = enrolled["node_id"].as_str().expect("an id");
     assert_eq!(owned.file_of(node_id).expect("a file").to_str(), enrolled["recovery"].as_str());
     for machine in [1, 2] {
@@ -64,10 +66,16 @@ fn an_invite_is_enough() {
     owned.told("the owner's own enrollment wrote the recovery file at once");
 
     owned.lead_through([0]);
+    crate::worker::commands_no_other_node(&mut owned, 2, 0);
     owned.with_wallet(&["node", "leave", node_id, "--force", "--yes"]).or_fail();
     owned.wait_healthy(2);
     let ran = enroll(&owned, 2, &token);
     assert!(is_used_up(&ran), "{ran:?}");
+    for added in [1, 0] {
+        let checkpoint = owned.with_wallet(&["cluster", "checkpoint", "--yes"]).or_fail();
+        assert_eq!(checkpoint["added"], added, "{checkpoint}");
+    }
+    owned.wait_healthy(2);
 }
 
 fn the_owner_unlocks_it_without_quorum(owned: &mut OwnedCluster) {
