@@ -4,7 +4,8 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{AlarmList, Decision, DecisionRequest};
 
-use super::{ApiError, dismissal, lookup, request};
+use super::{ApiError, dismissal, leave, lookup, request};
+use crate::clients::agents::Agents;
 use crate::controllers::alarms::{Alarms, DecisionError, OwnerProblem};
 use crate::controllers::fleet::Fleet;
 use crate::controllers::membership::Membership;
@@ -47,23 +48,28 @@ pub async fn revoke(
     registry: web::Data<Registry>,
     membership: web::Data<Membership>,
     alarms: web::Data<Alarms>,
+    agents: web::Data<Agents>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked = request::json(&request::body(payload).await?)?;
-    Ok(HttpResponse::Ok().json(revoked(&registry, &membership, &alarms, asked).await?))
+    Ok(HttpResponse::Ok().json(revoked(&registry, &membership, &alarms, agents, asked).await?))
 }
 
 pub async fn revoked(
     registry: &web::Data<Registry>,
     membership: &web::Data<Membership>,
     alarms: &web::Data<Alarms>,
+    agents: web::Data<Agents>,
     asked: DecisionRequest,
 ) -> Result<Decision, ApiError> {
     let node = lookup::find_former(registry, asked.node_id).await?;
     dismissal::take(membership, &node, asked.dismissal).await?;
-    let (node_id, alarms) = (node.node_id.clone(), alarms.clone());
+    let (node_id, membership, alarms) = (node.node_id.clone(), membership.clone(), alarms.clone());
     // A task of its own: who asked may hang up.
-    let task = actix_web::rt::spawn(async move { alarms.revoke(&node).await });
+    let task =
+        actix_web::rt::spawn(
+            async move { alarms.revoke(&node, leave::send_lists(&membership, &agents)).await },
+        );
     let guardians =
         task.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match &error {
             DecisionError::Owner(_) => {

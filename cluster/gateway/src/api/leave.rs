@@ -96,11 +96,15 @@ async fn shut_out(
     agents: &Agents,
     node: &Node,
 ) {
-    if let Err(error) = membership.send_lists(agents).await {
-        tracing::warn!(%error, "cannot send peer lists yet");
-    }
+    send_lists(membership, agents).await;
     if let Err(error) = alarms.deliver_revocation(&node.node_id).await {
         tracing::warn!(%error, "cannot have the guardians delete a removed node's shares yet");
+    }
+}
+
+pub(super) async fn send_lists(membership: &web::Data<Membership>, agents: &Agents) {
+    if let Err(error) = membership.send_lists(agents).await {
+        tracing::warn!(%error, "cannot send peer lists yet");
     }
 }
 

@@ -217,6 +217,7 @@ async fn revoke(
     registry: web::Data<Registry>,
     membership: web::Data<Membership>,
     alarms: web::Data<Alarms>,
+    agents: web::Data<Agents>,
     node: web::Path<String>,
     request: HttpRequest,
     payload: web::Payload,
@@ -227,6 +228,6 @@ async fn revoke(
     }
     let (order, asked) = admit("/v1/node/revoke", &request, node.into_inner(), &form).await?;
     let decision =
-        audit::finish(order, alarms::revoked(&registry, &membership, &alarms, asked).await).await?;
+        audit::finish(order, alarms::revoked(&registry, &membership, &alarms, agents, asked).await).await?;
     Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision)))
 }

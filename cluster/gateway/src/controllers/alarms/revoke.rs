@@ -2,7 +2,6 @@
 //! `Alarms::run` finishes a revocation that was interrupted.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use orama_protocol::gateway::GuardianAnswer;
 
@@ -14,12 +13,14 @@ use crate::registry::{Blocking as _, Leave, Node, Role};
 /// How long guardians that are silent are waited for when no other can say who the node is at them, seconds.
 const ASK_FOR: i64 = 24 * 3600;
 
-/// How long the nodes need to take a new list of peers.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
-
 impl Alarms {
     /// Marks the node; from here on it is revoked, whatever happens to this gateway or to who asked for it.
-    pub async fn revoke(self: &Arc<Self>, node: &Node) -> Result<Vec<GuardianAnswer>, DecisionError> {
+    /// `send_lists` gives the nodes their peer lists.
+    pub async fn revoke(
+        self: &Arc<Self>,
+        node: &Node,
+        send_lists: impl Future<Output = ()>,
+    ) -> Result<Vec<GuardianAnswer>, DecisionError> {
         let (node_id, has_secrets) = (node.node_id.clone(), node.role == Role::Agent);
         let marked = self.store(move |this| {
             if has_secrets {
@@ -33,8 +34,7 @@ impl Alarms {
         let dismissed = self.store(move |this| this.registry.dismissal(&public_key)).await;
         if dismissed?.is_some() {
             // Guardians on nodes trust only the owner, whose dismissal arrives with the next peer list.
-            self.membership_changed.notify_one();
-            actix_web::rt::time::sleep(TOLD_WITHIN).await;
+            send_lists.await;
         }
         self.carry_on(&Guardians::new(self.own), node).await
     }

@@ -13,10 +13,10 @@ use orama_protocol::sites::COMMITTEE_SIZE;
 use serde_json::json;
 use tokio::time::sleep;
 
+use super::book::Outcome;
 use super::cluster::Cluster;
 use super::seen::Seen;
-use super::visit::{self, VISIT_LIMIT};
-use super::{AT_ONCE, ListError, Membership};
+use super::{AT_ONCE, ListError, Membership, visit};
 use crate::clients::agents::{Agents, Ask, AskError};
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
@@ -154,8 +154,7 @@ impl Membership {
     async fn send_last_list(self: &Arc<Self>, agents: &Agents, node: &Node) {
         let node_id = node.node_id.clone();
         let Ok(list) = self.blocking(move |this| this.list_for(&node_id)).await else { return };
-        let ask = Ask::Put("/v1/agent/peers", Bytes::from(json!(list).to_string()));
-        if let Err(error) = agents.ask(node, ask, Some(VISIT_LIMIT)).await {
+        if let Outcome::Failed(error) = visit::tell(agents, node, &list).await {
             tracing::debug!(node_id = node.node_id, %error, "cannot send a leaving node its last peer list");
         }
     }
