@@ -16,7 +16,7 @@ use crate::cluster::rotate;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, decode};
 use crate::output::Output;
 use crate::wallet::WalletArgs;
 use crate::{statement, suggest, text};
@@ -137,7 +137,26 @@ impl<'a> Change<'a> {
     fn submit(&self, force: bool) -> Result<(), Failure> {
         let statement = statement::sign(self.gateway, &self.roles, &self.args.wallet, self.output)?;
         let request = RoleChange { node_id: self.node_id.clone(), statement, force };
-        self.gateway.post(ROLE_PATH, &request).map(drop).map_err(|error| error.into_failure(&self.doing))
+        match self.gateway.post(ROLE_PATH, &request) {
+            Ok(_) => Ok(()),
+            // A leader that demotes its own node is stopped before it can answer.
+            Err(error) if error.is_transient() && self.is_recorded() => Ok(()),
+            Err(error) => Err(error.into_failure(&self.doing)),
+        }
+    }
+
+    /// Whether the next leader knows the new role.
+    fn is_recorded(&self) -> bool {
+        let began = Instant::now();
+        loop {
+            match self.gateway.get(ROLE_PATH).and_then(|body| decode::<RoleList>(ROLE_PATH, &body)) {
+                Ok(list) => return list.nodes.get(&self.node_id).is_some_and(|node| node.role == self.role),
+                Err(error) if error.is_transient() && began.elapsed().as_secs() < self.args.wait => {
+                    std::thread::sleep(LOOK_EVERY);
+                }
+                Err(_) => return false,
+            }
+        }
     }
 
     /// The gateway that answers may be the one that is restarted.
