@@ -74,7 +74,7 @@ fn has_workers(owned: &OwnedCluster, machines: impl IntoIterator<Item = usize>) 
 fn runs_no_service(owned: &OwnedCluster, machine: usize) {
     owned.wait("only a guardian and a gateway", || match owned.status(&id(machine)) {
         Ok(status) if status.healthy && status.services.keys().eq(["gateway", "vault-guardian"]) => Ok(()),
-        other => Err(other),
+        other => Err(format!("{other:?}")),
     });
 }
 
