@@ -64,6 +64,7 @@ pub async fn list(
     }
     report.settings = facts.settings_in_use();
     report.profiles = facts.profiles_in_use();
+    report.secrets = facts.secrets().status();
     let healthy = node.registry.boot.ask(GetStatus).await.is_ok_and(|status| status.healthy);
     match web::block(move || finalizer.release(&facts)).await {
         Ok(Ok(release)) => report.release = Some(NodeRelease { healthy, ..release }),

@@ -116,6 +116,8 @@ pub struct NodeStatements {
     /// By service. Empty on older releases.
     pub profiles: BTreeMap<String, ProfileInUse>,
     pub release: Option<NodeRelease>,
+    /// Absent on older releases.
+    pub secrets: Option<crate::rotation::NodeSecrets>,
 }
 
 /// The values that differ from node to node, with all layers applied.

@@ -113,8 +113,11 @@ fn matches(node: &NodeReport, filter: &str) -> bool {
     let names = format!("{name} {}", node.public_ip).to_lowercase();
     let unhealthy = (!is_well(node)).then(|| "unhealthy".to_owned());
     let role = NodeRole::worker_if(node.worker).as_str().to_owned();
-    let words =
-        [&state, &version, &role].into_iter().chain(&unhealthy).chain(&node.labels).chain(&node.unhealthy_services);
+    let words = [&state, &version, &role]
+        .into_iter()
+        .chain(&unhealthy)
+        .chain(&node.labels)
+        .chain(&node.unhealthy_services);
     let words: Vec<_> = words.map(|word| word.to_lowercase()).collect();
     let is_found = |wanted: &str| names.contains(wanted) || words.iter().any(|word| word.starts_with(wanted));
     filter.to_lowercase().split_whitespace().all(is_found)
