@@ -52,8 +52,8 @@ pub struct Wiring {
 }
 
 impl Wiring {
-    /// `identity` is that of the public listener, if there is one. With a `standby`, these are the controllers of a degraded
-    /// gateway, and `registry` is its copy.
+    /// `identity` is that of the public listener, if there is one. If `registry` is the copy in `standby`, these are the
+    /// controllers of a degraded gateway.
     pub fn new(
         config: Arc<Config>,
         registry: Arc<Registry>,
@@ -70,7 +70,8 @@ impl Wiring {
 
         let counters = Arc::new(Counters::default());
         let named_alarms = Arc::new(NamedAlarms::default());
-        let journal = standby.as_ref().map(|standby| standby.journal.clone());
+        let degraded = standby.clone().filter(|standby| Arc::ptr_eq(&standby.copy, &registry));
+        let journal = degraded.as_ref().map(|standby| standby.journal.clone());
         let audit = Arc::new(AuditLog::new(store()).with_journal(journal));
         let last_seen = Arc::new(LastSeen::new(store()));
         let budget = Arc::new(Budget::new(store(), plane));
@@ -97,7 +98,7 @@ impl Wiring {
             identity,
             changed.clone(),
         );
-        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(standby));
+        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(degraded));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
         let enrollment =
             Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
@@ -114,7 +115,7 @@ impl Wiring {
             backups,
             budget,
             counters,
-            enrollment: Arc::new(enrollment),
+            enrollment: Arc::new(enrollment.with_standby(standby)),
             membership: Arc::new(membership),
             notifier: Arc::new(notifier),
             rollouts,

@@ -15,9 +15,11 @@ pub mod waiting;
 use std::sync::Arc;
 
 use orama_http::Connections;
+use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryHandout;
 
 use super::Wake;
+use super::standby::Standby;
 use crate::clients::mesh::MeshControl;
 use crate::clients::sql::SqlError;
 use crate::config::{ControlPlane, Overlay};
@@ -38,6 +40,7 @@ pub struct Enrollment {
     waiting: Arc<WaitingNodes>,
     places: Places,
     recovery: RecoveryDesk,
+    standby: Option<Arc<Standby>>,
 }
 
 impl Enrollment {
@@ -59,7 +62,18 @@ impl Enrollment {
             waiting: Arc::default(),
             places: Places::default(),
             recovery: RecoveryDesk::default(),
+            standby: None,
         }
+    }
+
+    pub fn with_standby(self, standby: Option<Arc<Standby>>) -> Self {
+        Self { standby, ..self }
+    }
+
+    /// The file goes into the standby's copy too: the registry may have no quorum while this node is locked. Blocks.
+    fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
+        self.registry.keep_recovery(file)?;
+        self.standby.as_ref().map_or(Ok(()), |standby| standby.catch_up(&self.registry))
     }
 
     /// The recovery key that was requested with this invite, as far as it has arrived.

@@ -44,6 +44,12 @@ struct Stored {
     rows: Excerpt,
 }
 
+impl Stored {
+    fn is_due(&self, now: i64) -> bool {
+        now.abs_diff(self.confirmed_at) >= CONFIRM_EVERY_SECONDS
+    }
+}
+
 #[derive(Clone, Default)]
 struct State {
     memory: Arc<Stored>,
@@ -58,6 +64,8 @@ pub struct Standby {
     /// This node's mesh address, if the other nodes have registries too.
     own: Option<Ipv4Addr>,
     state: Mutex<State>,
+    /// Held from reading the registry to saving, so that older rows never replace newer ones.
+    refreshing: Mutex<()>,
     /// Whether the last call to the registry failed.
     outage: watch::Sender<bool>,
 }
@@ -76,7 +84,15 @@ impl Standby {
             Err(why) => tracing::error!("cannot read {}: {why}; it will be replaced", path.display()),
         }
         let (journal, outage) = (Arc::new(Journal::new(folder)), watch::Sender::new(true));
-        Self { copy: Arc::new(copy), journal, path, own, state: Mutex::new(state), outage }
+        Self {
+            copy: Arc::new(copy),
+            journal,
+            path,
+            own,
+            state: Mutex::new(state),
+            refreshing: Mutex::default(),
+            outage,
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -117,9 +133,12 @@ impl Standby {
 
     /// Keeps the copy current, and moves the journal into the audit log. Never returns.
     pub async fn run(self: Arc<Self>, registry: Arc<Registry>, certificates: Arc<Certificates>) {
-        let (mut is_changed, mut is_logged) = (true, false);
+        let (mut applied, mut is_logged) = (None::<Arc<Stored>>, false);
         loop {
             let (registry, certificates) = (Arc::clone(&registry), Arc::clone(&certificates));
+            let current = self.state().memory.clone();
+            let is_changed =
+                applied.replace(current.clone()).is_none_or(|before| before.rows != current.rows);
             let round = self.store(move |this| {
                 if is_changed {
                     this.apply(&registry, &certificates);
@@ -133,12 +152,11 @@ impl Standby {
             let round = round.await;
             let is_down = matches!(round, Err(SqlError::Unavailable { .. }));
             self.set_outage(is_down);
-            is_changed = matches!(round, Ok(true));
             if let (Err(error), false) = (&round, is_logged) {
                 tracing::warn!(%error, "cannot refresh the copy of the registry");
             }
             is_logged = round.is_err();
-            if !is_changed {
+            if !matches!(round, Ok(true)) {
                 tokio::time::sleep(if is_down { RETRY } else { REFRESH_EVERY }).await;
             }
         }
@@ -154,21 +172,38 @@ impl Standby {
         registry.set_spare_hosts(&others.map(|node| node.wg_ip).take(SPARE_NODES).collect::<Vec<_>>());
     }
 
+    /// Returns when the file has every write that the registry has acknowledged. Blocks.
+    pub fn catch_up(&self, registry: &Registry) -> Result<(), SqlError> {
+        let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.take(registry.excerpt()?, now())?;
+        let State { memory, file } = self.state().clone();
+        if memory.rows == file.rows {
+            return Ok(());
+        }
+        Err(SqlError::Failed(format!("cannot write {}", self.path.display())))
+    }
+
     /// True if the copy changed. Changes are read from the leader, so a lagging replica cannot bring a key back. Blocks.
     fn refresh(&self, registry: &Registry, now: i64) -> Result<bool, SqlError> {
+        let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
         let State { memory, file } = self.state().clone();
-        let is_due = now.abs_diff(file.confirmed_at) >= CONFIRM_EVERY_SECONDS;
         let mut rows = registry.stale_excerpt()?;
-        if is_due || rows != memory.rows {
+        if file.is_due(now) || rows != memory.rows {
             rows = registry.excerpt()?;
         }
+        self.take(rows, now)
+    }
+
+    /// True if `rows` differ from the copy that they replace.
+    fn take(&self, rows: Excerpt, now: i64) -> Result<bool, SqlError> {
+        let State { memory, file } = self.state().clone();
         let is_changed = rows != memory.rows;
         if is_changed {
             self.copy.load_excerpt(&rows)?;
         }
         let current = Arc::new(Stored { confirmed_at: now, rows });
         self.state().memory = Arc::clone(&current);
-        if is_due || current.rows != file.rows {
+        if file.is_due(now) || current.rows != file.rows {
             self.save(current, &file.rows);
         }
         Ok(is_changed)

@@ -58,7 +58,8 @@ impl Site {
     /// New controllers for a leader.
     pub fn wiring(&self, registry: Arc<Registry>) -> Arc<Wiring> {
         let identity = Some(self.identity.clone());
-        Arc::new(Wiring::new(self.config.clone(), registry, self.connections.clone(), identity, None))
+        let standby = self.fallback.as_ref().map(|(standby, _)| standby.clone());
+        Arc::new(Wiring::new(self.config.clone(), registry, self.connections.clone(), identity, standby))
     }
 
     /// For a gateway that has just reached the registry. Blocks.

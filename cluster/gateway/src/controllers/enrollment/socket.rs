@@ -249,7 +249,7 @@ impl Conversation {
         }
         if let Some(file) = self.registered.as_mut().and_then(|node| node.for_owner.take()) {
             let file = SealedRecovery { answer: std::mem::take(&mut answer), ..*file };
-            let stored = self.enrollment.registry.store(move |registry| registry.keep_recovery(&file)).await;
+            let stored = self.enrollment.store(move |enrollment| enrollment.keep_recovery(&file)).await;
             if let Err(error) = stored {
                 tracing::error!(%error, "cannot store a recovery file");
                 return Err((CloseCode::Error, "the gateway cannot store the recovery file"));

@@ -52,20 +52,23 @@ fn the_copy_survives_a_restart_follows_withdrawals_and_ages() {
     assert!(!open(folder.path()).is_outdated(NOW + 2 * week), "an unchanged copy stays current");
 }
 
+/// A leader, and a replica that gets none of its writes.
+struct Lagging(Arc<dyn Sql>, Arc<dyn Sql>);
+
+impl Sql for Lagging {
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.0.execute(statements)
+    }
+    fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.0.query(statement)
+    }
+    fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.1.query(statement)
+    }
+}
+
 #[test]
 fn a_replica_that_is_behind_brings_no_key_back() {
-    struct Lagging(Arc<dyn Sql>, Arc<dyn Sql>);
-    impl Sql for Lagging {
-        fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
-            self.0.execute(statements)
-        }
-        fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
-            self.0.query(statement)
-        }
-        fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
-            self.1.query(statement)
-        }
-    }
     let (folder, replica) = (tempfile::tempdir().unwrap(), Arc::new(Sqlite::in_memory()));
     filled(replica.clone());
     let registry = filled(Arc::new(Lagging(Arc::new(Sqlite::in_memory()), replica)));
@@ -75,6 +78,23 @@ fn a_replica_that_is_behind_brings_no_key_back() {
         standby.refresh(&registry, now).unwrap();
         assert!(accepts(&standby, "ada") && !accepts(&standby, "bob"));
     }
+}
+
+#[test]
+fn catching_up_saves_what_the_replica_lacks_or_fails() {
+    let (folder, replica) = (tempfile::tempdir().unwrap(), Arc::new(Sqlite::in_memory()));
+    filled(replica.clone());
+    let registry = filled(Arc::new(Lagging(Arc::new(Sqlite::in_memory()), replica)));
+    let standby = open(folder.path());
+    standby.refresh(&registry, now()).unwrap();
+    enroll_for_test(&registry, "node-10.0.0.3", Ipv4Addr::new(10, 0, 0, 3));
+    standby.catch_up(&registry).unwrap();
+    assert_eq!(open(folder.path()).copy.nodes().unwrap().len(), 2);
+
+    std::fs::remove_file(folder.path().join(FILE)).unwrap();
+    std::fs::create_dir(folder.path().join(FILE)).unwrap();
+    enroll_for_test(&registry, "node-10.0.0.4", Ipv4Addr::new(10, 0, 0, 4));
+    assert!(standby.catch_up(&registry).unwrap_err().to_string().contains(FILE));
 }
 
 #[test]
