@@ -1,5 +1,6 @@
 //! `orama cluster check` passes, and fails for a wrong recovery file and for a damaged backup. Then
 //! the owner's only wallet is replaced: the new one unlocks the nodes and restores a backup from before its time.
+//! Backups, recovery files and signed invites also work after a rotation.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -35,7 +36,7 @@ fn write_private(path: &str, content: &[u8]) {
 #[test]
 fn keys_are_proven_and_follow_the_owner() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "cluster-check", Image::Database, 2).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "cluster-check", Image::Database, 3).or_fail();
     owned.fleet.start_enrolling(0..2).or_fail();
     owned.begins().or_fail();
     owned.joins(1).or_fail();
@@ -85,7 +86,19 @@ fn keys_are_proven_and_follow_the_owner() {
     owned.with_wallet_of("other", &restore).or_fail();
     owned.told("the new wallet has every key, and the former one none");
 
-    owned.fleet.power_cut().or_fail();
+    owned.with_wallet_of("other", &["cluster", "rotate", "--yes"]).or_fail();
+    owned.wait_healthy(2);
+    let rotated = path(&owned, "rotated.tar");
+    owned.orama::<Value>(&["backup", "create", "--output", &rotated]).or_fail();
+    for file in [&backup, &later, &rotated] {
+        assert_eq!(failures(&owned, "other", &["--file", file], 0), [""; 0]);
+        owned
+            .with_wallet_of("other", &["backup", "restore", "--file", file, "--only", "rqlite", "--yes"])
+            .or_fail();
+    }
+    owned.told("backups from before and after a rotation restore");
+
+    owned.fleet.power_cut_of(&[0, 1]).or_fail();
     for (machine, node) in [(0, "node-10.0.0.1"), (1, SECOND)] {
         owned.fleet.machine(machine).power_on().or_fail();
         owned.fleet.machine(machine).wait_for("orama: phase waiting-for-owner", PROVISION_LIMIT).or_fail();
@@ -96,4 +109,13 @@ fn keys_are_proven_and_follow_the_owner() {
         owned.with_wallet_of("other", &unlock).or_fail();
     }
     owned.wait_healthy(2);
+
+    owned.fleet.start_enrolling(2..3).or_fail();
+    let invite = owned.with_wallet_of("other", &["node", "invite", "--signed"]).or_fail();
+    let (token, public) =
+        (invite["token"].as_str().expect("a token"), owned.fleet.public_address(2).to_string());
+    owned
+        .with_wallet_of("other", &["node", "enroll", "--worker", "--node-ip", &public, "--token", token])
+        .or_fail();
+    assert_eq!(owned.wait_healthy(3).nodes.iter().filter(|node| node.worker).count(), 1);
 }
