@@ -190,6 +190,14 @@ impl Task {
             let new = planned.iter().find(|new| new.index == old.index);
             netlink.take_away(old.index, &old.lease, new.map(|new| &new.lease)).await;
         }
+        // A card that was the uplink until a better one answered.
+        for interface in candidates.iter().filter(|it| planned.iter().all(|new| new.index != it.index)) {
+            if let Some(own) = self.own_mtu.remove(&interface.index).filter(|own| *own != interface.mtu)
+                && let Err(error) = netlink.set_mtu(interface, own).await
+            {
+                tracing::warn!("{}", orama_failure::chain(&error));
+            }
+        }
         for Held { index, lease, .. } in &mut planned {
             let Some(interface) = candidates.iter().find(|it| it.index == *index) else { continue };
             let own = *self.own_mtu.entry(*index).or_insert(interface.mtu);

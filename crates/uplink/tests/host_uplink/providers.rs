@@ -197,6 +197,27 @@ fn each_providers_network_works_or_is_refused_in_words() {
     }
 }
 
+#[test]
+fn a_private_network_that_answers_first_leaves_nothing_behind() {
+    let row = ROWS.into_iter().find(|row| row.provider.ends_with("private network in 10.0.0.0/16")).unwrap();
+    in_namespace(async move || {
+        let serve = |number: usize| {
+            let Network { router, lease, options, .. } = row.networks[number];
+            let (mut server, (address, time)) = (Server::new(CARDS[number], router), lease.unwrap());
+            server.serve(address, time, options);
+            server
+        };
+        let private = serve(1);
+        let (uplink, _resolv_conf) = start(UplinkConfig::default());
+        crate::acknowledged(&private, 2).await;
+        assert_eq!(mtu(CARDS[1]), 1450);
+        let _public = serve(0);
+        wait_for(&mut uplink.status(), |status| status.to_string() == row.status).await;
+        assert_eq!((addresses(CARDS[1]), mtu(CARDS[1])), (Vec::new(), 1500));
+        assert_eq!(routes(), row.routes);
+    });
+}
+
 async fn check(row: Row) {
     let mut servers = Vec::new();
     for (number, (card, network)) in CARDS.iter().zip(row.networks).enumerate() {
