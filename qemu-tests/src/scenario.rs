@@ -17,10 +17,10 @@ use crate::outcome::OrFail;
 use crate::segment::SegmentError;
 use crate::vm::{Machine, MachineError};
 
-/// Firmware to enrollment mode: 10 s on an idle machine; others may be busy.
-pub const BOOT_LIMIT: Duration = Duration::from_secs(180);
+/// Firmware to enrollment mode: 10 s on an idle machine. Beside the rest of the gate, a VM can take ten times as long.
+pub const BOOT_LIMIT: Duration = Duration::from_secs(360);
 /// Formatting, splitting, storing, services: 20 s on an idle machine.
-pub const PROVISION_LIMIT: Duration = Duration::from_secs(180);
+pub const PROVISION_LIMIT: Duration = Duration::from_secs(360);
 
 pub struct Scenario {
     // Dropped in this order: the node before what it talks to.
