@@ -66,7 +66,9 @@ pub(super) fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey,
     let (_, report) = monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
-    for node in report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable && !node.worker) {
+    for node in
+        report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable && !node.worker)
+    {
         match survey(gateway, &node.node_id) {
             Ok(survey) if !except.contains(&survey.node_id) => return Ok(survey),
             Ok(_) => {}

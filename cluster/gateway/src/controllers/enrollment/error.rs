@@ -25,7 +25,9 @@ pub enum AttemptError {
     NoMesh,
     #[error("this gateway does not know its own node yet: adopt it with orama node adopt")]
     NotAdopted,
-    #[error("the cluster's secret is being rotated: wait for `orama cluster rotate`, then create a new invite")]
+    #[error(
+        "the cluster's secret is being rotated: wait for `orama cluster rotate`, then create a new invite"
+    )]
     Rotating,
     #[error("no node is waiting with this code")]
     UnknownCode,
