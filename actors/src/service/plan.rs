@@ -18,7 +18,7 @@ pub struct ServicePlan {
     pub name: String,
     /// Services that start before this one.
     pub after: Vec<String>,
-    /// It is one with the same service on other nodes, and joins them or begins.
+    /// It joins the same service on other nodes, or its files name them, so a new node starts it after its first peer list.
     pub joins: bool,
     pub rules: Rules,
     pub stop_signal: i32,
@@ -90,7 +90,7 @@ impl ServicePlan {
         Self {
             name: policy.name.clone(),
             after: policy.after.clone(),
-            joins: !policy.cluster.join.is_empty(),
+            joins: !policy.cluster.join.is_empty() || policy.files.iter().any(|file| file.each.is_some()),
             rules: Rules {
                 steps: policy.prepare.iter().map(|step| step.timeout).collect(),
                 ready_within,
