@@ -77,7 +77,7 @@ impl Door {
         &self.authority
     }
 
-    /// For good. Of the oldest, for which the header has no room, only a key prefix stays.
+    /// Permanently. Of the oldest, for which the header has no room, only a key prefix stays.
     pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
         for oldest in self.dismissed.drain(..self.dismissed.len().saturating_sub(PEERS_MAX)) {

@@ -1,7 +1,7 @@
 //! Replaces the volume key after a succession. Each step is found from the disk, so a power cut only repeats one:
 //!
 //! 1. a new key is noted inside the volume, and gets a key slot beside the old one;
-//! 2. what the header keeps for the owner is sealed anew, and an ordinary reshare gives the guardians the new key;
+//! 2. what the header keeps for the owner is resealed, and an ordinary reshare gives the guardians the new key;
 //! 3. the owner exports the new recovery file (`renewal`);
 //! 4. when the shares make the new key and the file is exported, the other slots are removed.
 

@@ -65,7 +65,7 @@ pub enum NodeCommand {
     },
     /// Enrolls a node that is in enrollment mode, and waits until it is running.
     Enroll(Box<EnrollArgs>),
-    /// Fetches the recovery files of invited nodes, and those that nodes make anew after the owner has changed; needs one of the owner's wallets.
+    /// Fetches the recovery files of invited nodes, and those that nodes renew after the owner has changed; needs one of the owner's wallets.
     ExportRecovery(WalletArgs),
     /// Unlocks a node's data volume with the owner's wallet: the genesis node, or any node that has a recovery file.
     Unlock(genesis::UnlockArgs),

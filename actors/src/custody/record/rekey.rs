@@ -119,7 +119,7 @@ impl Record {
         Ok(self.blocking(move |volume, _| Ok(volume.retire_other_keys(&key, tolerated))).await??)
     }
 
-    /// Seals what the header keeps for the owner anew: the TPM's key, and the volume's while the wallet keeps that.
+    /// Reseals what the header keeps for the owner: the TPM's key, and the volume's while the wallet keeps that.
     pub(in crate::custody) async fn write_sealed(
         &self,
         owner: &Owner,

@@ -94,7 +94,7 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         Failure::new(Exit::Failed, format!("cannot trust the audit log: {why}"))
             .next("if nodes are down, try again later; after a restore, add --accept; otherwise treat the gateway as compromised")
     })?;
-    // A node that was away for longer takes the log anew, so older entries may have no witness.
+    // A node that was away for longer fetches the log again, so older entries may have no witness.
     let first = entries.last().map_or(0, |entry| entry.number).saturating_sub(ENTRIES_KEPT) + 1;
     let range = if first > 1 { format!("from entry {first} to") } else { "up to entry".to_owned() };
     if (1..first - 1).contains(&known.head.number) {

@@ -48,7 +48,7 @@ pub fn run(args: &CheckpointArgs, gateway: &Gateway, output: &Output) -> Result<
         BTreeSet::from_iter(added.iter().map(|id| printable(id, 64))).into_iter().collect();
     let (added, machines) = (added.len(), checkpoint.machines());
     args.consent
-        .ask(&format!("{added} removed machines are shut out for good: the former {}", ids.join(", ")))?;
+        .ask(&format!("{added} removed machines can never join again: the former {}", ids.join(", ")))?;
     let unsigned = draft(&state.cluster, sequence, &checkpoint).map_err(statement::unwritable)?;
     let signed = statement::signed(unsigned, &Wallet::find(&args.wallet)?, &owner, output)?;
     statement::send(gateway, &signed)?;

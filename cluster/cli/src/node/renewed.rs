@@ -1,4 +1,4 @@
-//! Exports the recovery files that nodes make anew after a succession. A node gets its receipt, on which it retires its
+//! Exports the recovery files that nodes renew after a succession. A node gets its receipt, on which it retires its
 //! former key, only after the new file is on this machine's disk. Former files are renamed, never deleted.
 
 use std::path::{Path, PathBuf};

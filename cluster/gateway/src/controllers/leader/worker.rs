@@ -97,7 +97,7 @@ impl Worker {
         addresses.filter(|address| address != self.own.ip()).collect()
     }
 
-    /// After a failure, the next call chooses anew.
+    /// After a failure, the next call chooses again.
     async fn connect(&self, nodes: &[Ipv4Addr]) -> Option<(Ipv4Addr, TcpStream)> {
         let node = self.choose(nodes).await?;
         let connected = timeout(CONNECT_LIMIT, transport::connect(*self.own.ip(), self.gateway(node))).await;
