@@ -13,9 +13,16 @@ use qemu_tests::node::Database;
 use qemu_tests::vm::Inside;
 use serde_json::Value;
 
-pub const CREATE: &str = "CREATE TABLE IF NOT EXISTS rows (id INTEGER PRIMARY KEY, body TEXT)";
-/// A row's content follows from its id. With these, six clients fill the 4 MiB that cause a snapshot in about 15 s.
-const BODY: &str = "printf('%03000d', id)";
+/// With the ballast, six clients fill the 4 MiB that cause a snapshot in about 15 s. It is a ring, or it would fill the volumes
+/// in ten minutes.
+pub const CREATE: [&str; 3] = [
+    "CREATE TABLE IF NOT EXISTS rows (id INTEGER PRIMARY KEY, body TEXT)",
+    "CREATE TABLE IF NOT EXISTS ballast (id INTEGER PRIMARY KEY, body TEXT)",
+    "CREATE TRIGGER IF NOT EXISTS weigh AFTER INSERT ON rows
+     BEGIN INSERT OR REPLACE INTO ballast VALUES (new.id % 4096, printf('%03000d', new.id)); END",
+];
+/// A row's content follows from its id.
+const BODY: &str = "printf('%016d', id)";
 const PACE: Duration = Duration::from_millis(150);
 
 #[derive(Default)]

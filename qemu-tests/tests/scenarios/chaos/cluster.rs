@@ -80,7 +80,9 @@ impl Cluster {
         };
         ids.into_iter().enumerate().for_each(|(machine, id)| cluster.add(machine, id));
         let first = &cluster.members[0].replica;
-        cluster.owned.wait("a table", || first.ask(|database, address| database.execute(address, CREATE)));
+        for sql in CREATE {
+            cluster.owned.wait("a table", || first.ask(|database, address| database.execute(address, sql)));
+        }
         for member in &cluster.members {
             let has_one = |index: u64| if index > 0 { Ok(()) } else { Err("none yet".to_owned()) };
             cluster.owned.wait("a snapshot", || member.replica.snapshot().and_then(has_one));

@@ -43,7 +43,7 @@ impl Cluster {
             let stalled = asked.saturating_duration_since(client.last_served().unwrap_or(began).max(began));
             if stalled >= NOTICE_LIMIT {
                 // The clients give up after a second, and a node that is only slow still serves.
-                let patient = replica.ask(|database, address| database.execute(address, CREATE));
+                let patient = replica.ask(|database, address| database.execute(address, CREATE[0]));
                 assert!(
                     patient.is_ok(),
                     "{id} is reported healthy after {stalled:?} without a write: {patient:?}"
