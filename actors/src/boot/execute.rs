@@ -164,7 +164,7 @@ impl BootActor {
             };
             match tokio::time::timeout(CLOSE_DOWN_TIMEOUT, orderly).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::error!("cannot close the volume: {}", describe(&error)),
+                Ok(Err(error)) => tracing::error!("{}", describe(&error)),
                 Err(_) => tracing::error!(
                     "services and volume were not closed within {} s",
                     CLOSE_DOWN_TIMEOUT.as_secs()

@@ -16,6 +16,8 @@ pub const OVER_BUDGET: &str = "over the disruption budget";
 /// On every response of a gateway that cannot reach the registry or the leader; the value says why. With 503, the request
 /// was not carried out.
 pub const DEGRADED_HEADER: &str = "orama-degraded";
+/// In the error of a 503 that changed nothing, and may be repeated after an election. Clients match these words.
+pub const NO_QUORUM: &str = "the registry has no leader";
 
 /// `POST /v1/node/invite`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

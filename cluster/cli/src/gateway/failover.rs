@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::{Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
-use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
+use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER, NO_QUORUM};
 use ureq::Body;
 use ureq::http::{Response, StatusCode};
 
@@ -91,9 +91,9 @@ pub(super) fn after_election(call: impl Fn() -> Result<Vec<u8>, CallError>) -> R
     loop {
         match call() {
             Err(CallError::Status { status: 503, error, .. })
-                if error.contains("the registry has no leader") && began.elapsed() < ENROLLMENT_PATIENCE =>
+                if error.contains(NO_QUORUM) && began.elapsed() < ENROLLMENT_PATIENCE =>
             {
-                WARNED.call_once(|| crate::warn("the registry has no leader; waiting for one"));
+                WARNED.call_once(|| crate::warn(&format!("{NO_QUORUM}; waiting for one")));
                 std::thread::sleep(PAUSE);
             }
             answer => return answer,

@@ -2,9 +2,12 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
-use orama_protocol::gateway::Problem;
+use orama_protocol::gateway::{NO_QUORUM, Problem};
 
 use crate::clients::sql::SqlError;
+
+/// In RQLite's refusal of a write.
+const FULL: &str = "database or disk is full";
 
 /// Any failed request: a status and a sentence for a person.
 #[derive(Debug)]
@@ -24,13 +27,17 @@ impl ApiError {
 
     /// Strangers may read it, too: addresses stay in the log.
     pub(super) fn of_store(error: &SqlError) -> Self {
-        let SqlError::Unavailable { may_be_written, .. } = error else { return Self::internal(error) };
+        let SqlError::Unavailable { why, may_be_written } = error else { return Self::internal(error) };
         tracing::warn!(%error, "a request failed");
         let message = match may_be_written {
+            _ if why.contains(FULL) => {
+                "the registry is full; make room on the nodes that `orama status` names".into()
+            }
             true => {
                 "the registry lost its leader during a write, which may have been applied; repeat the command"
+                    .into()
             }
-            false => "the registry has no leader; try again in a moment, and check that most nodes are up",
+            false => format!("{NO_QUORUM}; try again in a moment, and check that most nodes are up"),
         };
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
@@ -71,5 +78,21 @@ impl ResponseError for ApiError {
 impl From<SqlError> for ApiError {
     fn from(error: SqlError) -> Self {
         Self::of_store(&error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_registry_is_not_reported_as_an_election() {
+        let said = |why: &str| {
+            ApiError::from(SqlError::Unavailable { why: why.into(), may_be_written: true }).message
+        };
+        let full =
+            said("RQLite at 10.0.0.1:4011 did not confirm a write: database or disk is full: only DELETE");
+        assert!(full.starts_with("the registry is full") && !full.contains("10.0.0.1"), "{full}");
+        assert!(said("leadership lost").contains("lost its leader"));
     }
 }

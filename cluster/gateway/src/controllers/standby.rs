@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use orama_protocol::alarms::NamedAlarm;
-use orama_protocol::gateway::FleetReport;
+use orama_protocol::gateway::{FleetReport, NO_QUORUM};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use zeroize::Zeroizing;
@@ -34,7 +34,6 @@ pub const TRUSTED_DAYS: i64 = 7;
 /// Other nodes whose registries are asked when this node's own does not answer.
 const SPARE_NODES: usize = 8;
 
-pub const NO_QUORUM: &str = "the registry has no leader";
 pub const NO_LEADER: &str = "the leading gateway is unreachable";
 
 #[derive(Default, Serialize, Deserialize)]
