@@ -1,9 +1,11 @@
 //! Whom a node takes as a peer, and whom it lets go, where the owner's wallet says so for each node of the cluster: no gateway, and nobody
 //! who took one over, lets a machine in or has one erased.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use orama_config::statement::Authority;
 use orama_mesh::{PeerConfig, PublicKey};
-use orama_protocol::checkpoint::{Checkpoint, REMEMBERED_MAX};
+use orama_protocol::checkpoint::{Checkpoint, INVITE_SECONDS_MAX, REMEMBERED_MAX};
 use orama_protocol::node_id;
 use orama_protocol::peers::PEERS_MAX;
 use orama_volume::{Dismissed, EarlyState};
@@ -77,12 +79,15 @@ impl Door {
         &self.authority
     }
 
-    /// Permanently. Of the oldest, for which the header has no room, only a key prefix stays.
+    /// Permanently. Of the oldest, for which the header has no room, only a key prefix stays, and the invites that
+    /// may exist for its id stay void.
     pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
-        for oldest in self.dismissed.drain(..self.dismissed.len().saturating_sub(PEERS_MAX)) {
-            if self.removed.machines() < REMEMBERED_MAX {
-                self.removed.add(&oldest.node_id, &oldest.public_key, 0);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let excess = self.dismissed.len().saturating_sub(PEERS_MAX);
+        for Dismissed { node_id, public_key, .. } in self.dismissed.drain(..excess) {
+            if self.removed.machines() < REMEMBERED_MAX && !self.removed.covers(&node_id, &public_key) {
+                self.removed.add(&node_id, &public_key, now + INVITE_SECONDS_MAX);
             }
         }
     }

@@ -394,3 +394,12 @@ fn an_invite_admits_one_machine_until_its_node_is_dismissed() {
     state.dismissed.push(Dismissed { node_id: "node-10.0.0.6".into(), public_key: key(17) });
     assert_eq!(accepted(&state, by_invite(6, 18, 3, both)), [false; 2], "after the next dismissal");
 }
+
+#[test]
+fn a_dismissal_that_the_header_has_no_room_for_still_voids_its_invites() {
+    let machine = |last: usize| Dismissed { node_id: format!("node-{last}"), public_key: key(last as u8) };
+    let mut door = crate::admission::Door::new(None, &key(3), Vec::new());
+    door.shut_for((0..=PEERS_MAX).map(machine).collect());
+    let tomorrow = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400;
+    assert!(door.removed().covers("node-0", &key(0)) && door.removed().voids_invite("node-0", tomorrow));
+}
