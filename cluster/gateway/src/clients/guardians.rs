@@ -18,6 +18,8 @@ use sha2::Sha256;
 use super::transport;
 use crate::node::Node;
 
+/// Begins the reason if a guardian did not answer at all.
+pub const SILENT: &str = "unreachable";
 /// How long a guardian may take; a revocation writes into the header of a node's volume.
 const LIMIT: Duration = Duration::from_secs(10);
 /// What the operator token of a node's guardian is derived for.
@@ -78,7 +80,7 @@ where
     S: Stream<Item = Result<Bytes, PayloadError>> + Unpin,
 {
     let work = async {
-        let mut response = sent.await.map_err(|error| format!("unreachable: {error}"))?;
+        let mut response = sent.await.map_err(|error| format!("{SILENT}: {error}"))?;
         let status = response.status();
         if matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) {
             return Ok(None);
@@ -96,7 +98,7 @@ where
             JsonPayloadError::Payload(error) => format!("its response was cut short: {error}"),
         })
     };
-    let late = |_| Err(format!("no answer in {} s", LIMIT.as_secs()));
+    let late = |_| Err(format!("{SILENT}: no answer in {} s", LIMIT.as_secs()));
     tokio::time::timeout(LIMIT, work).await.unwrap_or_else(late)
 }
 

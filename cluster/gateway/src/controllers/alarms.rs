@@ -13,7 +13,7 @@ use orama_protocol::guardian::{HoldDecision, HoldList};
 use orama_protocol::states::HoldState;
 
 use super::Wake;
-use crate::clients::guardians::{self, Guardians};
+use crate::clients::guardians::{self, Guardians, SILENT};
 use crate::clients::mesh::{MeshControl, MeshError};
 use crate::clients::sql::SqlError;
 use crate::registry::{Blocking as _, Custodies, Leave, Node, Owners, Registry, Revocation};
@@ -182,12 +182,15 @@ impl Alarms {
         guardians: &Guardians,
         known: &Known,
     ) -> Result<(), SqlError> {
-        let everybody = known.guardians();
+        let mut everybody = known.guardians();
         for revocation in &known.revocations {
             let open = everybody.iter().filter(|(node, _)| !revocation.told.contains(&node.node_id));
             let open: Vec<(Node, Redacted)> =
                 open.filter(|(node, _)| node.node_id != revocation.node_id).cloned().collect();
-            self.tell_revoked(guardians, &revocation.owner, open).await?;
+            let mut answers = self.tell_revoked(guardians, &revocation.owner, open).await?;
+            // Waiting for a dead guardian once for each revocation would delay the next look for held keys.
+            answers.retain(|it| it.answer.starts_with(SILENT));
+            everybody.retain(|(node, _)| answers.iter().all(|silent| silent.node_id != node.node_id));
         }
         Ok(())
     }

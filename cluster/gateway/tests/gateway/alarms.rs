@@ -95,6 +95,29 @@ async fn a_revoked_node_is_out_at_once_and_every_guardian_is_told_until_it_confi
 }
 
 #[actix_web::test]
+async fn a_dead_guardian_is_tried_once_in_a_round_however_many_revocations_it_lacks() {
+    const REVOCATIONS: usize = 20;
+    let (mut gateway, guardians) = cluster().await;
+    gateway.stop().await;
+    guardians[1].stop().await;
+    let dead = std::net::TcpListener::bind((gateway.overlay(12), orama_protocol::GUARDIAN_PORT)).unwrap();
+    let (tried, tries) = std::sync::mpsc::channel();
+    std::thread::spawn(move || dead.incoming().try_for_each(|_closed| tried.send(())));
+    for number in 0..REVOCATIONS {
+        gateway.registry().add_revocation(&format!("{number:064}"), &format!("gone-{number}"), 1).unwrap();
+    }
+    gateway.run().await;
+    eventually("the live guardian has confirmed all", async || {
+        let revocations = gateway.registry().revocations().unwrap();
+        (revocations.iter().filter(|it| !it.told.is_empty()).count() == REVOCATIONS).then_some(())
+    })
+    .await;
+    let tries = tries.try_iter().count();
+    assert!((1..REVOCATIONS / 2).contains(&tries), "{tries}");
+    gateway.stop().await;
+}
+
+#[actix_web::test]
 async fn a_revocation_that_is_cut_off_is_finished_after_a_restart() {
     let (mut gateway, guardians) = cluster().await;
     let wg_ip = gateway.overlay(4);
