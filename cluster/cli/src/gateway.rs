@@ -11,6 +11,7 @@ pub mod url;
 
 use std::time::Duration;
 
+use orama_protocol::backup::{BACKUP_PATH, DUMP_LIMIT_BYTES};
 use orama_protocol::gateway::CLUSTER_PATH;
 use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody, Redacted};
 use serde::Serialize;
@@ -196,7 +197,9 @@ impl Client {
         };
         let mut response = result.map_err(|error| CallError::of(url(), error))?;
         let status = response.status().as_u16();
-        let body = response.body_mut().with_config().limit(BODY_LIMIT_BYTES as u64).read_to_vec();
+        // A backup is a dump in hex, and a few files.
+        let limit = if path == BACKUP_PATH { 3 * DUMP_LIMIT_BYTES } else { BODY_LIMIT_BYTES as u64 };
+        let body = response.body_mut().with_config().limit(limit).read_to_vec();
         let body = body.map_err(|error| CallError::of(url(), error))?;
         let error = match status {
             200..300 => return Ok(body),

@@ -49,6 +49,9 @@ pub struct Backup {
     pub archive: String,
 }
 
+/// Of a [`Dump`] as JSON. That of 250 nodes has about 1 MiB.
+pub const DUMP_LIMIT_BYTES: u64 = 8 << 20;
+
 /// The rows of a registry.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Dump {

@@ -127,8 +127,9 @@ fn an_archive_opens_with_nothing_but_the_passphrase() {
 }
 
 #[test]
-fn a_key_that_may_not_choose_the_sealing_key_still_makes_a_backup() {
-    let dump = r#"{"schema":1,"certificate":"","tables":{}}"#.to_owned();
+fn a_key_that_may_not_choose_the_sealing_key_still_backs_up_a_registry_of_250_nodes() {
+    let dump = serde_json::json!({ "schema": 1, "certificate": "", "tables": { "settings": [["a", "b".repeat(1 << 20)]] } })
+        .to_string();
     let files = archive::Files::from([(DUMP_FILE.to_owned(), dump.into())]);
     let backup =
         serde_json::json!({ "at": "", "archive": archive::seal(&owner().public_key(), &files).unwrap() });

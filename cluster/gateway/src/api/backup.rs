@@ -4,9 +4,8 @@ mod jobs;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::agent::CommandResponse;
-use orama_protocol::backup::{BackupRequest, Dump};
+use orama_protocol::backup::{BackupRequest, DUMP_LIMIT_BYTES, Dump};
 
 pub use self::jobs::{PartQuery, begin, cancel, create, list, stage, status, switch};
 use super::{ApiError, request};
@@ -35,7 +34,7 @@ pub async fn restore(
     backups: web::Data<Backups>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let dump: Dump = request::json(&request::body_of_at_most(BODY_LIMIT_BYTES, payload).await?)?;
+    let dump: Dump = request::json(&request::body_of_at_most(DUMP_LIMIT_BYTES as usize, payload).await?)?;
     backups.blocking(move |backups| backups.restore(&dump)).await.map_err(|error| match error {
         RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why)) => {
             ApiError::new(StatusCode::CONFLICT, format!("cannot restore: {why}"))

@@ -7,7 +7,9 @@ use std::io::{Error, ErrorKind, Read, Result, Seek as _};
 
 use orama_backup::pins::Pin;
 use orama_backup::{Checked, context};
-use orama_protocol::backup::{Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, split_part};
+use orama_protocol::backup::{
+    DUMP_LIMIT_BYTES, Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, split_part,
+};
 use zeroize::Zeroizing;
 
 use super::Backups;
@@ -17,9 +19,6 @@ use super::services::{Driver, Services};
 use crate::clients::backup::files::Folder;
 use crate::clients::backup::rqlite::Database;
 use crate::clients::backup::{Endpoint, LONG_PATIENCE, first_of};
-
-/// The dump of a registry with 250 nodes has about 1 MiB.
-const DUMP_LIMIT_BYTES: u64 = 8 << 20;
 
 /// In the order of the switch: what only adds comes first, and the registry, which may replace the operator's key, last.
 enum Staged {
