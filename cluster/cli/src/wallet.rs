@@ -237,7 +237,7 @@ fn decrypt(key: &SecretKey, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure
     let failed = |error: &dyn std::error::Error| {
         let cause = Failure::because(Exit::Failed, error);
         Failure::new(Exit::Failed, format!("the sealed key does not open with this wallet: {}", cause.what()))
-            .next("use the wallet that it was sealed to")
+            .next("use the wallet that it was sealed to; if that is a former owner's, add it with --cosigner FILE")
     };
     let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
     let opened = open(key, &sealed).map_err(|error| failed(&error))?;

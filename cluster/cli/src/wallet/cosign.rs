@@ -21,7 +21,7 @@ pub struct CosignerArgs {
 }
 
 #[derive(Default)]
-pub(super) struct Cosigners(Vec<SecretKey>);
+pub(super) struct Cosigners(pub(super) Vec<SecretKey>);
 
 impl Cosigners {
     pub fn open(args: &CosignerArgs) -> Result<Self, Failure> {
@@ -33,7 +33,7 @@ impl Cosigners {
 }
 
 impl Wallet {
-    /// The owner's signature. This wallet must be one of the owner's, and signs first.
+    /// The owner's signature. Of an owner with several wallets this must be one, and signs first.
     pub fn sign_for(&self, owner: &Owner, text: &str) -> Result<String, Failure> {
         Ok(owner::join(&self.signatures_for(owner, text)?))
     }
@@ -41,7 +41,9 @@ impl Wallet {
     /// The same, wallet by wallet.
     pub fn signatures_for(&self, owner: &Owner, text: &str) -> Result<Vec<Signature>, Failure> {
         if let [only] = owner.wallets() {
-            return Ok(vec![self.sign_as(only, text)?]);
+            // After a succession, this wallet may be the former owner's, which only decrypts.
+            let cosigner = self.cosigners.0.iter().find(|key| key.public_key().address() == *only);
+            return Ok(vec![cosigner.map_or_else(|| self.sign_as(only, text), |key| Ok(key.sign(text)))?]);
         }
         self.collect(text, &|signers| {
             let absent = owner.wallets().iter().copied().filter(|wallet| !signers.contains(wallet));
@@ -76,5 +78,23 @@ impl Wallet {
             signatures.push(signature);
             signers.push(signer);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_former_wallet_decrypts_and_the_current_one_signs_whichever_is_the_cosigner() {
+        let key = |byte| SecretKey::from_bytes(&[byte; 32]).unwrap();
+        let sealed = orama_wallet::seal_key(&key(1).public_key(), &[7; 32]).unwrap();
+        let (former, current) = (key(1).public_key().address(), key(2).public_key().address());
+        for (first, second) in [(1, 2), (2, 1)] {
+            let wallet = Wallet { cosigners: Cosigners(vec![key(second)]), ..Wallet::from(key(first)) };
+            assert_eq!(*wallet.open_key_of(&former, &sealed).unwrap(), [7; 32]);
+            wallet.signatures_for(&current.into(), "unlock").unwrap()[0].verify("unlock", &current).unwrap();
+        }
+        assert!(Wallet::from(key(2)).open_key_of(&former, &sealed).is_err());
     }
 }

@@ -136,6 +136,9 @@ pub(super) fn open(wallet: &Wallet, owner: Option<&Address>, text: &str) -> Resu
     }
     // After a succession there is a copy for each wallet, and `owner` may be any of them or a former one.
     let copies = copies(&sealed);
+    if let Some(opened) = wallet.cosigners.0.iter().find_map(|key| any(&copies, |it| decrypt(key, it)).ok()) {
+        return Ok(opened);
+    }
     let (owner, is_wallet_last) = match &wallet.signer {
         Signer::Keystore(key) => (Some(key.public_key().address()), false),
         Signer::Program(_) if copies.len() > 1 => (None, false),
