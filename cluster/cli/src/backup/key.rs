@@ -53,7 +53,9 @@ pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Resul
         known.as_ref().and_then(|owner| Some((owner.clone(), seal_to_owner(owner, identity.expose())?)));
     let (owner, sealed_identity, earlier) = match sealed {
         Some((owner, sealed)) => {
-            (owner, sealed.map_err(|error| failed(&error))?, carried(&identity, gateway, wallet, output)?)
+            let sealed = sealed.map_err(|error| failed(&error))?;
+            prove(&sealed, &identity, wallet)?;
+            (owner, sealed, carried(&identity, gateway, wallet, output)?)
         }
         None => {
             let sealing = SealingKey::prove(wallet, known.map(|owner| owner.founder()).as_ref(), output)?;
@@ -78,6 +80,19 @@ pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Resul
     Ok(key.recipient)
 }
 
+/// The successions name the keys to seal to, and this wallet's may be lost.
+fn prove(sealed: &str, identity: &Identity, wallet: &Wallet) -> Result<(), Failure> {
+    let why = match wallet.open_key(sealed) {
+        Ok(opened) if *opened == *identity.expose() => return Ok(()),
+        Ok(_) => "it decrypted it to something else".to_owned(),
+        Err(failure) if failure.exit == Exit::Usage => return Err(failure),
+        Err(failure) => failure.what().to_owned(),
+    };
+    Err(Failure::new(Exit::Failed, format!("cannot set a backup key that this wallet does not open: {why}")).next(
+        "use one of the owner's wallets; if its sealing key is lost, run `orama owner key` and `orama owner replace ADDRESS KEY`",
+    ))
+}
+
 /// A wallet that cannot open the former key must still be able to replace it: the other may be lost.
 fn carried(
     new: &Identity,
@@ -99,5 +114,22 @@ fn carried(
             ));
             Ok(None)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_wallet::{SecretKey, seal_key};
+
+    use super::*;
+
+    #[test]
+    fn no_backup_key_is_sealed_to_a_key_that_is_lost() {
+        let (identity, key) =
+            (Identity::generate().unwrap(), |byte| SecretKey::from_bytes(&[byte; 32]).unwrap());
+        let proven = |to| {
+            prove(&seal_key(&key(to).public_key(), identity.expose()).unwrap(), &identity, &key(1).into())
+        };
+        assert!(proven(1).is_ok() && proven(2).unwrap_err().what().contains("does not open"));
     }
 }
