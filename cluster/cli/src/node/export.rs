@@ -28,12 +28,10 @@ use crate::wallet::{Wallet, WalletArgs};
 pub fn run(wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let opened = OnceCell::new();
     let wallet = || Wallet::find_once(wallet, &opened);
-    // An invite's file comes first, as the renewed one replaces it. One that does not open must not hold that up.
-    let invited = all(gateway, &wallet, output);
-    let renewed = super::renewed::export(gateway, &wallet, output)?;
-    let mut files = invited?;
-    files.retain(|(node_id, _)| renewed.iter().all(|(other, _)| other != node_id));
-    files.extend(renewed);
+    // A renewed file replaces that of the node's invite. A node that is off must not hold up the others' files.
+    let renewed = super::renewed::export(gateway, &wallet, output);
+    let mut files = all(gateway, &wallet, output)?;
+    files.extend(renewed?);
     let said = match files.len() {
         0 => "the gateway has no recovery file to export".to_owned(),
         count => format!("recovery files exported: {count}"),
@@ -59,10 +57,16 @@ pub fn all<'a>(
         for sealed in files {
             let node_id = text::printable(&sealed.node_id, 64);
             // One node's damaged file must not hold up the others.
-            let file = match open(&sealed, wallet()?)? {
+            let opened = match open(&sealed, wallet()?) {
+                Ok(file) => file.map_err(|why| (why, "remove that node and enroll it again")),
+                Err(failure) if failure.exit != Exit::Failed => return Err(failure),
+                Err(failure) => Err((failure.what().to_owned(), "use the wallet that signed its invite")),
+            };
+            let file = match opened {
                 Ok(file) => file,
-                Err(why) => {
-                    damaged = Some(format!("cannot export the recovery file of {node_id}: {why}"));
+                Err((why, next)) => {
+                    let what = format!("cannot export the recovery file of {node_id}: {why}");
+                    damaged = Some(Failure::new(Exit::Failed, what).next(next));
                     continue;
                 }
             };
@@ -85,10 +89,7 @@ pub fn all<'a>(
             break;
         }
     }
-    match damaged {
-        Some(what) => Err(Failure::new(Exit::Failed, what).next("remove that node and enroll it again")),
-        None => Ok(exported),
-    }
+    damaged.map_or(Ok(exported), Err)
 }
 
 /// The outer error is the wallet's. The gateway cannot forge a file: the invite names one of its two WireGuard keys, and

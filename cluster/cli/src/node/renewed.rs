@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::gateway::NodeReport;
+use orama_protocol::invite::{ExportedRecovery, RECOVERY_EXPORTED_PATH};
 use orama_protocol::keys::{NODE_RENEWAL_PATH, RENEWED_FILE_INFO, RenewalRequest, RenewedRecovery};
 use orama_protocol::states::NodePhase;
 use orama_wallet::{Derived, open_between};
@@ -132,6 +133,8 @@ fn export_one<'a>(
         renew(Some(Derived::Receipt.text_of(&key)))?;
     }
     set_aside_former(&path, environment)?;
+    // The file of its invite no longer works, and its wallet may be gone. The next export repeats this.
+    let _ = gateway.post(RECOVERY_EXPORTED_PATH, &ExportedRecovery { public_key: renewed.public_key });
     Ok(is_new.then_some(path))
 }
 
