@@ -48,7 +48,9 @@ fn check(name: &str, target: &str, result: CheckResult, detail: impl Into<String
 
 pub fn run(args: &CheckArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let gateway = connection.with_key()?;
-    let files = files(args, connection, output)?;
+    let read = |path: &PathBuf| Ok((path.display().to_string(), file::read_path(path)?));
+    let mut given = args.recovery.iter().map(read).collect::<Result<Vec<_>, Failure>>()?;
+    let files = files(connection, output)?;
     let (_, report) =
         monitor::fetch(&gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let wallet = backup::wallet(&args.wallet, connection)?;
@@ -60,7 +62,12 @@ pub fn run(args: &CheckArgs, connection: &Connection, output: &Output) -> Result
                 let is_short = matches!(found.shares, CheckResult::Warning | CheckResult::Failed);
                 let fix = if is_short { RUNBOOK } else { "" };
                 checks.push(check(SHARES, &node.node_id, found.shares, &found.detail, fix));
-                checks.push(recovery_key(node, &found, &files, &wallet, args.tunnel));
+                let own = given.extract_if(.., |(_, file)| is_of(file, &found)).map(|(_, file)| file);
+                let own = Vec::from_iter(own);
+                let copies = if own.is_empty() { vec![&files[..]] } else { own.chunks(1).collect() };
+                checks.extend(
+                    copies.into_iter().map(|it| recovery_key(node, &found, it, &wallet, args.tunnel)),
+                );
             }
             Err(failure) if failure.exit == Exit::Unauthorized => return Err(failure),
             Err(failure) => {
@@ -74,6 +81,9 @@ pub fn run(args: &CheckArgs, connection: &Connection, output: &Output) -> Result
             }
         }
     }
+    let stray = "it belongs to no running node of this cluster";
+    checks
+        .extend(given.iter().map(|(path, _)| check(RECOVERY, path, CheckResult::Failed, stray, OTHER_COPY)));
     checks.push(latest_backup(args, (connection, &gateway), wallet, output));
 
     output.answer(&json!({ "checks": checks }), &doctor::table(&checks));
@@ -85,9 +95,13 @@ pub fn run(args: &CheckArgs, connection: &Connection, output: &Output) -> Result
     }
 }
 
-/// Those of the command line first, and recovery files before node files.
-fn files(args: &CheckArgs, connection: &Connection, output: &Output) -> Result<Vec<NodeFile>, Failure> {
-    let mut files = args.recovery.iter().map(|path| file::read_path(path)).collect::<Result<Vec<_>, _>>()?;
+fn is_of(file: &NodeFile, node: &KeyCheck) -> bool {
+    file.wireguard_public_key.to_string() == node.public_key
+}
+
+/// The environment's recovery files, then its node files.
+fn files(connection: &Connection, output: &Output) -> Result<Vec<NodeFile>, Failure> {
+    let mut files = Vec::new();
     let folder = connection.target()?.environment.map_or_else(config_folder, |found| Ok(found.folder))?;
     for path in ["recovery", "nodes"].iter().flat_map(|kind| file::list(&folder.join(kind))) {
         files.extend(file::read_path(&path).map_err(|failure| output.warning(failure.what())).ok());
@@ -104,7 +118,7 @@ fn recovery_key(
     tunnel: TunnelMode,
 ) -> Check {
     let verdict = |result, detail: &str, fix| check(RECOVERY, &node.node_id, result, detail, fix);
-    let mut own = files.iter().filter(|file| file.wireguard_public_key.to_string() == found.public_key);
+    let mut own = files.iter().filter(|file| is_of(file, found));
     let keys = own.find_map(|file| {
         let kept = file.recovery.as_ref().map(|key| &key.sealed_key);
         Some((file, kept.or(found.sealed_key.as_ref())?))
