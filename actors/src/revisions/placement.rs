@@ -164,7 +164,7 @@ fn publish(facts: &Facts, release: &Release) {
     let is_retiring = |policy: &&Arc<Policy>| {
         policy.cluster.membership.is_some()
             && !placement.runs_on(&node_id, &policy.name)
-            && Seat::of(&policy.name, &release.volume_root).has_joined()
+            && Seat::of(&policy.name, &release.volume_root).may_be_member()
     };
     let retiring = release.policies.iter().filter(is_retiring).map(|policy| policy.name.clone()).collect();
     placement.retiring = retiring;

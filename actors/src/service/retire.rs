@@ -75,12 +75,12 @@ impl Retirement {
         let mut outcome = self.facts.statements().drop_secrets().await.map_err(|error| describe(&error));
         for (policy, membership) in self.groups() {
             let (name, seat) = (&policy.name, Seat::of(&policy.name, &self.volume_root));
-            if self.facts.runs_on(&own.node_id, name) || !seat.has_joined() {
+            if self.facts.runs_on(&own.node_id, name) || !seat.may_be_member() {
                 continue;
             }
             let part = if policy.cluster.replica.is_empty() { JoinAs::Voter } else { JoinAs::Replica };
             let left = self.leave(policy, membership, own).await;
-            match left.and_then(|()| seat.join_as(part).map_err(|error| describe(&error))) {
+            match left.and_then(|()| seat.set_left(part).map_err(|error| describe(&error))) {
                 Ok(()) => {
                     tracing::info!("left the members of {name}");
                     self.facts.edit_machines(|_| ());

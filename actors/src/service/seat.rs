@@ -56,12 +56,14 @@ pub struct Seat {
     joining: PathBuf,
     /// It has been ready with them.
     joined: PathBuf,
+    /// It has left the group, and was not started since.
+    left: PathBuf,
 }
 
 impl Seat {
     pub fn of(service: &str, volume_root: &Path) -> Self {
         let mark = |what| volume_root.join(AGENT_DIRECTORY).join(format!("{what}-{service}"));
-        Self { joining: mark("joining"), joined: mark("joined") }
+        Self { joining: mark("joining"), joined: mark("joined"), left: mark("left") }
     }
 
     /// As what it must still join; `told` is asked when it has no part yet.
@@ -70,6 +72,11 @@ impl Seat {
             return Ok(None);
         }
         if let Ok(joining) = std::fs::read(&self.joining) {
+            if self.left.exists() {
+                remove(&self.left)?;
+                // It also syncs the folder.
+                write_atomically(&self.joining, &joining, 0o600)?;
+            }
             return Ok(Some(if joining == AS_REPLICA { JoinAs::Replica } else { JoinAs::Voter }));
         }
         let told = told();
@@ -88,6 +95,17 @@ impl Seat {
     /// It waits for the others' data, or for a place among them.
     pub fn is_joining(&self) -> bool {
         !self.has_joined() && self.joining.exists()
+    }
+
+    /// The others count a member from its join on, before it is ready.
+    pub fn may_be_member(&self) -> bool {
+        self.has_joined() || self.joining.exists() && !self.left.exists()
+    }
+
+    /// The others have removed it. If it is started again, it joins as `part`.
+    pub fn set_left(&self, part: JoinAs) -> Result<(), VaultError> {
+        write_atomically(&self.left, b"", 0o600)?;
+        self.join_as(part)
     }
 
     /// Until this is written it would join again, which does no harm.
@@ -111,14 +129,18 @@ impl Seat {
         // First, so that a power cut never leaves it without a mark.
         let mark = if part == JoinAs::Replica { AS_REPLICA } else { AS_VOTER };
         write_atomically(&self.joining, mark, 0o600)?;
-        match std::fs::remove_file(&self.joined) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(VaultError::Write { path: self.joined.display().to_string(), source: error });
-            }
-            _ => {}
-        }
+        remove(&self.joined)?;
         // Again, because it also syncs the folder.
         write_atomically(&self.joining, mark, 0o600)
+    }
+}
+
+fn remove(mark: &Path) -> Result<(), VaultError> {
+    match std::fs::remove_file(mark) {
+        Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+            Err(VaultError::Write { path: mark.display().to_string(), source })
+        }
+        _ => Ok(()),
     }
 }
 
@@ -142,6 +164,9 @@ mod tests {
             assert_eq!(joins(service, Some(part)), None);
             seat(service).join_as_voter().unwrap();
             assert_eq!(joins(service, None), Some(JoinAs::Voter));
+            seat(service).set_left(part).unwrap();
+            assert!(!seat(service).may_be_member());
+            assert_eq!((joins(service, None), seat(service).may_be_member()), (Some(part), true));
         }
     }
 }
