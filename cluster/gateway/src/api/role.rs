@@ -1,7 +1,11 @@
 //! The nodes' roles. A demotion takes a lease for each service that it stops before its statement is delivered.
 
+use std::collections::BTreeMap;
+
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use futures_util::future::join_all;
+use orama_protocol::agent::ServiceStatus;
 use orama_protocol::role_change::{RoleChange, RoleList, RoleOfNode};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
@@ -10,11 +14,13 @@ use super::{ApiError, lookup, request};
 use crate::clients::agents::Agents;
 use crate::clients::status;
 use crate::config::{Config, ControlPlane};
-use crate::controllers::budget::{Budget, Disruption, GUARDIAN, LOOK_LIMIT};
+use crate::controllers::budget::{Budget, Disruption, GUARDIAN, LOOK_LIMIT, is_raft};
 use crate::controllers::enrollment::obstacle;
 use crate::controllers::membership::Membership;
 use crate::controllers::statements::Statements;
 use crate::registry::{Blocking as _, Node, Registry, Role};
+
+type Services = BTreeMap<String, ServiceStatus>;
 
 pub async fn list(
     _: request::NoQuery,
@@ -128,6 +134,17 @@ async fn stopping(
     };
     let settings = registry.store(Registry::settings).await?;
     services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
+    let (mut others, workers) =
+        registry.store(|registry| Ok((registry.nodes()?, registry.workers()?))).await?;
+    others.retain(|it| it.role == Role::Agent && it.node_id != *node_id && !workers.contains(&it.node_id));
+    let others = join_all(others.iter().map(|other| status::agent(agents, other, LOOK_LIMIT))).await;
+    if let Some(name) =
+        unserved(&services, &Vec::from_iter(others.into_iter().flatten().map(|it| it.services)))
+    {
+        return Err(conflict(format!(
+            "{name} is healthy on no other control-plane node, so its data would stay behind on {node_id}; repair it first"
+        )));
+    }
     let has_pins = services.values().any(|it| it.backup.as_ref().is_some_and(|it| it.content_port.is_some()));
     if has_pins
         && !force
@@ -138,11 +155,33 @@ async fn stopping(
     Ok(services.into_keys().collect())
 }
 
+/// A replicated service that would stop, and that none of the others serves. They would begin it again, empty.
+fn unserved<'a>(stopping: &'a Services, others: &[Services]) -> Option<&'a String> {
+    let is_served = |name: &str| others.iter().any(|other| other.get(name).is_some_and(|it| it.healthy));
+    let replicated = stopping.iter().filter(|(name, it)| is_raft(name, it));
+    replicated.map(|(name, _)| name).find(|name| !is_served(name))
+}
+
 #[cfg(test)]
 mod tests {
     use orama_protocol::roles::NodeRole::{ControlPlane, Worker};
 
     use super::*;
+
+    #[test]
+    fn the_only_holder_of_a_database_is_not_demoted() {
+        let services = |all: &[(&str, bool)]| {
+            let service = |healthy| {
+                let status = serde_json::json!({ "state": "running", "healthy": healthy, "restarts": 0, "reason": "", "seccomp": "" });
+                serde_json::from_value(status).unwrap()
+            };
+            Services::from_iter(all.iter().map(|(name, healthy)| ((*name).to_owned(), service(*healthy))))
+        };
+        let own = services(&[("olric", true), ("registry", true), ("rqlite", false)]);
+        let [joining, serving] = [false, true].map(|is| services(&[("registry", true), ("rqlite", is)]));
+        assert_eq!(unserved(&own, std::slice::from_ref(&joining)).unwrap(), "rqlite");
+        assert_eq!(unserved(&own, &[joining, serving]), None);
+    }
 
     #[test]
     fn one_node_changes_at_a_time_and_a_control_plane_node_stays() {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_protocol::gateway::OVER_BUDGET;
 
+pub use self::voters::is_raft;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::SqlError;
 use crate::clients::status;

@@ -2,11 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use orama_protocol::roles::{NodeRole, Roles};
+use orama_config::settings::Settings;
+use orama_protocol::roles::{CONTROL_PLANE_SECRETS, NodeRole, Roles};
 use orama_wallet::invite::is_for_worker;
 
 use super::{Node, Registry, Role};
 use crate::clients::sql::SqlError;
+
+/// What a node reports of any other service is not believed.
+pub fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
+    !workers.contains(node_id) || (settings.assigns(node_id, name) && !CONTROL_PLANE_SECRETS.contains(&name))
+}
 
 impl Registry {
     /// By node id, with those that are still enrolling.

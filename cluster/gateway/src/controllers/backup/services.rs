@@ -12,7 +12,6 @@ use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
-use orama_protocol::roles::CONTROL_PLANE_SECRETS;
 
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
@@ -22,7 +21,7 @@ use crate::clients::backup::rqlite::Database;
 use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::node::{Node, Role};
-use crate::registry::{Blocking as _, Registry};
+use crate::registry::{Blocking as _, Registry, may_run};
 
 const STATUS_LIMIT: Duration = Duration::from_secs(10);
 /// A node may be compromised, and each name it reports becomes an object.
@@ -143,10 +142,6 @@ impl Services {
             ))
         })
     }
-}
-
-fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
-    !workers.contains(node_id) || (settings.assigns(node_id, name) && !CONTROL_PLANE_SECRETS.contains(&name))
 }
 
 /// `nodes` are ids, and whether each is reachable.

@@ -37,6 +37,11 @@ enum Standing {
     Down(&'static str),
 }
 
+/// Whether the service is a Raft group. One of a user's shows that only while it reports voters.
+pub fn is_raft(name: &str, service: &ServiceStatus) -> bool {
+    REPLICATED.contains(&name) || !service.voters.is_empty()
+}
+
 /// The error names the first group that would lose quorum.
 pub fn check(
     members: &Members,

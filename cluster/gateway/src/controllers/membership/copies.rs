@@ -17,7 +17,7 @@ use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::{Endpoint, first_of};
 use crate::clients::sql::SqlError;
 use crate::clients::status;
-use crate::registry::{Blocking as _, Leave, Leaving, Node, Role};
+use crate::registry::{Blocking as _, Leave, Leaving, Node, Role, may_run};
 
 /// A node that is silent for longer counts as having no copies.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -39,16 +39,25 @@ impl Membership {
             return Ok(None);
         }
         let statuses = join_all(nodes.iter().map(|other| status::agent(agents, other, PATIENCE))).await;
-        let services = statuses.iter().flatten().flat_map(|status| status.services.values());
-        let mut declared = services.filter_map(|service| service.backup.as_ref());
-        let Some((port, content_port)) =
-            declared.find_map(|it| Some((it.port, it.content_port.filter(|_| it.format == FORMAT)?)))
-        else {
+        let (settings, workers) = self
+            .store(|this| Ok((this.registry.settings().unwrap_or_default(), this.registry.workers()?)))
+            .await?;
+        let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
+        let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {
+            let mut services = status.as_ref().ok()?.services.iter().filter(|(name, _)| runs(other, name));
+            services.find_map(|(name, service)| {
+                let backup = service.backup.as_ref().filter(|it| it.format == FORMAT)?;
+                Some((name, backup.port, backup.content_port?))
+            })
+        });
+        let Some((name, port, content_port)) = declared.filter(|(name, ..)| runs(node, name)) else {
             return Ok(None);
         };
 
         let (mut own, mut others) = (None, Vec::new());
-        for (other, _) in nodes.iter().zip(&statuses).filter(|(_, status)| status.is_ok()) {
+        for (other, _) in
+            nodes.iter().zip(&statuses).filter(|(other, status)| status.is_ok() && runs(other, name))
+        {
             let at = |port| {
                 Endpoint::new(self.overlay.address, SocketAddrV4::new(other.wg_ip, port))
                     .with_patience(PATIENCE)
