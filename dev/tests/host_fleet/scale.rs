@@ -183,11 +183,14 @@ fn committees_follow_a_growing_cluster() {
             "real, {size} nodes: all healthy {:.1} s after a total power loss",
             began.elapsed().as_secs_f64()
         );
-        let rebooted = at_rest(&cluster, is_committee);
-        assert!(
-            after.iter().all(|(node, key)| rebooted[node].holders == key.holders),
-            "{after:?}\n{rebooted:?}"
-        );
+        // A key whose guardian was slow to unlock moves away from it, and back later.
+        let moved = || {
+            let rebooted = at_rest(&cluster, is_committee);
+            Vec::from_iter(after.keys().filter(|node| rebooted[*node].holders != after[*node].holders))
+        };
+        while let [node, ..] = moved()[..] {
+            assert!(began.elapsed() < 2 * REST_LIMIT, "the key of {node} has other guardians than before");
+        }
     }
     assert!(
         per_join.iter().all(|writes| 2 * writes <= 3 * per_join[0]),

@@ -8,7 +8,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use serde_json::Value;
 
@@ -61,7 +60,10 @@ impl Cluster {
     pub fn stop(&mut self) {
         if let Some(mut up) = self.up.take() {
             up.kill().and_then(|()| up.wait()).unwrap();
-            std::thread::sleep(Duration::from_millis(500));
+            // Its nodes hold the lock until they have exited.
+            if let Ok(claim) = fs::File::open(self.path("pid")) {
+                claim.lock().unwrap();
+            }
         }
     }
 
