@@ -104,6 +104,8 @@ pub enum NodeCommand {
         service: Option<String>,
     },
     /// Sends a command to a node.
+    // Clap would name the node first.
+    #[command(override_usage = "orama node command [OPTIONS] <ACTION> <NODE|--node-id <ID>|--wg-ip <IP>>")]
     Command {
         /// What to do.
         #[arg(value_name = "ACTION", value_parser = action())]
