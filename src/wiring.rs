@@ -291,16 +291,19 @@ fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) 
     })
 }
 
-/// Where this node's gateway, which runs as `uid`, asks for WireGuard peers.
+/// Where this node's gateway, which runs as `uid`, asks for WireGuard peers and for the cluster secret.
 fn serve_gateway(actors: &Actors, uid: u32) {
     let (mesh, record) = (Arc::clone(&actors.mesh), actors.record.clone());
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
     match AgentSocket::bind(&actors.run.join(GATEWAY_SOCKET), uid) {
         Ok(socket) => {
             let facts = actors.registry.facts.clone();
-            let answer = async move |line| {
+            let answer = async move |line: zeroize::Zeroizing<Vec<u8>>| {
                 if facts.forwards_only(GATEWAY_SERVICE) {
                     return orama_actors::wg::refuse_line("a worker's gateway cannot change the mesh");
+                }
+                if let Some(answer) = orama_actors::secrets::answer_line(&facts, &line).await {
+                    return answer;
                 }
                 orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await
             };

@@ -53,13 +53,15 @@ pub async fn reread(facts: &Facts, record: &Record) -> Result<(), RecordProblem>
     Ok(())
 }
 
-/// Whether the agent may send this service's password to that node. Not to one whose admission it does not have.
+/// Whether the agent may send this service's password to that node. Not to one whose admission it does not have, or
+/// whose demotion it may not have heard of.
 pub(crate) fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
     let is_known = {
         let machines = facts.machines();
         machines.door.is_none() || machines.others.get(node_id).is_some_and(|it| it.admission.is_some())
     };
-    is_known && facts.runs_on(node_id, service) || facts.variables().is_some_and(|own| own.node_id == node_id)
+    is_known && facts.runs_on(node_id, service) && crate::secrets::knows_recipients(facts)
+        || facts.variables().is_some_and(|own| own.node_id == node_id)
 }
 
 fn others(volume_root: &Path, state: &EarlyState) -> BTreeMap<String, Machine> {

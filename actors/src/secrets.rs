@@ -18,7 +18,8 @@ use std::time::Duration;
 use orama_config::grant::{Entitlement, GrantError, Keyring};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_policy::{Common, OtherNode, Policy};
-use orama_protocol::rotation::{Grant, GrantRequest, NodeSecrets, Rotation};
+use orama_protocol::mesh_control::LINE_LIMIT_BYTES;
+use orama_protocol::rotation::{Grant, GrantRequest, HeldSecret, NodeSecrets, Rotation, SecretQuery};
 use orama_volume::vault::{Vault, VaultError};
 use orama_wallet::Address;
 pub use peers::routes;
@@ -30,6 +31,7 @@ use crate::custody::{Record, RecordProblem};
 use crate::facts::{ApiToken, Facts, Scope};
 use crate::ports::LaunchFailure;
 use crate::services::ServicesActor;
+use crate::socket::line_of;
 use crate::supervise::{Link, lock};
 use crate::{describe, roles};
 
@@ -115,7 +117,7 @@ impl Secrets {
         self.0.attached.get().ok_or(SecretsError::Locked)
     }
 
-    fn publish(&self, keyring: &Keyring, rotation: Option<&Rotation>) {
+    pub(crate) fn publish(&self, keyring: &Keyring, rotation: Option<&Rotation>) {
         let mut status = lock(&self.0.status);
         *status = Some(NodeSecrets {
             epoch: keyring.current.epoch(),
@@ -146,6 +148,21 @@ pub fn of_service(
     }
 }
 
+/// Whether the node has the statements that say who may know its current secrets. One that is enrolled after a rotation
+/// has the secrets first.
+pub(crate) fn knows_recipients(facts: &Facts) -> bool {
+    let stored = || Some(credentials(&facts.secrets().0.attached.get()?.0).ok()?.epoch());
+    let epoch = facts.secrets().status().map(|status| status.epoch).or_else(stored).unwrap_or(0);
+    let is_known = |rotation: Rotation| rotation.epoch >= epoch && awaited(facts, &rotation).is_none();
+    epoch == 0 || facts.statements().latest::<Rotation>().is_some_and(|accepted| is_known(accepted.body))
+}
+
+/// The kind of a statement that came before this rotation, and has not arrived.
+fn awaited<'a>(facts: &Facts, rotation: &'a Rotation) -> Option<&'a String> {
+    let held = |kind: &str| facts.statements().statement(kind).map_or(0, |held| held.sequence);
+    rotation.after.iter().find_map(|(kind, sequence)| (held(kind) < *sequence).then_some(kind))
+}
+
 /// The node's key, vouched for to the holder of this X25519 key.
 pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
     let shared = agree(facts, reader).await?;
@@ -154,6 +171,21 @@ pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, S
         Ok((keyring.current.request(place.node_id, key, &shared)?, false))
     })
     .await
+}
+
+/// The answer to a `SecretQuery` of this node's gateway, or None if the line is something else.
+pub async fn answer_line(facts: &Facts, line: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let SecretQuery::ClusterSecret = serde_json::from_slice(line).ok()?;
+    let held = async {
+        let record = &facts.secrets().attached()?.1;
+        let founder = record.door().await?.and_then(|door| door.authority().wallet());
+        let cluster_secret = record.cluster_secret().await?.cluster_secret;
+        Ok::<_, SecretsError>(HeldSecret { cluster_secret, founder: founder.map(|it| it.to_string()) })
+    };
+    Some(match held.await {
+        Ok(held) => line_of(&held, LINE_LIMIT_BYTES),
+        Err(error) => crate::wg::refuse_line(&describe(&error)),
+    })
 }
 
 /// Takes a grant that came with the agent token, and invites the other nodes to get theirs here.

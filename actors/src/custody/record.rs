@@ -323,7 +323,7 @@ impl Record {
         .await
     }
 
-    pub(super) async fn cluster_secret(&self) -> Result<ClusterSecret, RecordProblem> {
+    pub(crate) async fn cluster_secret(&self) -> Result<ClusterSecret, RecordProblem> {
         let cluster = self.look(|state| state.cluster.clone()).await?;
         let held = self
             .blocking(|volume, _| crate::secrets::credentials(volume.root()).map_err(RecordProblem::Files));

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use orama_config::grant::Keyring;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
 use orama_mesh::PrivateKey;
+use orama_policy::JoinAs;
 use orama_protocol::profiles::ReleaseProfile;
+use orama_protocol::rotation::Rotation;
 use orama_volume::vault::Vault;
 use orama_wallet::invite::{Invite, SignedInvite};
 use orama_wallet::statement::Admission;
@@ -134,6 +137,20 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
 }
 
 #[actix::test]
+async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the_roles() {
+    let (node, secret) = (Node::new(), orama_config::grant::fresh_secret(1).unwrap());
+    let keyring = Keyring { current: Credentials::of_cluster(secret.expose()), next: None };
+    node.facts.secrets().publish(&keyring, None);
+    let is_asked = || may_ask(&node.facts, &id(BY_OWNER), REGISTRY);
+    assert!(!is_asked());
+    let rotation = Rotation { epoch: 1, after: [("roles".into(), 1)].into(), ..Rotation::default() };
+    node.facts.statements().accept(draft("ours", 1, &rotation).unwrap()).await.unwrap();
+    assert!(!is_asked());
+    node.appoints(1, (INVITED, INVITED), NodeRole::Worker).await;
+    assert!(is_asked());
+}
+
+#[actix::test]
 async fn a_worker_runs_only_what_names_it_and_never_the_registry() {
     let node = Node::new();
     assert_eq!(node.services_of(INVITED), ["gateway", "vault-guardian"]);
@@ -162,6 +179,9 @@ async fn a_demoted_voter_runs_on_until_it_has_left_and_a_promoted_node_waits_for
     node.appoints(2, (OWN, OWN), NodeRole::Worker).await;
     assert_eq!((state(), facts.runs_here("olric")), ((true, false, None), false));
     seat.join_as_voter().unwrap();
+    node.reboot();
+    assert_eq!(state(), (true, false, None), "one that is still copying has a vote too");
+    seat.set_left(JoinAs::Voter).unwrap();
     node.reboot();
     assert_eq!(state(), (false, true, worker(&[])));
 

@@ -49,10 +49,8 @@ async fn issue(facts: &Facts, asked: GrantRequest) -> Result<Grant, SecretsError
     with_keyring(facts, move |keyring, place| {
         let applicant = Applicant::open(&asked, &shared)?;
         // Or a node that missed a demotion would undo the rotation that followed it.
-        for (kind, sequence) in place.rotation.iter().flat_map(|rotation| &rotation.after) {
-            if place.facts.statements().statement(kind).map_or(0, |held| held.sequence) < *sequence {
-                return Err(SecretsError::Behind(kind.clone()));
-            }
+        if let Some(kind) = place.rotation.and_then(|rotation| super::awaited(place.facts, rotation)) {
+            return Err(SecretsError::Behind(kind.clone()));
         }
         let entitlement = roles::entitlement_of(place.facts, &asked.node_id, &wireguard.to_string());
         let entitlement = entitlement.ok_or_else(|| SecretsError::Stranger(asked.node_id.clone()))?;

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use orama_policy::ClusterSecret;
 use orama_protocol::statement::{KINDS_MAX, OwnerStatement};
 use orama_protocol::update::RELEASE_PORT;
 use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
@@ -84,7 +85,7 @@ impl Statements {
 
 fn key(volume_root: &Path) -> Option<Zeroizing<[u8; 32]>> {
     let held = crate::secrets::credentials(volume_root).ok()?;
-    let secret = held.cluster_secret().filter(|secret| !secret.is_empty())?;
+    let secret = ClusterSecret::of(held.cluster_secret().filter(|secret| !secret.is_empty())?).current();
     let hash = Sha256::new_with_prefix("orama statement secrets 1").chain_update(secret.as_bytes());
     Some(Zeroizing::new(hash.finalize().into()))
 }

@@ -20,13 +20,17 @@ pub struct SecretArgs {
     /// Accept a name that no node has as a service: one used only in `secret_of`, or not yet deployed.
     #[arg(long)]
     force: bool,
+    /// Print the secret as it was in this secret epoch, before later rotations. A cluster begins in epoch 0.
+    #[arg(long, value_name = "N")]
+    epoch: Option<u64>,
 }
 
 pub fn run(args: &SecretArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let name = &args.name;
     let doing = format!("cannot get the secret of {name}");
     let failed = |error: CallError| error.into_failure(&doing);
-    let body = gateway.post(SECRET_PATH, &SecretRequest { service: name.clone() });
+    let path = args.epoch.map_or(SECRET_PATH.into(), |epoch| format!("{SECRET_PATH}?epoch={epoch}"));
+    let body = gateway.post(&path, &SecretRequest { service: name.clone() });
     let body = Zeroizing::new(body.map_err(failed)?);
     let ServiceSecret { secret } = gateway::decode(SECRET_PATH, &body).map_err(failed)?;
     // The gateway derives a secret from any name, so a typo would yield a password that opens nothing.

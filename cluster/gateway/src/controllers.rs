@@ -5,8 +5,8 @@
 //! notifier -> fleet -> alarms, rollout, standby, certificates
 //! membership -> rollout -> budget, audit, backup
 //! standby -> audit, certificates
-//! rotation -> statements, certificates
-//! backup, operators -> certificates
+//! backup -> rotation -> statements, certificates
+//! operators -> certificates
 //! ```
 
 pub mod admin_key;

@@ -25,7 +25,6 @@ use crate::controllers::admin_key::{self, AdminKeyError};
 use crate::controllers::backup;
 use crate::controllers::certificates::tls::{self, TlsError};
 use crate::controllers::leader::Role;
-use crate::controllers::rotation;
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
 use crate::registry::{Registry, Seal};
@@ -38,8 +37,6 @@ use site::Site;
 const CONNECTIONS: usize = 512;
 /// The same on the loopback listener, which has one client.
 const LOCAL_CONNECTIONS: usize = 32;
-/// A private key in PEM, perhaps with its chain.
-const KEY_LIMIT_BYTES: u64 = 256 * 1024;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -170,12 +167,7 @@ fn seal(config: &Config, registry: Registry) -> Result<Registry, StartError> {
 
 /// The writes of every start. Returns where the admin key was written, if one was made. Blocks.
 fn prepare(config: &Config, sql: Arc<dyn Sql>) -> Result<Option<PathBuf>, StartError> {
-    let registry = migrate(config, Arc::clone(&sql))?;
-    if let Some(path) = shared_key(config) {
-        let key = orama_files::read_secret(path, KEY_LIMIT_BYTES)
-            .map_err(|source| FileError::Read { path: path.clone(), source })?;
-        rotation::reseal(&sql, &key)?;
-    }
+    let registry = migrate(config, sql)?;
     let first = config.public.as_ref().and_then(|public| public.first_key.as_deref());
     let admin_key = admin_key::ensure(&registry, config.data_folder(), first)?;
     if let Some(path) = &admin_key {

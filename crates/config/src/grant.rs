@@ -312,7 +312,8 @@ impl Keyring {
         }
         if let Held::ClusterSecret(secret) = &mut granted.held {
             let new = ClusterSecret::of(secret.expose());
-            match self.current.cluster_secret() {
+            // A worker that was just promoted may have pulled the complete secret from a peer.
+            match self.current.cluster_secret().or_else(|| self.prepared(rotation)?.cluster_secret()) {
                 Some(earlier) => *secret = Redacted::new(std::mem::take(&mut *new.following(earlier))),
                 None if new.is_complete() => {}
                 None => return Err(GrantError::Malformed),

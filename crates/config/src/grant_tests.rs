@@ -89,6 +89,17 @@ fn a_rotation_is_prepared_from_one_node_and_switches_on_commit() {
 }
 
 #[test]
+fn a_promoted_worker_takes_the_owners_grant_once_a_peer_has_completed_it() {
+    let (mut a, mut w) = (Node::control_plane("a"), Node::worker("w"));
+    let (rotation, _) = a.prepare(1, &[issuer(FIRST)]);
+    let bare = ClusterSecret::of(a.keyring.next.as_ref().unwrap().cluster_secret().unwrap()).current();
+    let grant = issue(bare, &w.applicant(), "w", &Entitlement::ControlPlane, false).unwrap();
+    assert_eq!(w.accept(&grant, Some(&rotation)), Err(GrantError::Malformed));
+    assert_eq!(w.pull(&a, &Entitlement::ControlPlane, Some(&rotation)), Ok(true));
+    assert_eq!(w.accept(&grant, Some(&rotation)), Ok(false));
+}
+
+#[test]
 fn nodes_that_were_off_catch_up_over_several_epochs_and_never_go_back() {
     let (mut a, mut b, mut w) = (Node::control_plane("a"), Node::control_plane("b"), Node::worker("w"));
     let (first, old_grant) = a.prepare(1, &[issuer(FIRST)]);

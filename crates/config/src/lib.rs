@@ -5,7 +5,6 @@
 #![forbid(unsafe_code)]
 
 pub mod grant;
-pub mod handover;
 pub mod logs;
 pub mod network;
 pub mod root;

@@ -39,25 +39,28 @@ pub struct OtherNode {
     pub wg_ip: IpAddr,
 }
 
-/// The text of a cluster's secret. After a rotation it is `epoch:NUMBER:HEX:FIRST`, where `FIRST` is the secret of epoch 0.
-/// That one authenticates nothing any more, and stays because stored data names what was derived from it.
+/// The text of a cluster's secret. After a rotation it is `epoch:NUMBER:HEX:EARLIER`, where `EARLIER` is such a text too, down
+/// to the secret of epoch 0. Earlier secrets authenticate nothing. They stay because stored data may depend on them.
 #[derive(Clone, Copy)]
 pub struct ClusterSecret<'a> {
     epoch: u64,
     current: &'a str,
-    first: Option<&'a str>,
+    earlier: Option<&'a str>,
 }
 
 impl<'a> ClusterSecret<'a> {
+    /// How many earlier secrets a text keeps, besides that of epoch 0.
+    pub const EARLIER_KEPT: usize = 32;
+
     /// Any text in another form is a secret of epoch 0.
     pub fn of(text: &'a str) -> Self {
         let rotated = || {
             let mut parts = text.strip_prefix("epoch:")?.splitn(3, ':');
-            let (epoch, digits, first) = (parts.next()?.parse().ok()?, parts.next()?, parts.next());
-            let current = &text[..text.len() - first.map_or(0, |first| first.len() + 1)];
-            (epoch > 0 && digits.len() == 64).then_some(Self { epoch, current, first })
+            let (epoch, digits, earlier) = (parts.next()?.parse().ok()?, parts.next()?, parts.next());
+            let current = &text[..text.len() - earlier.map_or(0, |earlier| earlier.len() + 1)];
+            (epoch > 0 && digits.len() == 64).then_some(Self { epoch, current, earlier })
         };
-        rotated().unwrap_or(Self { epoch: 0, current: text, first: Some(text) })
+        rotated().unwrap_or(Self { epoch: 0, current: text, earlier: None })
     }
 
     pub fn epoch(self) -> u64 {
@@ -69,15 +72,29 @@ impl<'a> ClusterSecret<'a> {
         self.current
     }
 
-    /// False for a new secret that does not yet name the first one.
-    pub fn is_complete(self) -> bool {
-        self.first.is_some()
+    /// This secret and the earlier ones, newest first.
+    pub fn history(self) -> impl Iterator<Item = Self> {
+        std::iter::successors(Some(self), |secret| secret.earlier.map(Self::of))
     }
 
-    /// The text of this secret as the successor of `earlier`.
+    /// None if the cluster has not had this epoch, or no longer keeps it.
+    pub fn in_epoch(self, epoch: u64) -> Option<Self> {
+        self.history().find(|secret| secret.epoch == epoch)
+    }
+
+    /// False for a new secret that does not yet name the first one.
+    pub fn is_complete(self) -> bool {
+        self.in_epoch(0).is_some()
+    }
+
+    /// The text of this secret as a successor of `earlier`, with the history of both: a node that was off has a gap in its own.
     pub fn following(self, earlier: &str) -> Zeroizing<String> {
-        let first = ClusterSecret::of(earlier).first.filter(|_| self.epoch > 0);
-        Zeroizing::new(first.map_or_else(|| self.current.into(), |first| [self.current, first].join(":")))
+        let known = self.history().chain(ClusterSecret::of(earlier).history());
+        let mut before: BTreeMap<u64, &str> =
+            known.filter(|it| it.epoch < self.epoch).map(|it| (it.epoch, it.current)).collect();
+        let first = before.remove(&0);
+        let latest = before.into_values().rev().take(Self::EARLIER_KEPT);
+        Zeroizing::new(Vec::from_iter([self.current].into_iter().chain(latest).chain(first)).join(":"))
     }
 
     /// A key for the purpose that the label names.
@@ -148,10 +165,10 @@ impl Common {
     fn of(&self, service: &str) -> Option<[Secret; 2]> {
         match &self.source {
             Source::Cluster(text) => {
-                let ClusterSecret { current, first, .. } = ClusterSecret::of(text);
+                let secret = ClusterSecret::of(text);
                 let derive =
-                    |from: &str| Secret(derived(from.as_bytes(), &[SECRET_LABEL, service.as_bytes()]));
-                Some([current, first.unwrap_or(current)].map(derive))
+                    |from: ClusterSecret<'_>| Secret(from.derive(&[SECRET_LABEL, service.as_bytes()]));
+                Some([secret, secret.in_epoch(0).unwrap_or(secret)].map(derive))
             }
             Source::Granted(services) => {
                 Some(services.get(service)?.each_ref().map(|it| Secret(it.0.clone())))

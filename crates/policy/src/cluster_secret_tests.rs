@@ -87,9 +87,9 @@ fn rotated(epoch: u64, digit: &str, earlier: &str) -> Zeroizing<String> {
 }
 
 #[test]
-fn a_rotated_secret_names_its_epoch_and_keeps_the_first_secret() {
+fn a_rotated_secret_names_its_epoch_and_keeps_the_earlier_secrets() {
     let second = rotated(2, "b", &rotated(1, "a", "the:first"));
-    assert_eq!(*second, format!("epoch:2:{}:the:first", "b".repeat(64)));
+    assert_eq!(*second, format!("epoch:2:{}:epoch:1:{}:the:first", "b".repeat(64), "a".repeat(64)));
     let parts = ClusterSecret::of(&second);
     assert_eq!((parts.epoch(), parts.current()), (2, &second[..72]));
     assert!(parts.is_complete() && !ClusterSecret::of(parts.current()).is_complete());
@@ -97,6 +97,20 @@ fn a_rotated_secret_names_its_epoch_and_keeps_the_first_secret() {
         let parts = ClusterSecret::of(other);
         assert_eq!((parts.epoch(), parts.current(), &**parts.following("x")), (0, other, other));
     }
+}
+
+#[test]
+fn the_history_has_no_gap_after_a_missed_rotation_and_is_bounded() {
+    let epochs = |text: &str| Vec::from_iter(ClusterSecret::of(text).history().map(ClusterSecret::epoch));
+    let mut secret = rotated(2, "b", &rotated(1, "a", "first"));
+    assert_eq!(epochs(&ClusterSecret::of(&secret).following("first")), [2, 1, 0]);
+    assert_eq!(ClusterSecret::of(&rotated(2, "b", "first")).following(&secret), secret);
+    for epoch in u64::MAX - 100..=u64::MAX {
+        secret = rotated(epoch, "c", &secret);
+    }
+    let kept = (0..=ClusterSecret::EARLIER_KEPT as u64).map(|back| u64::MAX - back);
+    assert_eq!(epochs(&secret), Vec::from_iter(kept.chain([0])));
+    assert!(secret.len() + 64 < 4096, "an enrollment takes no more");
 }
 
 #[test]

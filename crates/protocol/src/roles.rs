@@ -9,7 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::statement::Body;
 
 /// Secrets that control the cluster. A worker gets none of them.
-pub const CONTROL_PLANE_SECRETS: [&str; 3] = ["gateway", "registry", "operator"];
+pub const CONTROL_PLANE_SECRETS: [&str; 3] = [GATEWAY, "registry", OPERATOR];
+/// The service whose TLS key and certificate the gateways have.
+pub const GATEWAY: &str = "gateway";
+/// The first API key is this name's secret, as in the gateway's profile.
+pub const OPERATOR: &str = "operator";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -12,6 +12,9 @@ pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
 /// Most certificates that a rotation names as replaced. A CLI that missed more needs a new environment.
 pub const REPLACED_MAX: usize = 16;
 
+/// In the obstacle while a demoted node has yet to leave a Raft group. Clients match these words.
+pub const STILL_VOTES: &str = "would lose quorum with the voters that get no new secret";
+
 /// Everything that the gateway needs to finish a rotation without the CLI. It can open none of the secrets.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RotationRequest {
@@ -19,8 +22,6 @@ pub struct RotationRequest {
     pub statement: OwnerStatement,
     /// For control-plane nodes that are up. The others get theirs from these.
     pub grants: Vec<Grant>,
-    /// The new secret, sealed to the gateways that will run with it.
-    pub sealed_secret: String,
     /// The owner's signature over the new certificate.
     pub certificate_signature: String,
     /// The backup key with the new signer, if the cluster has one.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::Redacted;
 use crate::statement::Body;
 
 /// `GET` with `?challenge=`, a WireGuard public key in URL encoding, returns a [`GrantRequest`]. `POST` takes a [`Grant`].
@@ -29,8 +30,6 @@ pub struct Rotation {
     pub certificate: String,
     /// SHA-256 of their earlier certificates, newest first.
     pub replaces: Vec<String>,
-    /// The public key to which the gateways hand the registry over; it is derived from their new TLS key.
-    pub handover: String,
     /// By kind, the sequence numbers of the statements that a node must have before it passes the new secrets on.
     pub after: BTreeMap<String, u64>,
     /// The WireGuard key of every node that stays, by node id. No other machine gets anything of the new secret.
@@ -79,4 +78,20 @@ pub struct Grant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Commit {
     pub epoch: u64,
+}
+
+/// What a gateway asks its own node's agent, on the socket of [`crate::mesh_control`]. The answer is a [`HeldSecret`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case")]
+pub enum SecretQuery {
+    ClusterSecret,
+}
+
+/// What a gateway needs to reseal a registry of an earlier secret epoch, and must not take from that registry.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HeldSecret {
+    /// With the earlier secrets.
+    pub cluster_secret: Redacted,
+    /// The address of the cluster's first owner.
+    pub founder: Option<String>,
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use orama_protocol::rotate::{ROTATION_PATH, RotationState};
+use orama_protocol::rotate::{ROTATION_PATH, RotationState, STILL_VOTES};
 use serde::Serialize;
 
 use self::access::Access;
@@ -27,9 +27,12 @@ use crate::wallet::{Wallet, WalletArgs};
 
 /// For a confirmation.
 pub const CONSEQUENCE: &str = "the cluster secret is replaced: services restart with new passwords, Olric is emptied, \
-                               and all API keys, sign-ins, operator wallets and open invites stop working";
+                               a service cannot open data that it encrypted with ${secret}, and all API keys, \
+                               sign-ins, operator wallets and open invites stop working";
 const DOING: &str = "cannot rotate the cluster secret";
 const WAIT_SECONDS: u64 = 300;
+/// For the other voters to report that a demoted node has left.
+const LEAVE_LIMIT: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
@@ -95,7 +98,16 @@ pub fn now(
     output: &Output,
 ) -> Result<Rotated, Failure> {
     let cluster = Cluster::open(connection)?;
-    let access = cluster.begin(&Plan::make(&cluster.gateway, Some(former))?, wallet, output)?;
+    let end = Instant::now() + LEAVE_LIMIT;
+    let plan = loop {
+        match Plan::make(&cluster.gateway, Some(former)) {
+            Err(failure) if failure.what().contains(STILL_VOTES) && Instant::now() < end => {
+                std::thread::sleep(LOOK_EVERY);
+            }
+            plan => break plan?,
+        }
+    };
+    let access = cluster.begin(&plan, wallet, output)?;
     cluster.follow(&access, WAIT_SECONDS, output)
 }
 
@@ -248,7 +260,8 @@ impl Cluster {
 fn elsewhere(waits_for: Option<String>) -> Failure {
     let why = waits_for.map(|why| format!(" ({})", printable(&why, 400))).unwrap_or_default();
     Failure::new(Exit::Unfinished, format!("{DOING}: another rotation is under way{why}")).next(format!(
-        "the cluster finishes it by itself; then sign in with `{}`",
+        "the cluster finishes it by itself; run `{}` on the machine that began it, and `{}` on others",
+        suggest::command(&["cluster", "rotate"]),
         suggest::command(&["login"])
     ))
 }

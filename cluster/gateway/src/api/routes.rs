@@ -177,7 +177,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Get and renew a certificate by ACME
     POST ACME_PATH, OWN, certificate::order(AcmeRequest) -> [PublicCertificate];
     /// Get a service's secret
-    POST SECRET_PATH, OWN, secret::show(SecretRequest) -> [ServiceSecret];
+    POST SECRET_PATH, OWN, secret::show[secret::SecretQuery](SecretRequest) -> [ServiceSecret];
     /// Back up the registry, encrypted to the owner's wallet
     POST BACKUP_PATH, OPERATE, backup::take(BackupRequest) -> [Backup];
     /// Restore a backup into a registry without nodes

@@ -22,6 +22,7 @@ use zeroize::Zeroizing;
 pub use self::jobs::{BackupJobs, IDLE_LIMIT};
 use super::Wake;
 use super::certificates::{Identity, tls};
+use super::rotation::Epochs;
 use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
 use crate::config::{Config, ControlPlane};
@@ -98,10 +99,23 @@ impl Backups {
         keep(&self.config.data_folder().join(BEFORE_UPDATE), &backup.archive)
     }
 
-    /// Fills an empty registry from a dump that a gateway with the same certificate made. One that has lost its owner
+    /// Fails unless the dump is this cluster's. Returns it resealed if it is from before a rotation. Blocks.
+    fn own(&self, dump: &Dump) -> Result<Option<Dump>, RestoreError> {
+        let certificate = self.certificate();
+        match self.registry.check_own(dump, &certificate) {
+            Err(RestoreError::Foreign) => {
+                let epochs = Epochs::ask(&self.config, &certificate)?.ok_or(RestoreError::Foreign)?;
+                epochs.reseal_dump(dump)?.ok_or(RestoreError::Foreign).map(Some)
+            }
+            checked => checked.map(|()| None),
+        }
+    }
+
+    /// Fills an empty registry from a dump of this cluster. One that has lost its owner
     /// counts as empty, as it cannot verify the signature that [`Self::replace`] needs. Blocks.
     pub fn restore(&self, dump: &Dump) -> Result<(), RestoreError> {
-        self.registry.check_own(dump, &self.certificate())?;
+        let resealed = self.own(dump)?;
+        let dump = resealed.as_ref().unwrap_or(dump);
         match self.registry.restore(dump) {
             Err(RestoreError::InUse) if self.registry.has_lost_owner(dump)? => self.registry.replace(dump)?,
             restored => restored?,
@@ -113,7 +127,7 @@ impl Backups {
     /// Tries [`Self::replace`] on a scratch copy. Blocks.
     fn rehearse(&self, dump: &Dump, from_other_cluster: bool) -> Result<(), RestoreError> {
         if !from_other_cluster {
-            self.registry.check_own(dump, &self.certificate())?;
+            self.own(dump)?;
         }
         Registry::rehearse(dump)
     }
@@ -126,7 +140,7 @@ impl Backups {
                 "{taken} of {of} alarm targets and the stopped releases; nodes and keys are this cluster's"
             ));
         }
-        self.registry.replace(dump)?;
+        self.registry.replace(self.own(dump)?.as_ref().unwrap_or(dump))?;
         self.membership_changed.notify_one();
         // Reading them opens every sealed token.
         let (nodes, _) = (self.registry.nodes()?, self.registry.cluster_secret()?);

@@ -5,6 +5,7 @@
 //! └────────── a gateway with the old secret ─────────┘                └────── a gateway with the new one ──────┘
 //! ```
 
+mod quorum;
 mod reseal;
 #[cfg(test)]
 mod tests;
@@ -15,23 +16,22 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
 use orama_config::grant::agent_token;
-use orama_config::handover::seal_old;
 use orama_config::statement::{self, Refusal, Taken};
 use orama_protocol::backup::BackupKey;
 use orama_protocol::rotate::{RotationNode, RotationRequest, RotationState};
-use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Commit, Rotation};
+use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Commit, Grant, Rotation};
 use orama_protocol::statement::AGENT_STATEMENTS_PATH;
 use orama_wallet::statement::Certificate;
 use tokio::sync::Notify;
 
-pub use self::reseal::reseal;
+pub use self::reseal::Epochs;
 use super::named_alarms::NamedAlarms;
 use super::statements::{LOCKED, Statements, UNREACHABLE, call, post};
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::config::ControlPlane;
-use crate::registry::{Blocking as _, Handover, Leave, Node, Registry, Role};
+use crate::registry::{Blocking as _, Handover, Leave, Node, Registry, Role, Rotated};
 
 /// Between two rounds while a rotation is under way, or a node is behind.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
@@ -40,6 +40,8 @@ const IDLE_PAUSE: Duration = Duration::from_secs(10);
 /// For a node to say whether it takes its new token. One that is off must not delay the next round for the others.
 const TOKEN_LIMIT: Duration = Duration::from_secs(2);
 const ALARM: &str = "rotation";
+const UNSIGNED: &str = "run `orama cluster rotate` again: the registry went back to before the last rotation, so backups \
+                        and sign-ins on other machines fail";
 const UNDER_WAY: &str = "another rotation is under way";
 
 #[derive(Debug, thiserror::Error)]
@@ -96,6 +98,9 @@ impl Rotations {
             }
         };
         join_all(nodes.iter().zip(&mut state.nodes).map(ask)).await;
+        if challenge.is_some() && state.obstacle.is_none() && state.next_certificate.is_none() {
+            state.obstacle = quorum::obstacle(&self.registry, agents, &nodes).await?;
+        }
         Ok(state)
     }
 
@@ -150,7 +155,7 @@ impl Rotations {
             "the restored registry is not in control yet; see `orama status`"
         } else if registry.is_enrolling(now())? {
             "a node is being enrolled; try again when it has joined"
-        } else if reseal::certificate_of(&registry.cluster_secret()?)? != self.certificate {
+        } else if reseal::certificate_of(registry.cluster_secret()?.expose())? != self.certificate {
             "the gateways' certificate is not derived from the registry's cluster secret"
         } else {
             return Ok(None);
@@ -205,10 +210,8 @@ impl Rotations {
         }
         // A row that cannot be read would stop the new gateways, so it must show now.
         self.registry.guardian_tokens().and(self.registry.heartbeat_url())?;
-        let sealed_old_secret = seal_old(&self.registry.cluster_secret()?, &rotation.handover)
-            .map_err(|error| invalid(&error))?;
         let epoch = rotation.epoch;
-        if !self.registry.begin_rotation(&Handover { rotation, request, sealed_old_secret })? {
+        if !self.registry.begin_rotation(&Handover { rotation, request })? {
             return Err(BeginError::Obstacle(UNDER_WAY.into()));
         }
         tracing::warn!(epoch, "rotating the cluster secret");
@@ -240,7 +243,7 @@ impl Rotations {
             false => Vec::new(),
         };
         let waiting = match &handover {
-            Some(handover) => self.switch(agents, handover, &nodes).await.err(),
+            Some(handover) => self.switch(agents, handover, &nodes, &rotated).await.err(),
             None => None,
         };
         match (&waiting, &handover) {
@@ -254,6 +257,7 @@ impl Rotations {
                 );
                 self.named_alarms.set(ALARM, &text);
             }
+            (None, None) if rotated.is_unsigned => self.named_alarms.set(ALARM, UNSIGNED),
             (None, None) => self.named_alarms.clear(ALARM),
             (None, Some(_)) => {}
         }
@@ -271,14 +275,18 @@ impl Rotations {
     }
 
     /// Gives the nodes their grants, and commits once that is safe. Each step may be repeated. The error says what it waits for.
-    async fn switch(&self, agents: &Agents, handover: &Handover, nodes: &[Node]) -> Result<(), String> {
-        let Handover { rotation, request, .. } = handover;
+    async fn switch(
+        &self,
+        agents: &Agents,
+        handover: &Handover,
+        nodes: &[Node],
+        rotated: &Rotated,
+    ) -> Result<(), String> {
+        let Handover { rotation, request } = handover;
         let submitted = self.statements.submit(agents, request.statement.clone()).await;
         submitted.map_err(|error| orama_failure::chain(&error))?;
-        let given = request.grants.iter().filter_map(|grant| {
-            let node = nodes.iter().find(|node| node.node_id == grant.node_id)?;
-            Some(async move { (node, post(agents, node, AGENT_GRANT_PATH, grant).await) })
-        });
+        let given = grantees(request, nodes, rotated)
+            .map(async |(node, grant)| (node, post(agents, node, AGENT_GRANT_PATH, grant).await));
         let node = choose(join_all(given).await)?;
         let committed = post(agents, node, AGENT_COMMIT_PATH, &Commit { epoch: rotation.epoch }).await;
         committed.map_err(|why| format!("{} did not switch: {why}", node.node_id))
@@ -294,6 +302,16 @@ impl Rotations {
         }
         Ok(())
     }
+}
+
+/// Not the nodes that missed the last rotation: they would lack its secret, which a peer's grant includes.
+fn grantees<'a>(
+    request: &'a RotationRequest,
+    nodes: &'a [Node],
+    rotated: &'a Rotated,
+) -> impl Iterator<Item = (&'a Node, &'a Grant)> {
+    let current = nodes.iter().filter(|node| !rotated.behind.contains(&node.public_key));
+    current.filter_map(|node| Some((node, request.grants.iter().find(|it| it.node_id == node.node_id)?)))
 }
 
 fn is_absent(why: &str) -> bool {

@@ -2,13 +2,16 @@
 
 mod upgrade;
 
+use std::sync::Arc;
+
 use orama_protocol::Redacted;
 use orama_protocol::backup::{Backup, Cell, Dump};
 use orama_protocol::gateway::AlarmForm;
 
+use super::rotation::ROTATED;
 use super::schema::MIGRATIONS;
 use super::{AlarmTarget, Cells, Registry};
-use crate::clients::sql::{SqlError, Statement, Value};
+use crate::clients::sql::{Sql, SqlError, Statement, Value};
 
 macro_rules! tables {
     ($($name:ident $places:literal,)+) => {
@@ -58,7 +61,7 @@ const OVERWRITTEN: [&str; 12] = [
     "public_certificate",
 ];
 /// Records of work that was under way.
-const NOT_RESTORED: [&str; 2] = ["disruption_leases", "restore"];
+const NOT_RESTORED: [&str; 3] = ["disruption_leases", "handover", "restore"];
 /// In the dump of a sealed registry: the alarm targets as another cluster can read them. Older gateways ignore it.
 const OPENED_TARGETS: &str = "alarm_targets_opened";
 
@@ -67,7 +70,7 @@ pub enum RestoreError {
     #[error("cannot restore: this registry knows nodes; if it is damaged, replace it with `--replace`")]
     InUse,
     #[error(
-        "cannot restore: the backup is from another cluster, or from before a rotation of this one's secret; take over its alarm targets with `--new-cluster`"
+        "cannot restore: the backup is from another cluster; take over its alarm targets with `--new-cluster`"
     )]
     Foreign,
     #[error(transparent)]
@@ -152,6 +155,11 @@ impl Registry {
         }
     }
 
+    /// A store in memory with the dump's rows, in today's schema.
+    pub(crate) fn load(dump: &Dump) -> Result<Arc<dyn Sql>, SqlError> {
+        Ok(Arc::new(upgrade::load(dump)?))
+    }
+
     /// Fails if the dump could not be restored into any registry.
     pub(crate) fn rehearse(dump: &Dump) -> Result<(), RestoreError> {
         Ok(upgrade::to_current(dump).map(drop)?)
@@ -203,6 +211,13 @@ impl Registry {
                     Some(_) | None => insert,
                 };
                 statements.push(Statement { sql, values });
+            }
+        }
+        for row in rows(&dump, "settings") {
+            if let [Value::Text(name), Value::Text(text)] = &row[..]
+                && name == ROTATED
+            {
+                statements.extend(self.falling_behind(text)?);
             }
         }
         statements.extend([

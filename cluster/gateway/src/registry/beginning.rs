@@ -25,6 +25,11 @@ impl Registry {
         self.reveal(SECRET, secret.ok_or_else(|| SqlError::Failed(format!("{SECRET} is gone")))?)
     }
 
+    /// Whether the stored cluster secret opens with this registry's seal. Only a failing store is an error.
+    pub fn has_this_seal(&self) -> Result<bool, SqlError> {
+        Ok(self.setting("cluster_secret")?.is_some_and(|stored| self.reveal(SECRET, stored).is_ok()))
+    }
+
     /// The node with which common data begins, if the cluster's services have any.
     pub fn begins(&self) -> Result<Option<String>, SqlError> {
         self.setting("common_data_begins")

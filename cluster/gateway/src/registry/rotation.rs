@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::statement;
+use orama_policy::ClusterSecret;
 use orama_protocol::Redacted;
 use orama_protocol::roles::Roles;
 use orama_protocol::rotate::RotationRequest;
@@ -10,12 +11,12 @@ use orama_protocol::rotation::Rotation;
 use orama_protocol::statement::{Body as _, OwnerStatement};
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Registry, beginning, owner};
+use super::{Node, Registry, Role, beginning, owner};
 use crate::clients::sql::{SqlError, Statement};
 use crate::clock::now;
 
 const HANDOVER: &str = "handover";
-const ROTATED: &str = "rotated";
+pub(super) const ROTATED: &str = "rotated";
 /// By node id, the latest secret epoch that a revoked or demoted node may know.
 const EXPOSED: &str = "exposed";
 
@@ -24,7 +25,6 @@ const EXPOSED: &str = "exposed";
 pub struct Handover {
     pub rotation: Rotation,
     pub request: RotationRequest,
-    pub sealed_old_secret: String,
 }
 
 /// What the last rotation left.
@@ -35,6 +35,8 @@ pub struct Rotated {
     /// WireGuard keys of the nodes whose stored agent token is still of an earlier epoch.
     pub behind: BTreeSet<String>,
     pub withdrawn: Vec<String>,
+    /// The registry had lost the owner's request, and so lacks the signatures of the certificate and the backup key.
+    pub is_unsigned: bool,
 }
 
 impl Registry {
@@ -101,6 +103,20 @@ impl Registry {
         self.update_record(ROTATED, without).map(drop)
     }
 
+    /// For the transaction of a restore, which brings back the old tokens of the nodes that were behind in `restored`.
+    pub(super) fn falling_behind(&self, restored: &str) -> Result<Option<Statement>, SqlError> {
+        let parse = |text: &str| serde_json::from_str::<Rotated>(text).ok();
+        let live = self.record_text(ROTATED)?.as_deref().and_then(parse);
+        Ok(live.zip(parse(restored)).map(|(mut live, restored)| {
+            live.behind.extend(restored.behind);
+            let text = serde_json::to_string(&live).expect("wire types are JSON");
+            Statement {
+                sql: "INSERT OR REPLACE INTO settings VALUES (?, ?)",
+                values: vec![ROTATED.into(), text.as_str().into()],
+            }
+        }))
+    }
+
     fn store_token(&self, node: &Node) -> Result<(), SqlError> {
         let values =
             vec![self.concealed_token(node)?, node.node_id.as_str().into(), node.public_key.as_str().into()];
@@ -121,22 +137,34 @@ impl Registry {
     }
 
     /// Writes through `new` what this registry, which has the old seal, holds sealed. `new` must be on a batch, which
-    /// fails with a constraint error if another gateway was quicker.
-    pub fn reseal(&self, new: &Self, handover: &Handover, secret: &Redacted) -> Result<(), SqlError> {
-        let Handover { rotation, request, .. } = handover;
+    /// fails with a constraint error if another gateway was quicker. `request` is that of the rotation to `secret`.
+    pub fn reseal(
+        &self,
+        new: &Self,
+        secret: &Redacted,
+        request: Option<&RotationRequest>,
+    ) -> Result<(), SqlError> {
+        let sealed_secret = self.setting("cluster_secret")?.unwrap_or_default();
+        let old = self.reveal(beginning::SECRET, sealed_secret.clone())?;
         new.execute(
             "INSERT INTO settings SELECT 'only once', NULL
-             WHERE NOT EXISTS (SELECT 1 FROM settings WHERE name = ? AND instr(value, ?))",
-            vec![HANDOVER.into(), request.sealed_secret.as_str().into()],
+             WHERE NOT EXISTS (SELECT 1 FROM settings WHERE name = 'cluster_secret' AND value = ?)",
+            vec![sealed_secret.as_str().into()],
         )?;
         new.remove_record(HANDOVER)?;
-        new.set("cluster_secret", &new.conceal(beginning::SECRET, secret)?)?;
-        new.set_certificate_signature(&request.certificate_signature)?;
+        let secret = ClusterSecret::of(secret.expose());
+        let text = Redacted::new(std::mem::take(&mut *secret.following(old.expose())));
+        new.set("cluster_secret", &new.conceal(beginning::SECRET, &text)?)?;
+        match request {
+            Some(request) => new.set_certificate_signature(&request.certificate_signature)?,
+            None => drop(new.execute("DELETE FROM settings WHERE name = 'certificate_signature'", vec![])?),
+        }
         if let Some(key) = self.owner_public_key()? {
             new.set("owner_public_key", &new.conceal(owner::OWNER, &Redacted::new(key))?)?;
         }
         // Each node keeps its token until it has switched.
-        self.nodes()?.iter().try_for_each(|node| new.store_token(node))?;
+        let nodes = self.nodes()?;
+        nodes.iter().try_for_each(|node| new.store_token(node))?;
         for (node_id, token) in self.guardian_tokens()? {
             new.set_guardian_token(&node_id, &token)?;
         }
@@ -150,7 +178,7 @@ impl Registry {
         let is_latest =
             |key: &&OwnerStatement| held.get(&key.kind).is_none_or(|old| old.sequence < key.sequence);
         let sealed = held.values().filter(|statement| statement.secret.is_some());
-        for statement in sealed.chain(request.backup_key.as_ref().filter(is_latest)) {
+        for statement in sealed.chain(request.and_then(|it| it.backup_key.as_ref()).filter(is_latest)) {
             new.sql.execute(&[new.storing(statement)?])?;
         }
         for withdraw in [
@@ -161,7 +189,12 @@ impl Registry {
         ] {
             new.execute(withdraw, vec![])?;
         }
-        let behind = rotation.nodes.values().cloned().collect();
-        new.set_record(ROTATED, &Rotated { epoch: rotation.epoch, behind, withdrawn: self.credentials()? })
+        let rotated = Rotated {
+            epoch: secret.epoch(),
+            behind: nodes.into_iter().filter(|it| it.role == Role::Agent).map(|it| it.public_key).collect(),
+            withdrawn: self.credentials()?,
+            is_unsigned: request.is_none(),
+        };
+        new.set_record(ROTATED, &rotated)
     }
 }

@@ -2,8 +2,8 @@
 //! outage of its registry. It never exits for want of the lease or the registry.
 //!
 //! ```text
-//! prepare the registry ──► wait for the lease ──► lead ──► step down ─┐
-//!                                 ▲───────────────────────────────────┘
+//! prepare the registry ──► wait for the lease ──► reseal if needed ──► lead ──► step down ─┐
+//!                                 ▲────────────────────────────────────────────────────────┘
 //! ```
 //! Whenever it does not lead, a connection is forwarded to the leader or, if none takes it, served by the standby.
 
@@ -26,6 +26,7 @@ use super::{Site, StartError, prepare};
 use crate::api::Local;
 use crate::clients::sql::Sql;
 use crate::controllers::leader::{Election, Role, forward};
+use crate::controllers::rotation::Epochs;
 use crate::controllers::standby::Standby;
 use crate::registry::{Blocking as _, Fence, Registry};
 use crate::wiring::Wiring;
@@ -116,7 +117,8 @@ impl Roles {
         election: Option<&Election>,
         current: &mut Option<Term>,
     ) -> Result<Infallible, StartError> {
-        self.meanwhile(front, self.prepare()).await?;
+        let (config, sql) = (Arc::clone(&self.site.config), Arc::clone(&self.sql));
+        self.meanwhile(front, self.insist(move || prepare(&config, Arc::clone(&sql)).map(drop))).await?;
         let mut former: Option<JoinHandle<()>> = None;
         loop {
             let ready = async {
@@ -124,6 +126,7 @@ impl Roles {
                     election
                         .acquire(&self.role, || former.as_ref().is_none_or(JoinHandle::is_finished))
                         .await;
+                    self.reseal().await?;
                 }
                 let site = self.site.clone();
                 self.registry
@@ -132,6 +135,7 @@ impl Roles {
                         Ok(())
                     })
                     .await
+                    .map_err(StartError::from)
             };
             self.meanwhile(front, ready).await?;
             let term = current.insert(self.lead()?);
@@ -147,12 +151,29 @@ impl Roles {
         }
     }
 
-    async fn prepare(&self) -> Result<(), StartError> {
-        let mut logged = String::new();
+    /// Before every term, since a recovery can take the registry back to before a rotation.
+    async fn reseal(&self) -> Result<(), StartError> {
+        let (site, sql, registry) = (self.site.clone(), Arc::clone(&self.sql), Arc::clone(&self.registry));
+        let reseal = move || {
+            if !registry.has_this_seal()?
+                && let Some(epochs) = Epochs::ask(&site.config, &orama_protocol::hex(&site.identity.sha256))?
+                && epochs.reseal(&sql)?
+            {
+                tracing::info!("resealed the registry with the new cluster secret");
+            }
+            Ok(())
+        };
+        self.insist(reseal).await
+    }
+
+    /// Repeats blocking work on the registry until it succeeds.
+    async fn insist(
+        &self,
+        work: impl Fn() -> Result<(), StartError> + Send + Sync + 'static,
+    ) -> Result<(), StartError> {
+        let (work, mut logged) = (Arc::new(work), String::new());
         loop {
-            let sql = Arc::clone(&self.sql);
-            let prepared = self.site.config.blocking(move |config| prepare(config, sql)).await;
-            let Err(error) = prepared else { return Ok(()) };
+            let Err(error) = work.blocking(|work| work()).await else { return Ok(()) };
             // The operator needs status and logs also when the registry is damaged.
             let can_wait = error.is_outage() || (error.of_registry().is_some() && self.standby.is_usable());
             if !can_wait {

@@ -40,7 +40,10 @@ impl FakeMesh {
                 let mut stream = stream.unwrap();
                 let mut line = String::new();
                 BufReader::new(stream.try_clone().unwrap()).read_line(&mut line).unwrap();
-                let answer = answer(&state, serde_json::from_str(&line).unwrap());
+                let answer = match serde_json::from_str(&line) {
+                    Ok(request) => answer(&state, request),
+                    Err(error) => MeshResponse::Error { error: error.to_string() },
+                };
                 let mut text = serde_json::to_vec(&answer).unwrap();
                 text.push(b'\n');
                 let _ = stream.write_all(&text);

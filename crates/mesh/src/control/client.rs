@@ -1,11 +1,15 @@
 //! The calling end of a control socket, blocking: one connection per request.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_protocol::mesh_control::{LINE_LIMIT_BYTES, MeshPeer, MeshRequest, MeshResponse};
+use orama_protocol::rotation::{HeldSecret, SecretQuery};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use zeroize::Zeroizing;
 
 /// How long the owner of the interface may take, in seconds: a userspace device needs a few at worst.
 const ANSWER_SECONDS: u64 = 15;
@@ -71,7 +75,12 @@ impl Client {
         }
     }
 
-    fn ask(&self, request: &MeshRequest) -> Result<MeshResponse, ClientError> {
+    /// Only an agent answers this.
+    pub fn held_secret(&self) -> Result<HeldSecret, ClientError> {
+        self.ask(&SecretQuery::ClusterSecret)
+    }
+
+    fn ask<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T, ClientError> {
         let path = || self.path.clone();
         let mut stream =
             UnixStream::connect(&self.path).map_err(|source| ClientError::Connect(path(), source))?;
@@ -79,21 +88,30 @@ impl Client {
         if line.last() != Some(&b'\n') {
             return Err(ClientError::Length(path()));
         }
-        match serde_json::from_slice(&line).map_err(|source| ClientError::Malformed(path(), source))? {
-            MeshResponse::Error { error } => Err(ClientError::Refused(error)),
-            answer => Ok(answer),
+        if let Ok(MeshResponse::Error { error }) = serde_json::from_slice(&line) {
+            return Err(ClientError::Refused(error));
         }
+        serde_json::from_slice(&line).map_err(|source| ClientError::Malformed(path(), source))
     }
 }
 
-fn exchange(stream: &mut UnixStream, request: &MeshRequest) -> io::Result<Vec<u8>> {
+fn exchange(stream: &mut UnixStream, request: &impl Serialize) -> io::Result<Zeroizing<Vec<u8>>> {
     let timeout = Some(Duration::from_secs(ANSWER_SECONDS));
     stream.set_read_timeout(timeout)?;
     stream.set_write_timeout(timeout)?;
     let mut bytes = serde_json::to_vec(request)?;
     bytes.push(b'\n');
     stream.write_all(&bytes)?;
-    let mut line = Vec::new();
-    BufReader::new(stream).take(LINE_LIMIT_BYTES as u64).read_until(b'\n', &mut line)?;
+    // Neither a `BufReader` nor a growing vector, which would leave copies of a secret behind.
+    let (mut line, mut filled) = (Zeroizing::new(vec![0; LINE_LIMIT_BYTES]), 0);
+    while !line[..filled].contains(&b'\n') {
+        match stream.read(&mut line[filled..]) {
+            Ok(0) => break,
+            Ok(read) => filled += read,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    line.truncate(filled);
     Ok(line)
 }

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use orama_config::handover::GATEWAY;
 use orama_policy::Common;
+use orama_protocol::roles::{GATEWAY, OPERATOR};
 use orama_protocol::{Redacted, hex};
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,6 @@ use crate::gateway::{self, Gateway, Trust};
 use crate::node::file::{self, write_private};
 
 const PREFIX: &str = "rotation-";
-/// The first API key is this name's secret, as in the gateway's profile.
-const OPERATOR: &str = "operator";
 
 #[derive(Serialize, Deserialize)]
 pub struct Access {

@@ -6,7 +6,6 @@ use std::fmt;
 
 use orama_backup::ClusterKeys;
 use orama_config::grant::{self, Applicant, Entitlement};
-use orama_config::handover::HandoverKey;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, body, draft};
 use orama_mesh::PrivateKey;
@@ -25,9 +24,9 @@ use super::{DOING, failed, list};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::output::Output;
-use crate::statement;
 use crate::text::printable;
 use crate::wallet::Wallet;
+use crate::{statement, suggest};
 
 pub struct Plan {
     state: RotationState,
@@ -163,7 +162,7 @@ impl Plan {
     /// Makes the secret. It leaves this function only sealed.
     pub fn sign(&self, wallet: &Wallet, output: &Output) -> Result<(RotationRequest, Access), Failure> {
         let secret = grant::fresh_secret(self.epoch()).map_err(refused)?;
-        let (access, handover) = (Access::of(&secret)?, HandoverKey::of_secret(&secret).map_err(refused)?);
+        let access = Access::of(&secret)?;
         let issue = |member: &Member| {
             let (secret, to) = (secret.expose(), member.grantee()?);
             Some(
@@ -172,18 +171,17 @@ impl Plan {
             )
         };
         let grants = self.members.iter().filter_map(issue).collect::<Result<_, _>>()?;
-        let sealed_secret = handover.seal_new(&secret, &self.state.certificate).map_err(refused)?;
         let backup_key = self.backup_key(&secret)?;
 
-        let statement = self.signed(&self.rotation(&secret, &access, &handover), wallet, output)?;
+        let statement = self.signed(&self.rotation(&secret, &access), wallet, output)?;
         output.progress("signing the new certificate of the gateways");
         let certificate_signature =
             wallet.sign_for(&self.owner, &Certificate(access.sha256()?).to_string())?;
         let backup_key = backup_key.map(|key| self.signed(&key, wallet, output)).transpose()?;
-        Ok((RotationRequest { statement, grants, sealed_secret, certificate_signature, backup_key }, access))
+        Ok((RotationRequest { statement, grants, certificate_signature, backup_key }, access))
     }
 
-    fn rotation(&self, secret: &Redacted, access: &Access, handover: &HandoverKey) -> Rotation {
+    fn rotation(&self, secret: &Redacted, access: &Access) -> Rotation {
         // A worker could name any issuer.
         let seen = self.members.iter().filter_map(|member| Some(member.grantee()?.issuer.to_string()));
         let earlier = [self.last.issuer.clone()].into_iter().chain(seen).chain(self.last.earlier.clone());
@@ -196,7 +194,6 @@ impl Plan {
             earlier: distinct(earlier, EARLIER_MAX),
             certificate: access.fingerprint.clone(),
             replaces: distinct(replaces, REPLACED_MAX),
-            handover: handover.public_key().to_string(),
             after: BTreeMap::from_iter([Roles::KIND, Document::KIND].into_iter().filter_map(sequence)),
             nodes: nodes.collect(),
         }
@@ -239,7 +236,13 @@ impl fmt::Display for Plan {
         )?;
         list(f, "lose the secrets that they still know", &self.state.exposed)?;
         list(f, "will be withdrawn", &self.state.credentials)?;
-        list(f, "to be changed by you afterwards", &self.state.external)
+        list(f, "to be changed by you afterwards", &self.state.external)?;
+        let earlier = suggest::command(&["secret", "SERVICE", "--epoch", &self.state.epoch.to_string()]);
+        write!(f, "\na service of your own will not open data that it encrypted with ${{secret}}: ")?;
+        if self.state.epoch == 0 {
+            write!(f, "change its profile to ${{stable_secret}} first, or ")?;
+        }
+        write!(f, "re-encrypt afterwards with the key from `{earlier}`")
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{CERTIFICATE_PATH, CertificateSignature};
+use orama_protocol::roles::OPERATOR;
 
 use super::super::adopt::{self, Owner};
 use super::super::agent::NodeAgent;
@@ -21,8 +22,6 @@ use crate::{cluster, login, suggest};
 
 /// The services of a self-hosted control plane.
 const SERVICES: [&str; 2] = ["gateway", "registry"];
-/// The first API key is this name's secret; the gateway's profile uses the same name.
-const OPERATOR: &str = "operator";
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// How the operator reaches the cluster from now on.

@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
+use orama_policy::ClusterSecret;
 use orama_protocol::enroll::Admission;
 use orama_protocol::invite::{InviteTerms, SealedRecovery, SignedInviteRequest};
 use orama_protocol::statement::ClusterStatements;
@@ -136,7 +137,8 @@ impl Enrollment {
     /// The same on every gateway of the cluster.
     fn countersigner(&self) -> Result<SecretKey, SqlError> {
         let secret = self.registry.cluster_secret()?;
-        let hash = Sha256::new_with_prefix(COUNTERSIGNER_LABEL).chain_update(secret.expose());
+        let current = ClusterSecret::of(secret.expose()).current();
+        let hash = Sha256::new_with_prefix(COUNTERSIGNER_LABEL).chain_update(current);
         let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(hash.finalize().into());
         SecretKey::from_bytes(&bytes)
             .map_err(|error| SqlError::Failed(format!("cannot derive the countersigning key: {error}")))

@@ -3,14 +3,13 @@
 use std::net::Ipv4Addr;
 
 use orama_config::grant::fresh_secret;
-use orama_config::handover::{GATEWAY, HandoverKey};
 use orama_config::settings::Document;
 use orama_policy::{ClusterSecret, Common};
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::gateway::{AlarmForm, GivenCertificate, OperatorRole};
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_protocol::rotation::Grant;
+use orama_protocol::rotation::HeldSecret;
 use orama_protocol::statement::{Body, OwnerStatement};
 use orama_wallet::SecretKey;
 use rustls::pki_types::CertificateDer;
@@ -50,7 +49,7 @@ fn first_key(of: &Redacted) -> String {
 }
 
 fn certificates(of: &Redacted) -> Certificates {
-    let key = tls_key_of(of).unwrap();
+    let key = tls_key_of(of.expose()).unwrap();
     let signer = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
     Certificates::new(CertifiedKey::new(vec![CertificateDer::from(vec![])], signer), &key).unwrap()
 }
@@ -58,6 +57,11 @@ fn certificates(of: &Redacted) -> Certificates {
 fn backup_key(signer: &str) -> BackupKey {
     let fields = serde_json::json!({ "cluster_id": "id", "recipient": "age1", "signer": signer, "sealed_identity": "00" });
     serde_json::from_value(fields).unwrap()
+}
+
+fn epochs(held: &Redacted) -> Epochs {
+    let founder = Some(wallet(1).public_key().address().to_string());
+    Epochs(HeldSecret { cluster_secret: held.clone(), founder })
 }
 
 /// The store, and the secret that its gateways run with.
@@ -101,7 +105,7 @@ impl Cluster {
 
     fn registry(&self) -> Registry {
         Registry::migrated(Box::new(Arc::clone(&self.sql)))
-            .sealed(Seal::of(&tls_key_of(&self.secret).unwrap()))
+            .sealed(Seal::of(&tls_key_of(self.secret.expose()).unwrap()))
     }
 
     fn set_finalized(&self, finalized: bool) {
@@ -111,20 +115,24 @@ impl Cluster {
     fn controller(&self) -> Rotations {
         let (registry, plane) = (Arc::new(self.registry()), ControlPlane::SelfHosted);
         let statements = Arc::new(Statements::new(Arc::clone(&registry), plane, None));
-        Rotations::new(registry, plane, certificate_of(&self.secret).unwrap(), statements, Arc::default())
+        Rotations::new(
+            registry,
+            plane,
+            certificate_of(self.secret.expose()).unwrap(),
+            statements,
+            Arc::default(),
+        )
     }
 
-    /// What the CLI sends, and the new secret.
+    /// What the CLI sends, and the new secret as the nodes will have it.
     fn request(&self, epoch: u64, change: impl FnOnce(&mut Rotation)) -> (RotationRequest, Redacted) {
-        let new = fresh_secret(epoch).unwrap();
-        let (key, old_certificate) =
-            (HandoverKey::of_secret(&new).unwrap(), certificate_of(&self.secret).unwrap());
+        let new =
+            secret(&ClusterSecret::of(fresh_secret(epoch).unwrap().expose()).following(self.secret.expose()));
         let staying = self.controller().staying().unwrap();
         let mut rotation = Rotation {
             epoch,
-            certificate: certificate_of(&new).unwrap(),
-            replaces: vec![old_certificate.clone()],
-            handover: key.public_key().to_string(),
+            certificate: certificate_of(new.expose()).unwrap(),
+            replaces: vec![certificate_of(self.secret.expose()).unwrap()],
             nodes: staying.into_iter().map(|node| (node.node_id, node.public_key)).collect(),
             ..Rotation::default()
         };
@@ -135,15 +143,14 @@ impl Cluster {
         let request = RotationRequest {
             statement: decision(epoch, &rotation),
             grants: vec![Grant { node_id, epoch, committed: false, sealed, signature }],
-            sealed_secret: key.seal_new(&new, &old_certificate).unwrap(),
             certificate_signature: wallet(1).sign(&Certificate(sha256).to_string()).to_string(),
             backup_key: Some(decision(epoch + 1, &backup_key(&format!("epoch {epoch}")))),
         };
         (request, new)
     }
 
-    fn start_gateway(&self, with: &Redacted) -> Result<(), SqlError> {
-        reseal(&self.sql, &Common::new(with.expose(), vec![]).tls_key(GATEWAY))
+    fn start_gateway(&self, with: &Redacted) -> Result<bool, SqlError> {
+        epochs(with).reseal(&self.sql)
     }
 
     fn begin(&self, epoch: u64) -> Redacted {
@@ -153,7 +160,7 @@ impl Cluster {
     }
 
     fn finish(&mut self, new: Redacted) {
-        self.start_gateway(&new).unwrap();
+        assert!(self.start_gateway(&new).unwrap());
         self.secret = new;
     }
 
@@ -163,20 +170,25 @@ impl Cluster {
 
     #[track_caller]
     fn assert_whole(&self, epoch: u64) {
+        self.assert_readable();
         let registry = self.registry();
-        let stored = registry.cluster_secret().unwrap();
-        assert_eq!(ClusterSecret::of(stored.expose()).current(), self.secret.expose());
-        assert!(stored.expose().ends_with(&"0".repeat(64)), "libp2p ids are derived from the first secret");
         assert_eq!(registry.nodes().unwrap()[1].agent_token.as_ref().unwrap().expose(), "old token");
+        assert_eq!(registry.decided::<BackupKey>().unwrap().unwrap().1.signer, format!("epoch {epoch}"));
+        let rotated = registry.rotated().unwrap();
+        assert_eq!((rotated.epoch, rotated.is_unsigned), (epoch, false));
+    }
+
+    #[track_caller]
+    fn assert_readable(&self) {
+        let registry = self.registry();
+        assert_eq!(registry.cluster_secret().unwrap().expose(), self.secret.expose());
         assert_eq!(registry.guardian_tokens().unwrap()["node-10.0.0.9"].expose(), "guardian");
         assert_eq!(registry.owner(None).unwrap(), Some(wallet(1).public_key()));
         assert_eq!(registry.alarm_targets().unwrap()[0].url.expose(), "https://chat");
         assert_eq!(registry.heartbeat_url().unwrap().unwrap().expose(), "https://heartbeat");
         assert_eq!(registry.settings().unwrap().backup.unwrap().secret_access_key.expose(), "hunter2");
         assert_eq!(certificates(&self.secret).load(&registry).unwrap().unwrap().name, "orama.example");
-        assert_eq!(registry.decided::<BackupKey>().unwrap().unwrap().1.signer, format!("epoch {epoch}"));
         assert!(registry.operator(&first_key(&self.secret)).unwrap().is_some());
-        assert_eq!(registry.rotated().unwrap().epoch, epoch);
     }
 }
 
@@ -231,22 +243,112 @@ fn a_second_gateway_does_not_overwrite_what_was_written_since_the_reseal() {
     let mut cluster = Cluster::new();
     let new = cluster.begin(1);
     let batch = crate::registry::Batch::new(Arc::clone(&cluster.sql));
-    let late = Registry::migrated(Box::new(Arc::clone(&batch))).sealed(Seal::of(&tls_key_of(&new).unwrap()));
-    let old = cluster.registry();
-    old.reseal(&late, &old.handover().unwrap().unwrap(), &new).unwrap();
+    let late =
+        Registry::migrated(Box::new(Arc::clone(&batch))).sealed(Seal::of(&tls_key_of(new.expose()).unwrap()));
+    cluster.registry().reseal(&late, &new, None).unwrap();
     cluster.finish(new);
     assert!(matches!(batch.commit(), Err(SqlError::Constraint(_))));
     cluster.assert_whole(1);
 }
 
+/// As after `orama cluster recover` from a replica that lagged.
 #[test]
-fn who_writes_the_registry_cannot_have_rows_under_another_secret_resealed() {
+fn a_registry_that_missed_rotations_is_resealed_and_the_next_one_mends_its_signatures() {
+    for has_first_request in [false, true] {
+        let (mut lagging, mut ahead) = (Cluster::new(), Cluster::new());
+        lagging.registry().set_certificate_signature("of epoch 0").unwrap();
+        for epoch in [1, 2] {
+            let (request, new) = ahead.request(epoch, |_| ());
+            if has_first_request && epoch == 1 {
+                lagging.controller().begin(request.clone()).unwrap();
+            }
+            ahead.controller().begin(request).unwrap();
+            ahead.finish(new);
+        }
+        lagging.finish(ahead.secret);
+        lagging.assert_readable();
+        let registry = lagging.registry();
+        assert_eq!(
+            (registry.operator("digest").unwrap(), registry.certificate_signature().unwrap()),
+            (None, None)
+        );
+        let rotated = registry.rotated().unwrap();
+        assert_eq!((rotated.epoch, rotated.is_unsigned, rotated.behind.len()), (2, true, 2));
+
+        // It learns this from the nodes.
+        registry.put_statement(&decision(2, &Rotation { epoch: 2, ..Rotation::default() })).unwrap();
+        let new = lagging.begin(3);
+        lagging.finish(new);
+        lagging.assert_whole(3);
+    }
+}
+
+#[test]
+fn a_backup_from_before_a_rotation_is_restored_with_the_current_signatures() {
+    let mut cluster = Cluster::new();
+    cluster.registry().set_certificate_signature("of epoch 0").unwrap();
+    let dump = cluster.registry().dump(certificate_of(cluster.secret.expose()).unwrap()).unwrap();
+    let new = cluster.begin(1);
+    cluster.finish(new);
+    let (registry, secret) = (cluster.registry(), cluster.secret.expose());
+    let signature = registry.certificate_signature().unwrap();
+    registry.nodes().unwrap().iter().for_each(|node| registry.catch_up(node).unwrap());
+    registry
+        .set_public_certificate(&format!("{} ", registry.public_certificate().unwrap().unwrap()))
+        .unwrap();
+    let replaced = registry.public_certificate().unwrap();
+    cluster.run("DELETE FROM wireguard_peers");
+
+    let resealed = epochs(&cluster.secret).reseal_dump(&dump).unwrap().unwrap();
+    registry.check_own(&resealed, &certificate_of(secret).unwrap()).unwrap();
+    registry.replace(&resealed).unwrap();
+    assert_eq!((registry.nodes().unwrap().len(), registry.rotated().unwrap().behind.len()), (3, 2));
+    assert_eq!(registry.public_certificate().unwrap(), replaced);
+    assert!(registry.operator(&first_key(&cluster.secret)).unwrap().is_some());
+    assert_eq!(
+        (registry.certificate_signature().unwrap(), registry.operator("digest").unwrap()),
+        (signature, None)
+    );
+    assert_eq!(registry.decided::<BackupKey>().unwrap().unwrap().1.signer, "epoch 1");
+    assert!(!registry.rotated().unwrap().is_unsigned);
+
+    let stranger =
+        self::secret(&ClusterSecret::of(fresh_secret(1).unwrap().expose()).following("another cluster"));
+    assert!(epochs(&stranger).reseal_dump(&dump).unwrap().is_none());
+}
+
+#[test]
+fn a_node_whose_old_token_comes_back_with_a_backup_is_behind_again() {
+    let mut cluster = Cluster::new();
+    let new = cluster.begin(1);
+    cluster.finish(new);
+    let registry = cluster.registry();
+    let nodes = registry.nodes().unwrap();
+    registry.catch_up(&nodes[0]).unwrap();
+    let dump = registry.dump(String::new()).unwrap();
+    registry.catch_up(&nodes[1]).unwrap();
+    registry.replace(&dump).unwrap();
+    assert_eq!(Vec::from_iter(registry.rotated().unwrap().behind), ["key 2"]);
+}
+
+#[test]
+fn a_node_that_missed_the_last_rotation_gets_no_grant_from_the_owner() {
+    let (request, nodes) = (Cluster::new().request(2, |_| ()).0, [1, 2].map(Node::example));
+    let count = |behind: &str| {
+        grantees(&request, &nodes, &Rotated { behind: [behind.into()].into(), ..Rotated::default() }).count()
+    };
+    assert_eq!([count("key 1"), count("key 2")], [0, 1]);
+}
+
+#[test]
+fn who_writes_the_registry_and_knows_an_earlier_secret_does_not_become_its_owner() {
     let cluster = Cluster::new();
     let new = cluster.begin(1);
-    let mut handover = cluster.registry().handover().unwrap().unwrap();
-    handover.sealed_old_secret = seal_old(&secret("the attacker's"), &handover.rotation.handover).unwrap();
-    cluster.registry().set_record("handover", &handover).unwrap();
-    assert!(cluster.start_gateway(&new).unwrap_err().to_string().contains("was changed"));
+    cluster.run("DELETE FROM settings WHERE name = 'owner_public_key'");
+    let (node, intruder) = (Node::example(1), wallet(2).public_key().to_string());
+    cluster.registry().adopt(&node, &intruder, Ipv4Addr::new(10, 0, 0, 254), None, 1).unwrap();
+    assert!(!cluster.start_gateway(&new).unwrap());
+    assert!(cluster.registry().has_this_seal().unwrap());
 }
 
 #[test]
@@ -267,7 +369,6 @@ fn bad_requests_are_refused_and_store_nothing() {
         (changed(|it| it.certificate = "ab".repeat(32)), "did not sign the new certificate"),
         (changed(|it| it.epoch = 0), "was used before"),
         (changed(|it| it.replaces.clear()), "another certificate"),
-        (changed(|it| it.handover.clear()), "cannot seal"),
         (changed(|it| drop(it.nodes.pop_last())), "joined or left"),
     ] {
         let found = refusal(&cluster, request);

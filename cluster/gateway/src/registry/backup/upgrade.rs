@@ -11,6 +11,10 @@ use crate::registry::schema::MIGRATIONS;
 
 /// Also proves that every row fits its table.
 pub fn to_current(dump: &Dump) -> Result<Dump, SqlError> {
+    Registry::migrated(Box::new(load(dump)?)).read_tables(dump.certificate.clone())
+}
+
+pub fn load(dump: &Dump) -> Result<Sqlite, SqlError> {
     let Some(applied) = MIGRATIONS.get(..dump.schema).filter(|applied| !applied.is_empty()) else {
         return Err(SqlError::Failed(format!(
             "the backup has schema {}, and this gateway knows 1 to {}; update the gateway",
@@ -38,7 +42,7 @@ pub fn to_current(dump: &Dump) -> Result<Dump, SqlError> {
     fill(true)?;
     migrate(&Scratch(&scratch))?;
     fill(false)?;
-    Registry::migrated(Box::new(scratch)).read_tables(dump.certificate.clone())
+    Ok(scratch)
 }
 
 /// The statement for a row of this many columns, which may be fewer than the table has today.
