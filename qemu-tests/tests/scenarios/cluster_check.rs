@@ -60,6 +60,14 @@ fn keys_are_proven_and_follow_the_owner() {
     write_private(&damaged, &bytes);
     let broken = failures(&owned, "owner", &["--file", &damaged, "--recovery", &wrong], 1);
     assert_eq!(broken, [format!("recovery-key {SECOND}"), "backup ".to_owned()]);
+    let stray = path(&owned, "stray.toml");
+    file["wireguard_public_key"] = orama_mesh::PrivateKey::generate().public().to_string().into();
+    write_private(&stray, file.to_string().as_bytes());
+    let copies = ["--file", &backup, "--recovery", &former, "--recovery", &wrong, "--recovery", &stray];
+    assert_eq!(
+        failures(&owned, "owner", &copies, 1),
+        [SECOND, &stray].map(|it| format!("recovery-key {it}"))
+    );
     owned.told("the check finds a wrong recovery key and a damaged backup");
 
     // Each of the two commands also exports the recovery files and replaces the backup key.
@@ -96,6 +104,9 @@ fn keys_are_proven_and_follow_the_owner() {
             .with_wallet_of("other", &["backup", "restore", "--file", file, "--only", "rqlite", "--yes"])
             .or_fail();
     }
+    let restore = ["backup", "restore", "--file", &later, "--only", "registry", "--yes"];
+    owned.with_wallet_of("other", &restore).or_fail();
+    owned.wait("the end of the hold", || owned.orama::<Value>(&["node", "invite"]));
     owned.told("backups from before and after a rotation restore");
 
     owned.fleet.power_cut_of(&[0, 1]).or_fail();

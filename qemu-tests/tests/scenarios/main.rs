@@ -34,6 +34,7 @@ mod reshare;
 mod rollback;
 mod rolling_update;
 mod rotation;
+mod rotation_lost;
 mod sandbox_abuse;
 mod secure_boot;
 mod services;

@@ -16,6 +16,8 @@ use serde_json::{Value, json};
 
 const THIRD: [u8; 32] = [0x33; 32];
 const FOURTH: [u8; 32] = [0x44; 32];
+/// Two of the three wallets after the replacement.
+const OWNERS: &[&str] = &["fourth", "other"];
 
 fn address(key: [u8; 32]) -> String {
     SecretKey::from_bytes(&key).or_fail().public_key().address().to_string()
@@ -113,6 +115,29 @@ fn two_of_three_replace_a_lost_wallet_and_then_a_dead_voter() {
     let verified: Value = owned.orama(&["audit", "verify", "--owner", &address(FOURTH)]).or_fail();
     assert_eq!(verified["witnesses"], 4, "{verified}");
     owned.told("the new wallet alone finds its cluster");
+
+    demote_and_recover(&mut owned);
+}
+
+fn demote_and_recover(owned: &mut OwnedCluster) {
+    let report = owned.wait_healthy(4);
+    let id_of = |machine| {
+        let public = owned.fleet.public_address(machine).to_string();
+        report.nodes.iter().find(|node| node.public_ip == public).expect("a member").node_id.clone()
+    };
+    let [survivor, demoted] = [1, 4].map(id_of);
+    assert!(report.nodes.iter().all(|node| !node.worker), "the invite was for a control-plane node");
+    let done = signed_by(owned, OWNERS, &["node", "demote", &demoted, "--force", "--yes"]).or_fail();
+    assert_eq!(done["rotation"]["epoch"], 1, "{done}");
+    assert_eq!(owned.wait_healthy(4).nodes.iter().filter(|node| node.worker).count(), 1);
+    owned.told("two wallets demoted a node and rotated the secret");
+
+    owned.fleet.power_cut_of(&[2, 3]).or_fail();
+    let recover = ["cluster", "recover", "--at", &file_of(owned, &survivor)];
+    owned.wait("a plan", || owned.orama::<Value>(&[&recover[..], &["--dry-run"]].concat()));
+    signed_by(owned, OWNERS, &[&recover[..], &["--yes", "--wait", "4m"]].concat()).or_fail();
+    owned.wait_healthy(2);
+    owned.told("two wallets recovered the cluster from one voter and a worker");
 }
 
 fn set_channel(owned: &OwnedCluster, wallets: &[&str], channel: &str) -> Result<Value, OperatorError> {
@@ -193,7 +218,6 @@ fn the_former_owner_is_refused(owned: &OwnedCluster, node_id: &str) {
 }
 
 fn replace_the_first_voter(owned: &mut OwnedCluster) {
-    const OWNERS: &[&str] = &["fourth", "other"];
     owned.fleet.machine(0).power_cut().or_fail();
     owned.lead_through(1..3);
     let invite: Value = owned.wait("an invite without the first node", || owned.orama(&["node", "invite"]));
@@ -218,7 +242,7 @@ fn replace_the_first_voter(owned: &mut OwnedCluster) {
     owned.told("a dead voter is replaced");
 
     // The invite carries both signatures.
-    let invite = signed_by(owned, OWNERS, &["node", "invite", "--signed"]).or_fail();
+    let invite = signed_by(owned, OWNERS, &["node", "invite", "--signed", "--control-plane"]).or_fail();
     enroll(owned, 4, &invite, &["fourth"]);
     owned.wait_healthy(4);
     keys_follow(owned, "third");

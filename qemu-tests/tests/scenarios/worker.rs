@@ -257,13 +257,20 @@ fn the_members_remove_a_worker_that_is_off(owned: &mut OwnedCluster) {
 
 fn the_first_node_is_demoted(owned: &mut OwnedCluster) {
     owned.lead_through(PROMOTED);
-    owned.with_wallet(&["node", "demote", &id(FIRST), "--yes"]).or_fail();
+    let demote = ["node", "demote", &id(FIRST), "--yes"];
+    let unfinished =
+        owned.with_wallet(&[&demote[..], &["--wait", "0s"]].concat()).expect_err("it takes a while");
+    assert!(unfinished.message().contains("timed out"), "{unfinished}");
+    owned.fleet.machine(FIRST).power_cut().or_fail();
+    owned.fleet.machine(FIRST).power_on().or_fail();
+    owned.wait_report("a leader", |report| report.degraded.is_none());
+    owned.with_wallet(&demote).or_fail();
     has_workers(owned, [FIRST, 1, 4, 5]);
     runs_no_service(owned, FIRST);
     let registry = owned.fleet.machine(FIRST).inside().data("registry");
     owned
         .wait("the deletion of its registry", || if registry.exists() { Err("still there") } else { Ok(()) });
     assert_eq!(write_row(owned, PROMOTED[1], 5), 5);
-    owned.told("the first node was demoted");
+    owned.told("the first node was demoted through a power cut");
     commands_no_other_node(owned, FIRST, PROMOTED[0]);
 }
