@@ -28,10 +28,15 @@ use crate::wallet::{Wallet, WalletArgs};
 pub fn run(wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let opened = OnceCell::new();
     let wallet = || Wallet::find_once(wallet, &opened);
-    // A renewed file replaces that of the node's invite. A node that is off must not hold up the others' files.
-    let renewed = super::renewed::export(gateway, &wallet, output);
-    let mut files = all(gateway, &wallet, output)?;
-    files.extend(renewed?);
+    // An invite's file comes first, as the renewed one replaces it. That also drops one that this wallet cannot open.
+    let invited = all(gateway, &wallet, output);
+    let renewed = super::renewed::export(gateway, &wallet, output)?;
+    let mut files = match invited {
+        Err(failure) if failure.exit == Exit::Failed && !renewed.is_empty() => all(gateway, &wallet, output)?,
+        invited => invited?,
+    };
+    files.retain(|(node_id, _)| renewed.iter().all(|(other, _)| other != node_id));
+    files.extend(renewed);
     let said = match files.len() {
         0 => "the gateway has no recovery file to export".to_owned(),
         count => format!("recovery files exported: {count}"),

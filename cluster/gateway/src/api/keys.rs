@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, RenewalRequest};
+use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, RenewalRequest, RenewedRecovery};
 
 use super::node::{NodeQuery, pass};
 use super::{ApiError, lookup, request};
@@ -36,5 +37,14 @@ pub async fn renew(
     let renewal: RenewalRequest = request::json(&request::body(payload).await?)?;
     let node = lookup::find(&registry, asked.node_id, asked.wg_ip).await?;
     let body = Bytes::from(serde_json::json!(renewal).to_string());
-    pass(agents.ask_for(&node, Ask::Post(AGENT_RENEWAL_PATH, body), LIMIT).await)
+    let reply = agents.ask_for(&node, Ask::Post(AGENT_RENEWAL_PATH, body), LIMIT).await;
+    // The CLI retires the earlier recovery files of the key that the answer names.
+    let is_own = |body: &[u8]| {
+        serde_json::from_slice::<RenewedRecovery>(body).is_ok_and(|file| file.public_key == node.public_key)
+    };
+    if reply.as_ref().is_ok_and(|reply| reply.status.as_u16() < 400 && !is_own(&reply.body)) {
+        let why = format!("{} sent a recovery file that is not its own", node.node_id);
+        return Err(ApiError::new(StatusCode::BAD_GATEWAY, why));
+    }
+    pass(reply)
 }

@@ -22,6 +22,7 @@ mod operators;
 mod previous;
 mod program;
 mod public_name;
+mod renewal;
 mod replicas;
 mod requests;
 mod statements;
