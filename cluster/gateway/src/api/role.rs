@@ -123,27 +123,29 @@ async fn stopping(
     force: bool,
 ) -> Result<Vec<String>, ApiError> {
     let node_id = &node.node_id;
-    let mut services = match status::agent(agents, node, LOOK_LIMIT).await {
-        Ok(status) if !status.is_locked() => status.services,
-        Ok(_) | Err(_) if force => return Ok(Vec::new()),
-        Ok(_) | Err(_) => {
-            return Err(conflict(format!(
-                "{node_id} is locked or unreachable, so it cannot leave its Raft groups; bring it back, remove it, or force it"
-            )));
-        }
-    };
-    let settings = registry.store(Registry::settings).await?;
-    services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
-    let (mut others, workers) =
-        registry.store(|registry| Ok((registry.nodes()?, registry.workers()?))).await?;
+    let own = status::agent(agents, node, LOOK_LIMIT).await.ok().filter(|status| !status.is_locked());
+    if own.is_none() && !force {
+        return Err(conflict(format!(
+            "{node_id} is locked or unreachable, so it cannot leave its Raft groups; bring it back, remove it, or force it"
+        )));
+    }
+    let read = |registry: &Registry| Ok((registry.nodes()?, registry.workers()?, registry.settings()?));
+    let (mut others, workers, settings) = registry.store(read).await?;
     others.retain(|it| it.role == Role::Agent && it.node_id != *node_id && !workers.contains(&it.node_id));
     let others = join_all(others.iter().map(|other| status::agent(agents, other, LOOK_LIMIT))).await;
-    if let Some(name) =
-        unserved(&services, &Vec::from_iter(others.into_iter().flatten().map(|it| it.services)))
-    {
+    let others = Vec::from_iter(others.into_iter().flatten().map(|status| status.services));
+    // One that is silent is taken to run what the others do.
+    let is_silent = own.is_none();
+    let mut services =
+        own.map_or_else(|| others.iter().flat_map(Services::clone).collect(), |it| it.services);
+    services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
+    if let Some(name) = unserved(&services, &others) {
         return Err(conflict(format!(
             "{name} is healthy on no other control-plane node, so its data would stay behind on {node_id}; repair it first"
         )));
+    }
+    if is_silent {
+        return Ok(Vec::new());
     }
     let has_pins = services.values().any(|it| it.backup.as_ref().is_some_and(|it| it.content_port.is_some()));
     if has_pins
