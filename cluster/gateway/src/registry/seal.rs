@@ -11,13 +11,21 @@ use zeroize::Zeroizing;
 use super::Registry;
 use crate::clients::sql::SqlError;
 
-pub struct Seal(Zeroizing<[u8; 32]>);
+pub struct Seal {
+    key: Zeroizing<[u8; 32]>,
+    is_lenient: bool,
+}
 
 impl Seal {
     /// The same for all gateways with the same private key.
     pub fn of(private_key: &PrivateKeyDer<'_>) -> Self {
         let hash = Sha256::new_with_prefix("orama registry seal 1").chain_update(private_key.secret_der());
-        Self(Zeroizing::new(hash.finalize().into()))
+        Self { key: Zeroizing::new(hash.finalize().into()), is_lenient: false }
+    }
+
+    /// A secret that does not open reads as empty. For a reseal, which one damaged row must not stop.
+    pub fn lenient(self) -> Self {
+        Self { is_lenient: true, ..self }
     }
 }
 
@@ -29,23 +37,24 @@ impl Registry {
 
     /// As it is stored: `what` says whose secret it is, and it cannot be made anybody else's.
     pub(super) fn conceal(&self, what: &str, secret: &Redacted) -> Result<String, SqlError> {
-        let Some(Seal(key)) = &self.seal else { return Ok(secret.expose().to_owned()) };
+        let Some(Seal { key, .. }) = &self.seal else { return Ok(secret.expose().to_owned()) };
         let sealed = seal_between(key, what.as_bytes(), secret.expose().as_bytes());
         sealed.map_err(|error| SqlError::Failed(format!("cannot seal {what}: {error}")))
     }
 
     /// Nothing that somebody else wrote.
     pub(super) fn reveal(&self, what: &str, stored: String) -> Result<Redacted, SqlError> {
-        let Some(Seal(key)) = &self.seal else { return Ok(Redacted::new(stored)) };
+        let Some(Seal { key, is_lenient }) = &self.seal else { return Ok(Redacted::new(stored)) };
         let opened = open_between(key, what.as_bytes(), &stored).ok();
         opened
             .and_then(|text| Some(Redacted::new(std::str::from_utf8(&text).ok()?.to_owned())))
+            .or_else(|| is_lenient.then(|| Redacted::new(String::new())))
             .ok_or_else(|| SqlError::Failed(format!("{what} was not stored by this cluster's gateways")))
     }
 
     /// What is stored of an operator's key, so that it holds for this role only.
     pub(super) fn bound(&self, role: &str, digest: &str) -> String {
-        let Some(Seal(key)) = &self.seal else { return digest.to_owned() };
+        let Some(Seal { key, .. }) = &self.seal else { return digest.to_owned() };
         let mut hmac =
             <Hmac<Sha256> as KeyInit>::new_from_slice(&**key).expect("HMAC takes keys of any length");
         for part in ["operator", role, digest] {

@@ -73,7 +73,9 @@ impl Epochs {
             tracing::error!("cannot reseal the registry: no earlier secret of this node opens it");
             return Ok(false);
         };
-        let (old, secret) = (sealed_with(Arc::clone(sql), earlier)?, self.current());
+        let secret = self.current();
+        let (old_key, new_key) = (tls_key_of(earlier)?, tls_key_of(secret)?);
+        let old = Registry::migrated(Box::new(Arc::clone(sql))).sealed(Seal::of(&old_key).lenient());
         // A revoked node knows the earlier secret, and could have sealed a wallet of its own.
         let founder = old.owner(None)?.map(|key| key.address().to_string());
         if founder != self.0.founder {
@@ -88,7 +90,6 @@ impl Epochs {
         let first_key = Common::new(secret, Vec::new()).secret_of(OPERATOR);
         new.set_first_key(&token::digest(&Redacted::new(first_key.to_string())))?;
         // One that does not open now stays as it is, and is reported at every start.
-        let (old_key, new_key) = (tls_key_of(earlier)?, tls_key_of(secret)?);
         if let Some(text) = old.public_certificate()?.and_then(|it| resolver::reseal(&it, &old_key, &new_key))
         {
             new.set_public_certificate(&text)?;

@@ -318,6 +318,16 @@ fn a_backup_from_before_a_rotation_is_restored_with_the_current_signatures() {
 }
 
 #[test]
+fn a_damaged_row_does_not_keep_the_others_from_being_resealed() {
+    let mut cluster = Cluster::new();
+    let new = cluster.begin(1);
+    cluster.run("UPDATE wireguard_peers SET agent_token = 'garbled' WHERE node_id = 'node-10.0.0.1'");
+    cluster.finish(new);
+    cluster.assert_whole(1);
+    assert!(cluster.registry().rotated().unwrap().behind.contains("key 1"), "it gets its new token");
+}
+
+#[test]
 fn a_node_whose_old_token_comes_back_with_a_backup_is_behind_again() {
     let mut cluster = Cluster::new();
     let new = cluster.begin(1);
