@@ -13,7 +13,7 @@ pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
 pub const REPLACED_MAX: usize = 16;
 
 /// In the obstacle while a demoted node has yet to leave a Raft group. Clients match these words.
-pub const STILL_VOTES: &str = "would lose quorum with the voters that get no new secret";
+pub const STILL_VOTES: &str = "has no quorum without the voters that get no new secret";
 
 /// Everything that the gateway needs to finish a rotation without the CLI. It can open none of the secrets.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -33,7 +33,7 @@ impl Cosigners {
 }
 
 impl Wallet {
-    /// The owner's signature. Of an owner with several wallets this must be one, and signs first.
+    /// The owner's signature. If the owner has several wallets, this one must be among them, and signs first.
     pub fn sign_for(&self, owner: &Owner, text: &str) -> Result<String, Failure> {
         Ok(owner::join(&self.signatures_for(owner, text)?))
     }

@@ -111,8 +111,8 @@ impl Backups {
         }
     }
 
-    /// Fills an empty registry from a dump of this cluster. One that has lost its owner
-    /// counts as empty, as it cannot verify the signature that [`Self::replace`] needs. Blocks.
+    /// Fills an empty registry from a dump of this cluster. One that has lost its owner counts as empty, as it
+    /// cannot verify the signature that [`Self::replace`] needs. Blocks.
     pub fn restore(&self, dump: &Dump) -> Result<(), RestoreError> {
         let resealed = self.own(dump)?;
         let dump = resealed.as_ref().unwrap_or(dump);

@@ -208,7 +208,7 @@ impl Rotations {
             statement::body::<BackupKey>(key).map_err(|error| invalid(&error))?;
             authority.admit(&held, key)?;
         }
-        // A row that cannot be read would stop the new gateways, so it must show now.
+        // A row that cannot be read would be emptied by the reseal, so it must show now.
         self.registry.guardian_tokens().and(self.registry.heartbeat_url())?;
         let epoch = rotation.epoch;
         if !self.registry.begin_rotation(&Handover { rotation, request })? {

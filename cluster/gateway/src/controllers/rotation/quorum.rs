@@ -44,7 +44,7 @@ pub(super) async fn obstacle(
         let is_staying = |id: &str| staying.iter().any(|node| node.node_id == id);
         !keeps_quorum(&views[name], |id| is_staying(id) && may_run(&settings, &workers, id, name))
     };
-    let next = "bring its other voters back, and wait until those have left it";
+    let next = "bring the other voters back, so that it can remove them";
     Ok(known.into_iter().find(loses_quorum).map(|name| format!("{name} {STILL_VOTES}; {next}")))
 }
 
