@@ -37,6 +37,20 @@ pub struct Invitation {
     certificate: String,
 }
 
+/// Why no signed invite was created.
+pub enum NotSigned {
+    /// The wallet or the cluster is not able to sign one.
+    Unable(Failure),
+    /// It may work next time.
+    Failed(Failure),
+}
+
+impl From<Failure> for NotSigned {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
 impl Invitation {
     /// Has the owner sign an invite for the node id that the gateway reserves.
     pub fn create(
@@ -45,27 +59,31 @@ impl Invitation {
         gateway: &Gateway,
         wallet: &Wallet,
         output: &Output,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, NotSigned> {
         const DOING: &str = "cannot create a signed invite";
-        let failed = |error: CallError| match error {
+        let failed = |error: CallError| error.into_failure(DOING);
+        let refused = |error: CallError| match error {
             CallError::Status { status: 404 | 405, .. } => {
-                error.with_next(DOING, Exit::Failed, "update the cluster")
+                NotSigned::Unable(error.with_next(DOING, Exit::Failed, "update the cluster"))
             }
-            error => error.into_failure(DOING),
+            CallError::Status { status: 409, .. } => NotSigned::Unable(failed(error)),
+            error => NotSigned::Failed(failed(error)),
         };
         let invalid = |error: &dyn std::error::Error| Failure::new(Exit::Failed, format!("{DOING}: {error}"));
-        let terms = gateway.post(INVITE_TERMS_PATH, &serde_json::json!({})).map_err(failed)?;
+        let terms = gateway.post(INVITE_TERMS_PATH, &serde_json::json!({})).map_err(refused)?;
         let terms: InviteTerms = gateway::decode(INVITE_TERMS_PATH, &terms).map_err(failed)?;
         let own = gateway.own().filter(|(_, pin)| Some(*pin) == gateway::pin(&terms.certificate));
         let (first, certificate) = own.ok_or_else(|| {
-            Failure::new(Exit::Failed, format!("{DOING}: the gateway named another certificate than its own"))
+            let what = format!("{DOING}: the gateway named another certificate than its own");
+            NotSigned::Unable(Failure::new(Exit::Failed, what))
         })?;
         let mut urls = first.to_owned();
         terms.gateways.iter().take(GATEWAYS_MAX - 1).for_each(|ip| url::add_node(&mut urls, *ip));
 
         let owner =
             crate::owner::at_gateway(gateway, &terms.owner.parse().map_err(|error| invalid(&error))?)?;
-        let sealing_key = SealingKey::prove(wallet, crate::owner::sole(&owner), output)?;
+        let sealing_key =
+            SealingKey::prove(wallet, crate::owner::sole(&owner), output).map_err(NotSigned::Unable)?;
         let (key, operator) =
             (SecretKey::generate().map_err(|error| invalid(&error))?, PrivateKey::generate());
         let valid_until = UtcSeconds::from_unix_seconds(session::now()?.unix_seconds() + expiry_seconds);
@@ -89,7 +107,7 @@ impl Invitation {
             invite.node,
             orama_protocol::roles::NodeRole::worker_if(invite.worker).as_str()
         ));
-        let signatures = wallet.signatures_for(&owner, &invite.to_string())?;
+        let signatures = wallet.signatures_for(&owner, &invite.to_string()).map_err(NotSigned::Unable)?;
         let signed = SignedInvite::cosigned(invite, &signatures).map_err(|error| invalid(&error))?;
         let request = SignedInviteRequest {
             invite: signed.to_string(),

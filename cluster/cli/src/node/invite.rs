@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 
-use super::invitation::Invitation;
+use super::invitation::{Invitation, NotSigned};
 use crate::connection::bearer;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
@@ -157,14 +157,15 @@ fn signed(
     }
     let terms = (request.expiry_seconds, &*request.created_by);
     let create = |wallet: Wallet| Invitation::create(terms, args.control_plane, gateway, &wallet, output);
-    match Wallet::find(&args.wallet).and_then(create) {
-        Err(failure) if !args.signed && failure.exit != Exit::Unreachable => {
+    match Wallet::find(&args.wallet).map_err(NotSigned::Unable).and_then(create) {
+        Ok(invitation) => Ok(Some(invitation)),
+        Err(NotSigned::Unable(failure)) if !args.signed && failure.exit != Exit::Unreachable => {
             output.warning(&format!(
                 "{}; creating a plain token, with which the enrollment needs the owner's wallet and makes a control-plane node",
                 failure.what()
             ));
             Ok(None)
         }
-        created => created.map(Some),
+        Err(NotSigned::Unable(failure) | NotSigned::Failed(failure)) => Err(failure),
     }
 }

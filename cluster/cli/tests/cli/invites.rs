@@ -25,13 +25,21 @@ struct Cluster {
 
 impl Cluster {
     fn start(is_finalized: bool) -> Self {
+        let not_finalized = ("POST /v1/node/invite/terms", 409, "signed invites need a finalized release");
+        Self::refusing((!is_finalized).then_some(not_finalized))
+    }
+
+    /// With a request that it refuses, the status and the message.
+    fn refusing(refusal: Option<(&'static str, u16, &'static str)>) -> Self {
         let authority = Authority::named(vec![SELF_HOSTED.into()]);
         let address = owner().public_key().address().to_string();
         let terms = json!({ "node_id": NODE, "cluster": CLUSTER, "owner": address, "countersigner": address,
             "certificate": authority.pem(), "gateways": [] });
         let (url, requests) = authority.gateway_with(SELF_HOSTED, move |request, _| match &*request.line {
-            "POST /v1/node/invite/terms" if is_finalized => ok(&terms.to_string()),
-            "POST /v1/node/invite/terms" => error(409, "signed invites need a finalized release"),
+            line if let Some((_, status, why)) = refusal.filter(|(refused, ..)| *refused == line) => {
+                error(status, why)
+            }
+            "POST /v1/node/invite/terms" => ok(&terms.to_string()),
             "POST /v1/node/invite" | "POST /v1/node/invite/signed" => {
                 ok(&json!({ "token": INVITE, "expires": "soon" }).to_string())
             }
@@ -109,4 +117,18 @@ fn a_plain_token_is_the_fallback_unless_a_signed_invite_is_required() {
     }
     let ran = Cluster::start(true).invite(&format!("--plain {WALLET}"));
     assert!(ran.out.contains(INVITE) && ran.err.is_empty(), "{ran:?}");
+}
+
+#[test]
+fn a_gateway_that_fails_for_a_moment_does_not_turn_the_invite_into_a_plain_token() {
+    for refusal in [
+        ("POST /v1/node/invite/terms", 503, "the registry does not answer"),
+        ("POST /v1/node/invite/terms", 429, "too many requests"),
+        ("GET /v1/cluster/owner", 503, "the registry does not answer"),
+        // The leader has changed since the terms were given.
+        ("POST /v1/node/invite/signed", 409, "is no longer reserved"),
+    ] {
+        let ran = Cluster::refusing(Some(refusal)).invite(WALLET);
+        assert!(ran.code == 1 && ran.out.is_empty() && ran.err.contains(refusal.2), "{ran:?}");
+    }
 }

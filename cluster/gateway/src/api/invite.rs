@@ -14,6 +14,7 @@ use crate::clients::agents::Agents;
 use crate::clock::{now, rfc3339};
 use crate::controllers::certificates::Identity;
 use crate::controllers::enrollment::Enrollment;
+use crate::controllers::enrollment::attempt::AttemptError;
 use crate::controllers::statements::Statements;
 use crate::registry::invite::{LIFETIME_SECONDS, Unusable};
 use crate::registry::{Blocking as _, Registry};
@@ -65,8 +66,16 @@ pub async fn terms(
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
     super::backup::refuse_while_behind(&registry).await?;
     let (nodes, certificate) = (statements.state(&agents).await?, identity.pem.clone());
+    let all_are_silent = nodes.nodes.is_empty();
     let terms = enrollment.blocking(move |enrollment| enrollment.invite_terms(&nodes, certificate)).await;
-    Ok(HttpResponse::Ok().json(terms.map_err(|error| refuse(&error))?))
+    // After a 409 the CLI falls back to a plain token, which can still get a used address. After a 503 it fails.
+    Ok(HttpResponse::Ok().json(terms.map_err(|error| match error {
+        AttemptError::Exhausted(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
+        AttemptError::NotFinalized(why) if all_are_silent => {
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("no node reports its release: {why}"))
+        }
+        error => refuse(&error),
+    })?))
 }
 
 pub async fn create_signed(

@@ -39,7 +39,7 @@ async fn cluster() -> Gateway {
         "cluster": id, "admissions": { id.clone(): signature },
     });
     assert_eq!(gateway.post("/v1/node/adopt", adoption).await.0, 200);
-    refused(gateway.post(INVITE_TERMS_PATH, json!({})).await, 409, "need a finalized release");
+    refused(gateway.post(INVITE_TERMS_PATH, json!({})).await, 503, "no node reports its release");
     gateway.registry().note_finalized().unwrap();
     gateway
 }
@@ -198,4 +198,16 @@ async fn a_node_may_not_commit_if_its_recovery_file_cannot_be_stored() {
 fn sql(gateway: &Gateway, text: &str) {
     let store = rusqlite::Connection::open(gateway.folder.path().join("data/gateway.db")).unwrap();
     store.execute_batch(text).unwrap();
+}
+
+#[actix_web::test]
+async fn without_an_unused_address_the_terms_are_refused_for_good() {
+    let gateway = cluster().await;
+    for _ in 0..256 {
+        let answer = gateway.post(INVITE_TERMS_PATH, json!({})).await;
+        if answer.0 != 200 {
+            return refused(answer, 409, "no address is free");
+        }
+    }
+    panic!("it reserved more addresses than its network has");
 }
