@@ -94,6 +94,10 @@ pub enum NodeCommand {
     /// Checks a node's DNS, clock, update server and WireGuard peers, and suggests fixes.
     Doctor(doctor::DoctorArgs),
     /// Shows a node's kernel log, processes, disk use or sockets.
+    // Clap would name the nodes first.
+    #[command(
+        override_usage = "orama node inspect [OPTIONS] <WHAT> <NODE|--node-id <ID>|--wg-ip <IP>|--label <LABEL>|--all>"
+    )]
     Inspect(inspect::InspectArgs),
     /// Lists the system calls that a node's profiles denied, with a patch for each profile.
     Refusals {
