@@ -149,10 +149,14 @@ fn fetch(folder: &Path, flavour: Flavour) -> Result<(PathBuf, Vec<String>), Kern
     let pinned = folder.join(format!("linux-image-{RELEASE}-{kind}_{VERSION}_amd64.deb"));
     if !pinned.is_file() {
         let backports = Backports::update(&folder.join("apt"))?;
-        match download(&backports, folder, &format!("linux-image-{RELEASE}-{kind}={VERSION}"), &pinned) {
-            Err(KernelError::Fetch(_)) => return fetch_offered(&backports, folder, kind),
-            other => other?,
+        let package = format!("linux-image-{RELEASE}-{kind}");
+        // Only the list decides: a download that fails is no reason for another kernel.
+        let offers =
+            run(backports.apt("apt-cache").args(["madison", &package])).map_err(KernelError::Fetch)?;
+        if !offers.split_whitespace().any(|word| word == VERSION) {
+            return fetch_offered(&backports, folder, kind);
         }
+        download(&backports, folder, &format!("{package}={VERSION}"), &pinned)?;
     }
     Ok((verified(pinned, wanted)?, Vec::new()))
 }
