@@ -5,7 +5,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::host;
 use crate::workspace::{Workspace, WorkspaceError};
@@ -105,6 +105,10 @@ const UNPACKED: [(For, &[&str]); 6] = [
     (For::Bench, &["systemd-container"]),
 ];
 
+const INSTALL: [&str; 5] = ["install", "--yes", "--quiet", "--no-install-recommends", "--no-upgrade"];
+/// Chromium needs a session bus, and apt's first choice for one depends on systemd.
+const SESSION_BUS: &str = "dbus-x11";
+
 /// `rclone serve s3` is the tests' S3 server. Debian 12's rclone is too old to have it.
 const RCLONE_VERSION: &str = "1.73.3";
 
@@ -126,6 +130,8 @@ pub enum SetupError {
     NoRclone,
     #[error("cannot install packages without confirmation: run `sudo apt-get install {0}`, or use --yes")]
     Declined(String),
+    #[error("apt would install or upgrade systemd: if that is acceptable, run `sudo apt-get install {0}`")]
+    ChangesSystemd(String),
     #[error("cannot run {command}")]
     Run {
         command: String,
@@ -208,8 +214,7 @@ fn supply_debian(arguments: &Arguments, folder: &Path) -> Result<bool, SetupErro
             return Err(SetupError::Declined(to_install.join(" ")));
         }
         apt(&["update", "--quiet"])?;
-        let install = ["install", "--yes", "--quiet", "--no-install-recommends", "--no-upgrade"];
-        apt(&[&install[..], &to_install].concat())?;
+        apt(&[&INSTALL[..], &sparing_systemd(&to_install, simulate)?].concat())?;
     }
     if !to_unpack.is_empty() {
         println!("set-up: unpacking {} into {}", to_unpack.join(" "), folder.display());
@@ -226,6 +231,30 @@ fn supply_debian(arguments: &Arguments, folder: &Path) -> Result<bool, SetupErro
         }
     }
     Ok(true)
+}
+
+/// These packages and what else keeps apt from installing or upgrading systemd for them. `plan` says what apt would do.
+fn sparing_systemd<'a>(
+    packages: &[&'a str],
+    plan: impl Fn(&[&str]) -> Result<String, SetupError>,
+) -> Result<Vec<&'a str>, SetupError> {
+    for choice in [packages.to_vec(), [packages, &[SESSION_BUS]].concat()] {
+        if !plan(&choice)?.lines().any(|line| line.starts_with("Inst systemd ")) {
+            return Ok(choice);
+        }
+    }
+    Err(SetupError::ChangesSystemd(packages.join(" ")))
+}
+
+fn simulate(packages: &[&str]) -> Result<String, SetupError> {
+    let mut apt = Command::new("apt-get");
+    apt.env("LC_ALL", "C").arg("--simulate").args(INSTALL).args(packages).stderr(Stdio::inherit());
+    let command = || "apt-get --simulate install".to_owned();
+    let output = apt.output().map_err(|source| SetupError::Run { command: command(), source })?;
+    if !output.status.success() {
+        return Err(SetupError::Failed { command: command(), status: output.status });
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The file that says that a package is unpacked completely.
@@ -334,6 +363,20 @@ mod tests {
         for package in needed(For::Bench) {
             assert!(!package.contains("systemd") && !package.starts_with("rsyslog"), "{package}");
         }
+    }
+
+    #[test]
+    fn no_dependency_installs_or_upgrades_systemd() {
+        let chosen = |usual: &str, with_bus: &str| {
+            let plan =
+                |packages: &[&str]| Ok(if packages.contains(&SESSION_BUS) { with_bus } else { usual }.into());
+            sparing_systemd(&["chromium-driver"], plan)
+        };
+        let library = "Inst libsystemd0 (252.39-1~deb12u1 Debian:12.12/oldstable [amd64])\n";
+        let upgrade = "Inst systemd [252.6-1] (252.39-1~deb12u1 Debian:12.12/oldstable [amd64])\n";
+        assert_eq!(chosen(library, library).unwrap(), ["chromium-driver"]);
+        assert_eq!(chosen(upgrade, library).unwrap(), ["chromium-driver", SESSION_BUS]);
+        assert!(matches!(chosen(upgrade, upgrade), Err(SetupError::ChangesSystemd(_))));
     }
 
     #[test]
