@@ -89,8 +89,11 @@ fn answers_are_as_described(cluster: &Cluster) {
 }
 
 fn logs_are_one_story(cluster: &Cluster, order: [&String; 3]) {
-    std::thread::sleep(Duration::from_secs(1));
-    let since = cluster.json("status")["report"]["at"].as_str().unwrap().to_owned();
+    // A second in which nothing has started yet.
+    let now = || cluster.json("status")["report"]["at"].as_str().unwrap().to_owned();
+    let before = now();
+    until(|| now() > before);
+    let since = now();
     let logs = format!("node logs --all --service vault-guardian --grep listening --since {since}");
     let mut follows = cluster.command(&format!("{logs} --follow")).stdout(Stdio::piped()).spawn().unwrap();
     cluster.orama(&format!(

@@ -18,7 +18,7 @@ fn with_steps(steps: usize) -> ServicePlan {
 }
 
 impl House {
-    async fn log_has(&self, service: &str, what: &str) -> String {
+    pub(super) async fn log_has(&self, service: &str, what: &str) -> String {
         let deadline = Instant::now() + SOON;
         loop {
             let text = self.tail(service, 1000).await.unwrap();

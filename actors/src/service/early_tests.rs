@@ -21,13 +21,13 @@ async fn nobody_else_starts_and_it_is_the_same_process_after() {
     let other = services.ask(RestartService { name: "olric".into() }).await.unwrap();
     assert!(matches!(other, Err(OrderError::NotNow { .. })));
     house.start().await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    let log = house.log_has(EARLY_SERVICE, "still here\nstill here\n").await;
+    assert!(log.starts_with("[agent] started\nearly\n"), "{log}");
     assert_eq!(
         house.registry.facts.services()["olric"].state,
         ServiceState::Waiting,
         "started on a volume that is shut"
     );
-    assert!(house.tail(EARLY_SERVICE, 100).await.unwrap().starts_with("[agent] started\nearly\n"));
     assert!(matches!(house.tail("olric", 5).await, Err(TailError::Locked)));
     assert!(house.logs.path().join("early/vault-guardian.log").exists());
     assert!(!house.logs.path().join("vault-guardian.log").exists());
@@ -42,9 +42,9 @@ async fn nobody_else_starts_and_it_is_the_same_process_after() {
         assert!(Instant::now() < deadline, "its log stays in memory");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    let log = house.tail(EARLY_SERVICE, 1000).await.unwrap();
-    assert!(log.starts_with("[agent] started\nearly\n") && log.ends_with("still here\n"), "{log}");
+    let so_far = house.tail(EARLY_SERVICE, 1000).await.unwrap().matches("still here\n").count();
+    let log = house.log_has(EARLY_SERVICE, &"still here\n".repeat(so_far + 1)).await;
+    assert!(log.starts_with("[agent] started\nearly\n"), "{log}");
     assert!(!house.logs.path().join("early/vault-guardian.log").exists());
     house.stop_all().await;
 }

@@ -219,8 +219,6 @@ fn it_is_said_when_it_is_ready_and_that_it_never_was() {
         let mut running = rig.start(Mode::ReadyAt(port), &["echo"]);
         if port == rig.port() {
             running.wait_until_it_says("ready after");
-        } else {
-            std::thread::sleep(Duration::from_secs(1));
         }
         let end = running.finish();
         assert!(end.code == Some(0) && end.stderr.contains(says), "{end:?}");

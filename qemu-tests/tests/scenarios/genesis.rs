@@ -4,8 +4,6 @@
 mod owner;
 mod signs_only;
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orama_protocol::genesis::{GENESIS_ENROLL_PATH, GenesisKey};
@@ -134,7 +132,8 @@ fn strangers_do_not_open(genesis: &Genesis) {
     let second = unlock(&[7; 32], OWNER, &sealed_key(&overlay));
     let refused = bring(&overlay, &second);
     assert_eq!(refused.status, 403, "{}", refused.text());
-    std::thread::sleep(Duration::from_secs(2));
+    // The node pauses after each key that it has tried.
+    crate::settings::until(|| bring(&overlay, &second).status != 429);
     // The same request again, and the right key under a challenge that is used up.
     for body in [second, unlock(&key, OWNER, &first)] {
         let replayed = bring(&overlay, &body);

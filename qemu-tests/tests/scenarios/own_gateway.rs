@@ -257,7 +257,7 @@ impl Cluster {
             self.owned.wait("an invite", || self.invite());
             self.owned.told(&format!("{node} has left"));
         }
-        self.owned.fleet.machine(leads.1).wait_for("orama: phase enrolling", PROVISION_LIMIT).or_fail();
+        self.owned.fleet.machine(leads.1).wait_for("orama: registration code", PROVISION_LIMIT).or_fail();
         stays
     }
 

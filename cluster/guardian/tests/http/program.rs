@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -80,6 +80,23 @@ impl Program {
         format!("{}:{}:{}", identity('a'), session["expiry_ns"], session["tag"].as_str().unwrap())
     }
 
+    /// Until it has done all that it can with what it was sent: every thread sleeps, and none ran between two looks.
+    fn wait_until_idle(&self) {
+        let threads = || -> Vec<String> {
+            let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
+            tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("status")).ok()).collect()
+        };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let before = threads();
+            std::thread::sleep(Duration::from_millis(20));
+            if before.iter().all(|status| status.contains("State:\tS")) && before == threads() {
+                return;
+            }
+            assert!(Instant::now() < deadline, "the guardian stays busy");
+        }
+    }
+
     fn signal(&mut self, signal: Signal) -> (Option<i32>, String) {
         kill(Pid::from_raw(self.child.id() as i32), signal).unwrap();
         let status = self.child.wait().unwrap();
@@ -108,7 +125,7 @@ fn flood(program: &Program, sources: impl Iterator<Item = Ipv4Addr>, request: &[
         let threads: Vec<_> = sources.map(|source| scope.spawn(move || open(source))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
-    std::thread::sleep(Duration::from_secs(1));
+    program.wait_until_idle();
     let status = std::fs::read_to_string(format!("/proc/{}/status", program.child.id())).unwrap();
     drop(streams);
     let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -129,9 +129,7 @@ fn abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can() {
 #[test]
 fn landlock_keeps_a_service_from_running_and_writing_what_it_may_only_read() {
     let mut rig = Rig::new();
-    if abi(&mut rig) < 2 {
-        return;
-    }
+    assert!(abi(&mut rig) >= 2, "this test needs Landlock of Linux 5.19 or later");
     let proc = "/proc/self/oom_score_adj";
     assert_eq!(rig.run(&["write", proc]).of(proc), ("errno", libc::EACCES));
     let (from, to) = (rig.data().join("a/file"), rig.data().join("b/file"));
