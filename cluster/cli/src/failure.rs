@@ -28,13 +28,15 @@ Exit codes:
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
+    /// The server answered 503: the same request may work in a moment.
+    pub is_unavailable: bool,
     what: String,
     next: Option<String>,
 }
 
 impl Failure {
     pub fn new(exit: Exit, what: impl Into<String>) -> Self {
-        Self { exit, what: what.into(), next: None }
+        Self { exit, is_unavailable: false, what: what.into(), next: None }
     }
 
     /// A failure whose text is the error and its causes.

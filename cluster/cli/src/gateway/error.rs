@@ -108,6 +108,8 @@ impl CallError {
     }
 
     pub fn with_next(&self, doing: &str, exit: Exit, next: &str) -> Failure {
-        Failure::new(exit, format!("{doing}: {}", orama_failure::chain(self))).next(next)
+        let mut failure = Failure::new(exit, format!("{doing}: {}", orama_failure::chain(self))).next(next);
+        failure.is_unavailable = matches!(self, Self::Status { status: 503, .. });
+        failure
     }
 }

@@ -1,5 +1,6 @@
 //! Genesis of two clusters from one machine. The fake nodes need ports 443 and 9999, hence the network namespace.
 
+use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
@@ -106,7 +107,10 @@ fn start_node(ip: &str, token: String, is_old: bool) -> Log {
         }
         _ => Answer::Raw(Vec::new()),
     });
+    // Its registry has no leader when it is first asked for each of these.
+    let unavailable = Mutex::new(BTreeSet::from(["POST /v1/node/adopt", "POST /v1/cluster/certificate"]));
     listen((ip, 443), Some(tls), move |request, _| match request.line.as_str() {
+        line if unavailable.lock().unwrap().remove(line) => error(503, "the registry has no leader"),
         "POST /v1/node/adopt" => ok(r#"{"status":"adopted","list":{"revision":1,"peers":[]}}"#),
         "POST /v1/node/enroll" => {
             ok(r#"{"status":"enrolled","node_id":"node-127.1.0.2","wg_ip":"127.1.0.2"}"#)

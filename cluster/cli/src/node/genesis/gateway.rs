@@ -67,28 +67,32 @@ pub fn begin(
     let owner = Owner::new(file, wallet, file.wireguard_public_key.to_string(), output)?;
     output.progress("waiting for the node's gateway");
     let end = Instant::now() + wait;
-    loop {
-        match adopt::take_in(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output) {
-            Ok(_) => break,
-            Err(failure) if failure.exit != Exit::Unreachable || Instant::now() + LOOK_EVERY > end => {
-                let retry = suggest::local_command(&[
-                    "node",
-                    "adopt",
-                    &path.to_string_lossy(),
-                    "--env",
-                    &environment.name,
-                ]);
-                return Err(failure.next(format!("the node is running; retry with `{retry}`")));
-            }
-            Err(_) => std::thread::sleep(LOOK_EVERY),
+    // A registry that has just started can lose its leader again. Each step is idempotent.
+    let until_ready = |step: &dyn Fn() -> Result<(), Failure>| loop {
+        let Err(failure) = step() else { return Ok(()) };
+        let may_pass = failure.exit == Exit::Unreachable || failure.is_unavailable;
+        if !may_pass || Instant::now() + LOOK_EVERY > end {
+            let retry = suggest::local_command(&[
+                "node",
+                "adopt",
+                &path.to_string_lossy(),
+                "--env",
+                &environment.name,
+            ]);
+            return Err(failure.next(format!("the node is running; retry with `{retry}`")));
         }
-    }
+        std::thread::sleep(LOOK_EVERY);
+    };
+    until_ready(&|| {
+        adopt::take_in(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output).map(drop)
+    })?;
     // With this signature, `login` needs only the wallet.
+    let signature = CertificateSignature { signature };
     let failed =
         |error: CallError| error.into_failure("cannot store the signature of the gateway's certificate");
-    gateway.post(CERTIFICATE_PATH, &CertificateSignature { signature }).map_err(failed)?;
+    until_ready(&|| gateway.post(CERTIFICATE_PATH, &signature).map(drop).map_err(failed))?;
     if sealing_key.has_passphrase() {
-        sealing_key.register(&gateway)?;
+        until_ready(&|| sealing_key.register(&gateway))?;
     }
     environment.save(|saved| {
         saved.gateway.get_or_insert_with(|| access.url.clone());
