@@ -21,7 +21,7 @@ UPPERCASE = $(shell echo $(1) | tr a-z- A-Z_)
 override orama-commit = working-tree
 
 # The flags and packages of `cargo xtask image`, so that nothing is compiled twice.
-PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(CACHE)/programs \
+PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(CACHE)/programs CARGO_INCREMENTAL=0 \
 	CARGO_BUILD_TARGET=$(RUSTC_TARGET_NAME) CARGO_ENCODED_RUSTFLAGS="$$RELEASE_FLAGS"
 HOST_PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(TARGET)
 

@@ -14,7 +14,7 @@ pub struct Artifacts {
     folder: PathBuf,
 }
 
-/// Which disk image. All but [`Image::Shipped`] are made of programs that compile faster.
+/// Which disk image. Only [`Image::Shipped`] has the programs of a release unless `--full` builds them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Image {
     /// Every service that a release has, with the authority of this folder pinned.

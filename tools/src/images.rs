@@ -108,7 +108,7 @@ pub fn named(name: &str) -> Result<Kind, String> {
 pub fn for_bench(workspace: &Workspace, kind: Kind) -> Result<Built, ImagesError> {
     let artifacts = folder(workspace)?;
     let options = ImageOptions { purpose: Purpose::Release, ..options(workspace, &artifacts, kind)? };
-    let image = build(&artifacts, kind, &options, &mut None)?;
+    let image = build(&artifacts, kind, &options, &programs(&artifacts, &options)?)?;
     Ok(Built { artifacts, image, options })
 }
 
@@ -126,53 +126,71 @@ pub fn services(
     Ok(image::build_services(&workspace.root, &workspace.target, &programs)?)
 }
 
-/// Builds these images in the folder that `ORAMA_TEST_IMAGES` names.
-pub fn for_tests(workspace: &Workspace, wanted: &[Kind]) -> Result<(), ImagesError> {
+/// Builds these images in the folder that `ORAMA_TEST_IMAGES` names. With `optimised` they have the programs of a release.
+pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Result<(), ImagesError> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
     let artifacts = folder(workspace)?;
-    for purpose in [Purpose::Test, Purpose::Release] {
-        let mut parts = None;
-        for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind) && purpose_of(*kind) == purpose)
-        {
-            let options = options(workspace, &artifacts, kind)?;
-            let image = if kind == Kind::Previous {
-                Previous::export(workspace)?.compile(workspace)?;
-                build(&artifacts, kind, &options, &mut None)?
-            } else {
-                build(&artifacts, kind, &options, &mut parts)?
-            };
-            if kind == Kind::Shipped {
-                println!("the same by the recipes for Buildroot");
-                let output = artifacts.folder().join("buildroot");
-                image::buildroot::build(&options, &output)?;
-                let disk = output.join("images/oramaos").join(image.disk.file_name().unwrap_or_default());
-                unpack_kernel(&disk.with_file_name("kernel"))?;
-                place(&disk, &artifacts.image_path(kind))?;
-            }
+    let compiled = |purpose| {
+        let options = ImageOptions { purpose, ..ImageOptions::new(&workspace.root, &workspace.target) };
+        programs(&artifacts, &options)
+    };
+    // First, and in any case: only these include the process backend.
+    let debug = compiled(Purpose::Test)?;
+    let is_release = |kind: &Kind| match kind {
+        Kind::Shipped => true,
+        Kind::Abuse | Kind::Previous => false,
+        _ => optimised,
+    };
+    let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
+    for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
+        let options = options(workspace, &artifacts, kind)?;
+        let image = if kind == Kind::Previous {
+            // The hosts around a node of the previous release run today's programs.
+            Previous::export(workspace)?.compile(workspace)?;
+            build(&artifacts, kind, &options, &Parts::prepare(&options)?)?
+        } else {
+            build(
+                &artifacts,
+                kind,
+                &options,
+                release.as_ref().filter(|_| is_release(&kind)).unwrap_or(&debug),
+            )?
+        };
+        if kind == Kind::Shipped {
+            println!("the same by the recipes for Buildroot");
+            let output = artifacts.folder().join("buildroot");
+            image::buildroot::build(&options, &output)?;
+            let disk = output.join("images/oramaos").join(image.disk.file_name().unwrap_or_default());
+            unpack_kernel(&disk.with_file_name("kernel"))?;
+            place(&disk, &artifacts.image_path(kind))?;
         }
     }
     Ok(())
 }
 
-/// Builds, and puts everything where the harness looks for it. The first image of a purpose fills in `parts`.
+/// Compiles our programs, and puts those for the hosts where the harness looks for them.
+fn programs(artifacts: &Artifacts, options: &ImageOptions) -> Result<Parts, ImagesError> {
+    let parts = Parts::prepare(options)?;
+    for program in parts.host_programs() {
+        let name = program.file_name().unwrap_or_default().to_string_lossy();
+        place(program, &artifacts.program_path(&name))?;
+    }
+    Ok(parts)
+}
+
+/// Builds an image, and puts it where the harness looks for it.
 fn build(
     artifacts: &Artifacts,
     kind: Kind,
     options: &ImageOptions,
-    parts: &mut Option<Parts>,
+    parts: &Parts,
 ) -> Result<Image, ImagesError> {
     println!("image for {}:", artifacts.image_path(kind).display());
-    let parts = match parts {
-        Some(parts) => parts,
-        None => parts.insert(Parts::prepare(options)?),
-    };
     let image = image::build_from(parts, options)?;
     unpack_kernel(&image.kernel)?;
     place(&image.disk, &artifacts.image_path(kind))?;
-    // The hosts around a node of the previous release run today's programs.
-    for program in image.host_programs.iter().filter(|_| kind != Kind::Previous) {
-        let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        place(program, &artifacts.program_path(&name))?;
-    }
     Ok(image)
 }
 
@@ -192,33 +210,6 @@ fn payload(kernel: &[u8]) -> Option<&[u8]> {
     let word = |at: usize| Some(u32::from_le_bytes(kernel.get(at..at + 4)?.try_into().ok()?) as usize);
     let protected_mode = (usize::from(*kernel.get(0x1f1)?) + 1) * 512;
     kernel.get(protected_mode + word(0x248)?..)?.get(..word(0x24c)?.checked_sub(4)?)
-}
-
-fn purpose_of(kind: Kind) -> Purpose {
-    match kind {
-        Kind::Shipped => Purpose::Release,
-        Kind::Node
-        | Kind::Twins
-        | Kind::Small
-        | Kind::Keeper
-        | Kind::Storage
-        | Kind::Cluster
-        | Kind::ClusterNext
-        | Kind::ClusterFixed
-        | Kind::Database
-        | Kind::DatabaseNext
-        | Kind::BadPolicy
-        | Kind::Next
-        | Kind::Broken
-        | Kind::Abuse
-        | Kind::LargeSectors
-        | Kind::Metal
-        | Kind::Previous
-        | Kind::UnsignedNext
-        | Kind::Generic
-        | Kind::GenericNext
-        | Kind::SignedNext => Purpose::Test,
-    }
 }
 
 /// What is in each image, written to folders that its build reads.
@@ -295,7 +286,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         gateway_ca: parts.contains(&AGENT_TOML).then_some(artifacts.pki()?.authority),
         policies: Some(policies),
         out: Some(out),
-        purpose: purpose_of(kind),
+        purpose: if kind == Kind::Shipped { Purpose::Release } else { Purpose::Test },
         flavour: if is_metal { Flavour::Metal } else { Flavour::Cloud },
         secure_boot: is_signed.then(|| Signer::for_tests(artifacts.folder())).transpose()?,
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },

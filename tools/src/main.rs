@@ -36,6 +36,9 @@ enum Command {
     Images {
         #[arg(value_parser = images::named)]
         images: Vec<Image>,
+        /// Compile the programs of a release, and use those.
+        #[arg(long)]
+        optimised: bool,
     },
     /// Run the demo on finished images.
     Demo(xtask::demo::Arguments),
@@ -61,7 +64,9 @@ fn run(command: Command) -> Result<bool, Box<dyn std::error::Error>> {
                 println!("{}", path.display());
             }
         }
-        Command::Images { images } => images::for_tests(&workspace::Workspace::find()?, &images)?,
+        Command::Images { images, optimised } => {
+            images::for_tests(&workspace::Workspace::find()?, &images, optimised)?;
+        }
         Command::Demo(arguments) => return Ok(demo::run(&arguments)?),
         Command::Bench(arguments) => bench::run(&arguments)?,
     }

@@ -40,6 +40,8 @@ pub struct Wanted {
     pub services: BTreeSet<String>,
     /// Whether the images are also booted as processes.
     pub processes: bool,
+    /// Whether the images have the programs of a release, which take longer to compile and less to emulate.
+    pub optimised: bool,
 }
 
 /// What was built.
@@ -90,7 +92,8 @@ pub fn build_beside<T>(
         }
         let built = scope.spawn(|| {
             let services = joined(services)?.lines().map(PathBuf::from).collect();
-            run("images", &images, Stdio::inherit())?;
+            let optimised = wanted.optimised.then_some("--optimised");
+            run("images", &[&images, optimised.as_slice()].concat(), Stdio::inherit())?;
             Ok(Built { tools: tools.clone(), services })
         });
         let done = meanwhile();

@@ -44,6 +44,9 @@ enum Command {
         /// Variants of `Image` in qemu-tests, such as Small.
         #[arg(value_name = "IMAGE", required = true)]
         images: Vec<String>,
+        /// With the programs of a release, as `test --full` boots them.
+        #[arg(long)]
+        optimised: bool,
     },
     /// Name and install the Debian packages that the other commands need.
     Setup(setup::Arguments),
@@ -68,7 +71,7 @@ fn main() -> ExitCode {
         Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
         Command::Dist(arguments) => build_archive(&arguments),
-        Command::TestImages { images } => build_test_images(images),
+        Command::TestImages { images, optimised } => build_test_images(images, optimised),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),
         Command::Bench(forwarded) => run_bench(&forwarded.arguments),
     };
@@ -112,12 +115,12 @@ fn build_archive(arguments: &dist::Arguments) -> Outcome {
     Ok(true)
 }
 
-fn build_test_images(images: Vec<String>) -> Outcome {
+fn build_test_images(images: Vec<String>, optimised: bool) -> Outcome {
     setup::ensure(For::Image)?;
     let workspace = Workspace::find()?;
     images::build(
         &workspace,
-        &Wanted { images: images.into_iter().collect(), processes: true, ..Wanted::default() },
+        &Wanted { images: images.into_iter().collect(), processes: true, optimised, ..Wanted::default() },
     )?;
     println!("{}", images::folder(&workspace).display());
     Ok(true)

@@ -24,7 +24,7 @@ pub struct Arguments {
     /// Which tier; `unit` needs no root, the others do.
     #[arg(value_enum, default_value_t = Tier::All)]
     tier: Tier,
-    /// Also the long rows that the gate leaves out: QEMU scenarios with real timers, and release builds.
+    /// Also the long rows that the gate leaves out, and all scenarios on the programs of a release.
     #[arg(long)]
     full: bool,
     /// Only the rows of this name, in the gate or not; else those with this in their name; else such unit tests.

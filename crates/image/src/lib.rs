@@ -169,6 +169,11 @@ impl Parts {
         steps.done("programs");
         Ok(Parts { programs })
     }
+
+    /// The programs that a cluster around nodes needs on its hosts.
+    pub fn host_programs(&self) -> &[PathBuf] {
+        &self.programs.for_hosts
+    }
 }
 
 /// Builds the one image that `options` describe.

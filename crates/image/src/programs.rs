@@ -115,6 +115,8 @@ fn release(
     let mut command = cargo();
     command.args(["build", "--profile", RELEASE_PROFILE]).args(more);
     command.env("CARGO_ENCODED_RUSTFLAGS", release_flags()).env("CARGO_TARGET_DIR", &target);
+    // A builder's own setting would change the programs.
+    command.env("CARGO_INCREMENTAL", "0");
     run_cargo(&mut command, options, packages)?;
     Ok(target.join(TARGET).join(RELEASE_PROFILE))
 }

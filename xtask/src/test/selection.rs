@@ -41,6 +41,8 @@ pub struct Selection {
     pub unit: Option<String>,
     /// Simulations among them try more seeds.
     pub all_seeds: bool,
+    /// Images have the programs of a release.
+    pub optimised: bool,
     pub rows: Vec<Planned>,
     /// What `--full` would add.
     pub left: Vec<Planned>,
@@ -74,6 +76,7 @@ impl Selection {
             selection.unit = Some(only.unwrap_or("").to_owned());
             selection.all_seeds = full;
         }
+        selection.optimised = full;
         Ok(selection)
     }
 
@@ -98,6 +101,7 @@ impl Selection {
             wanted.services.extend(Expected::of(row.tier, &row.name).services);
             wanted.processes |= row.tier == Tier::Process;
         }
+        wanted.optimised = self.optimised && !wanted.images.is_empty();
         Ok(wanted)
     }
 }
@@ -189,7 +193,14 @@ mod tests {
     }
 
     #[test]
+    fn a_full_run_boots_the_programs_of_a_release() {
+        assert!(selected(Tier::Vm, Some("leave"), true).wanted().unwrap().optimised);
+        assert_eq!(selected(Tier::Unit, None, true).wanted().unwrap(), Wanted::default());
+    }
+
+    #[test]
     fn the_gate_compiles_no_release() {
+        assert!(!selected(Tier::All, None, false).wanted().unwrap().optimised);
         for row in selected(Tier::All, None, false).rows {
             assert!(
                 !row.images().unwrap().contains("Shipped"),
