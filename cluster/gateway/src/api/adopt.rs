@@ -5,8 +5,8 @@ use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 
 use super::{ApiError, request};
-use crate::controllers::membership::Membership;
 use crate::controllers::membership::adopt::AdoptError;
+use crate::controllers::membership::{ListError, Membership};
 use crate::registry::Registry;
 
 pub async fn order(
@@ -30,9 +30,29 @@ fn refused(error: AdoptError) -> ApiError {
         | AdoptError::OwnData(_)
         | AdoptError::Leaves(_)
         | AdoptError::Conflict
-        | AdoptError::List(_) => StatusCode::CONFLICT,
-        AdoptError::NoMesh | AdoptError::Mesh(_) => StatusCode::SERVICE_UNAVAILABLE,
-        AdoptError::Store(error) => return ApiError::of_store(error),
+        | AdoptError::List(ListError::Unknown(_) | ListError::TooMany(_)) => StatusCode::CONFLICT,
+        AdoptError::NoMesh
+        | AdoptError::Mesh(_)
+        | AdoptError::List(ListError::NoMesh | ListError::Mesh(_)) => StatusCode::SERVICE_UNAVAILABLE,
+        AdoptError::Store(error) | AdoptError::List(ListError::Store(error)) => {
+            return ApiError::of_store(error);
+        }
     };
     ApiError::new(status, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::ResponseError as _;
+
+    use super::*;
+    use crate::clients::sql::SqlError;
+
+    #[test]
+    fn a_registry_without_a_leader_is_no_conflict() {
+        let outage = || SqlError::Unavailable { why: "timeout".into(), may_be_written: false };
+        for error in [AdoptError::from(outage()), ListError::from(outage()).into()] {
+            assert_eq!(refused(error).status_code(), StatusCode::SERVICE_UNAVAILABLE);
+        }
+    }
 }
