@@ -77,8 +77,6 @@ pub struct Image {
     pub initrd: PathBuf,
     pub uki: PathBuf,
     pub cmdline: String,
-    /// Static `orama`, `orama-gateway` and `vault-guardian` for the hosts around nodes.
-    pub host_programs: Vec<PathBuf>,
     /// Sizes and digests, as in manifest.json. Images for tests have none.
     pub artifacts: Vec<Artifact>,
     /// What a builder should know, for example that the pinned kernel is gone.
@@ -295,7 +293,6 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         initrd,
         uki,
         cmdline,
-        host_programs: programs.for_hosts.clone(),
         artifacts: Vec::new(),
         notes,
     };
