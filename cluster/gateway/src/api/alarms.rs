@@ -82,7 +82,7 @@ pub async fn revoked(
                 );
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
             }
-            DecisionError::Store(_) => ApiError::internal(&error),
+            DecisionError::Store(error) => ApiError::of_store(error),
         })?;
     Ok(Decision { status: "revoked".into(), node_id, guardians })
 }
@@ -91,6 +91,21 @@ fn refused(error: DecisionError) -> ApiError {
     match &error {
         DecisionError::Owner(OwnerProblem::Address(_)) => ApiError::bad_request(error.to_string()),
         DecisionError::Owner(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
-        DecisionError::Mesh(_) | DecisionError::Store(_) => ApiError::internal(&error),
+        DecisionError::Mesh(_) => ApiError::internal(&error),
+        DecisionError::Store(error) => ApiError::of_store(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::ResponseError as _;
+
+    use super::*;
+    use crate::clients::sql::SqlError;
+
+    #[test]
+    fn a_registry_without_a_leader_is_no_internal_error() {
+        let outage = SqlError::Unavailable { why: "timeout".into(), may_be_written: false };
+        assert_eq!(refused(outage.into()).status_code(), StatusCode::SERVICE_UNAVAILABLE);
     }
 }
