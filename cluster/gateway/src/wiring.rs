@@ -19,7 +19,7 @@ use crate::controllers::backup::{BackupJobs, Backups};
 use crate::controllers::budget::Budget;
 use crate::controllers::certificates::Identity;
 use crate::controllers::counters::Counters;
-use crate::controllers::enrollment::Enrollment;
+use crate::controllers::enrollment::{Enrollment, RecoveryDesk};
 use crate::controllers::fleet::Fleet;
 use crate::controllers::last_seen::LastSeen;
 use crate::controllers::leader::Forwarders;
@@ -38,6 +38,7 @@ pub struct Wiring {
     pub registry: Arc<Registry>,
     /// Of the public listener.
     pub connections: Arc<Connections>,
+    pub enrollment: Arc<Enrollment>,
     pub fleet: Arc<Fleet>,
     alarms: Arc<Alarms>,
     audit: Arc<AuditLog>,
@@ -45,7 +46,6 @@ pub struct Wiring {
     backups: Arc<Backups>,
     budget: Arc<Budget>,
     counters: Arc<Counters>,
-    enrollment: Arc<Enrollment>,
     membership: Arc<Membership>,
     notifier: Arc<Notifier>,
     rollouts: Arc<Rollouts>,
@@ -62,6 +62,7 @@ impl Wiring {
         connections: Arc<Connections>,
         identity: Option<Arc<Identity>>,
         standby: Option<Arc<Standby>>,
+        recovery: Arc<RecoveryDesk>,
     ) -> Self {
         let (plane, overlay, own) = (config.control_plane(), config.overlay, config.overlay.address);
         let mesh = config.mesh.as_ref().map(|mesh| orama_mesh::control::Client::new(&mesh.control));
@@ -104,8 +105,15 @@ impl Wiring {
         );
         let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(degraded));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
-        let enrollment =
-            Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
+        let enrollment = Enrollment::new(
+            store(),
+            mesh.clone(),
+            plane,
+            overlay,
+            connections.clone(),
+            changed.clone(),
+            recovery,
+        );
         let membership =
             Membership::new(store(), mesh, plane, overlay, rollouts.clone(), last_seen, [changed, recheck]);
         Self {

@@ -13,6 +13,7 @@ pub mod socket;
 pub mod waiting;
 
 pub(crate) use invite::obstacle;
+pub use recovery::RecoveryDesk;
 
 use std::sync::Arc;
 
@@ -27,7 +28,6 @@ use crate::clients::sql::SqlError;
 use crate::config::{ControlPlane, Overlay};
 use crate::registry::{Node, Registry};
 use place::Places;
-use recovery::RecoveryDesk;
 use waiting::WaitingNodes;
 
 pub struct Enrollment {
@@ -41,7 +41,7 @@ pub struct Enrollment {
     membership_changed: Wake,
     waiting: Arc<WaitingNodes>,
     places: Places,
-    recovery: RecoveryDesk,
+    recovery: Arc<RecoveryDesk>,
     standby: Option<Arc<Standby>>,
 }
 
@@ -53,6 +53,7 @@ impl Enrollment {
         overlay: Overlay,
         connections: Arc<Connections>,
         membership_changed: Wake,
+        recovery: Arc<RecoveryDesk>,
     ) -> Self {
         Self {
             registry,
@@ -63,7 +64,7 @@ impl Enrollment {
             membership_changed,
             waiting: Arc::default(),
             places: Places::default(),
-            recovery: RecoveryDesk::default(),
+            recovery,
             standby: None,
         }
     }
