@@ -13,6 +13,7 @@ mod compact;
 pub(crate) mod copy;
 mod excerpt;
 mod fence;
+mod handouts;
 pub mod invite;
 mod invites;
 mod labels;

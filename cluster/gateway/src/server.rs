@@ -214,7 +214,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         stop_roles,
     };
     let Some(public) = &config.public else {
-        let wiring = Wiring::new(config, registry, Connections::new(CONNECTIONS), None, None, Arc::default());
+        let wiring = Wiring::new(config, registry, Connections::new(CONNECTIONS), None, None);
         serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
         if wiring.config.control_plane() != ControlPlane::Detached {
             running.tasks = wiring.run();

@@ -19,7 +19,7 @@ use crate::controllers::backup::{BackupJobs, Backups};
 use crate::controllers::budget::Budget;
 use crate::controllers::certificates::Identity;
 use crate::controllers::counters::Counters;
-use crate::controllers::enrollment::{Enrollment, RecoveryDesk};
+use crate::controllers::enrollment::Enrollment;
 use crate::controllers::fleet::Fleet;
 use crate::controllers::last_seen::LastSeen;
 use crate::controllers::leader::Forwarders;
@@ -38,7 +38,6 @@ pub struct Wiring {
     pub registry: Arc<Registry>,
     /// Of the public listener.
     pub connections: Arc<Connections>,
-    pub enrollment: Arc<Enrollment>,
     pub fleet: Arc<Fleet>,
     alarms: Arc<Alarms>,
     audit: Arc<AuditLog>,
@@ -46,6 +45,7 @@ pub struct Wiring {
     backups: Arc<Backups>,
     budget: Arc<Budget>,
     counters: Arc<Counters>,
+    enrollment: Arc<Enrollment>,
     membership: Arc<Membership>,
     notifier: Arc<Notifier>,
     rollouts: Arc<Rollouts>,
@@ -62,7 +62,6 @@ impl Wiring {
         connections: Arc<Connections>,
         identity: Option<Arc<Identity>>,
         standby: Option<Arc<Standby>>,
-        recovery: Arc<RecoveryDesk>,
     ) -> Self {
         let (plane, overlay, own) = (config.control_plane(), config.overlay, config.overlay.address);
         let mesh = config.mesh.as_ref().map(|mesh| orama_mesh::control::Client::new(&mesh.control));
@@ -105,15 +104,8 @@ impl Wiring {
         );
         let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(degraded));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
-        let enrollment = Enrollment::new(
-            store(),
-            mesh.clone(),
-            plane,
-            overlay,
-            connections.clone(),
-            changed.clone(),
-            recovery,
-        );
+        let enrollment =
+            Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
         let membership =
             Membership::new(store(), mesh, plane, overlay, rollouts.clone(), last_seen, [changed, recheck]);
         Self {
@@ -180,6 +172,7 @@ impl Wiring {
         let agents = || Agents::new(&self.config);
         vec![
             spawn(self.alarms.clone().run()),
+            spawn(self.enrollment.clone().run()),
             spawn(self.notifier.clone().run(agents())),
             spawn(self.audit.clone().run(agents())),
             spawn(self.rollouts.clone().run(agents())),

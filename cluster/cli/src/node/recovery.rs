@@ -253,7 +253,7 @@ fn await_answer(gateway: &Gateway, token: &Redacted, wait: Duration) -> Result<S
             Ok(shown) => {
                 return Err(text::printable(shown.why.as_deref().unwrap_or("the gateway lost it"), 300));
             }
-            // The gateway may be busy; one that restarted has nothing any more and says so.
+            // The gateway may be busy, or another one may be taking over.
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(Failure::because(Exit::Failed, &error).what().to_owned()),
         }

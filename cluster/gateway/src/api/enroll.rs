@@ -113,7 +113,8 @@ pub async fn recovery(
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
     let digest = token::digest(&invite(&request, b"")?);
-    if let Some(handout) = enrollment.recovery_key(&digest) {
+    let asked = digest.clone();
+    if let Some(handout) = enrollment.store(move |enrollment| enrollment.recovery_key(&asked)).await? {
         return Ok(HttpResponse::Ok().json(handout));
     }
     match registry.store(move |registry| registry.check_invite(&digest, now())).await? {

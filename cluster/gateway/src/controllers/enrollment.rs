@@ -13,22 +13,27 @@ pub mod socket;
 pub mod waiting;
 
 pub(crate) use invite::obstacle;
-pub use recovery::RecoveryDesk;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use orama_http::Connections;
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryHandout;
+use orama_protocol::states::RecoveryState;
 
 use super::Wake;
 use super::standby::Standby;
 use crate::clients::mesh::MeshControl;
 use crate::clients::sql::SqlError;
+use crate::clock::now;
 use crate::config::{ControlPlane, Overlay};
-use crate::registry::{Node, Registry};
+use crate::registry::{Blocking as _, Node, Registry};
 use place::Places;
+use recovery::RecoveryDesk;
 use waiting::WaitingNodes;
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub struct Enrollment {
     registry: Arc<Registry>,
@@ -41,7 +46,7 @@ pub struct Enrollment {
     membership_changed: Wake,
     waiting: Arc<WaitingNodes>,
     places: Places,
-    recovery: Arc<RecoveryDesk>,
+    recovery: RecoveryDesk,
     standby: Option<Arc<Standby>>,
 }
 
@@ -53,7 +58,6 @@ impl Enrollment {
         overlay: Overlay,
         connections: Arc<Connections>,
         membership_changed: Wake,
-        recovery: Arc<RecoveryDesk>,
     ) -> Self {
         Self {
             registry,
@@ -64,7 +68,7 @@ impl Enrollment {
             membership_changed,
             waiting: Arc::default(),
             places: Places::default(),
-            recovery,
+            recovery: RecoveryDesk::default(),
             standby: None,
         }
     }
@@ -79,9 +83,28 @@ impl Enrollment {
         self.standby.as_ref().map_or(Ok(()), |standby| standby.catch_up(&self.registry))
     }
 
-    /// The recovery key that was requested with this invite, as far as it has arrived.
-    pub fn recovery_key(&self, invite: &str) -> Option<RecoveryHandout> {
-        self.recovery.show(invite, std::time::Instant::now())
+    /// The recovery key that was requested with this invite, as far as it has arrived. Blocks.
+    pub fn recovery_key(&self, invite: &str) -> Result<Option<RecoveryHandout>, SqlError> {
+        // In this order, as a key leaves the desk only after it is in the registry.
+        if let Some(owed) = self.recovery.show(invite, std::time::Instant::now()) {
+            return Ok(Some(owed));
+        }
+        let answer = self.registry.handout(invite)?;
+        Ok(answer.is_some().then(|| RecoveryHandout {
+            state: RecoveryState::Ready,
+            answer,
+            ..Default::default()
+        }))
+    }
+
+    /// Deletes old recovery keys from the registry, as long as this gateway leads.
+    pub async fn run(self: Arc<Self>) {
+        loop {
+            if let Err(error) = self.store(|this| this.registry.remove_old_handouts(now())).await {
+                tracing::warn!(%error, "cannot delete old recovery keys");
+            }
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+        }
     }
 
     /// All nodes and hosts; those that leave keep no new shares.

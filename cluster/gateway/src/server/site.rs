@@ -1,5 +1,5 @@
 //! What the public listener serves, and what stays the same through every change of leader: the certificate, the table of
-//! connections, the standby and the recovery keys in transit.
+//! connections and the standby.
 
 use std::net::TcpListener;
 use std::rc::Rc;
@@ -21,7 +21,6 @@ use crate::clients::sql::sqlite::Sqlite;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::certificates::tls::Tls;
 use crate::controllers::certificates::{Identity, acme};
-use crate::controllers::enrollment::RecoveryDesk;
 use crate::controllers::standby::Standby;
 use crate::registry::Registry;
 use crate::wiring::Wiring;
@@ -38,38 +37,29 @@ pub struct Site {
     pub port: u16,
     /// The standby, and the controllers on its copy. None where the registry cannot lose quorum.
     pub fallback: Option<(Arc<Standby>, Arc<Wiring>)>,
-    /// A node commits once its key is here, so a step-down must not drop it.
-    recovery: Arc<RecoveryDesk>,
 }
 
 impl Site {
     pub fn new(config: Arc<Config>, tls: Tls, port: u16, has_standby: bool) -> Result<Self, StartError> {
         let (connections, identity) = (Connections::new(CONNECTIONS), tls.identity);
-        let (mut fallback, recovery) = (None, Arc::default());
+        let mut fallback = None;
         if has_standby {
             let copy = seal(&config, Registry::new(Box::new(Sqlite::in_memory()))?)?;
             let own = (config.control_plane() == ControlPlane::SelfHosted).then_some(config.overlay.address);
             let standby = Arc::new(Standby::open(copy, config.data_folder(), own));
             let (copy, identity) = (standby.copy.clone(), Some(identity.clone()));
-            let wiring = Wiring::new(
-                config.clone(),
-                copy,
-                connections.clone(),
-                identity,
-                Some(standby.clone()),
-                Arc::clone(&recovery),
-            );
+            let wiring =
+                Wiring::new(config.clone(), copy, connections.clone(), identity, Some(standby.clone()));
             fallback = Some((standby, Arc::new(wiring)));
         }
-        Ok(Self { config, tls: tls.config, identity, connections, port, fallback, recovery })
+        Ok(Self { config, tls: tls.config, identity, connections, port, fallback })
     }
 
     /// New controllers for a leader.
     pub fn wiring(&self, registry: Arc<Registry>) -> Arc<Wiring> {
         let identity = Some(self.identity.clone());
         let standby = self.fallback.as_ref().map(|(standby, _)| standby.clone());
-        let (config, connections) = (self.config.clone(), self.connections.clone());
-        Arc::new(Wiring::new(config, registry, connections, identity, standby, self.recovery.clone()))
+        Arc::new(Wiring::new(self.config.clone(), registry, self.connections.clone(), identity, standby))
     }
 
     /// For a gateway that has just reached the registry. Blocks.
@@ -139,30 +129,5 @@ impl Site {
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
             .wrap(from_fn(api::count))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Instant;
-
-    use super::*;
-    use crate::controllers::certificates::tls;
-
-    #[test]
-    fn a_recovery_key_in_transit_is_still_there_in_the_next_term() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = folder.path().join("gateway.db");
-        let text = format!("[public]\nlisten = '127.0.0.1:0'\n[store]\npath = '{}'\n", store.display());
-        let config = Arc::new(Config::parse("gateway.toml", &text).unwrap());
-        let site = Site::new(config.clone(), tls::load(&config).unwrap(), 0, false).unwrap();
-        let term = || site.wiring(Arc::new(Registry::new(Box::new(Sqlite::in_memory())).unwrap()));
-
-        let first = term();
-        site.recovery.expect("invite", "node", Instant::now());
-        assert!(site.recovery.bring("node", "sealed".into(), Instant::now()));
-        for wiring in [first, term()] {
-            assert_eq!(wiring.enrollment.recovery_key("invite").unwrap().answer.as_deref(), Some("sealed"));
-        }
     }
 }

@@ -113,6 +113,49 @@ async fn a_recovery_key_goes_from_the_node_to_whoever_has_the_invite() {
     }
 }
 
+/// A node that was just registered, and its invite.
+async fn owing_a_recovery_key(gateway: &Gateway) -> (FakeNode, String) {
+    let mut node = FakeNode::waiting(gateway, "ZZZZ2345", 2).await;
+    let invite = gateway.invite().await;
+    let wish = json!({ "statement": "s", "signature": "s" });
+    let body = json!({ "code": "ZZZZ2345", "token": invite, "node_ip": "203.0.113.7", "recovery": wish });
+    let asked = gateway.client.post(gateway.url("/v1/node/enroll")).send_json(&body);
+    let (answer, ()) = join(asked, node.accept()).await;
+    assert_eq!(answer.unwrap().status(), 200);
+    (node, invite)
+}
+
+#[actix_web::test]
+async fn an_acknowledged_recovery_key_outlasts_the_gateway_for_a_day() {
+    let mut gateway = Gateway::start().await;
+    let (mut node, invite) = owing_a_recovery_key(&gateway).await;
+    node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;
+    assert!(matches!(node.hear().await, Some(GatewayMessage::RecoveryKept)));
+    node.say(NodeMessage::Recovery { answer: "07e4".into() }).await;
+    assert_eq!(node.closed().await, "nobody asked for this recovery key");
+    gateway.stop().await;
+    gateway.run().await;
+    assert_eq!(handout(&gateway, &invite).await, (200, json!({ "state": "there", "answer": "5ea1ed" })));
+
+    gateway.stop().await;
+    gateway.sql("UPDATE settings SET value = json_set(value, '$.kept_at', 0) WHERE name LIKE 'handout:%'");
+    gateway.run().await;
+    eventually("the key is deleted", async || {
+        (handout(&gateway, &invite).await.1["state"] == "none").then_some(())
+    })
+    .await;
+}
+
+#[actix_web::test]
+async fn a_recovery_key_that_cannot_be_stored_is_not_acknowledged() {
+    let gateway = Gateway::start().await;
+    let (mut node, invite) = owing_a_recovery_key(&gateway).await;
+    gateway.sql("CREATE TRIGGER full BEFORE INSERT ON settings BEGIN SELECT RAISE(FAIL, 'disk full'); END");
+    node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;
+    assert_eq!(node.closed().await, "the gateway cannot store the recovery file");
+    assert_eq!(handout(&gateway, &invite).await.1["state"], "failed");
+}
+
 #[actix_web::test]
 async fn a_recovery_key_that_nobody_asked_for_ends_the_socket_and_a_failure_is_told() {
     let gateway = Gateway::start().await;
@@ -121,13 +164,7 @@ async fn a_recovery_key_that_nobody_asked_for_ends_the_socket_and_a_failure_is_t
     node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;
     assert_eq!(node.closed().await, "nobody asked for this recovery key");
 
-    let mut node = FakeNode::waiting(&gateway, "ZZZZ2345", 2).await;
-    let invite = gateway.invite().await;
-    let wish = json!({ "statement": "s", "signature": "s" });
-    let body = json!({ "code": "ZZZZ2345", "token": invite, "node_ip": "203.0.113.7", "recovery": wish });
-    let asked = gateway.client.post(gateway.url("/v1/node/enroll")).send_json(&body);
-    let (answer, ()) = join(asked, node.accept()).await;
-    assert_eq!(answer.unwrap().status(), 200);
+    let (mut node, invite) = owing_a_recovery_key(&gateway).await;
     node.say(NodeMessage::Failed { reason: "the disk is gone".into() }).await;
     let told = eventually("the failure is told", async || {
         Some(handout(&gateway, &invite).await.1).filter(|shown| shown["state"] == "failed")

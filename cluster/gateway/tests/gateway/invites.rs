@@ -178,7 +178,7 @@ async fn one_timely_use_is_countersigned_and_its_recovery_file_waits_for_the_own
     let next = ("BBBB2345", 5);
     let _node = FakeNode::waiting(&gateway, next.0, next.1).await;
     refused(enroll(&gateway, (&first, &token), HOLDER, next).await, 401, "already used");
-    sql(&gateway, "UPDATE invite_tokens SET expires_at = 1");
+    gateway.sql("UPDATE invite_tokens SET expires_at = 1");
     refused(enroll(&gateway, (&second, &other_token), HOLDER, next).await, 401, "expired");
 }
 
@@ -190,14 +190,9 @@ async fn a_node_may_not_commit_if_its_recovery_file_cannot_be_stored() {
     let (answer, ()) =
         join(enroll(&gateway, (&invite, &token), HOLDER, ("ABCD2345", 4)), node.accept()).await;
     assert_eq!(answer.0, 200, "{}", answer.1);
-    sql(&gateway, "CREATE TRIGGER full BEFORE INSERT ON settings BEGIN SELECT RAISE(FAIL, 'disk full'); END");
+    gateway.sql("CREATE TRIGGER full BEFORE INSERT ON settings BEGIN SELECT RAISE(FAIL, 'disk full'); END");
     node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;
     assert!(node.hear().await.is_none(), "the socket closes without an acknowledgement");
-}
-
-fn sql(gateway: &Gateway, text: &str) {
-    let store = rusqlite::Connection::open(gateway.folder.path().join("data/gateway.db")).unwrap();
-    store.execute_batch(text).unwrap();
 }
 
 #[actix_web::test]

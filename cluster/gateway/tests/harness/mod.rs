@@ -127,6 +127,11 @@ impl Gateway {
         orama_gateway::open_registry(&self.config).unwrap()
     }
 
+    pub fn sql(&self, text: &str) {
+        let store = rusqlite::Connection::open(self.folder.path().join("data/gateway.db")).unwrap();
+        store.execute_batch(text).unwrap();
+    }
+
     pub fn add_guardian(&self, last: u8) {
         let wg_ip = self.overlay(last);
         let stored = self.registry().put_peer(&Node {

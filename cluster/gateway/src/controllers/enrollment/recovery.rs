@@ -1,10 +1,11 @@
-//! Recovery keys in transit from a new node to its operator: end-to-end encrypted, in memory only, and found by invite.
+//! The recovery keys that new nodes still owe, found by invite. In memory only: a node cannot deliver its key to another
+//! term, and does not commit without. Those that have arrived are in the registry.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use orama_protocol::recovery::{RECOVERY_ANSWER_LIMIT_BYTES, RecoveryHandout};
+use orama_protocol::recovery::RecoveryHandout;
 use orama_protocol::states::RecoveryState;
 
 /// How long one is kept: longer than provisioning may take, and a look at the result.
@@ -20,13 +21,8 @@ struct Kept {
     invite: String,
     node_id: String,
     since: Instant,
-    how_far: HowFar,
-}
-
-enum HowFar {
-    Waiting,
-    There(String),
-    Failed(String),
+    /// Why the key will not come.
+    failure: Option<String>,
 }
 
 impl RecoveryDesk {
@@ -38,43 +34,33 @@ impl RecoveryDesk {
             kept.pop_front();
         }
         let (invite, node_id) = (invite.to_owned(), node_id.to_owned());
-        kept.push_back(Kept { invite, node_id, since: now, how_far: HowFar::Waiting });
+        kept.push_back(Kept { invite, node_id, since: now, failure: None });
     }
 
-    /// The enrollment came to nothing.
+    /// The key has arrived, or the enrollment came to nothing.
     pub fn forget(&self, node_id: &str) {
         self.lock(Instant::now()).retain(|one| one.node_id != node_id);
     }
 
-    /// False when nobody expects it, or when it is too long.
-    pub fn bring(&self, node_id: &str, answer: String, now: Instant) -> bool {
-        let mut kept = self.lock(now);
-        let sound = answer.len() <= RECOVERY_ANSWER_LIMIT_BYTES;
-        let waiting = kept
-            .iter_mut()
-            .find(|one| sound && one.node_id == node_id && matches!(one.how_far, HowFar::Waiting));
-        waiting.map(|one| one.how_far = HowFar::There(answer)).is_some()
+    /// The invite with which this node's key was requested, while it is expected.
+    pub fn invite_of(&self, node_id: &str, now: Instant) -> Option<String> {
+        let kept = self.lock(now);
+        kept.iter().find(|one| one.node_id == node_id && one.failure.is_none()).map(|one| one.invite.clone())
     }
 
-    /// A node that brings none any more; what it brought before stays.
+    /// A node that brings none any more.
     pub fn fail(&self, node_id: &str, why: &str) {
         for one in self.lock(Instant::now()).iter_mut().filter(|one| one.node_id == node_id) {
-            if matches!(one.how_far, HowFar::Waiting) {
-                one.how_far = HowFar::Failed(why.to_owned());
-            }
+            one.failure.get_or_insert_with(|| why.to_owned());
         }
     }
 
-    /// `None`: nothing was asked for with this invite.
+    /// `None`: no key is owed for this invite.
     pub fn show(&self, invite: &str, now: Instant) -> Option<RecoveryHandout> {
         let kept = self.lock(now);
-        let found = kept.iter().find(|one| crate::token::same_digest(&one.invite, invite))?;
-        let (state, answer, why) = match &found.how_far {
-            HowFar::Waiting => (RecoveryState::Waiting, None, None),
-            HowFar::There(answer) => (RecoveryState::Ready, Some(answer.clone()), None),
-            HowFar::Failed(why) => (RecoveryState::Failed, None, Some(why.clone())),
-        };
-        Some(RecoveryHandout { state, answer, why, needed: false })
+        let why = kept.iter().find(|one| crate::token::same_digest(&one.invite, invite))?.failure.clone();
+        let state = if why.is_some() { RecoveryState::Failed } else { RecoveryState::Waiting };
+        Some(RecoveryHandout { state, why, ..Default::default() })
     }
 
     fn lock(&self, now: Instant) -> MutexGuard<'_, VecDeque<Kept>> {
@@ -94,17 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn one_is_brought_once_and_shown_to_its_invite_for_an_hour() {
+    fn a_key_is_expected_for_an_hour() {
         let (desk, start) = (RecoveryDesk::default(), Instant::now());
-        assert!(!desk.bring("node", "x".into(), start), "nobody asked");
+        assert_eq!(desk.invite_of("node", start), None, "nobody asked");
         desk.expect("invite", "node", start);
         assert_eq!(state(&desk, "invite", start).as_deref(), Some("waiting"));
-        assert!(!desk.bring("node", "x".repeat(RECOVERY_ANSWER_LIMIT_BYTES + 1), start));
-        assert!(desk.bring("node", "sealed".into(), start));
-        assert!(!desk.bring("node", "another".into(), start));
-        desk.fail("node", "lost");
-        let shown = desk.show("invite", start).unwrap();
-        assert_eq!((shown.state.as_str(), shown.answer.as_deref()), ("there", Some("sealed")));
+        assert_eq!(desk.invite_of("node", start).as_deref(), Some("invite"));
         assert_eq!(state(&desk, "other", start), None);
         assert_eq!(state(&desk, "invite", start + LIFETIME), None);
     }
@@ -115,7 +96,7 @@ mod tests {
         desk.expect("invite", "node", start);
         desk.fail("node", "disk full");
         assert_eq!(desk.show("invite", start).unwrap().why.as_deref(), Some("disk full"));
-        assert!(!desk.bring("node", "late".into(), start));
+        assert_eq!(desk.invite_of("node", start), None, "too late");
         desk.expect("invite", "node", start);
         assert_eq!(state(&desk, "invite", start).as_deref(), Some("waiting"), "a new attempt");
         desk.forget("node");

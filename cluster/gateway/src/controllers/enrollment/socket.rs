@@ -242,27 +242,30 @@ impl Conversation {
         self.store(move |enrollment| enrollment.registry.record_step(&node_id, &text)).await;
     }
 
-    /// An invited node's goes into the registry before the node may commit; its operator only learns that it is there.
+    /// Into the registry before the node may commit. An invited node's is for the owner; its operator only learns that it
+    /// is there.
     async fn keep_recovery(&mut self, mut answer: String) -> Result<(), (CloseCode, Ending)> {
         if answer.len() > RECOVERY_ANSWER_LIMIT_BYTES {
             return Err((CloseCode::Size, "the recovery key is too long"));
         }
-        if let Some(file) = self.registered.as_mut().and_then(|node| node.for_owner.take()) {
-            let file = SealedRecovery { answer: std::mem::take(&mut answer), ..*file };
-            let stored = self.enrollment.store(move |enrollment| enrollment.keep_recovery(&file)).await;
-            if let Err(error) = stored {
-                tracing::error!(%error, "cannot store a recovery file");
-                return Err((CloseCode::Error, "the gateway cannot store the recovery file"));
-            }
-        }
         let desk = &self.enrollment.recovery;
-        let kept = self
-            .registered
-            .as_ref()
-            .is_some_and(|node| desk.bring(&node.node_id, answer, std::time::Instant::now()));
-        if !kept {
-            return Err((CloseCode::Policy, "nobody asked for this recovery key"));
+        let expected = self.registered.as_mut().and_then(|node| {
+            let invite = desk.invite_of(&node.node_id, std::time::Instant::now())?;
+            Some((node, invite))
+        });
+        let (node, invite) = expected.ok_or((CloseCode::Policy, "nobody asked for this recovery key"))?;
+        let for_owner = node.for_owner.take();
+        let stored = self.enrollment.store(move |enrollment| {
+            if let Some(file) = for_owner {
+                enrollment.keep_recovery(&SealedRecovery { answer: std::mem::take(&mut answer), ..*file })?;
+            }
+            enrollment.registry.keep_handout(&invite, answer, now())
+        });
+        if let Err(error) = stored.await {
+            tracing::error!(%error, "cannot store a recovery file");
+            return Err((CloseCode::Error, "the gateway cannot store the recovery file"));
         }
+        desk.forget(&node.node_id);
         self.send(&GatewayMessage::RecoveryKept).await
     }
 
