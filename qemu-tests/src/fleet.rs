@@ -3,6 +3,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use crate::artifacts::{Artifacts, Image};
 use crate::cluster::{Cluster, Plan};
@@ -63,6 +64,17 @@ impl Fleet {
 
     pub fn machine(&mut self, index: usize) -> &mut Machine {
         &mut self.machines[index]
+    }
+
+    /// For more machines than the host can emulate in real time. Before any is switched on.
+    pub fn slow_clocks(&mut self) {
+        let since = SystemTime::now();
+        self.machines.iter_mut().for_each(|machine| machine.slow_clock(since));
+    }
+
+    /// How long it takes on the host until so much time has passed in the machines.
+    pub fn host_time(&self, theirs: Duration) -> Duration {
+        self.machines.first().map_or(theirs, |machine| machine.host_time(theirs))
     }
 
     pub fn public_address(&self, index: usize) -> Ipv4Addr {

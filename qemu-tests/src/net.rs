@@ -2,6 +2,7 @@
 //! nothing behind and cannot reach, or be reached from, anything outside. Also how an unprivileged user
 //! gets to make one. One of the two files of this package with unsafe code.
 
+use std::ffi::CStr;
 use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -84,15 +85,20 @@ impl Namespace {
     /// The same for a program that keeps sockets in /run under names of its own choice: it gets a /run that
     /// nobody else sees, so that two clusters on one machine do not answer for each other.
     pub fn command_with_own_run(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+        self.command_with_own(c"/run", program)
+    }
+
+    /// The same with an empty `folder` that nobody else sees, and that ends with the process.
+    pub fn command_with_own(&self, folder: &'static CStr, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = self.command(program);
         // SAFETY: as in `command`: three system calls between fork and exec, with constant arguments that
         // nix copies to the stack; nothing is allocated.
         unsafe {
-            command.pre_exec(|| {
+            command.pre_exec(move || {
                 unshare(CloneFlags::CLONE_NEWNS)?;
                 let none: Option<&str> = None;
                 mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
-                mount(Some("tmpfs"), "/run", Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, none)?;
+                mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, none)?;
                 Ok(())
             });
         }

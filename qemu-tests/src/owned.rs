@@ -146,16 +146,13 @@ impl OwnedCluster {
     /// Tries until it works; a scenario fails when it does not in time.
     #[track_caller]
     pub fn wait<T, E: std::fmt::Debug>(&self, what: &str, look: impl Fn() -> Result<T, E>) -> T {
-        let begun = Instant::now();
+        let (begun, limit) = (Instant::now(), self.fleet.host_time(Backend::current().settle_limit()));
         loop {
             match look() {
                 Ok(found) => return found,
-                Err(last) => assert!(
-                    begun.elapsed() < Backend::current().settle_limit(),
-                    "no sign of {what}: {last:?}"
-                ),
+                Err(last) => assert!(begun.elapsed() < limit, "no sign of {what}: {last:?}"),
             }
-            std::thread::sleep(Backend::current().poll_every());
+            std::thread::sleep(self.fleet.host_time(Backend::current().poll_every()));
         }
     }
 

@@ -2,6 +2,7 @@
 //! firmware, or as processes; see [`Backend`].
 
 mod accelerator;
+mod clock;
 mod console;
 mod processes;
 
@@ -11,9 +12,9 @@ use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use clock::Clock;
 pub use console::{Console, ConsoleError, PANIC, uptime_seconds};
 use nix::sys::signal::Signal;
-use orama_wallet::statement::UtcSeconds;
 pub use processes::Inside;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -23,6 +24,7 @@ use crate::net::Namespace;
 use crate::process::{Process, ProcessError};
 use crate::segment::{self, Port, Segment, SegmentError};
 
+const QEMU: &str = "qemu-system-x86_64";
 /// Debian's package ovmf.
 const FIRMWARE_CODE: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
 const SECURE_FIRMWARE_CODE: &str = "/usr/share/OVMF/OVMF_CODE_4M.secboot.fd";
@@ -112,7 +114,7 @@ pub struct Machine {
     folder: PathBuf,
     start: Start,
     memory_mib: u32,
-    clock_ahead: Duration,
+    clock: Clock,
     disk_stalls: bool,
     reboots: bool,
     has_serial_port: bool,
@@ -161,6 +163,8 @@ pub enum MachineError {
     Memory(#[source] std::io::Error),
     #[error("nobody asked for the machine's memory to be in a file")]
     NoMemory,
+    #[error("{0} is missing: run `cargo xtask setup`")]
+    NoFaketime(PathBuf),
     #[error("only QEMU has such a machine: run the scenario in the tier vm")]
     NeedsQemu,
     #[error("cannot reach into the node")]
@@ -191,7 +195,7 @@ impl Machine {
             start,
             devices: Devices::VIRTIO,
             memory_mib: MEMORY_MIB,
-            clock_ahead: Duration::ZERO,
+            clock: Clock::default(),
             disk_stalls: false,
             reboots: true,
             has_serial_port: true,
@@ -226,7 +230,18 @@ impl Machine {
 
     /// From the next power-on its clock is wrong by this.
     pub fn set_clock_ahead(&mut self, by: Duration) {
-        self.clock_ahead = by;
+        self.clock.ahead = by;
+    }
+
+    /// From the next power-on its clock runs slowly, if the machine is emulated.
+    pub fn slow_clock(&mut self, since: SystemTime) {
+        let is_emulated = self.backend == Backend::Qemu && accelerator::emulates(&self.kernel);
+        self.clock.slow_since = is_emulated.then_some(since);
+    }
+
+    /// How long it takes on the host until so much time has passed in the machine.
+    pub fn host_time(&self, own: Duration) -> Duration {
+        if self.clock.slow_since.is_some() { own * clock::SLOWDOWN } else { own }
     }
 
     /// What the next power-on has for memory.
@@ -334,7 +349,7 @@ impl Machine {
             self.running = Some(started.map_err(MachineError::Qemu)?);
             return Ok(());
         }
-        let mut command = self.command();
+        let mut command = self.command()?;
         // The last one holds a lock on the state.
         self.swtpm = None;
         self.swtpm = self.tpm.as_deref().map(|state| attach_tpm(state, &mut command)).transpose()?;
@@ -381,8 +396,12 @@ impl Machine {
         Ok(self.console.wait_for(text, limit, running)?)
     }
 
-    fn command(&self) -> Command {
-        let mut command = self.network.command("qemu-system-x86_64");
+    fn command(&self) -> Result<Command, MachineError> {
+        let mut command = match self.clock.slow_since {
+            None => self.network.command(QEMU),
+            // libfaketime leaves files there when it is killed.
+            Some(_) => self.network.command_with_own(c"/dev/shm", QEMU),
+        };
         match &self.memory {
             None => command.args(["-machine", "q35"]),
             Some(file) => {
@@ -396,13 +415,7 @@ impl Machine {
         // QEMU 7.2 emulates CMPXCHG16B with wrong flags, and Linux 6.12 dies of it.
         command.arg("-cpu").arg(format!("{},cx16=off", self.devices.processor));
         command.args(["-smp", "1", "-m", &self.memory_mib.to_string()]);
-        if !self.clock_ahead.is_zero() {
-            let there = SystemTime::now() + self.clock_ahead;
-            let seconds = there.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-            let time =
-                UtcSeconds::from_unix_seconds(seconds).map(|time| time.to_string()).unwrap_or_default();
-            command.args(["-rtc", &format!("base={}", time.trim_end_matches('Z'))]);
-        }
+        self.clock.configure(&mut command)?;
         command.args((!self.reboots).then_some("-no-reboot"));
         command.args(["-nodefaults", "-no-user-config", "-display", "none"]);
         command
@@ -448,7 +461,7 @@ impl Machine {
             }
         }
         command.args(&self.extra);
-        command
+        Ok(command)
     }
 }
 

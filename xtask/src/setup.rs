@@ -77,6 +77,7 @@ const PACKAGES: [(For, &[&str]); 4] = [
             "chromium-driver",  // the fleet page in a browser
             "python3-selenium", // the same
             "python3-aiosmtpd", // a mail server for alarms
+            "libfaketime",      // slow clocks for six emulated machines
             "nftables",         // network partitions
             "pebble",           // a certificate authority that speaks ACME
             "genisoimage",      // config drives

@@ -35,9 +35,13 @@ pub fn choose(kernel: &Path) -> String {
     chosen.into()
 }
 
+pub fn emulates(kernel: &Path) -> bool {
+    choose(kernel).starts_with("tcg")
+}
+
 fn boots_with(accelerator: &str, kernel: &Path) -> bool {
     let Ok(log) = tempfile::NamedTempFile::new() else { return false };
-    let mut qemu = Command::new("qemu-system-x86_64");
+    let mut qemu = Command::new(super::QEMU);
     qemu.args([
         "-machine",
         "q35",

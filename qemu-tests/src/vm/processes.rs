@@ -26,7 +26,7 @@ impl Machine {
             || self.tpm.is_some()
             || self.memory.is_some()
             || self.disk_stalls
-            || !self.clock_ahead.is_zero();
+            || !self.clock.ahead.is_zero();
         let (Uplink::Segment(Port { interface, mac, .. }), false) = (&self.uplink, unusual) else {
             return Err(MachineError::NeedsQemu);
         };

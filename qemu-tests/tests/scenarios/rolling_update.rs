@@ -66,7 +66,7 @@ fn wait_past_trial(six: &Six, machine: usize, version: &str) {
 
 /// The machines that are back from their reboot, once there are so many. By their consoles, not by what a gateway believes.
 fn wait_updated(six: &mut Six, count: usize) -> Vec<usize> {
-    let began = Instant::now();
+    let (began, limit) = (Instant::now(), six.owned.fleet.host_time(NODE_LIMIT));
     loop {
         let (mut down, mut back) = (Vec::new(), Vec::new());
         for machine in SIX {
@@ -81,7 +81,7 @@ fn wait_updated(six: &mut Six, count: usize) -> Vec<usize> {
         if back.len() >= count {
             return back;
         }
-        assert!(began.elapsed() < NODE_LIMIT, "only {back:?} were updated: {:?}", six.owned.report());
+        assert!(began.elapsed() < limit, "only {back:?} were updated: {:?}", six.owned.report());
         std::thread::sleep(Backend::current().poll_every());
     }
 }

@@ -28,7 +28,8 @@ pub struct Six {
 impl Six {
     pub fn prepare(name: &str, machines: u8) -> Self {
         let artifacts = Artifacts::from_environment().or_fail();
-        let owned = OwnedCluster::prepare(&artifacts, name, Image::Cluster, machines).or_fail();
+        let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Cluster, machines).or_fail();
+        owned.fleet.slow_clocks();
         Self { owned, ids: Vec::new(), rows: BTreeSet::new(), attempts: Cell::new(0) }
     }
 
