@@ -59,7 +59,7 @@ fn boot(base: &Path, guardians: &Guardians) -> Powered {
     boot_with(DirectoryVolume::power_on(base).unwrap(), guardians)
 }
 
-async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) -> CustodyStatus {
+pub async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) -> CustodyStatus {
     let start = Instant::now();
     loop {
         let custody = node.registry.facts.custody().map(|(custody, _)| custody);

@@ -152,8 +152,9 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
     let vault = Vault::at(&base.path().join("mounted"));
     assert!(vault.recovered_key(1).unwrap().is_some());
 
-    // The power goes at the commit of the next split, before and after it reached the disk.
-    volume.crash_after(1, CrashPoint::AfterRecord);
+    // The next split has begun and waits for guardians. The power goes once its commit has reached the disk.
+    crate::custody::wait_custody(&node, |custody| custody.state == "storing").await;
+    volume.crash_at(CrashPoint::AfterRecord);
     for index in 0..5 {
         // All that they kept is lost.
         guardians.files(index).into_iter().for_each(|file| std::fs::remove_file(file).unwrap());
