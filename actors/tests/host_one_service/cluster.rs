@@ -43,7 +43,8 @@ pub struct Cluster {
 impl Cluster {
     /// The names of its nodes are known to this thread and its children only.
     pub fn new(service: &'static str, program: PathBuf, network: u8) -> Self {
-        let folder = tempfile::tempdir_in(TEMPORARY).unwrap();
+        // A profile cannot name a folder below /tmp, where the clone may be.
+        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
         fs::write(folder.path().join("hosts"), "").unwrap();
         unshare(CloneFlags::CLONE_NEWNS).expect("run as root: cargo xtask test host");
         let nothing = None::<&Path>;

@@ -91,7 +91,8 @@ impl Cluster {
         let mut gateway = Gateway::start_with(Setting { guardians: 0, ..Setting::default() }).await;
         gateway.stop().await;
         let secret = gateway.registry().cluster_secret().unwrap();
-        let volumes = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        // A profile cannot name a folder below /tmp, where the clone may be.
+        let volumes = tempfile::tempdir_in("/var/tmp").unwrap();
         let mut cluster = Self { services: vec![], process: None, agents: vec![], secret, gateway, volumes };
         let owner = SecretKey::from_bytes(&OWNER).unwrap();
         for (name, key) in [("owner", &owner), ("stranger", &SecretKey::generate().unwrap())] {
