@@ -153,6 +153,27 @@ async fn a_revocation_that_is_cut_off_is_finished_after_a_restart() {
     gateway.stop().await;
 }
 
+#[actix_web::test]
+async fn a_peer_that_cannot_be_removed_loses_its_shares_now_and_its_place_later() {
+    let (mut gateway, guardians) = settled_cluster().await;
+    let is_peer = |gateway: &Gateway| gateway.mesh.peers().iter().any(|it| it.public_key == public_key(4));
+    eventually("its peer is set", async || is_peer(&gateway).then_some(())).await;
+    gateway.mesh.refuse(Some("busy"));
+    let node_id = format!("node-{}", gateway.overlay(4));
+    let (status, body) = gateway.post("/v1/node/revoke", json!({ "node_id": node_id })).await;
+    assert!(status == 503 && body.to_string().contains("still a WireGuard peer"), "{status} {body}");
+    assert!(is_peer(&gateway));
+    let expected = json!({ "owner": "a".repeat(64), "decision": "revoke" });
+    for guardian in &guardians[..2] {
+        assert!(decisions(guardian).iter().any(|(_, decision)| *decision == expected));
+    }
+    gateway.stop().await;
+    gateway.mesh.refuse(None);
+    gateway.run().await;
+    eventually("the peer is removed", async || (!is_peer(&gateway)).then_some(())).await;
+    gateway.stop().await;
+}
+
 /// With a stolen node's WireGuard key anybody can store something under an identity that nobody has.
 #[actix_web::test]
 async fn a_decoy_at_the_address_of_a_stolen_node_is_not_revoked_in_its_place() {

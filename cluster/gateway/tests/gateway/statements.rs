@@ -72,7 +72,7 @@ fn answer(held: &Held, authority: &Authority, request: &HttpRequest, body: &[u8]
     HttpResponse::Ok().json(json!({}))
 }
 
-fn start_agent(gateway: &Gateway, last: u8, owner: Option<u8>) -> Held {
+pub fn start_agent(gateway: &Gateway, last: u8, owner: Option<u8>) -> Held {
     let release = NodeRelease { version: "2".into(), can_roll_back: true, ..NodeRelease::default() };
     let held = Arc::new(Mutex::new((BTreeMap::new(), release)));
     let authority = Authority::of_node(owner.map(|number| wallet(number).public_key().address()), None);
