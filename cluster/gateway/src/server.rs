@@ -24,7 +24,7 @@ use crate::config::{Config, ControlPlane};
 use crate::controllers::admin_key::{self, AdminKeyError};
 use crate::controllers::backup;
 use crate::controllers::certificates::tls::{self, TlsError};
-use crate::controllers::leader::Role;
+use crate::controllers::leader::{Role, UnderWay};
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
 use crate::registry::{Registry, Seal};
@@ -87,6 +87,7 @@ pub struct Running {
     /// Owns the public listener of a gateway that does not always lead.
     roles: Option<JoinHandle<Result<(), StartError>>>,
     stop_roles: Arc<Notify>,
+    under_way: UnderWay,
 }
 
 impl Running {
@@ -121,6 +122,7 @@ impl Running {
             }
         }
         self.tasks.iter().for_each(JoinHandle::abort);
+        self.under_way.drain().await;
         outcome
     }
 
@@ -202,7 +204,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         Err(error) => return Err(error),
     };
     let registry = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&sql))))?);
-    let (servers, tasks, stop_roles) = Default::default();
+    let (servers, tasks, stop_roles, under_way) = Default::default();
     let mut running = Running {
         public: None,
         local: None,
@@ -212,6 +214,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         tasks,
         roles: None,
         stop_roles,
+        under_way,
     };
     let Some(public) = &config.public else {
         let wiring = Wiring::new(config, registry, Connections::new(CONNECTIONS), None, None);
@@ -235,8 +238,10 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         (Some((standby, degraded)), _) => {
             let (role, watched) = watch::channel(Role::Alone);
             let local = serve_local(&degraded, watched, &mut running)?;
-            let (site, registry) = (site.clone(), Arc::clone(&registry));
-            let roles = Roles { site, standby, degraded, sql, registry, socket, role, local, is_elected };
+            let (site, registry, under_way) =
+                (site.clone(), Arc::clone(&registry), running.under_way.clone());
+            let roles =
+                Roles { site, standby, degraded, sql, registry, socket, role, local, under_way, is_elected };
             running.roles = Some(roles.start(Arc::clone(&running.stop_roles)).await?);
         }
         (None, _) => {

@@ -36,7 +36,7 @@ const HEAD_LIMIT: Duration = Duration::from_secs(10);
 /// How long a connection lingers that we end.
 const DISCONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// How long running requests may take to end, seconds.
-const SHUTDOWN_SECONDS: u64 = 5;
+pub const SHUTDOWN_SECONDS: u64 = 5;
 /// Threads for blocking work where that is waiting for one lock: more would only wait.
 pub const BLOCKING_THREADS: usize = 4;
 

@@ -153,6 +153,8 @@ fn settings_reach_workers_without_secrets(owned: &mut OwnedCluster) {
     owned.with_wallet(&["config", "apply", &file.display().to_string(), "--yes"]).or_fail();
     let audit: Value = owned.orama(&["audit", "log"]).or_fail();
     assert!(audit.to_string().contains(&format!("through {}", address(1))), "{audit}");
+    // The answer passes through the gateway that the command stops.
+    owned.orama::<Value>(&["node", "restart", &id(1), "--service", "gateway", "--wait", "2m"]).or_fail();
     owned.lead_through([FIRST]);
     assert_eq!([FIRST, 1].map(|machine| has_bucket_key(owned, machine)), [Some(true), Some(false)]);
 }

@@ -6,6 +6,7 @@
 //! `registry::Fence` is.
 
 mod forward;
+mod under_way;
 mod worker;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -17,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::registry::{Blocking as _, LeaderLease, Registry};
 pub use forward::{Forwarders, forward};
+pub use under_way::UnderWay;
 pub use worker::Worker;
 
 /// Between two reads of the lease, which come from this node's replica.

@@ -25,7 +25,7 @@ use tokio::time::sleep;
 use super::{Site, StartError, prepare};
 use crate::api::Local;
 use crate::clients::sql::Sql;
-use crate::controllers::leader::{Election, Role, forward};
+use crate::controllers::leader::{Election, Role, UnderWay, forward};
 use crate::controllers::rotation::Epochs;
 use crate::controllers::standby::Standby;
 use crate::registry::{Blocking as _, Fence, Registry};
@@ -49,6 +49,7 @@ pub struct Roles {
     pub socket: TcpListener,
     pub role: watch::Sender<Role>,
     pub local: Arc<Local>,
+    pub under_way: UnderWay,
     /// Otherwise it leads as soon as the registry answers.
     pub is_elected: bool,
 }
@@ -145,9 +146,11 @@ impl Roles {
             };
             let why = tokio::select! { why = lost => why, _ = &mut term.served => "the listener failed" };
             tracing::warn!("{why}: stepping down");
+            // The term's server ends before a call to the registry gives up: requests that wait for one go on without it.
+            self.standby.set_outage(true);
             self.role.send_replace(Role::Alone);
             self.local.report_to(&self.degraded.fleet);
-            former = current.take().map(|term| spawn(term.step_down()));
+            former = current.take().map(|term| self.under_way.spawn(term.step_down()));
         }
     }
 
@@ -222,7 +225,7 @@ impl Roles {
         let forwarded =
             forward(stream, self.site.config.overlay.address, self.site.port, self.role.subscribe());
         let (standby, serve) = (Arc::clone(&self.standby), Rc::clone(&front.serve_degraded));
-        spawn(async move {
+        self.under_way.spawn(async move {
             let returned = forwarded.await;
             drop(place);
             // Without a copy the connection is closed, and the caller tries the next gateway.

@@ -9,7 +9,7 @@ use orama_http::{Connections, Terms};
 
 use super::{LOCAL_CONNECTIONS, Running, StartError};
 use crate::config::{Config, ControlPlane};
-use crate::controllers::leader::Worker;
+use crate::controllers::leader::{UnderWay, Worker};
 use crate::listener;
 
 /// The agent keeps it current.
@@ -32,13 +32,15 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
         let address = public.local_addr()?;
         let public = tokio::net::TcpListener::from_std(public)?;
         let worker = Worker::new(SocketAddrV4::new(config.overlay.address, address.port()), HOSTS.into());
+        let under_way = UnderWay::default();
         let mut running = Running {
             public: Some(address),
             local: Some(local.local_addr()?),
             certificate: None,
             admin_key: None,
             servers: Vec::new(),
-            tasks: vec![spawn(worker.run(public, Connections::new(CONNECTIONS)))],
+            tasks: vec![spawn(worker.run(public, Connections::new(CONNECTIONS), under_way.clone()))],
+            under_way,
             roles: None,
             stop_roles: Default::default(),
         };

@@ -35,6 +35,8 @@ struct State {
     update_orders: Vec<Value>,
     refuses_updates: bool,
     refuses_commands: bool,
+    /// Carries out the next command, before that is answered.
+    effect: Option<Box<dyn FnOnce() + Send>>,
     /// It takes orders, and its status does not come.
     hides_status: bool,
     /// Fields that replace those of its status.
@@ -145,6 +147,10 @@ impl Member {
         self.state.lock().unwrap().refuses_commands = true;
     }
 
+    pub fn on_next_command(&self, effect: impl FnOnce() + Send + 'static) {
+        self.state.lock().unwrap().effect = Some(Box::new(effect));
+    }
+
     pub fn reports(&self, fields: Value) {
         self.state.lock().unwrap().reported = serde_json::from_value(fields).unwrap();
     }
@@ -192,6 +198,9 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
         ("POST", "/v1/agent/command") => {
             let order: Value = serde_json::from_slice(body).unwrap();
             state.commands.push(order.clone());
+            if let Some(effect) = state.effect.take() {
+                effect();
+            }
             if state.old && order["action"] == "leave" {
                 return HttpResponse::BadRequest().json(json!({ "error": "unknown action `leave`" }));
             }

@@ -2,7 +2,7 @@
 //! registry, the loss of quorum, a restart and a power cut without it, and a registry that they cannot use.
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::harness::member::Member;
 use super::harness::node::AGENT_TOKEN;
 use super::harness::{FakeMesh, public_key, read, trusting};
-use super::{PATIENCE, Rqlited, TEMPORARY, ip, node, rqlite, run};
+use super::{PATIENCE, Rqlited, TEMPORARY, ip, node, rqlite, run, wait};
 
 const NODES: [u8; 3] = [51, 52, 53];
 const KEY: &str = "abababababababababababababababababababababababababababababababab";
@@ -249,6 +249,12 @@ impl Cluster {
         ballast
     }
 
+    /// The index of the gateway that holds the lease.
+    fn leader(&self) -> usize {
+        let holder = self.registry(0).leader_lease().unwrap().unwrap().wg_ip;
+        NODES.iter().position(|number| ip(*number) == holder).unwrap()
+    }
+
     fn terms(&self) -> usize {
         let count =
             |number| std::fs::read_to_string(log(number)).unwrap().matches("this gateway holds").count();
@@ -269,12 +275,15 @@ async fn the_api_outlives_its_leader_and_the_registrys_quorum() {
     let mut cluster = Cluster::start().await;
     let (reader, withdrawn) = keys_reach_every_copy(&cluster).await;
     the_last_gateway_is_not_stopped(&cluster).await;
+    a_gateway_answers_its_own_restart(&mut cluster).await;
     a_stalled_registry_changes_no_leader(&cluster).await;
     the_leader_hangs_and_comes_back(&mut cluster).await;
     quorum_is_lost(&mut cluster, &reader, &withdrawn).await;
+    a_gateway_answers_its_own_restart(&mut cluster).await;
     the_copy_and_the_journal_survive_power_cuts(&mut cluster, &reader, &withdrawn).await;
     quorum_returns(&mut cluster).await;
     an_unusable_registry_leaves_a_degraded_gateway(&mut cluster).await;
+    a_command_outlives_the_step_down(&mut cluster).await;
 }
 
 /// Only this agent reports a gateway.
@@ -285,6 +294,21 @@ async fn the_last_gateway_is_not_stopped(cluster: &Cluster) {
     let answer = cluster.command(0, KEY, json!({ "action": "stop", "service": "gateway" })).await;
     assert!(answer.status == 409 && answer.body.to_string().contains("no healthy gateway"), "{answer:?}");
     cluster.machines[1].agent.reports(json!({}));
+}
+
+/// The agent signals the gateway before it answers. This one does not lead: it forwards, or is degraded.
+async fn a_gateway_answers_its_own_restart(cluster: &mut Cluster) {
+    let mut gateway = cluster.machines[1].gateway.take().unwrap();
+    let (pid, address) = (Pid::from_raw(gateway.0.id() as i32), (ip(NODES[1]), cluster.port));
+    cluster.machines[1].agent.on_next_command(move || {
+        kill(pid, Signal::SIGTERM).unwrap();
+        wait("a closed port", || TcpStream::connect(address).err());
+    });
+    let restart = json!({ "action": "restart", "service": "gateway", "force": true });
+    assert_eq!(cluster.command(1, KEY, restart).await.status, 200);
+    assert!(wait("the gateway's exit", || gateway.0.try_wait().unwrap()).success());
+    cluster.start_gateway(1);
+    until("the new gateway", async || cluster.ask(1, KEY, REPORT, None).await, Option::is_some).await;
 }
 
 /// As on slow machines: no heartbeat gets through for longer than it takes to replace a dead leader.
@@ -337,8 +361,7 @@ async fn the_leader_hangs_and_comes_back(cluster: &mut Cluster) {
 }
 
 async fn quorum_is_lost(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
-    let leader = cluster.registry(0).leader_lease().unwrap().unwrap().wg_ip;
-    let leader = NODES.iter().position(|number| ip(*number) == leader).unwrap();
+    let leader = cluster.leader();
     (cluster.machines[0].registry, cluster.machines[1].registry) = (None, None);
     for index in 0..NODES.len() {
         cluster.degraded_report(index).await;
@@ -363,6 +386,7 @@ async fn quorum_is_lost(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
     assert_eq!(logs.body["registry"], "why", "{logs:?}");
 
     let start = json!({ "action": "start", "service": "registry" });
+    let earlier = cluster.machines[1].agent.commands().len();
     let ballast = cluster.fill_disk(0);
     assert_eq!(cluster.command(0, KEY, start.clone()).await.status, 500, "it cannot be logged");
     std::fs::remove_file(ballast).unwrap();
@@ -377,7 +401,7 @@ async fn quorum_is_lost(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
         let answer = cluster.command(0, key, command.clone()).await;
         assert!(answer.status == expected && answer.is_degraded, "{command}: {answer:?}");
     }
-    assert_eq!(cluster.machines[1].agent.commands(), [start]);
+    assert_eq!(cluster.machines[1].agent.commands()[earlier..], [start]);
     let key = json!({ "name": "new", "role": "own" });
     assert_eq!(cluster.ask(0, KEY, "/v1/operator/key", Some(key)).await.unwrap().status, 503);
     // The command is on record although this process never sees the registry again.
@@ -431,4 +455,16 @@ async fn an_unusable_registry_leaves_a_degraded_gateway(cluster: &mut Cluster) {
     run(&sql, "DELETE FROM schema_version WHERE version = 99").unwrap();
     cluster.is_served(1).await;
     cluster.no_gateway_has_exited();
+}
+
+/// The leader steps down 8 to 10 s after quorum is lost, and its server ends 5 s later. A command that arrives just
+/// before would wait for the registry for longer than that.
+async fn a_command_outlives_the_step_down(cluster: &mut Cluster) {
+    cluster.start_registry(0);
+    let leader = cluster.leader();
+    cluster.is_served(leader).await;
+    (1..NODES.len()).for_each(|step| cluster.machines[(leader + step) % NODES.len()].registry = None);
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    let answer = cluster.command(leader, KEY, json!({ "action": "start", "service": "registry" })).await;
+    assert!(answer.status == 200 && answer.is_degraded, "{answer:?}");
 }

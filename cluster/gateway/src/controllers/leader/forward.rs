@@ -116,7 +116,10 @@ pub async fn forward(
     let Ok(Ok(to_leader)) = connected else { return Some(caller) };
     // A dead leader closes nothing, and the caller would wait for it until its own timeout.
     let is_replaced = async {
-        let _or_shutting_down = role.wait_for(|role| role.leader() != Some(leader)).await.map(drop);
+        let is_shutting_down = role.wait_for(|role| role.leader() != Some(leader)).await.is_err();
+        if is_shutting_down {
+            std::future::pending::<()>().await;
+        }
     };
     if let Err(error) = splice(caller, to_leader, is_replaced).await {
         tracing::debug!(%leader, %error, "a forwarded connection was cut short");

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actix_web::rt::spawn;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use orama_http::Connections;
@@ -14,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
+use super::UnderWay;
 use super::forward::{CONNECT_LIMIT, answer_question, answers, splice};
 use crate::clients::transport;
 
@@ -46,7 +46,12 @@ impl Worker {
     }
 
     /// Never returns.
-    pub async fn run(self: Arc<Self>, listener: TcpListener, connections: Arc<Connections>) {
+    pub async fn run(
+        self: Arc<Self>,
+        listener: TcpListener,
+        connections: Arc<Connections>,
+        under_way: UnderWay,
+    ) {
         loop {
             let (caller, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
@@ -58,7 +63,7 @@ impl Worker {
             };
             let Some(mut admission) = connections.admit(peer, Instant::now()) else { continue };
             let this = Arc::clone(&self);
-            spawn(async move {
+            under_way.spawn(async move {
                 tokio::select! {
                     () = admission.evicted() => {}
                     _or_closed = this.forward(caller, peer.ip()) => {}

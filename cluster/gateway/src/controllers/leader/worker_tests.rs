@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use actix_web::rt::spawn;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
@@ -28,7 +29,7 @@ impl Mesh {
         mesh.port = listener.local_addr().unwrap().port();
         mesh.name(control_plane);
         let worker = Worker::new(mesh.at(WORKER), mesh.folder.path().join("hosts"));
-        spawn(worker.run(listener, Connections::new(CONNECTIONS)));
+        spawn(worker.run(listener, Connections::new(CONNECTIONS), UnderWay::default()));
         mesh
     }
 
