@@ -30,6 +30,7 @@ pub mod recovery;
 mod redacted;
 pub mod refusals;
 pub mod replicas;
+pub mod retry;
 pub mod role_change;
 pub mod roles;
 pub mod rotate;
