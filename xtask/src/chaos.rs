@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 
 use xtask::build::{self, BuildError};
 use xtask::images::{self, ImagesError, Priority, Wanted};
-use xtask::setup::{self, For, SetupError};
+use xtask::setup::{self, Need, SetupError};
 use xtask::workspace::{Workspace, WorkspaceError};
 
 use crate::test::Tier;
@@ -43,7 +43,7 @@ pub enum ChaosError {
 }
 
 pub fn run(arguments: &Arguments) -> Result<bool, ChaosError> {
-    setup::ensure(For::Test)?;
+    setup::ensure_needs(&[Need::Image, Need::Network, Need::Scenarios])?;
     let workspace = Workspace::find()?;
     let target = scenarios::target(&workspace)?;
     let images = scenarios::images(&target, Tier::Process, SCENARIO)?;

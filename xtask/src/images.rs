@@ -81,12 +81,7 @@ pub fn build_beside<T>(
     let more = wanted.services.iter().flat_map(|name| ["--program", name]);
     let all: Vec<&str> = more.chain(images.iter().copied()).collect();
     std::thread::scope(|scope| {
-        let services = scope.spawn(|| {
-            if priority == Priority::Lowest {
-                download_go_modules(workspace);
-            }
-            run("services", &all, Stdio::piped())
-        });
+        let services = scope.spawn(|| run("services", &all, Stdio::piped()));
         if !images.is_empty() {
             build::programs(workspace, &wanted.programs())?;
         }
@@ -107,17 +102,6 @@ impl Wanted {
         programs.extend(self.images.iter().any(|name| name.eq_ignore_ascii_case(ABUSE.0)).then_some(ABUSE.1));
         programs.extend(self.processes.then_some(PROCESS_BACKEND));
         programs
-    }
-}
-
-/// At normal priority: at the lowest, beside the compiler, Go's TLS handshakes time out. A failure is left to the build,
-/// which may not need that module.
-fn download_go_modules(workspace: &Workspace) {
-    let entries = std::fs::read_dir(workspace.root.join("services")).into_iter().flatten().flatten();
-    for module in entries.map(|entry| entry.path()).filter(|path| path.join("go.mod").exists()) {
-        let mut go = Command::new("go");
-        let _left_to_the_build =
-            go.current_dir(module).args(["mod", "download"]).stdin(Stdio::null()).status();
     }
 }
 

@@ -30,7 +30,7 @@ struct Arguments {
 enum Command {
     /// Boot a node in QEMU, enroll it, reboot it and manage it through the gateway.
     Demo(demo::Arguments),
-    /// Run the tests that a change must pass, or with --full all of them.
+    /// Run the core tests, with --ci those that CI adds, or with --full all of them.
     Test(test::Arguments),
     /// Run a cluster of processes under a seeded schedule of faults.
     Chaos(chaos::Arguments),

@@ -19,11 +19,42 @@ pub enum For {
     Bench,
 }
 
+/// A group of packages and toolchains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Need {
+    Image,
+    Network,
+    Qemu,
+    Scenarios,
+    Host,
+    Linters,
+    Bench,
+}
+
+impl For {
+    fn needs(self) -> &'static [Need] {
+        use Need::{Bench, Host, Image, Network, Qemu, Scenarios};
+        match self {
+            Self::Image => &[Image],
+            Self::Demo => &[Image, Network, Qemu],
+            Self::Test => &[Image, Network, Qemu, Scenarios, Host],
+            Self::Bench => &[Image, Network, Qemu, Scenarios, Host, Bench],
+        }
+    }
+}
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// The command that is to run afterwards.
     #[arg(value_enum, default_value = "test")]
     command: For,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(clap::Args, Default)]
+struct Options {
     /// Install without asking (also when CI=true).
     #[arg(long, short)]
     yes: bool,
@@ -32,9 +63,9 @@ pub struct Arguments {
     check: bool,
 }
 
-const PACKAGES: [(For, &[&str]); 4] = [
+const PACKAGES: [(Need, &[&str]); 6] = [
     (
-        For::Image,
+        Need::Image,
         &[
             "binutils",
             "ca-certificates",
@@ -56,55 +87,64 @@ const PACKAGES: [(For, &[&str]); 4] = [
         ],
     ),
     (
-        For::Demo,
+        Need::Network,
         &[
-            "curl",            // what the demo tells to try; requests that the orama command would never send
-            "dnsmasq-base",    // DHCP for several machines, and for the uplink's host test
-            "iproute2",        // the cluster's network namespace and its segments
-            "ovmf",            // the firmware of virtual machines
-            "python3",         // the web server of releases; docs/tools
-            "qemu-system-x86", // virtual machines
+            "curl",         // what the demo tells to try; requests that the orama command would never send
+            "dnsmasq-base", // DHCP for several machines, and for the uplink's host test
+            "iproute2",     // the cluster's network namespace and its segments
+            "python3",      // the web server of releases; docs/tools
         ],
     ),
     (
-        For::Test,
+        Need::Scenarios,
         &[
-            "age",              // opens our backups
-            "bison",            // the kernel's Kconfig
-            "flex",             // the same
-            "make",             // the same, and the recipes for Buildroot
-            "swtpm",            // a TPM
-            "chromium-driver",  // the fleet page in a browser
-            "python3-selenium", // the same
-            "python3-aiosmtpd", // a mail server for alarms
-            "libfaketime",      // slow clocks for six emulated machines
-            "nftables",         // network partitions
-            "pebble",           // a certificate authority that speaks ACME
-            "genisoimage",      // config drives
-            "python3-venv",     // other wallets, which crates/wallet is tested against
+            "age",         // opens our backups
+            "make",        // the kernel's Kconfig, and the recipes for Buildroot
+            "swtpm",       // a TPM
+            "libfaketime", // slow clocks for six emulated machines
+            "nftables",    // network partitions
+            "genisoimage", // config drives
             // cloud-localds
             "cloud-image-utils",
         ],
     ),
+    (Need::Qemu, &["ovmf", "qemu-system-x86"]),
+    (
+        Need::Host,
+        &[
+            "bison",            // the kernel's Kconfig
+            "flex",             // the same
+            "chromium-driver",  // the fleet page in a browser
+            "python3-selenium", // the same
+            "python3-aiosmtpd", // a mail server for alarms
+            "git",              // the record of passes
+            "pebble",           // a certificate authority that speaks ACME
+            "python3-venv",     // other wallets, which crates/wallet is tested against
+        ],
+    ),
     // What ours is measured against: sandboxes, updates, and a Debian.
-    (For::Bench, &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "wrk", "zchunk"]),
+    (Need::Bench, &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "wrk", "zchunk"]),
 ];
 
 /// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
-const UNPACKED: [(For, &[&str]); 6] = [
+const UNPACKED: [(Need, &[&str]); 6] = [
     // Installing the first upgrades all of systemd to the same version, and the others belong to the machine's own boot.
-    (For::Image, &["systemd-boot-efi", "grub-common", "grub-pc-bin"]),
+    (Need::Image, &["systemd-boot-efi", "grub-common", "grub-pc-bin"]),
     // A receiver of logs. Installing it enables a system service.
-    (For::Test, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
+    (Need::Host, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
     // A service that reads /sys and /proc. Installing it enables it.
-    (For::Test, &["prometheus-node-exporter"]),
+    (Need::Scenarios, &["prometheus-node-exporter"]),
     // The service of the profile tutorial. Installing it enables it.
-    (For::Test, &["redis-server", "redis-tools", "libatomic1", "libjemalloc2", "liblzf1"]),
+    (Need::Scenarios, &["redis-server", "redis-tools", "libatomic1", "libjemalloc2", "liblzf1"]),
     // systemd-analyze, which `policy draft` is compared with.
-    (For::Test, &["systemd", "libsystemd-shared", "libapparmor1", "libip4tc2"]),
+    (Need::Host, &["systemd", "libsystemd-shared", "libapparmor1", "libip4tc2"]),
     // systemd-nspawn. Installing it upgrades systemd too.
-    (For::Bench, &["systemd-container"]),
+    (Need::Bench, &["systemd-container"]),
 ];
+
+/// Some unit tests run these packages' programs on plain files. The unit tier installs nothing.
+const UNIT_PACKAGES: [&str; 8] =
+    ["cryptsetup-bin", "dosfstools", "e2fsprogs", "fdisk", "git", "mtools", "python3", "squashfs-tools"];
 
 const INSTALL: [&str; 5] = ["install", "--yes", "--quiet", "--no-install-recommends", "--no-upgrade"];
 /// Chromium needs a session bus, and apt's first choice for one depends on systemd.
@@ -149,7 +189,7 @@ pub fn unpacked_folder(workspace: &Workspace) -> PathBuf {
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), SetupError> {
-    if !supply(arguments)? {
+    if !supply(arguments.command.needs(), &arguments.options)? {
         println!("set-up: everything is there");
     }
     Ok(())
@@ -157,23 +197,37 @@ pub fn run(arguments: &Arguments) -> Result<(), SetupError> {
 
 /// The set-up that each command does first: silent when nothing is missing.
 pub fn ensure(command: For) -> Result<(), SetupError> {
-    supply(&Arguments { command, yes: false, check: false }).map(drop)
+    ensure_needs(command.needs())
+}
+
+/// The same for a part of the tests.
+pub fn ensure_needs(needs: &[Need]) -> Result<(), SetupError> {
+    supply(needs, &Options::default()).map(drop)
+}
+
+/// Prints a hint for failed unit tests. Silent on a system without dpkg.
+pub fn name_missing_unit_packages() {
+    if let Ok(packages) = missing(UNIT_PACKAGES.into())
+        && !packages.is_empty()
+    {
+        println!("some unit tests need missing packages: run `sudo apt-get install {}`", packages.join(" "));
+    }
 }
 
 /// True when something was missing.
-fn supply(arguments: &Arguments) -> Result<bool, SetupError> {
-    toolchains(arguments.command)?;
+fn supply(needs: &[Need], options: &Options) -> Result<bool, SetupError> {
+    toolchains(needs)?;
     let folder = unpacked_folder(&Workspace::find()?);
-    Ok(supply_debian(arguments, &folder)? | supply_rclone(arguments, &folder)?)
+    Ok(supply_debian(needs, options, &folder)? | supply_rclone(needs, options, &folder)?)
 }
 
 /// conda-forge's build where micromamba is installed, or else compiled from its Go module, which takes minutes.
-fn supply_rclone(arguments: &Arguments, folder: &Path) -> Result<bool, SetupError> {
+fn supply_rclone(needs: &[Need], options: &Options, folder: &Path) -> Result<bool, SetupError> {
     let (prefix, mark) = (folder.join("rclone"), mark(folder, &format!("rclone-{RCLONE_VERSION}")));
-    if arguments.command < For::Test || mark.exists() {
+    if !needs.contains(&Need::Scenarios) || mark.exists() {
         return Ok(false);
     }
-    if arguments.check {
+    if options.check {
         return Err(SetupError::NoRclone);
     }
     println!("set-up: installing rclone {RCLONE_VERSION} into {}", prefix.display());
@@ -196,20 +250,20 @@ fn supply_rclone(arguments: &Arguments, folder: &Path) -> Result<bool, SetupErro
     Ok(true)
 }
 
-fn supply_debian(arguments: &Arguments, folder: &Path) -> Result<bool, SetupError> {
-    let to_install = missing(arguments.command)?;
+fn supply_debian(needs: &[Need], options: &Options, folder: &Path) -> Result<bool, SetupError> {
+    let to_install = missing(of(&PACKAGES, needs).collect())?;
     let to_unpack: Vec<&str> =
-        of(&UNPACKED, arguments.command).filter(|package| !mark(folder, package).exists()).collect();
+        of(&UNPACKED, needs).filter(|package| !mark(folder, package).exists()).collect();
     let list = [&to_install[..], &to_unpack[..]].concat().join(" ");
     if list.is_empty() {
         return Ok(false);
     }
     println!("set-up: missing Debian packages: {list}");
-    if arguments.check {
+    if options.check {
         return Err(SetupError::Missing(list));
     }
     let agreed =
-        |question: &str| arguments.yes || host::unattended() || host::is_root() || host::confirm(question);
+        |question: &str| options.yes || host::unattended() || host::is_root() || host::confirm(question);
     if !to_install.is_empty() {
         if !agreed(&format!("Install {} with sudo apt-get?", to_install.join(" "))) {
             return Err(SetupError::Declined(to_install.join(" ")));
@@ -286,14 +340,14 @@ fn unpack(packages: &[&str], folder: &Path) -> Result<(), SetupError> {
     fs::remove_dir_all(&downloads).map_err(failed)
 }
 
-fn toolchains(command: For) -> Result<(), SetupError> {
+fn toolchains(needs: &[Need]) -> Result<(), SetupError> {
     let needed = [
-        (For::Image, "cargo", "--version", "https://rustup.rs"),
-        (For::Image, "go", "version", "https://go.dev/dl, in PATH"),
-        (For::Test, "cargo-clippy", "--version", "rustup component add clippy"),
-        (For::Test, "rustfmt", "--version", "rustup component add rustfmt"),
+        (Need::Image, "cargo", "--version", "https://rustup.rs"),
+        (Need::Image, "go", "version", "https://go.dev/dl, in PATH"),
+        (Need::Linters, "cargo-clippy", "--version", "rustup component add clippy"),
+        (Need::Linters, "rustfmt", "--version", "rustup component add rustfmt"),
     ];
-    for (_, tool, argument, hint) in needed.into_iter().filter(|(by, ..)| *by <= command) {
+    for (_, tool, argument, hint) in needed.into_iter().filter(|(by, ..)| needs.contains(by)) {
         let works = Command::new(tool).arg(argument).output().is_ok_and(|output| output.status.success());
         if !works {
             return Err(SetupError::Toolchain { tool, hint });
@@ -302,9 +356,11 @@ fn toolchains(command: For) -> Result<(), SetupError> {
     Ok(())
 }
 
-/// Packages of a command that dpkg does not know as installed.
-fn missing(command: For) -> Result<Vec<&'static str>, SetupError> {
-    let needed: Vec<&str> = needed(command).collect();
+/// Those that dpkg does not know as installed.
+fn missing(needed: Vec<&'static str>) -> Result<Vec<&'static str>, SetupError> {
+    if needed.is_empty() {
+        return Ok(needed);
+    }
     let output = Command::new("dpkg-query")
         .args(["--show", "--showformat", "${Package} ${db:Status-Status}\\n"])
         .args(&needed)
@@ -314,12 +370,8 @@ fn missing(command: For) -> Result<Vec<&'static str>, SetupError> {
     Ok(without_installed(needed, &installed))
 }
 
-fn needed(command: For) -> impl Iterator<Item = &'static str> {
-    of(&PACKAGES, command)
-}
-
-fn of(table: &'static [(For, &[&str])], command: For) -> impl Iterator<Item = &'static str> {
-    table.iter().filter(move |(by, _)| *by <= command).flat_map(|(_, packages)| packages.iter().copied())
+fn of(table: &'static [(Need, &[&str])], needs: &[Need]) -> impl Iterator<Item = &'static str> {
+    table.iter().filter(move |(by, _)| needs.contains(by)).flat_map(|(_, packages)| packages.iter().copied())
 }
 
 fn without_installed(needed: Vec<&'static str>, dpkg: &str) -> Vec<&'static str> {
@@ -344,45 +396,4 @@ fn to_the_end(name: &str, command: &mut Command) -> Result<(), SetupError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_benchmark_brings_other_sandboxes() {
-        for (command, wanted) in
-            [(For::Image, false), (For::Demo, false), (For::Test, false), (For::Bench, true)]
-        {
-            assert_eq!(needed(command).any(|package| package == "runc"), wanted, "{command:?}");
-            assert!(needed(command).any(|package| package == "squashfs-tools"), "{command:?}");
-        }
-        assert!(needed(For::Demo).any(|package| package == "dnsmasq-base"), "for --nodes");
-        assert!(needed(For::Demo).all(|package| package != "python3-venv"));
-    }
-
-    #[test]
-    fn nothing_that_changes_the_system_is_installed() {
-        for package in needed(For::Bench) {
-            assert!(!package.contains("systemd") && !package.starts_with("rsyslog"), "{package}");
-        }
-    }
-
-    #[test]
-    fn no_dependency_installs_or_upgrades_systemd() {
-        let chosen = |usual: &str, with_bus: &str| {
-            let plan =
-                |packages: &[&str]| Ok(if packages.contains(&SESSION_BUS) { with_bus } else { usual }.into());
-            sparing_systemd(&["chromium-driver"], plan)
-        };
-        let library = "Inst libsystemd0 (252.39-1~deb12u1 Debian:12.12/oldstable [amd64])\n";
-        let upgrade = "Inst systemd [252.6-1] (252.39-1~deb12u1 Debian:12.12/oldstable [amd64])\n";
-        assert_eq!(chosen(library, library).unwrap(), ["chromium-driver"]);
-        assert_eq!(chosen(upgrade, library).unwrap(), ["chromium-driver", SESSION_BUS]);
-        assert!(matches!(chosen(upgrade, upgrade), Err(SetupError::ChangesSystemd(_))));
-    }
-
-    #[test]
-    fn only_installed_counts() {
-        let dpkg = "ovmf installed\nfdisk config-files\n";
-        assert_eq!(without_installed(vec!["fdisk", "mtools", "ovmf"], dpkg), ["fdisk", "mtools"]);
-    }
-}
+mod tests;

@@ -1,8 +1,10 @@
-//! `cargo xtask test`: the gate, or with `--full` every test. One table at the end, what was left to `--full`, and a last line
+//! `cargo xtask test`: the command line and the order of a run. It ends with a table, the rows that did not run, and the line
 //! `N passed, N failed`. A tier that cannot run counts as failed; nothing is skipped silently, and nothing is retried.
 
 mod expected;
 mod libtest;
+mod planned;
+mod record;
 pub mod scenarios;
 mod selection;
 mod side_by_side;
@@ -11,30 +13,55 @@ mod unit;
 
 use std::time::{Duration, Instant};
 
-use xtask::setup::{self, For, SetupError};
+use xtask::setup::{self, SetupError};
 use xtask::workspace::{Workspace, WorkspaceError};
 
-use selection::{Planned, Selection};
+use expected::Level;
+use planned::Planned;
+use record::{Pass, Record, Tree};
+use selection::{Context, RELEASE_KEY, Selection};
 
 /// How many of the slowest rows are named.
 const SLOWEST: usize = 10;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Which tier; `unit` needs no root, the others do.
+    /// Which tier; `style` and `unit` need no root, the others do.
     #[arg(value_enum, default_value_t = Tier::All)]
     tier: Tier,
-    /// Also the long rows that the gate leaves out, and all scenarios on the programs of a release.
+    /// Run what .ci/run adds to a plain run: linters, the three-node demo and more scenarios.
+    #[arg(long, conflicts_with_all = ["full", "budget", "only"])]
+    ci: bool,
+    /// Run every row that has not passed on this working tree, with release programs in QEMU.
     #[arg(long)]
     full: bool,
-    /// Only the rows of this name, in the gate or not; else those with this in their name; else such unit tests.
+    /// Like --full, but only the rows that have gone longest without a pass and fit into this time, such as 60m or 2h.
+    #[arg(long = "for", value_name = "TIME", value_parser = budget, conflicts_with = "only")]
+    budget: Option<Duration>,
+    /// Only the rows of this name, of any level; else those with this in their name; else such unit tests.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
 }
 
+impl Arguments {
+    fn is_full(&self) -> bool {
+        self.full || self.budget.is_some()
+    }
+}
+
+fn budget(text: &str) -> Result<Duration, &'static str> {
+    let seconds = |(unit, seconds)| text.strip_suffix(unit)?.parse::<u32>().ok()?.checked_mul(seconds);
+    match [('s', 1), ('m', 60), ('h', 3600)].into_iter().find_map(seconds) {
+        Some(seconds @ 1..) => Ok(Duration::from_secs(seconds.into())),
+        _ => Err("expected a time such as 60m or 2h"),
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// Unit, property and model tests, and the rules of the house: plain `cargo test`.
+    /// rustfmt, clippy, gofmt and go vet.
+    Style,
+    /// Unit, property and model tests, layering and the manual.
     Unit,
     /// As root: real sandboxes, network namespaces, userspace WireGuard.
     Host,
@@ -42,7 +69,7 @@ pub enum Tier {
     Process,
     /// Real images in QEMU.
     Vm,
-    /// rustfmt, clippy, gofmt, go vet, and all of the above.
+    /// All of the above.
     All,
 }
 
@@ -50,6 +77,7 @@ impl Tier {
     /// As in the closing table and in expected.toml.
     fn name(self) -> &'static str {
         match self {
+            Self::Style => "style",
             Self::Unit => "unit",
             Self::Host => "host",
             Self::Process => "process",
@@ -118,6 +146,10 @@ impl Row {
         Self::new(tier, name, began, libtest::Ran { count, note, busy: Duration::ZERO })
     }
 
+    fn is(&self, planned: &Planned) -> bool {
+        self.tier == planned.tier.name() && self.name == planned.name
+    }
+
     fn saying(self, output: Vec<String>) -> Self {
         Self { output, ..self }
     }
@@ -152,7 +184,7 @@ impl Report {
     }
 
     /// The table, then the one line that scripts read. True when nothing failed and something ran.
-    fn close(&self, left: &[Planned]) -> bool {
+    fn close(&self, not_run: &[(&str, Vec<Planned>)]) -> bool {
         println!(
             "\n{:<7} {:<28} {:>7} {:>7} {:>8} {:>8}",
             "tier", "what", "passed", "failed", "seconds", "busy"
@@ -170,12 +202,8 @@ impl Report {
         for grown in expected::grown(&self.rows) {
             println!("grown: {grown}");
         }
-        for tier in [Tier::Host, Tier::Process, Tier::Vm] {
-            let names: Vec<&str> =
-                left.iter().filter(|row| row.tier == tier).map(|row| row.name.as_str()).collect();
-            if !names.is_empty() {
-                println!("left to --full, {}: {}", tier.name(), names.join(", "));
-            }
+        for (why, rows) in not_run {
+            list(why, rows);
         }
         let total = self.total();
         if total.ignored > 0 {
@@ -209,13 +237,78 @@ impl Report {
     }
 }
 
+/// Prints the names of the rows, a line for each tier.
+fn list(heading: &str, rows: &[Planned]) {
+    for tier in <Tier as clap::ValueEnum>::value_variants() {
+        let mut names =
+            Vec::from_iter(rows.iter().filter(|row| row.tier == *tier).map(|row| row.name.as_str()));
+        names.sort_unstable();
+        if !names.is_empty() {
+            println!("{heading}, {}: {}", tier.name(), names.join(", "));
+        }
+    }
+}
+
 pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
-    setup::ensure(For::Test)?;
+    let deadline = arguments.budget.map(|budget| Instant::now() + budget);
     let workspace = Workspace::find()?;
-    let selection = Selection::new(&workspace, arguments.tier, arguments.only.as_deref(), arguments.full)?;
-    let mut report = Report::default();
-    tiers::run(&workspace, &selection, &selection.wanted()?, &mut report);
-    Ok(report.close(&selection.left))
+    let path = workspace.target.join(record::FILE);
+    let context =
+        Context { record: Record::load(&path), tree: Tree::of(&workspace.root), processors: processors() };
+    let selection = Selection::new(planned::all(&workspace)?, arguments, &context);
+    if !selection.expired.is_empty() {
+        println!("every row has passed on this tree: starting over");
+        Record::update(&path, |record| selection.expired.iter().for_each(|key| record.expire(key)));
+    }
+    list("to run", &selection.rows);
+    setup::ensure_needs(&Vec::from_iter(selection.rows.iter().flat_map(Planned::needs).copied()))?;
+
+    // After an edit during the run, it is not known which tree was tested.
+    let pass = || Pass::now(context.tree.filter(|tree| Tree::of(&workspace.root) == Some(*tree)));
+    let (mut report, full) = (Report::default(), arguments.is_full());
+    for rows in selection.stages(arguments) {
+        if deadline.is_some_and(|deadline| Instant::now() + context.release_build(&rows) > deadline) {
+            continue;
+        }
+        let wanted = planned::wanted(&rows, full)?;
+        let Some(prepared) = tiers::prepare(&workspace, &rows, &wanted, full, &mut report) else { break };
+        if wanted.optimised && prepared.built.is_some() {
+            Record::update(&path, |record| record.set(RELEASE_KEY, Some(pass())));
+        }
+        let jobs = rows.iter().filter_map(|row| prepared.job(row)).collect();
+        side_by_side::run(jobs, context.processors, deadline, |row| {
+            let passed = row.count.failed == 0;
+            if let Some(planned) = rows.iter().find(|planned| row.is(planned))
+                && (!passed || planned.is_complete(full))
+            {
+                Record::update(&path, |record| record.set(&planned.key(), passed.then(pass)));
+            }
+            report.add(row);
+        });
+    }
+    if report.rows.iter().any(|row| row.tier == Tier::Unit.name() && row.count.failed > 0) {
+        setup::name_missing_unit_packages();
+    }
+    Ok(conclude(report, selection, arguments))
+}
+
+/// Prints the end of a run. True when it succeeded.
+fn conclude(mut report: Report, selection: Selection, arguments: &Arguments) -> bool {
+    let (ran, dropped): (Vec<_>, Vec<_>) =
+        selection.rows.into_iter().partition(|planned| report.rows.iter().any(|row| row.is(planned)));
+    if arguments.budget.is_some() && ran.is_empty() && report.total().failed == 0 {
+        let reason = "no row that is due fits into the time left: give --for more time";
+        report.add(Row::step("build", "time limit", Instant::now(), Err(reason.into())));
+    }
+    let (to_ci, to_full) =
+        selection.left.into_iter().partition(|row| !arguments.is_full() && row.expected().level == Level::Ci);
+    report.close(&[
+        ("passed earlier on this tree", selection.passed),
+        ("not started", dropped),
+        ("left to --ci", to_ci),
+        ("left to --full", to_full),
+        ("too long for this --for", selection.too_long),
+    ])
 }
 
 fn processors() -> usize {

@@ -1,4 +1,4 @@
-//! The table beside this file: which rows are in the gate, and what each is expected to take. That decides what runs beside
+//! The table beside this file: the level of each row, and what it is expected to take. That decides what runs beside
 //! what, and which row has grown.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,12 +13,23 @@ const GROWN: f64 = 150.0;
 /// Shorter rows say nothing, seconds of a processor.
 const WORTH_A_WORD: f64 = 10.0;
 
+/// Which command runs a row. `--full` runs all levels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
+    #[default]
+    Test,
+    Ci,
+    /// `--ci` runs those that have gone longest without a pass.
+    Rotating,
+    Full,
+}
+
 /// What one row takes on an idle machine.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expected {
-    /// False when only `--full` runs it.
-    pub gate: bool,
+    pub level: Level,
     /// From begin to end.
     pub seconds: u32,
     /// Of a processor's time.
@@ -26,6 +37,12 @@ pub struct Expected {
     /// Measures times, or counts what the whole machine does.
     #[serde(default)]
     pub alone: bool,
+    /// Has deadlines that a busy neighbour could make it miss.
+    #[serde(default)]
+    pub sensitive: bool,
+    /// Parts of the names of the tests that this row takes from the unit executables.
+    #[serde(default)]
+    pub tests: Vec<String>,
     /// The images that a scenario boots, when they are not those that its source names.
     pub images: Option<BTreeSet<String>>,
     /// Programs of Go services that a host test runs.
@@ -47,18 +64,9 @@ pub fn names(tier: Tier) -> impl Iterator<Item = &'static str> {
 }
 
 impl Expected {
-    /// A row that the table does not have is in the gate, and as heavy as most.
+    /// A row that the table does not have runs by default, and is as heavy as most.
     pub fn of(tier: Tier, name: &str) -> Self {
-        find(tier.name(), name).cloned().unwrap_or(Self {
-            gate: true,
-            seconds: 60,
-            busy: 40,
-            ..Self::default()
-        })
-    }
-
-    pub fn of_style(name: &str) -> Self {
-        TABLE["style"][name].clone()
+        find(tier.name(), name).cloned().unwrap_or(Self { seconds: 60, busy: 40, ..Self::default() })
     }
 
     /// How much of a processor it takes on average, per cent.
@@ -93,15 +101,19 @@ mod tests {
     use xtask::workspace::Workspace;
 
     use super::*;
+    use crate::test::planned::{DEMOS, HOST_TOOLS};
     use crate::test::scenarios;
-    use crate::test::selection::DEMOS;
 
     #[test]
     fn the_table_has_a_row_for_every_host_test_and_no_other() {
         let tests = Workspace::find().unwrap().separate_tests();
         let host = tests.iter().map(|test| test.name.as_str()).filter(|name| *name != scenarios::TARGET);
-        assert_eq!(BTreeSet::from_iter(names(Tier::Host)), host.collect(), "[host] in expected.toml");
-        assert_eq!(Vec::from_iter(TABLE.keys()), ["host", "process", "style", "vm"]);
+        assert_eq!(
+            BTreeSet::from_iter(names(Tier::Host)),
+            host.chain([HOST_TOOLS]).collect(),
+            "[host] in expected.toml"
+        );
+        assert_eq!(Vec::from_iter(TABLE.keys()), ["host", "process", "style", "unit", "vm"]);
     }
 
     #[test]

@@ -1,212 +1,160 @@
-//! Which rows a run has: those of the gate, all of them, or those that `--only` names. Builds and runs nothing.
+//! Chooses the rows of a run from the command line and the record of passes. Reads no file and no clock.
 
-use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
 
-use xtask::demo;
-use xtask::images::Wanted;
-use xtask::workspace::{TestTarget, Workspace};
+use super::expected::Level;
+use super::planned::Planned;
+use super::record::{Record, Tree};
+use super::{Arguments, Tier};
 
-use super::Tier;
-use super::expected::{self, Expected};
-use super::scenarios::{self, ScenarioError};
+/// Processor seconds, by the table, that `--ci` spends on rotating rows. The one that is most due runs even if it needs more.
+const ROTATING_BUSY_SECONDS: u32 = 300;
+/// What `--for` sets aside for compiling a release on two cores.
+const RELEASE_BUILD: Duration = Duration::from_secs(20 * 60);
+/// The record's entry for that build.
+pub const RELEASE_KEY: &str = "build/release";
+/// `--for` expects rows to take this much longer than the table says.
+const MARGIN: f64 = 1.4;
 
-/// Rows that run `cargo xtask demo --once`, each with its `--nodes`.
-pub const DEMOS: [(&str, Option<u8>); 2] = [("demo", None), ("demo_cluster", Some(3))];
-
-/// A row of the tiers host, process or vm.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
-    pub tier: Tier,
-    pub name: String,
-    pub work: Work,
+/// What the choice depends on besides the command line.
+pub struct Context {
+    pub record: Record,
+    pub tree: Option<Tree>,
+    pub processors: usize,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Work {
-    Host(TestTarget),
-    /// A module of this target.
-    Scenario(TestTarget),
-    Demo {
-        nodes: Option<u8>,
-    },
-}
-
-/// What a run is to do.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    pub rustfmt: bool,
-    pub clippy: bool,
-    pub go_vet: bool,
-    /// Unit tests with this in their name.
-    pub unit: Option<String>,
-    /// Simulations among them try more seeds.
-    pub all_seeds: bool,
-    /// Images have the programs of a release.
-    pub optimised: bool,
     pub rows: Vec<Planned>,
-    /// What `--full` would add.
+    /// Not chosen: of another level, or beyond the time of `--for`.
     pub left: Vec<Planned>,
+    /// Beyond the time of `--for` even by themselves.
+    pub too_long: Vec<Planned>,
+    /// Skipped, as they have passed on this tree.
+    pub passed: Vec<Planned>,
+    /// Keys of passes that no longer count, because `--full` was complete and starts over.
+    pub expired: Vec<String>,
 }
 
 impl Selection {
-    pub fn new(
-        workspace: &Workspace,
-        tier: Tier,
-        only: Option<&str>,
-        full: bool,
-    ) -> Result<Self, ScenarioError> {
-        let mut rows = all_rows(workspace)?;
-        rows.retain(|row| tier == row.tier || tier == Tier::All);
-        let wants = |name: &str| tier == Tier::All && name.contains(only.unwrap_or(""));
-        let [rustfmt, clippy, go_vet] = ["rustfmt", "clippy", "go_vet"].map(wants);
-        let mut selection = Self { rustfmt, clippy, go_vet, ..Self::default() };
-        match only {
-            Some(only) => {
-                let is_whole_name = rows.iter().any(|row| row.name == only);
-                rows.retain(|row| if is_whole_name { row.name == only } else { row.name.contains(only) });
-                selection.rows = rows;
-            }
-            None => {
-                (selection.rows, selection.left) =
-                    rows.into_iter().partition(|row| full || Expected::of(row.tier, &row.name).gate);
-            }
+    pub fn new(mut rows: Vec<Planned>, arguments: &Arguments, context: &Context) -> Self {
+        rows.retain(|row| arguments.tier == row.tier || arguments.tier == Tier::All);
+        if let Some(only) = &arguments.only {
+            return Self { rows: named(rows, only), ..Self::default() };
         }
-        // The name of a row is meant before a part of some unit test's name.
-        if matches!(tier, Tier::All | Tier::Unit) && (only.is_none() || selection == Self::default()) {
-            selection.unit = Some(only.unwrap_or("").to_owned());
-            selection.all_seeds = full;
+        context.sort_most_due_first(&mut rows);
+        if arguments.is_full() {
+            return Self::full(rows, arguments.budget, context);
         }
-        selection.optimised = full;
-        Ok(selection)
+        if arguments.ci {
+            return Self::ci(rows);
+        }
+        let is_chosen = |row: &Planned| row.expected().level == Level::Test || arguments.tier == Tier::Style;
+        let (rows, left) = rows.into_iter().partition(is_chosen);
+        Self { rows, left, ..Self::default() }
     }
 
-    /// The test targets of the rows, each once.
-    pub fn targets(&self) -> Vec<TestTarget> {
-        let mut targets = Vec::new();
-        for row in &self.rows {
-            if let Work::Host(target) | Work::Scenario(target) = &row.work
-                && !targets.contains(target)
-            {
-                targets.push(target.clone());
+    fn ci(rows: Vec<Planned>) -> Self {
+        let (mut selection, mut spent) = (Self::default(), 0);
+        for row in rows {
+            let expected = row.expected();
+            match expected.level {
+                Level::Test => {}
+                Level::Ci => selection.rows.push(row),
+                Level::Rotating if spent == 0 || spent + expected.busy <= ROTATING_BUSY_SECONDS => {
+                    spent += expected.busy;
+                    selection.rows.push(row);
+                }
+                Level::Rotating | Level::Full => selection.left.push(row),
             }
         }
-        targets
+        selection
     }
 
-    /// The images and services of the rows, and no others.
-    pub fn wanted(&self) -> Result<Wanted, ScenarioError> {
-        let mut wanted = Wanted::default();
-        for row in &self.rows {
-            wanted.images.extend(row.images()?);
-            wanted.services.extend(Expected::of(row.tier, &row.name).services);
-            wanted.processes |= row.tier == Tier::Process;
+    fn full(rows: Vec<Planned>, budget: Option<Duration>, context: &Context) -> Self {
+        let has_passed = |row: &Planned| context.record.passed_on(&row.key(), context.tree);
+        let exceeds = |rows: &[Planned]| budget.is_some_and(|budget| context.estimate(rows) > budget);
+        let mut selection = Self::default();
+        if rows.iter().all(has_passed) {
+            selection.expired = rows.iter().map(Planned::key).collect();
         }
-        wanted.optimised = self.optimised && !wanted.images.is_empty();
-        Ok(wanted)
-    }
-}
-
-impl Planned {
-    fn images(&self) -> Result<BTreeSet<String>, ScenarioError> {
-        match &self.work {
-            Work::Host(_) => Ok(BTreeSet::new()),
-            Work::Scenario(target) => scenarios::images(target, self.tier, &self.name),
-            Work::Demo { nodes } => {
-                let arguments = demo::Arguments { nodes: *nodes, ..demo::Arguments::default() };
-                Ok(arguments.images().iter().map(|name| (*name).to_owned()).collect())
+        for row in rows {
+            if selection.expired.is_empty() && has_passed(&row) {
+                selection.passed.push(row);
+            } else if exceeds(std::slice::from_ref(&row)) {
+                selection.too_long.push(row);
+            } else {
+                selection.rows.push(row);
+                if exceeds(&selection.rows) {
+                    selection.left.extend(selection.rows.pop());
+                }
             }
         }
+        selection
+    }
+
+    /// Groups of rows that are built and run one after the other. Those that need a release come last, unless a time limit
+    /// could then drop the row that is most due.
+    pub fn stages(&self, arguments: &Arguments) -> Vec<Vec<Planned>> {
+        let (release, debug): (Vec<_>, Vec<_>) =
+            self.rows.iter().cloned().partition(|row| arguments.is_full() && row.uses_release());
+        let release_first = arguments.budget.is_some() && release.first() == self.rows.first();
+        let stages = if release_first { [release, debug] } else { [debug, release] };
+        stages.into_iter().filter(|rows| !rows.is_empty()).collect()
     }
 }
 
-/// Every host test of the workspace, and the table's rows for scenarios and demos.
-fn all_rows(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
-    let host = workspace.separate_tests().into_iter().filter(|target| target.name != scenarios::TARGET);
-    let mut rows: Vec<Planned> = host
-        .map(|target| Planned { tier: Tier::Host, name: target.name.clone(), work: Work::Host(target) })
-        .collect();
-    let target = scenarios::target(workspace)?;
-    for tier in [Tier::Process, Tier::Vm] {
-        for name in expected::names(tier) {
-            let work = match DEMOS.into_iter().find(|(demo, _)| tier == Tier::Vm && *demo == name) {
-                Some((_, nodes)) => Work::Demo { nodes },
-                None => Work::Scenario(target.clone()),
+/// The rows of this name, else those with it in their name, else the unit tests with it in theirs.
+fn named(mut rows: Vec<Planned>, only: &str) -> Vec<Planned> {
+    let has_unit = rows.iter().any(|row| row.tier == Tier::Unit);
+    let is_whole_name = rows.iter().any(|row| row.name == only);
+    rows.retain(|row| {
+        row.name == only || (!is_whole_name && row.tier != Tier::Unit && row.name.contains(only))
+    });
+    if rows.is_empty() && has_unit {
+        rows.push(Planned::unit(Some(only)));
+    }
+    rows
+}
+
+impl Context {
+    /// The tree breaks the last ties, so that machines without a record do not all choose the same rows.
+    fn sort_most_due_first(&self, rows: &mut [Planned]) {
+        rows.sort_by_cached_key(|row| {
+            let rank = match row.expected().level {
+                Level::Rotating => 0,
+                Level::Full => 1,
+                Level::Test | Level::Ci => 2,
             };
-            rows.push(Planned { tier, name: name.to_owned(), work });
-        }
+            let tie = BuildHasherDefault::<DefaultHasher>::default().hash_one((self.tree, row.key()));
+            (self.record.passed_at(&row.key()), rank, row.uses_release(), tie)
+        });
     }
-    Ok(rows)
+
+    /// The time to set aside before these rows of `--full` can start.
+    pub fn release_build(&self, rows: &[Planned]) -> Duration {
+        let compiles =
+            rows.iter().any(Planned::uses_release) && !self.record.passed_on(RELEASE_KEY, self.tree);
+        if compiles { RELEASE_BUILD } else { Duration::ZERO }
+    }
+
+    /// How long `--full` takes for these rows once the tests are compiled.
+    fn estimate(&self, rows: &[Planned]) -> Duration {
+        let stage = |release: bool| {
+            let (mut serial, mut longest, mut busy) = (0, 0, 0);
+            for row in rows.iter().filter(|row| row.uses_release() == release).map(Planned::expected) {
+                if row.alone || row.sensitive {
+                    serial += row.seconds;
+                } else {
+                    (longest, busy) = (row.seconds.max(longest), busy + row.busy);
+                }
+            }
+            f64::from(serial) + f64::from(longest).max(f64::from(busy) / self.processors as f64)
+        };
+        self.release_build(rows) + Duration::from_secs_f64(MARGIN * (stage(false) + stage(true)))
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn selected(tier: Tier, only: Option<&str>, full: bool) -> Selection {
-        Selection::new(&Workspace::find().unwrap(), tier, only, full).unwrap()
-    }
-
-    fn names(rows: &[Planned]) -> Vec<&str> {
-        rows.iter().map(|row| row.name.as_str()).collect()
-    }
-
-    #[test]
-    fn the_gate_names_all_that_it_leaves_to_a_full_run() {
-        let [gate, full] = [false, true].map(|full| selected(Tier::All, None, full));
-        assert!(gate.rustfmt && gate.clippy && gate.go_vet && gate.unit.is_some());
-        assert_eq!(full.left, []);
-        assert!(full.all_seeds && !gate.all_seeds);
-        assert_eq!(gate.rows.len() + gate.left.len(), full.rows.len());
-        assert!(names(&gate.rows).contains(&"demo_cluster") && names(&gate.left).contains(&"host_image"));
-        assert_eq!(full.targets().len(), Workspace::find().unwrap().separate_tests().len());
-    }
-
-    #[test]
-    fn a_name_selects_rows_in_the_gate_or_not_and_else_unit_tests() {
-        assert_eq!(names(&selected(Tier::Vm, Some("secure_b"), false).rows), ["secure_boot"]);
-        assert_eq!(names(&selected(Tier::Vm, Some("demo"), false).rows), ["demo"]);
-        assert_eq!(names(&selected(Tier::Vm, Some("dem"), false).rows), ["demo", "demo_cluster"]);
-        assert_eq!(selected(Tier::All, Some("theft"), false).unit, None);
-        let unit = Selection { unit: Some("a_header_is_cut_out".into()), ..Selection::default() };
-        assert_eq!(selected(Tier::All, Some("a_header_is_cut_out"), false), unit);
-        assert_eq!(selected(Tier::Unit, Some("a_header_is_cut_out"), false), unit);
-        assert_eq!(selected(Tier::Vm, Some("a_header_is_cut_out"), false), Selection::default());
-    }
-
-    #[test]
-    fn every_row_that_boots_something_names_its_images() {
-        for row in selected(Tier::All, None, true).rows.iter().filter(|row| row.tier != Tier::Host) {
-            let images = row.images().unwrap();
-            assert!(
-                !images.is_empty(),
-                "{}: no `Image::...` in its source and no `images` in its row",
-                row.name
-            );
-        }
-    }
-
-    #[test]
-    fn only_what_a_row_boots_is_built() {
-        let wanted = selected(Tier::Vm, Some("demo_cluster"), false).wanted().unwrap();
-        assert_eq!(wanted, Wanted { images: ["Small".to_owned()].into(), ..Wanted::default() });
-        assert_eq!(selected(Tier::Unit, None, false).wanted().unwrap(), Wanted::default());
-    }
-
-    #[test]
-    fn a_full_run_boots_the_programs_of_a_release() {
-        assert!(selected(Tier::Vm, Some("leave"), true).wanted().unwrap().optimised);
-        assert_eq!(selected(Tier::Unit, None, true).wanted().unwrap(), Wanted::default());
-    }
-
-    #[test]
-    fn the_gate_compiles_no_release() {
-        assert!(!selected(Tier::All, None, false).wanted().unwrap().optimised);
-        for row in selected(Tier::All, None, false).rows {
-            assert!(
-                !row.images().unwrap().contains("Shipped"),
-                "{} is in the gate and boots a release",
-                row.name
-            );
-        }
-    }
-}
+mod tests;

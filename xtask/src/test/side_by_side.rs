@@ -2,7 +2,7 @@
 //! takes one of them, one that waits takes none. A machine that is slower than the table's carries fewer.
 
 use std::thread::{Scope, ScopedJoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Row;
 use super::expected::Expected;
@@ -13,6 +13,10 @@ const GLANCE: Duration = Duration::from_millis(100);
 const CALIBRATION_SECONDS: u32 = 60;
 /// A larger factor would leave processors idle beside a row that can use only one.
 const SLOWEST: f64 = 1.6;
+/// A row up to this load mostly waits, per cent of a processor.
+const LIGHT_LOAD: u32 = 35;
+/// Such rows may run beside any one other row up to this load in all.
+const BACKGROUND_LOAD: u32 = 50;
 
 /// One row that is still to be run.
 pub struct Job<'a> {
@@ -21,14 +25,20 @@ pub struct Job<'a> {
     pub work: Box<dyn FnOnce() -> Row + Send + 'a>,
 }
 
-/// Runs them all; `done` gets each row when it is complete. What must be alone comes first.
-pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, mut done: impl FnMut(Row)) {
+/// Runs them all; `done` gets each row when it is complete. Those that restrict their neighbours come first.
+/// A job that is not expected to end by the deadline is dropped.
+pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, deadline: Option<Instant>, mut done: impl FnMut(Row)) {
     // The last one is the next.
-    jobs.sort_by_key(|job| (job.expected.alone, job.expected.seconds));
+    jobs.sort_by_key(|job| (job.expected.alone, job.expected.sensitive, job.expected.seconds));
     let mut pace = Pace::default();
     std::thread::scope(|scope| {
         let mut running = Vec::new();
         while !jobs.is_empty() || !running.is_empty() {
+            if let Some(deadline) = deadline {
+                jobs.retain(|job| {
+                    Instant::now() + Duration::from_secs(job.expected.seconds.into()) <= deadline
+                });
+            }
             while let Some(next) = next(&jobs, &running, pace.room(processors)) {
                 running.push(Running::start(scope, jobs.remove(next)));
             }
@@ -86,20 +96,25 @@ impl<'scope> Running<'scope> {
 
 /// Which job has room beside those that run.
 fn next(jobs: &[Job<'_>], running: &[Running<'_>], room: u32) -> Option<usize> {
-    if running.is_empty() {
-        return jobs.len().checked_sub(1);
-    }
-    if running.iter().any(|row| row.expected.alone) {
-        return None;
-    }
-    let taken: u32 = running.iter().map(|row| row.expected.load()).sum();
-    jobs.iter().rposition(|job| !job.expected.alone && taken + job.expected.load() <= room)
+    jobs.iter().rposition(|job| {
+        let together = Vec::from_iter(running.iter().map(|row| &row.expected).chain([&job.expected]));
+        running.is_empty() || fit(&together, room)
+    })
+}
+
+/// Whether these rows may run at the same time.
+fn fit(rows: &[&Expected], room: u32) -> bool {
+    let load = |rows: &[&Expected]| rows.iter().map(|row| row.load()).sum::<u32>();
+    let (light, others): (Vec<&Expected>, Vec<_>) =
+        rows.iter().partition(|row| !row.sensitive && row.load() <= LIGHT_LOAD);
+    let in_background = others.len() <= 1 && load(&light) <= BACKGROUND_LOAD;
+    let have_room = load(rows) <= room && rows.iter().all(|row| !row.sensitive);
+    rows.iter().all(|row| !row.alone) && (in_background || have_room)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
-    use std::time::Instant;
 
     use super::*;
 
@@ -118,7 +133,7 @@ mod tests {
             Job { name: name.to_owned(), expected, work: Box::new(work) }
         };
         let mut done = 0;
-        run(rows.iter().map(job).collect(), processors, |_| done += 1);
+        run(rows.iter().map(job).collect(), processors, None, |_| done += 1);
         assert_eq!(done, rows.len());
         events.into_inner().unwrap()
     }
@@ -136,6 +151,29 @@ mod tests {
         let place = |event: &str| events.iter().position(|found| found == event).unwrap();
         assert!(place("+waits") < place("-long"), "nobody waits for one that waits: {events:?}");
         assert!(place("-long") < place("+short"), "one processor carries one that works: {events:?}");
+    }
+
+    #[test]
+    fn only_rows_that_mostly_wait_run_beside_a_sensitive_or_oversized_one() {
+        let (sensitive, waits) = (Expected { sensitive: true, ..row(100, 10) }, row(100, 20));
+        assert!(fit(&[&sensitive, &waits, &waits], 200));
+        assert!(!fit(&[&sensitive, &waits, &waits, &waits], 200));
+        assert!(!fit(&[&sensitive, &row(100, 80)], 200));
+        assert!(!fit(&[&sensitive, &sensitive], 200));
+        assert!(fit(&[&row(100, 130), &waits], 125));
+        assert!(!fit(&[&Expected { alone: true, ..row(1, 0) }, &waits], 200));
+    }
+
+    #[test]
+    fn a_row_that_would_end_after_the_deadline_is_not_started() {
+        let jobs = [("short", 1), ("long", 7200)].map(|(name, seconds)| Job {
+            name: name.into(),
+            expected: row(seconds, 0),
+            work: Box::new(move || Row::step("vm", name, Instant::now(), Ok(()))),
+        });
+        let mut ran = Vec::new();
+        run(jobs.into(), 2, Some(Instant::now() + Duration::from_secs(3600)), |row| ran.push(row.name));
+        assert_eq!(ran, ["short"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The order of a run, and what each tier runs: which programs, as whom, and for how long.
+//! Builds what the rows need, and says what each runs: which programs, as whom, and for how long.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,11 +10,10 @@ use xtask::host::patient;
 use xtask::images::{self, Built, Priority, Wanted};
 use xtask::workspace::{TestTarget, Workspace, cargo};
 
-use super::expected::Expected;
 use super::libtest::{self, Ran};
-use super::selection::{Planned, Selection, Work};
-use super::side_by_side::{self, Job};
-use super::{Count, Report, Row, Tier, processors, scenarios, unit};
+use super::planned::{self, HOST_IMAGE, Planned, Work};
+use super::side_by_side::Job;
+use super::{Count, Report, Row, Tier, scenarios, unit};
 
 /// Without any cache it checks all dependencies, in what time others leave it.
 const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
@@ -22,8 +21,8 @@ const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
 const SHORTEST_LIMIT: Duration = Duration::from_secs(10 * 60);
 /// A row is ended after this many times its expected time: machines differ in speed, and rows have neighbours.
 const LIMIT_FACTOR: u32 = 6;
-/// The host test that builds releases: without any cache it compiles the agent and all services first.
-const IMAGE_TEST: (&str, Duration) = ("host_image", Duration::from_secs(60 * 60));
+/// Without any cache that host test compiles the agent and all services first.
+const HOST_IMAGE_LIMIT: Duration = Duration::from_secs(60 * 60);
 /// Tells host tests which Go services are compiled already: their paths, joined as in `PATH`.
 const SERVICES: &str = "ORAMA_TEST_SERVICES";
 /// The modules that have Go source of ours outside a patch.
@@ -31,69 +30,53 @@ const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The tests of this package run programs of others, and cargo builds a package's programs only for its own tests.
 const DEV: (&str, [&str; 3]) = ("orama-dev", ["orama", "orama-gateway", "vault-guardian"]);
 
-pub fn run(workspace: &Workspace, selection: &Selection, wanted: &Wanted, report: &mut Report) {
-    if selection.rustfmt {
-        report.add(rustfmt(workspace));
-    }
-    let Some(prepared) = prepare(workspace, selection, wanted, report) else { return };
-    let can_run = |row: &&Planned| row.tier == Tier::Host || prepared.built.is_some();
-    let mut jobs = Vec::new();
-    for row in selection.rows.iter().filter(can_run) {
-        let (expected, work) = (Expected::of(row.tier, &row.name), Box::new(|| prepared.run(row)));
-        jobs.push(Job { name: row.name.clone(), expected, work });
-    }
-    if selection.clippy {
-        let expected = Expected::of_style("clippy");
-        jobs.push(Job { name: "clippy".into(), expected, work: Box::new(|| clippy(workspace)) });
-    }
-    if selection.go_vet {
-        let expected = Expected::of_style("go_vet");
-        jobs.push(Job { name: "go_vet".into(), expected, work: Box::new(|| go_vet(workspace)) });
-    }
-    side_by_side::run(jobs, processors(), |row| report.add(row));
-}
-
 /// What the rows run.
-struct Prepared<'a> {
+pub struct Prepared<'a> {
     workspace: &'a Workspace,
-    executables: Vec<Executable>,
+    full: bool,
+    compiled: Compiled,
     /// Images and services, when some were wanted and all could be built.
-    built: Option<Built>,
+    pub built: Option<Built>,
 }
 
-/// Compiles everything and runs the unit tests, which wait more than they compute, while the images are built. Gives nothing
-/// when our code does not compile.
-fn prepare<'a>(
+#[derive(Default)]
+struct Compiled {
+    separate: Vec<Executable>,
+    unit: Vec<Executable>,
+    doctests: Ran,
+}
+
+/// Compiles the tests beside the Go services and the images, so that each uses the processors that the other leaves idle.
+/// Gives nothing when our code does not compile.
+pub fn prepare<'a>(
     workspace: &'a Workspace,
-    selection: &Selection,
+    rows: &[Planned],
     wanted: &Wanted,
+    full: bool,
     report: &mut Report,
 ) -> Option<Prepared<'a>> {
     let began = Instant::now();
     let failure = |error: &dyn std::error::Error, so| format!("{}; {so}", chain(error));
     let mut tests = || {
-        let (separate, unit) = compile(workspace, selection)?;
-        if !separate.is_empty() || !unit.is_empty() {
+        let compiled = compile(workspace, rows)?;
+        if !compiled.separate.is_empty() || !compiled.unit.is_empty() {
             report.add(Row::step("build", "programs and tests", began, Ok(())));
         }
-        if let Some(name) = &selection.unit {
-            report.add(unit::run(workspace, &unit, name, selection.all_seeds));
-        }
-        Ok::<_, BuildError>(separate)
+        Ok::<_, BuildError>(compiled)
     };
     let outcome = if *wanted == Wanted::default() {
-        tests().map(|executables| (None, executables))
+        tests().map(|compiled| (None, compiled))
     } else {
-        images::build_beside(workspace, wanted, Priority::Lowest, tests)
-            .and_then(|(built, executables)| Ok((Some(built), executables?)))
+        images::build_beside(workspace, wanted, Priority::Normal, tests)
+            .and_then(|(built, compiled)| Ok((Some(built), compiled?)))
     };
     match outcome {
-        Ok((built, executables)) => {
+        Ok((built, compiled)) => {
             if let Some(built) = &built {
                 let outcome = built.as_ref().map(drop).map_err(|error| failure(error, "no scenario ran"));
                 report.add(Row::step("build", "services and images", began, outcome));
             }
-            Some(Prepared { workspace, executables, built: built.and_then(Result::ok) })
+            Some(Prepared { workspace, full, compiled, built: built.and_then(Result::ok) })
         }
         Err(error) => {
             report.add(Row::step("build", "programs and tests", began, Err(failure(&error, "no test ran"))));
@@ -102,70 +85,84 @@ fn prepare<'a>(
     }
 }
 
-/// The test programs of the rows, and those of the unit tier.
-fn compile(
-    workspace: &Workspace,
-    selection: &Selection,
-) -> Result<(Vec<Executable>, Vec<Executable>), BuildError> {
-    let targets = selection.targets();
-    if selection.unit.is_some() || targets.iter().any(|target| target.package == DEV.0) {
+fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildError> {
+    let (targets, mut compiled) = (planned::targets(rows), Compiled::default());
+    if rows.iter().any(|row| matches!(row.work, Work::Unit(_) | Work::HostTools)) {
+        compiled.unit = build::unit_tests(workspace)?;
+    }
+    if targets.iter().any(|target| target.package == DEV.0) {
         build::programs(workspace, &DEV.1)?;
     }
-    if selection.rows.iter().any(|row| row.tier == Tier::Host) {
+    if rows.iter().any(|row| matches!(row.work, Work::Host(_))) {
         build::probes(workspace)?;
     }
-    let separate = build::separate_tests(workspace, &targets)?;
-    Ok((separate, if selection.unit.is_some() { build::unit_tests(workspace)? } else { Vec::new() }))
+    compiled.separate = build::separate_tests(workspace, &targets)?;
+    for row in rows {
+        if let Work::Unit(name) = &row.work {
+            compiled.doctests = unit::doctests(workspace, name.as_deref());
+        }
+    }
+    Ok(compiled)
 }
 
 impl Prepared<'_> {
-    fn run(&self, row: &Planned) -> Row {
-        let (tier, began, mut output) = (row.tier.name(), Instant::now(), Vec::new());
-        let command = match self.command(row) {
-            Ok(command) => command,
-            Err(reason) => return Row::step(tier, &row.name, began, Err(reason)),
-        };
-        if matches!(row.work, Work::Demo { .. }) {
-            return step(tier, &row.name, [command], limit(row));
-        }
-        let ran = libtest::run(command, limit(row), |line| output.push(line));
-        Row::new(tier, &row.name, began, ran.counted()).saying(output)
+    /// None for a row whose image could not be built.
+    pub fn job<'a>(&'a self, row: &'a Planned) -> Option<Job<'a>> {
+        let can_run = self.built.is_some() || !matches!(row.tier, Tier::Process | Tier::Vm);
+        let failed = |reason| Row::step(row.tier.name(), &row.name, Instant::now(), Err(reason));
+        let work = Box::new(move || self.run(row).unwrap_or_else(failed));
+        can_run.then(|| Job { name: row.name.clone(), expected: row.expected(), work })
     }
 
-    fn command(&self, row: &Planned) -> Result<Command, String> {
-        match &row.work {
+    fn run(&self, row: &Planned) -> Result<Row, String> {
+        let (workspace, tier, began) = (self.workspace, row.tier.name(), Instant::now());
+        let counted = |ran: Ran| Row::new(tier, &row.name, began, ran.counted());
+        let unit_tests = |filter: &[String]| unit::run(workspace, &self.compiled.unit, filter, self.full);
+        let tests = |command| {
+            let mut output = Vec::new();
+            counted(libtest::run(command, limit(row), |line| output.push(line))).saying(output)
+        };
+        Ok(match &row.work {
+            Work::Rustfmt => rustfmt(workspace),
+            Work::Clippy => clippy(workspace),
+            Work::GoVet => go_vet(workspace),
+            Work::Unit(name) => {
+                let mut ran = unit_tests(&unit::filter(name.as_deref()));
+                unit::add(&mut ran, "doctests", &self.compiled.doctests);
+                counted(ran)
+            }
+            Work::HostTools => counted(unit_tests(&row.expected().tests)),
             Work::Host(target) => {
                 let services: &[PathBuf] = self.built.as_ref().map_or(&[], |built| &built.services);
                 let services = std::env::join_paths(services).map_err(|error| error.to_string())?;
-                Ok(libtest::as_root(self.workspace, self.executable(target)?, &[(SERVICES, &services)]))
+                tests(libtest::as_root(workspace, self.executable(target)?, &[(SERVICES, &services)]))
             }
             Work::Scenario(target) => {
-                scenarios::command(self.workspace, self.executable(target)?, row.tier, &row.name, &[])
-                    .map_err(|error| chain(&error))
+                let command =
+                    scenarios::command(workspace, self.executable(target)?, row.tier, &row.name, &[]);
+                tests(command.map_err(|error| chain(&error))?)
             }
-            // What `cargo xtask demo` runs once it has built: clippy runs beside it and holds cargo's lock.
+            // What `cargo xtask demo` runs once it has built.
             Work::Demo { nodes } => {
                 let mut command = Command::new(&self.built.as_ref().ok_or("no image was built")?.tools);
-                command.current_dir(&self.workspace.root).args(["demo", "--once", "--built"]);
-                command
-                    .arg(images::folder(self.workspace))
-                    .args(nodes.map(|nodes| format!("--nodes={nodes}")));
-                Ok(command)
+                command.current_dir(&workspace.root).args(["demo", "--once", "--built"]);
+                command.arg(images::folder(workspace)).args(nodes.map(|nodes| format!("--nodes={nodes}")));
+                step(tier, &row.name, [command], limit(row))
             }
-        }
+        })
     }
 
     fn executable(&self, target: &TestTarget) -> Result<&Executable, String> {
-        let found = self.executables.iter().find(|executable| executable.source == target.source);
+        let found = self.compiled.separate.iter().find(|executable| executable.source == target.source);
         found.ok_or_else(|| format!("cargo named no program for {}", target.name))
     }
 }
 
 fn limit(row: &Planned) -> Duration {
-    if row.name == IMAGE_TEST.0 {
-        return IMAGE_TEST.1;
+    if row.name == HOST_IMAGE {
+        return HOST_IMAGE_LIMIT;
     }
-    let expected = Duration::from_secs(Expected::of(row.tier, &row.name).seconds.into());
+    let expected = Duration::from_secs(row.expected().seconds.into());
     SHORTEST_LIMIT.max(LIMIT_FACTOR * expected)
 }
 

@@ -1,4 +1,4 @@
-//! The unit tier: the test programs that plain `cargo test` would run, several side by side, and then the doctests.
+//! The unit tier: the test programs that plain `cargo test` would run, several side by side, and the doctests.
 
 use std::process::Command;
 use std::sync::Mutex;
@@ -7,16 +7,33 @@ use std::time::{Duration, Instant};
 use xtask::build::{self, Executable};
 use xtask::workspace::Workspace;
 
+use super::expected::Expected;
 use super::libtest::{self, Ran};
-use super::{Count, Row, Tier, processors};
+use super::planned::HOST_TOOLS;
+use super::{Count, Tier, processors};
 
 /// For each program; the slowest takes a minute or two.
 const LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// Runs the tests that have `name` in theirs. What a program printed is shown when it ends.
-pub fn run(workspace: &Workspace, executables: &[Executable], name: &str, all_seeds: bool) -> Row {
-    let began = Instant::now();
-    let filter = Some(name).filter(|name| !name.is_empty());
+/// libtest's arguments for the unit tier. A test that is asked for by name runs even if it belongs to the host tier.
+pub fn filter(name: Option<&str>) -> Vec<String> {
+    match name {
+        Some(name) => vec![name.to_owned()],
+        None => {
+            Expected::of(Tier::Host, HOST_TOOLS).tests.iter().map(|test| format!("--skip={test}")).collect()
+        }
+    }
+}
+
+/// Needs cargo's lock, which clippy holds for minutes once the rows have started.
+pub fn doctests(workspace: &Workspace, name: Option<&str>) -> Ran {
+    let mut command = build::cargo(workspace, "test");
+    command.args(["--quiet", "--doc", "--no-fail-fast", "--"]).args(name);
+    libtest::run(command, LIMIT, |line| println!("{line}"))
+}
+
+/// Runs the tests that `filter` selects. What a program printed is shown when it ends, unless it had no such test.
+pub fn run(workspace: &Workspace, executables: &[Executable], filter: &[String], all_seeds: bool) -> Ran {
     // The last one is the next: large programs tend to run long.
     let mut waiting: Vec<&Executable> = executables.iter().collect();
     waiting.sort_by_cached_key(|executable| executable.path.metadata().map_or(0, |file| file.len()));
@@ -25,7 +42,9 @@ pub fn run(workspace: &Workspace, executables: &[Executable], name: &str, all_se
     let run = |what: &str, command| {
         let (began, mut output) = (Instant::now(), Vec::new());
         let ran = libtest::run(command, LIMIT, |line| output.push(line));
-        println!("-- {what}, {:.1} s\n{}", began.elapsed().as_secs_f64(), output.join("\n").trim());
+        if ran.count != Count::default() {
+            println!("-- {what}, {:.1} s\n{}", began.elapsed().as_secs_f64(), output.join("\n").trim());
+        }
         add(&mut total.lock().expect("no holder panics"), what, &ran);
     };
     std::thread::scope(|scope| {
@@ -44,14 +63,11 @@ pub fn run(workspace: &Workspace, executables: &[Executable], name: &str, all_se
             });
         }
     });
-    let mut doctests = build::cargo(workspace, "test");
-    doctests.args(["--quiet", "--doc", "--no-fail-fast", "--"]).args(filter);
-    run("doctests", doctests);
-    Row::new(Tier::Unit.name(), "unit tests", began, total.into_inner().expect("no holder panics").counted())
+    total.into_inner().expect("no holder panics")
 }
 
 /// The note names each program that failed, as its output is far above the closing table.
-fn add(total: &mut Ran, what: &str, ran: &Ran) {
+pub fn add(total: &mut Ran, what: &str, ran: &Ran) {
     let Count { passed, failed, ignored } = ran.count;
     total.count.passed += passed;
     total.count.failed += failed;

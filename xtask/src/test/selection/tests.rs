@@ -1,0 +1,178 @@
+//! Choices from the real table, by real command lines.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use clap::{Args, FromArgMatches};
+use xtask::images::Wanted;
+use xtask::setup::Need;
+use xtask::workspace::Workspace;
+
+use super::*;
+use crate::test::planned::{self, wanted};
+use crate::test::record::Pass;
+
+const ROTATING: [&str; 5] = ["quorum_lost", "rotation", "succession", "total_loss", "worker"];
+
+static ALL: LazyLock<Vec<Planned>> = LazyLock::new(|| planned::all(&Workspace::find().unwrap()).unwrap());
+
+fn parse(line: &str) -> Result<Arguments, clap::Error> {
+    let command = Arguments::augment_args(clap::Command::new("test").no_binary_name(true));
+    Arguments::from_arg_matches(&command.try_get_matches_from(line.split_whitespace())?)
+}
+
+fn fresh(tree: u64) -> Context {
+    Context { record: Record::default(), tree: Some(Tree(tree)), processors: 2 }
+}
+
+impl Context {
+    fn select(&self, line: &str) -> Selection {
+        Selection::new(ALL.clone(), &parse(line).unwrap(), self)
+    }
+
+    fn pass(&mut self, rows: &[Planned], unix_seconds: u64) {
+        for row in rows {
+            self.record.set(&row.key(), Some(Pass { unix_seconds, tree: self.tree }));
+        }
+    }
+}
+
+fn rows(line: &str) -> Vec<Planned> {
+    fresh(0).select(line).rows
+}
+
+fn names(rows: &[Planned]) -> Vec<&str> {
+    Vec::from_iter(rows.iter().map(|row| row.name.as_str()).collect::<BTreeSet<_>>())
+}
+
+fn rotating(context: &Context) -> Vec<Planned> {
+    context.select("--ci").rows.into_iter().filter(|row| row.expected().level == Level::Rotating).collect()
+}
+
+#[test]
+fn the_levels_repeat_nothing_and_lose_nothing() {
+    let (test, ci) = (rows(""), fresh(0).select("--ci"));
+    assert!(test.contains(&Planned::unit(None)) && test.iter().all(|row| row.tier != Tier::Style));
+    assert_eq!(names(&rows("vm")), ["enroll_and_reboot"]);
+    assert_eq!(rows("style --ci"), rows("style"));
+    assert!(names(&ci.rows).contains(&"demo_cluster"));
+    let together = [test, ci.rows, ci.left].concat();
+    assert!(together.len() == ALL.len() && ALL.iter().all(|row| together.contains(row)));
+    assert_eq!(rows("--full").len(), ALL.len());
+    assert_eq!(planned::targets(&ALL).len(), Workspace::find().unwrap().separate_tests().len());
+}
+
+#[test]
+fn a_name_selects_rows_of_any_level_and_else_unit_tests() {
+    assert_eq!(names(&rows("vm --only secure_b")), ["secure_boot"]);
+    assert_eq!(names(&rows("vm --only demo")), ["demo"]);
+    assert_eq!(names(&rows("vm --only dem")), ["demo", "demo_cluster"]);
+    assert_eq!(names(&rows("--only clippy")), ["clippy"]);
+    assert_eq!(rows("--only a_header"), [Planned::unit(Some("a_header"))]);
+    assert_eq!(rows("unit --only tests"), [Planned::unit(Some("tests"))]);
+    assert_eq!(rows("vm --only a_header"), []);
+}
+
+#[test]
+fn every_row_that_boots_something_names_its_images() {
+    for row in ALL.iter().filter(|row| matches!(row.tier, Tier::Process | Tier::Vm)) {
+        let images = row.images().unwrap();
+        assert!(!images.is_empty(), "{}: no `Image::...` in its source and no `images` in its row", row.name);
+        assert!(
+            row.expected().level == Level::Full || !images.contains("Shipped"),
+            "{} boots a release",
+            row.name
+        );
+    }
+}
+
+#[test]
+fn only_what_the_rows_need_is_installed_and_built() {
+    let small = Wanted { images: ["Small".to_owned()].into(), ..Wanted::default() };
+    assert_eq!(wanted(&rows("--only demo_cluster"), false).unwrap(), small);
+    assert_eq!(wanted(&rows("unit"), true).unwrap(), Wanted::default());
+    assert_eq!(rows("unit")[0].needs(), []);
+    assert!(rows("process").iter().all(|row| !row.needs().contains(&Need::Qemu)));
+    assert!(rows("").iter().all(|row| !row.needs().contains(&Need::Linters)));
+}
+
+#[test]
+fn process_rows_do_not_wait_for_a_release() {
+    let line = "--full --only leave";
+    let stages = fresh(0).select(line).stages(&parse(line).unwrap());
+    let built = stages.iter().map(|rows| (rows[0].tier, wanted(rows, true).unwrap().optimised));
+    assert_eq!(Vec::from_iter(built), [(Tier::Process, false), (Tier::Vm, true)]);
+}
+
+#[test]
+fn a_pass_with_fewer_seeds_or_debug_programs_does_not_count_for_a_full_run() {
+    for (line, counts) in [
+        ("unit", false),
+        ("unit --full --only a_header", false),
+        ("unit --full", true),
+        ("vm", false),
+        ("vm --full", true),
+        ("process", true),
+    ] {
+        assert_eq!(rows(line)[0].is_complete(parse(line).unwrap().is_full()), counts, "{line}");
+    }
+}
+
+#[test]
+fn a_full_run_continues_on_the_same_tree_and_starts_over_when_complete() {
+    let mut context = fresh(0);
+    context.pass(&ALL[1..], 1);
+    assert_eq!(context.select("--full").rows, ALL[..1]);
+    assert_eq!(context.select("").rows.len(), rows("").len(), "only --full skips rows");
+    assert_eq!(context.select("--full --only leave").rows.len(), 2);
+    context.tree = Some(Tree(1));
+    assert_eq!(context.select("--full").rows.len(), ALL.len());
+    context.pass(&ALL, 2);
+    let again = context.select("--full");
+    assert_eq!([again.rows.len(), again.expired.len()], [ALL.len(); 2]);
+}
+
+#[test]
+fn limited_runs_reach_every_row_that_fits_although_the_tree_keeps_changing() {
+    let mut context = fresh(0);
+    let first = context.select("--for 60m");
+    assert_eq!(names(&first.rows[..5]), ROTATING);
+    assert_eq!(names(&first.too_long), ["rolling_update", "six_nodes"]);
+    for run in 1..=12 {
+        context.tree = Some(Tree(run));
+        let Selection { rows, left, too_long, .. } = context.select("--for 1h");
+        assert!(context.estimate(&rows) <= Duration::from_secs(3600));
+        assert_eq!(rows.len() + left.len() + too_long.len(), ALL.len());
+        context.pass(&rows, run);
+    }
+    for row in ALL.iter() {
+        assert_eq!(
+            context.record.passed_at(&row.key()).is_none(),
+            first.too_long.contains(row),
+            "{}",
+            row.key()
+        );
+    }
+}
+
+#[test]
+fn ci_reaches_every_rotating_row_with_a_record_or_without() {
+    let (mut context, mut seen) = (fresh(0), Vec::new());
+    for run in 1..=3 {
+        let rows = rotating(&context);
+        let busy: u32 = rows.iter().map(|row| row.expected().busy).sum();
+        assert!(rows.len() == 1 || busy <= ROTATING_BUSY_SECONDS);
+        context.pass(&rows, run);
+        seen.extend(rows);
+    }
+    assert_eq!(names(&seen), ROTATING);
+    assert_eq!(names(&Vec::from_iter((0..60).flat_map(|tree| rotating(&fresh(tree))))), ROTATING);
+}
+
+#[test]
+fn unusable_command_lines_are_refused() {
+    for line in ["--for 60", "--for 0m", "--for é", "--for 99999999999h", "--for 1h --only a", "--ci --full"]
+    {
+        assert!(parse(line).is_err(), "{line}");
+    }
+}
