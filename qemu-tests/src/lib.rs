@@ -22,6 +22,7 @@ pub mod owned;
 pub mod pki;
 pub mod process;
 pub mod publisher;
+pub mod reads;
 pub mod resp;
 pub mod scenario;
 pub mod search;

@@ -15,11 +15,11 @@ use orama_protocol::update::{UpdateState, UpdateStatus};
 use serde::de::DeserializeOwned;
 
 use crate::artifacts::{Artifacts, ArtifactsError};
-use crate::backend::Backend;
 use crate::cluster::{Cluster, GATEWAY};
 use crate::net::Namespace;
 use crate::node::Database;
 use crate::process::interrupted;
+use crate::reads;
 use crate::vm::public_address;
 
 /// Enrolls the node whose address follows; the token comes on standard input.
@@ -53,16 +53,7 @@ pub enum OperatorError {
     Late { node_id: String, what: String, limit: Duration, last: String },
 }
 
-/// From the code on the console to the code at the gateway: a TLS handshake.
-const REGISTER_LIMIT: Duration = Duration::from_secs(30);
-/// Exit code of `orama` for "no such thing"; see its `--help`.
-const NOT_FOUND: i32 = 5;
-
 impl OperatorError {
-    pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Failed { status, .. } if status.code() == Some(NOT_FOUND))
-    }
-
     /// What the command said, when it failed.
     pub fn message(&self) -> &str {
         match self {
@@ -103,26 +94,8 @@ impl Operator {
         self.enroll_at(public_address(), token)
     }
 
-    fn enroll_at(&self, public: Ipv4Addr, token: &str) -> Result<EnrollResponse, OperatorError> {
+    pub fn enroll_at(&self, public: Ipv4Addr, token: &str) -> Result<EnrollResponse, OperatorError> {
         self.ask_with(&[&ENROLL[..], &[&public.to_string()]].concat(), token)
-    }
-
-    /// The same, and again while the gateway does not know the code: a node shows it a moment before, and we
-    /// are quicker than people.
-    pub fn enroll_when_registered(
-        &self,
-        public: Ipv4Addr,
-        token: &str,
-    ) -> Result<EnrollResponse, OperatorError> {
-        let started = Instant::now();
-        loop {
-            match self.enroll_at(public, token) {
-                Err(error) if error.is_not_found() && started.elapsed() < REGISTER_LIMIT => {
-                    std::thread::sleep(Backend::current().poll_every());
-                }
-                other => return other,
-            }
-        }
     }
 
     /// The same with a code that the node is not asked for.
@@ -145,7 +118,7 @@ impl Operator {
         let started = Instant::now();
         loop {
             let last = match self.status(node_id) {
-                Ok(status) if wanted(&status) => return Ok(status),
+                Ok(status) if reads::only(|| wanted(&status)) => return Ok(status),
                 Ok(status) => format!("{status:?}"),
                 Err(error) => error.to_string(),
             };
@@ -230,6 +203,7 @@ impl Operator {
         body: &str,
     ) -> Result<(u16, String), OperatorError> {
         let name = || format!("{method} {path} with curl");
+        reads::check(method == "GET", &name());
         let failed = |source| OperatorError::Start { command: name(), source };
         // In a file for the owner only: arguments are visible to everybody on the machine.
         let mut headers = tempfile::NamedTempFile::new().map_err(failed)?;
@@ -289,6 +263,7 @@ impl Operator {
 
     fn execute(&self, arguments: &[&str], flags: &[&str], input: &str) -> Result<Output, OperatorError> {
         let failed = |source| OperatorError::Start { command: arguments.join(" "), source };
+        reads::check_command(arguments);
         let mut command: Command = self.network.command(&self.program);
         command.args(flags).args(arguments).env_clear();
         command.env("ORAMA_GATEWAY", Self::gateway_url());

@@ -2,12 +2,13 @@
 //! the host, which the images name, is there to show that nobody asks it.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{FleetReport, ServiceSecret};
+use orama_protocol::update::{UpdateState, UpdateStatus};
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 use serde::de::DeserializeOwned;
@@ -19,7 +20,10 @@ use crate::cluster::Plan;
 use crate::fleet::Fleet;
 use crate::node::Database;
 use crate::operator::OperatorError;
+use crate::outcome::OrFail as _;
 use crate::overlay::{NodeFile, Overlay, OverlayError};
+use crate::process::Process;
+use crate::reads;
 use crate::scenario::ScenarioError;
 
 /// Whose address is in the images.
@@ -54,15 +58,20 @@ impl OwnedCluster {
         self.run(arguments, &[0])
     }
 
-    /// These exit codes come with an answer.
-    pub fn run<T: DeserializeOwned>(&self, arguments: &[&str], good: &[i32]) -> Result<T, OperatorError> {
-        let command = arguments.join(" ");
+    fn command(&self, arguments: &[&str]) -> Command {
+        reads::check_command(arguments);
         let mut orama = self.fleet.network().command(&self.program);
-        orama.arg("--json").args(arguments).env_clear().env("XDG_CONFIG_HOME", self.fleet.folder());
+        orama.args(arguments).env_clear().env("XDG_CONFIG_HOME", self.fleet.folder());
         // Building an image or a release takes tools.
         orama.env("PATH", "/usr/bin:/usr/sbin");
         orama.envs(self.access.iter().map(|(name, value)| (*name, value))).stdin(Stdio::null());
-        let output = match orama.output() {
+        orama
+    }
+
+    /// These exit codes come with an answer.
+    pub fn run<T: DeserializeOwned>(&self, arguments: &[&str], good: &[i32]) -> Result<T, OperatorError> {
+        let command = arguments.join(" ");
+        let output = match self.command(&[&["--json"], arguments].concat()).output() {
             Ok(output) => output,
             Err(source) => return Err(OperatorError::Start { command, source }),
         };
@@ -82,9 +91,42 @@ impl OwnedCluster {
 
     /// `owner` or `other`.
     pub fn with_wallet_of(&self, whose: &str, arguments: &[&str]) -> Result<Value, OperatorError> {
+        let wallet = self.wallet_flags(whose);
+        self.orama(&[arguments, &wallet.each_ref().map(String::as_str)].concat())
+    }
+
+    fn wallet_flags(&self, whose: &str) -> [String; 4] {
         let path = |name: &str| self.fleet.folder().join(name).display().to_string();
-        let wallet = ["--keystore", &path(whose), "--password-file", &path("password")];
-        self.orama(&[arguments, &wallet].concat())
+        ["--keystore".into(), path(whose), "--password-file".into(), path("password")]
+    }
+
+    /// Starts the CLI and kills it as soon as `when` holds. `when` is given the output so far, and may read the cluster.
+    /// Returns the output. The scenario fails if the command ends by itself.
+    #[track_caller]
+    pub fn interrupt(&self, arguments: &[&str], mut when: impl FnMut(&str) -> bool) -> String {
+        let log = tempfile::NamedTempFile::with_prefix_in("interrupted-", self.fleet.folder()).or_fail();
+        let output = || String::from_utf8_lossy(&std::fs::read(log.path()).or_fail()).into_owned();
+        let mut cli = Process::start("orama", self.command(arguments), log.path()).or_fail();
+        let (begun, limit) = (Instant::now(), self.fleet.host_time(Backend::current().settle_limit()));
+        while cli.ended().or_fail().is_none() && !reads::only(|| when(&output())) {
+            assert!(
+                begun.elapsed() < limit,
+                "{arguments:?} never reached the point to interrupt:\n{}",
+                output()
+            );
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        cli.kill();
+        let code = cli.ended().or_fail().and_then(|status| status.code());
+        assert_eq!(code, None, "{arguments:?} ended before it was interrupted:\n{}", output());
+        output()
+    }
+
+    /// [`Self::interrupt`] with the owner's wallet.
+    #[track_caller]
+    pub fn interrupt_with_wallet(&self, arguments: &[&str], when: impl FnMut(&str) -> bool) -> String {
+        let wallet = self.wallet_flags("owner");
+        self.interrupt(&[arguments, &wallet.each_ref().map(String::as_str)].concat(), when)
     }
 
     /// The first machine is a cluster, and its gateway the one that is asked from now on.
@@ -143,12 +185,12 @@ impl OwnedCluster {
         println!("{:4} s  {what}", self.started.elapsed().as_secs());
     }
 
-    /// Tries until it works; a scenario fails when it does not in time.
+    /// Repeats a read until it succeeds. The scenario fails on a timeout, or if `look` runs a command that changes state.
     #[track_caller]
     pub fn wait<T, E: std::fmt::Debug>(&self, what: &str, look: impl Fn() -> Result<T, E>) -> T {
         let (begun, limit) = (Instant::now(), self.fleet.host_time(Backend::current().settle_limit()));
         loop {
-            match look() {
+            match reads::only(&look) {
                 Ok(found) => return found,
                 Err(last) => assert!(begun.elapsed() < limit, "no sign of {what}: {last:?}"),
             }
@@ -170,6 +212,30 @@ impl OwnedCluster {
         self.wait_report(&format!("{nodes} healthy nodes"), |report| {
             report.nodes.len() == nodes && report.nodes.iter().all(|node| node.healthy)
         })
+    }
+
+    /// Until the node accepts update commands: it has read its update state, and its release is not on trial.
+    #[track_caller]
+    pub fn wait_past_trial(&self, node_id: &str) {
+        let is_past = |update: &UpdateStatus| {
+            update.state != UpdateState::Trial && update.why.as_deref() != Some("the volume is not open yet")
+        };
+        self.wait(&format!("the end of the trial on {node_id}"), || match self.status(node_id) {
+            Ok(status) if status.os_update.as_ref().is_some_and(is_past) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    }
+
+    /// Finalizes the release of a healthy cluster, as rotations and successions require.
+    #[track_caller]
+    pub fn finalize(&self) {
+        for node in self.report().or_fail().nodes {
+            self.wait_past_trial(&node.node_id);
+        }
+        self.with_wallet(&["release", "finalize", "--yes"]).or_fail();
+        self.wait_report("a finalized release", |report| {
+            report.finalization.as_ref().is_some_and(|release| release.finalized)
+        });
     }
 
     /// What the command kept of this node when it was enrolled.

@@ -106,7 +106,8 @@ fn keys_are_proven_and_follow_the_owner() {
     }
     let restore = ["backup", "restore", "--file", &later, "--only", "registry", "--yes"];
     owned.with_wallet_of("other", &restore).or_fail();
-    owned.wait("the end of the hold", || owned.orama::<Value>(&["node", "invite"]));
+    owned.wait_report("the end of the hold", |report| report.degraded.is_none() && report.restored.is_none());
+    owned.orama::<Value>(&["node", "invite"]).or_fail();
     owned.told("backups from before and after a rotation restore");
 
     owned.fleet.power_cut_of(&[0, 1]).or_fail();

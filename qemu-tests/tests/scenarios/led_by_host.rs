@@ -75,7 +75,7 @@ fn nobody_joins_without_a_recovery_file(owned: &OwnedCluster) {
     let shown =
         || node::registration_code_at(owned.fleet.network(), public).or_fail().expect("it waits").code;
     let (code, invite) = (shown(), operator.invite("1h").or_fail());
-    let refused = operator.enroll_when_registered(public, &invite).expect_err("without a file");
+    let refused = operator.enroll_at(public, &invite).expect_err("without a file");
     for words in ["only the owner's wallet opens the new node", "with --recovery FILE and the wallet"] {
         assert!(refused.message().contains(words), "{refused}");
     }

@@ -226,7 +226,7 @@ impl Cluster {
         self.owned.fleet.machine(0).power_cut().or_fail();
         let died = std::time::Instant::now();
         self.owned.lead_through(0..MACHINES.into());
-        let token = self.owned.wait("an invite without the first node", || self.invite());
+        let token = self.invite().or_fail();
         assert!(token["token"].is_string(), "{token}");
         self.owned
             .told(&format!("the first died as {role}, and the API was back after {:.1?}", died.elapsed()));
@@ -254,7 +254,7 @@ impl Cluster {
         for (node, left) in [("node-10.0.0.1", 2), (leads.0, 1)] {
             self.owned.with_wallet(&order(node)).or_fail();
             self.owned.wait_healthy(left);
-            self.owned.wait("an invite", || self.invite());
+            self.invite().or_fail();
             self.owned.told(&format!("{node} has left"));
         }
         self.owned.fleet.machine(leads.1).wait_for("orama: registration code", PROVISION_LIMIT).or_fail();
@@ -283,7 +283,7 @@ impl Cluster {
         let order = ["node", "leave", &lost.node_id, "--force", "--yes", "--at", &file];
         self.owned.with_wallet(&order).or_fail();
         self.owned.wait_healthy(1);
-        self.owned.wait("an invite", || self.invite());
+        self.invite().or_fail();
         self.owned.told("half of the cluster is lost, and the other half begins anew with all it had");
     }
 

@@ -58,7 +58,7 @@ fn cut(scenario: &mut Scenario, line: &str, delay: Duration) {
     std::thread::scope(|scope| {
         let (operator, public) = (&scenario.operator, scenario.machine.public_address());
         // The command fails when the node goes away under it, or succeeds before: both are fine.
-        let enrolling = scope.spawn(move || drop(operator.enroll_when_registered(public, &token)));
+        let enrolling = scope.spawn(move || drop(operator.enroll_at(public, &token)));
         scenario.machine.wait_for(line, PROVISION_LIMIT).or_fail();
         std::thread::sleep(delay);
         scenario.machine.power_cut().or_fail();

@@ -19,7 +19,7 @@ use qemu_tests::owned::{OWNER, OwnedCluster};
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::BOOT_LIMIT;
 use qemu_tests::segment;
-use qemu_tests::vm::{Devices, Start};
+use qemu_tests::vm::{Console, Devices, Start};
 use serde_json::Value;
 
 const HETZNER: usize = 0;
@@ -56,7 +56,7 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
         join_with_an_invite_alone(&owned, &artifacts, VULTR, &claim),
         join_with_an_invite_alone(&owned, &artifacts, DIGITALOCEAN, &[]),
     ];
-    let exported = owned.wait("recovery files", || owned.with_wallet(&["node", "export-recovery"]));
+    let exported = owned.with_wallet(&["node", "export-recovery"]).or_fail();
     assert_eq!(exported["files"].as_array().map(Vec::len), Some(2), "{exported}");
     let settings = owned.fleet.folder().join("settings.toml").display().to_string();
     std::fs::write(&settings, format!("[update]\nwindow = '{WINDOW}'\n")).or_fail();
@@ -73,7 +73,8 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
     owned.told("they are back after a power outage");
 
     for id in &ids {
-        owned.wait("a check", || owned.orama::<Value>(&["node", "update", id, "--check"]));
+        owned.wait_past_trial(id);
+        owned.orama::<Value>(&["node", "update", id, "--check"]).or_fail();
     }
     for machine in [DIGITALOCEAN, VULTR, HETZNER] {
         update(&mut owned, machine, &ids[machine]);
@@ -151,8 +152,7 @@ fn join_with_an_invite_alone(
     machine: usize,
     more: &[&str],
 ) -> String {
-    // The leader lease may be changing hands, as the registry has just gained a voter.
-    let invite = owned.wait("an invite", || owned.with_wallet(&["node", "invite", "--expiry", "24h"]));
+    let invite = owned.with_wallet(&["node", "invite", "--expiry", "24h"]).or_fail();
     let token = invite["token"].as_str().expect("a token");
     let gateway = format!("https://{}", owned.fleet.public_address(HETZNER));
     let home = owned.fleet.folder().join(format!("operator-{machine}"));
@@ -178,17 +178,15 @@ pub fn unlock(owned: &mut OwnedCluster, machine: usize, id: &str) {
 fn update(owned: &mut OwnedCluster, machine: usize, id: &str) {
     wait_for_state(owned, id, "0.1.0", UpdateState::Ready);
     // The command would follow the node through its trial, which waits for the wallet.
-    let (began, goes_down) = (Instant::now(), "orama: rebooting: into release 0.2.0");
-    let console = owned.fleet.machine(machine).console().position();
-    loop {
-        let asked = owned.orama::<Value>(&["node", "update", id, "--now", "--wait", "10s"]);
-        let lines = owned.fleet.machine(machine).console().lines_from(console).or_fail();
-        if lines.iter().any(|line| line.contains(goes_down)) {
-            break;
-        }
-        assert!(began.elapsed() < UPDATE_LIMIT, "{id} does not reboot: {asked:?}");
-        std::thread::sleep(Backend::current().poll_every());
-    }
+    let mut console = Console::new(owned.fleet.machine(machine).serial_log().to_owned());
+    let from = console.to_end().or_fail();
+    owned.interrupt(&["node", "update", id, "--now"], |_| {
+        console
+            .lines_from(from)
+            .or_fail()
+            .iter()
+            .any(|line| line.contains("orama: rebooting: into release 0.2.0"))
+    });
     unlock(owned, machine, id);
     wait_for_state(owned, id, "0.2.0", UpdateState::Idle);
     owned.told(&format!("{id} has passed the trial of the new release"));

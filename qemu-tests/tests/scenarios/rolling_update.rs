@@ -31,27 +31,26 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.owned.lead_through(SIX);
     six.wait_split(&SIX, 3, 5);
 
+    six.ids.iter().for_each(|id| six.owned.wait_past_trial(id));
     let (artifacts, fleet) = (Artifacts::from_environment().or_fail(), &six.owned.fleet);
     let publisher = Publisher::start(fleet.network(), &artifacts, fleet.folder()).or_fail();
     publisher.publish(Image::Cluster).or_fail();
     publisher.publish(Image::ClusterNext).or_fail();
-    for machine in SIX {
-        wait_past_trial(&six, machine, "0.1.0");
-        six.owned
-            .wait("a check", || six.owned.orama::<Value>(&["node", "update", &six.ids[machine], "--check"]));
+    for id in &six.ids {
+        six.owned.orama::<Value>(&["node", "update", id, "--check"]).or_fail();
     }
     for count in 1..=SIX.len() {
         let back = wait_updated(&mut six, count);
         six.owned.told(&format!("{back:?} run the new release"));
         six.share_a_database(&back[..1]);
     }
-    SIX.iter().for_each(|machine| wait_past_trial(&six, *machine, "0.2.0"));
+    SIX.iter().for_each(|machine| wait_release(&six, *machine, "0.2.0"));
     six.share_a_database(&SIX);
     six.wait_split(&SIX, 3, 5);
     assert_eq!(six.owned.wait_healthy(SIX.len()).alarms.len(), 0);
 }
 
-fn wait_past_trial(six: &Six, machine: usize, version: &str) {
+fn wait_release(six: &Six, machine: usize, version: &str) {
     six.owned.wait(&format!("release {version} past its trial"), || {
         let status = six.status(machine);
         let update = status.os_update.as_ref().expect("the state of updates");

@@ -31,7 +31,7 @@ fn a_registry_from_before_a_rotation_is_resealed() {
     owned.wait_healthy(3);
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["operator", "key", "create", "minted", "--role", "own"]).or_fail();
-    owned.wait("a final release", || owned.with_wallet(&["release", "finalize", "--yes"]));
+    owned.finalize();
     owned.wait("a plan", || owned.orama::<Value>(&["cluster", "rotate", "--dry-run"]));
     let first = secret(&owned, &[]);
 

@@ -89,7 +89,7 @@ fn as_owner(scenario: &Scenario, arguments: &[&str]) {
 #[track_caller]
 pub fn until(holds: impl Fn() -> bool) {
     let end = Instant::now() + BOOT_LIMIT;
-    while !holds() {
+    while !qemu_tests::reads::only(&holds) {
         assert!(Instant::now() < end, "timed out");
         std::thread::sleep(Duration::from_millis(250));
     }

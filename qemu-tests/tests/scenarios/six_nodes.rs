@@ -93,15 +93,13 @@ fn two_die(six: &mut Six) {
     six.status(ALIVE[0]);
     six.share_a_database(&ALIVE);
     six.owned.lead_through(ALIVE);
-    six.owned.wait("the guard", || {
-        let refused =
-            six.owned.orama::<Value>(&["node", "command", "reboot", &six.ids[1]]).expect_err("two are down");
-        refused
-            .message()
-            .contains("would be left with 2 of the 3 guardians it needs")
-            .then_some(())
-            .ok_or(refused)
+    six.owned.wait_report("three guardians for each survivor's key", |report| {
+        let keys = report.nodes.iter().filter(|node| node.reachable).filter_map(|node| node.custody.as_ref());
+        report.degraded.is_none() && keys.filter(|key| key.reachable == 3).count() == ALIVE.len()
     });
+    let refused =
+        six.owned.orama::<Value>(&["node", "command", "reboot", &six.ids[1]]).expect_err("two are down");
+    assert!(refused.message().contains("would be left with 2 of the 3 guardians it needs"), "{refused}");
     six.owned.told("two died, and the four others go on");
 }
 

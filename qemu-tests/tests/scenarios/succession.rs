@@ -220,7 +220,7 @@ fn the_former_owner_is_refused(owned: &OwnedCluster, node_id: &str) {
 fn replace_the_first_voter(owned: &mut OwnedCluster) {
     owned.fleet.machine(0).power_cut().or_fail();
     owned.lead_through(1..3);
-    let invite: Value = owned.wait("an invite without the first node", || owned.orama(&["node", "invite"]));
+    let invite: Value = owned.orama(&["node", "invite"]).or_fail();
     let leave = ["node", "leave", "node-10.0.0.1", "--force", "--yes"];
     signed_by(owned, &["stolen", "other"], &leave).expect_err("a former owner");
     signed_by(owned, OWNERS, &leave).or_fail();

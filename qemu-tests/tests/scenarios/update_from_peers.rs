@@ -23,7 +23,7 @@ fn a_node_gives_its_release_to_another() {
     fleet.start_enrolling(0..2).or_fail();
     let nodes = [0, 1].map(|index| {
         let token = fleet.operator.invite("1h").or_fail();
-        fleet.operator.enroll_when_registered(fleet.public_address(index), &token).or_fail()
+        fleet.operator.enroll_at(fleet.public_address(index), &token).or_fail()
     });
     for node in &nodes {
         fleet.operator.wait_release(&node.node_id, "0.1.0", PROVISION_LIMIT).or_fail();

@@ -142,8 +142,6 @@ impl Cluster {
         let wireguard_key = self.owned.status(&id).or_fail().wireguard.expect("WireGuard").public_key;
         if dead {
             self.owned.fleet.machine(machine).power_cut().or_fail();
-            // It may have been the leader.
-            self.owned.wait("a gateway", || self.owned.orama::<Value>(&["node", "invite"]));
             self.owned.with_wallet(&["node", "leave", &id, "--yes", "--force"]).or_fail();
             self.owned.fleet.machine(machine).power_on().or_fail();
         } else {
@@ -159,6 +157,7 @@ impl Cluster {
 
     /// Publishes the next release; the cluster does the rest.
     pub fn update(&mut self) {
+        self.members.iter().for_each(|member| self.owned.wait_past_trial(&member.id));
         let fleet = &self.owned.fleet;
         let publisher = Publisher::start(fleet.network(), &self.artifacts, fleet.folder()).or_fail();
         publisher.publish(Image::Database).or_fail();

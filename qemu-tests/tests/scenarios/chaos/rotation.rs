@@ -13,16 +13,8 @@ const ROTATE: [&str; 3] = ["cluster", "rotate", "--yes"];
 const UNFINISHED: i32 = 6;
 
 impl Cluster {
-    /// Rotations and successions wait for it after an update.
-    fn finalize(&self) {
-        self.owned.wait("a final release", || self.owned.with_wallet(&["release", "finalize", "--yes"]));
-        self.owned.wait_report("the gateway's record of it", |report| {
-            report.finalization.as_ref().is_some_and(|release| release.finalized)
-        });
-    }
-
     pub fn succeed(&self) {
-        self.finalize();
+        self.owned.finalize();
         crate::succession::change_owner(&self.owned).or_fail();
     }
 
@@ -35,7 +27,7 @@ impl Cluster {
 
     /// The command gives up as soon as the gateway has the request, and these members lose power a moment later.
     pub fn rotate_through_power_cut(&mut self, places: &[usize], after: Duration) {
-        self.finalize();
+        self.owned.finalize();
         match self.owned.with_wallet(&[&ROTATE[..], &["--wait", "0s"]].concat()) {
             Err(OperatorError::Failed { status, .. }) if status.code() == Some(UNFINISHED) => {}
             other => panic!("the rotation did not begin, or ended at once: {other:?}"),

@@ -1,16 +1,13 @@
 //! The machines, and what is waited for again and again. Names are asked for through the owner's WireGuard, node by node.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{CustodyReport, KeyList};
 use qemu_tests::artifacts::{Artifacts, Image};
-use qemu_tests::backend::Backend;
 use qemu_tests::dns::{self, Over};
 use qemu_tests::node::PATIENCE;
-use qemu_tests::operator::OperatorError;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
@@ -22,7 +19,6 @@ pub struct Six {
     pub ids: Vec<String>,
     /// In the cluster's database.
     rows: BTreeSet<String>,
-    attempts: Cell<u32>,
 }
 
 impl Six {
@@ -30,7 +26,7 @@ impl Six {
         let artifacts = Artifacts::from_environment().or_fail();
         let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Cluster, machines).or_fail();
         owned.fleet.slow_clocks();
-        Self { owned, ids: Vec::new(), rows: BTreeSet::new(), attempts: Cell::new(0) }
+        Self { owned, ids: Vec::new(), rows: BTreeSet::new() }
     }
 
     fn address(&self, machine: usize) -> Ipv4Addr {
@@ -47,41 +43,13 @@ impl Six {
     pub fn join(&mut self, machine: usize) {
         assert_eq!(self.ids.len(), machine);
         self.owned.lead_through([machine - 1]);
-        self.ids.push(self.insist("an enrollment", || self.owned.joins(machine)).or_fail());
+        self.ids.push(self.owned.joins(machine).or_fail());
         self.owned.told(&format!("{} has joined", self.ids[machine]));
     }
 
     pub fn leave(&self, machine: usize, more: &[&str]) {
         let order = [&["node", "leave", "--yes", &self.ids[machine]], more].concat();
-        let repeated = Cell::new(false);
-        let left =
-            self.insist("a leave", || match (repeated.replace(true), self.owned.with_wallet(&order)) {
-                // The first order was carried out after all.
-                (true, Err(error)) if error.is_not_found() => Ok(()),
-                (_, other) => other.map(drop),
-            });
-        left.or_fail();
-    }
-
-    /// Again when the command says that no gateway or no leader was there: six emulated machines can keep theirs from answering.
-    fn insist<T>(
-        &self,
-        what: &str,
-        order: impl Fn() -> Result<T, OperatorError>,
-    ) -> Result<T, OperatorError> {
-        let is_transient = |last: &str| {
-            ["cannot reach", "in time", "503: the registry"].iter().any(|words| last.contains(words))
-        };
-        self.owned.wait(what, || match order() {
-            Err(error)
-                if Backend::current() == Backend::Qemu
-                    && error.message().lines().last().is_some_and(is_transient) =>
-            {
-                self.owned.told(&format!("again: {error}"));
-                Err(error)
-            }
-            other => Ok(other),
-        })
+        self.owned.with_wallet(&order).or_fail();
     }
 
     /// From the power switch to healthy services, without anybody's help.
@@ -103,13 +71,10 @@ impl Six {
         let access = self.owned.access.clone();
         for machine in machines {
             self.owned.lead_through([*machine]);
-            let name = self.owned.wait("a new key", || {
-                // An attempt that failed may have taken its name.
-                let name = format!("key-{}", self.attempts.replace(self.attempts.get() + 1));
-                self.owned
-                    .orama::<Value>(&["operator", "key", "create", &name, "--role", "read"])
-                    .map(|_| name)
-            });
+            // Its gateway may still be starting.
+            self.owned.wait_report("a gateway with a leader", |report| report.degraded.is_none());
+            let name = format!("key-{}", self.rows.len());
+            self.owned.orama::<Value>(&["operator", "key", "create", &name, "--role", "read"]).or_fail();
             self.rows.insert(name);
             let list: KeyList =
                 self.owned.wait("the keys", || self.owned.orama(&["operator", "key", "list"]));
