@@ -132,13 +132,12 @@ mod tests {
 
         let facts = Facts::default();
         let actor = HealthActor::new(facts.clone(), url, "1.2.3", Instant::now());
-        actor.every(Duration::from_millis(20)).start();
         let identity =
             Identity { node_id: "node-10.0.0.4".into(), wg_ip: Ipv4Addr::new(10, 0, 0, 4), first: None };
         facts.set_identity(identity);
         facts.set_phase(Phase::Unlocking, "");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        assert!(taken.lock().unwrap().is_empty(), "a node that is not up yet has no gateway to report to");
+        assert!(actor.report().is_none(), "a node that is not up yet has no gateway to report to");
+        actor.every(Duration::from_millis(20)).start();
         facts.set_phase(Phase::Running, "");
         for _ in 0..200 {
             if let Some(report) = taken.lock().unwrap().first() {

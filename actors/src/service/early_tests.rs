@@ -1,7 +1,7 @@
 //! The one service that runs before the volume is open.
 
 use super::*;
-use crate::services::{EARLY_SERVICE, StartEarly};
+use crate::services::{EARLY_SERVICE, ReloadService, StartEarly};
 
 const SLEEP: &[&str] = &["/bin/sleep", "60"];
 /// Says something now and again, so that its log has something after the volume is open too.
@@ -73,7 +73,11 @@ async fn it_can_be_ordered_about_and_is_stopped_with_the_others() {
 async fn an_image_without_it_starts_nothing_and_a_panic_starts_it_again() {
     let house = shut(&[("olric", SLEEP)]);
     house.registry.services.ask(StartEarly).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    // The service's own actor refuses the reload, after any start that was sent to it.
+    house.registry.facts.set_volume_ready(true);
+    house.registry.facts.set_phase(BootPhase::StartingServices, "");
+    let reload = house.registry.services.ask(ReloadService { name: "olric".into() }).await.unwrap();
+    assert!(matches!(reload, Err(OrderError::NotReloaded { .. })), "{reload:?}");
     assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Waiting);
     // Made anew while the node waits: nobody tells the new generation to start it.
     let house = house_in(

@@ -447,13 +447,26 @@ async fn what_the_newest_needs_first_may_come_from_a_neighbour() {
     assert_eq!(status.target.map(|release| release.version).as_deref(), Some("1.1.0"), "{:?}", status.why);
 }
 
+/// Fires the actor's timer now.
+#[derive(Clone, actix::Message)]
+#[rtype(result = "()")]
+struct Tick;
+
+impl Handler<Tick> for UpdateActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Tick, context: &mut Self::Context) {
+        self.tick(context);
+    }
+}
+
 /// An order to start all services takes the node out of `running` for a moment.
 #[actix::test]
 async fn what_is_ready_stays_until_the_volume_is_closed() {
     let [own] = addresses(6, 1)[..] else { panic!("one") };
     let node = Node::with_release(own).await;
     node.facts.set_phase(Phase::StartingServices, "");
-    tokio::time::sleep(2 * TICK).await;
+    node.link.ask(Tick).await.unwrap();
     assert_eq!(node.link.ask(GetUpdate).await.unwrap().state, UpdateState::Ready);
     node.facts.set_phase(Phase::Rebooting, "");
     node.wait(|status| status.why.as_deref() == Some("the volume is not open yet")).await;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::enrolled::{enrolled, setup};
 use crate::support::guardians::{self, Guardians};
-use crate::support::{Node, Options, power_on_with};
+use crate::support::{Node, Options, power_on_with, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_actors::boot::event::BootEvent;
@@ -71,6 +71,16 @@ pub async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) 
     }
 }
 
+/// Asserts that the actor has looked at its peers again, and has neither begun nor planned a reshare.
+async fn stays_settled(node: &Node) -> CustodyStatus {
+    // One round reads the interface up to three times.
+    let two_rounds = node.mesh.reads() + 6;
+    until("the peers are checked again", || node.mesh.reads() > two_rounds).await;
+    let custody = wait_custody(node, |_| true).await;
+    assert_eq!((custody.state.as_str(), custody.next_try_seconds), ("settled", None), "{custody:?}");
+    custody
+}
+
 fn peer(index: usize) -> Peer {
     Peer {
         node_id: guardians::node_id(index),
@@ -117,8 +127,7 @@ async fn a_key_follows_the_cluster_and_is_not_split_without_need() {
     assert_eq!((custody.generation, custody.begun), (1, 1));
     assert_eq!(set_peers(&node, 3, &[0, 1, 2, 3, 4]).await.unwrap(), 3);
     assert_eq!(node.mesh.peers(), Some(5));
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(wait_custody(&node, |_| true).await.begun, 1, "split again over the same guardians");
+    assert_eq!(stays_settled(&node).await.begun, 1, "split again over the same guardians");
 
     let sixth = guardians.join();
     set_peers(&node, 4, &[0, 1, 2, 3, sixth]).await.unwrap();
@@ -305,12 +314,7 @@ async fn a_key_that_the_wallet_kept_passes_to_five_guardians_and_is_left_nowhere
     assert_eq!((custody.keeper.as_str(), custody.generation, custody.n), ("wallet", 0, 0));
 
     set_peers(&node, 1, &[0, 1, 2, 3]).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(
-        wait_custody(&node, |_| true).await.begun,
-        0,
-        "four guardians are too few to leave the wallet"
-    );
+    assert_eq!(stays_settled(&node).await.begun, 0, "four guardians are too few to leave the wallet");
     assert!(node.volume.root().join("agent/volume.key").exists());
     set_peers(&node, 2, &[0, 1, 2, 3, 4]).await.unwrap();
     let custody = wait_custody(&node, |custody| custody.keeper == "guardians").await;

@@ -88,6 +88,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     assert_eq!(node.power.0.lock().unwrap().as_deref(), Some("reboot: a test"));
     assert!(!base.path().join("mounted").exists(), "the volume was closed");
 
+    let handshakes = gateway.handshakes();
     let again = power_on(base.path(), options(&gateway, &guardians));
     again.wait_for(Phase::Running, SOON).await;
     assert_eq!(
@@ -98,7 +99,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     assert!(!again.console.says("registration code"), "an enrolled node shows no code");
     assert!(std::net::TcpStream::connect(again.page).is_err(), "and opens no port 9999");
     assert_eq!(again.registry.facts.node().api_token.unwrap().digest, digest);
-    gateway.no_socket_for(Duration::from_millis(300)).await;
+    assert_eq!(gateway.handshakes(), handshakes, "an enrolled node called the gateway");
 }
 
 /// The image names no gateway: its owner does, and that must be one of a cluster to which he admits the node.
@@ -111,7 +112,7 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     let alone = Options { gateway_url: String::new(), owner, ..options(&gateway, &guardians) };
     let node = power_on(base.path(), alone);
     node.wait_for(Phase::Enrolling, SOON).await;
-    gateway.no_socket_for(Duration::from_millis(300)).await;
+    until("the node shows its key", || node.console.says("(WireGuard key ")).await;
 
     let line = node.console.lines().into_iter().find(|line| line.contains("(WireGuard key ")).unwrap();
     let key = line.split("(WireGuard key ").nth(1).unwrap().trim_end_matches(')');
@@ -131,11 +132,11 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     assert_eq!(socket.hello().await.1, key);
     // A neighbour who repeats it disturbs nothing.
     node.registry.enroll.ask(UseGateway(named)).await.unwrap().unwrap();
-    gateway.no_socket_for(Duration::from_millis(300)).await;
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
     let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
     assert!(reason.contains("no admission signed by the owner"), "{reason}");
+    assert_eq!(gateway.handshakes(), 1, "it connected before the introduction, or again after the repeat");
 }
 
 #[actix::test]
@@ -215,10 +216,12 @@ async fn only_the_pinned_gateway_is_talked_to() {
     let (mut gateway, guardians) = (Gateway::start().await, Guardians::start());
     let other = Gateway::start().await;
     for pin in [other.authority.clone(), Pin::Fingerprint([7; 32])] {
+        let gateway = Gateway::start().await;
         let base = tempfile::tempdir().unwrap();
         let node = power_on(base.path(), Options { pin, ..options(&gateway, &guardians) });
         node.wait_for(Phase::Enrolling, SOON).await;
-        gateway.no_socket_for(Duration::from_millis(800)).await;
+        until("the node has given up a handshake and tries again", || gateway.handshakes() > 1).await;
+        assert!(!gateway.has_new_socket());
     }
     let base = tempfile::tempdir().unwrap();
     let pin = gateway.fingerprint.clone();

@@ -72,8 +72,6 @@ async fn enrolled(base: &Path, gateway: &mut Gateway, guardians: &Guardians) -> 
     assert!(matches!(socket.heard().await, NodeMessage::Accepted { .. }));
     socket.say(&GatewayMessage::Registered).await;
     let NodeMessage::Recovery { answer } = socket.outcome().await else { panic!("no recovery key") };
-    // Nothing is committed before the gateway has it.
-    tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(node.registry.facts.node().phase, Phase::Provisioning);
     socket.say(&GatewayMessage::RecoveryKept).await;
     assert!(matches!(socket.outcome().await, NodeMessage::Provisioned));

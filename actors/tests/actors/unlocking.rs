@@ -49,7 +49,9 @@ async fn wireguard_comes_up_when_the_uplink_has_its_address_and_loses_no_handsha
     let options = Options { network: false, ..Options::without_gateway(guardians.port) };
     let node = power_on(base.path(), options);
     node.wait_for(Phase::Joining, SOON).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // A premature request would be ahead of these two in the actors' queues.
+    node.status().await;
+    assert!(node.registry.wg.ask(orama_actors::wg::GetWireguard).await.unwrap().is_err());
     assert_eq!(node.mesh.peers(), None, "its first handshake would be lost");
     node.registry.facts.set_network_up();
     node.wait_for(Phase::Running, SOON).await;

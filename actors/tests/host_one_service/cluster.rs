@@ -150,7 +150,14 @@ impl Cluster {
     }
 
     fn log(&self, node: u8) -> String {
-        format!("{TEMPORARY}/{}-{node}.log", self.service)
+        format!("{TEMPORARY}/{}-{}.log", self.service, self.ip(node))
+    }
+
+    /// Waits until the node has logged this text twice more, so that a whole attempt lies between the two.
+    pub async fn logs_twice(&self, node: u8, text: &str) {
+        let count = || String::from_utf8_lossy(&fs::read(self.log(node)).unwrap()).matches(text).count();
+        let before = count();
+        self.wait(text, async || (count() >= before + 2).then_some(())).await;
     }
 
     pub fn has_exited(&self, node: u8) -> bool {

@@ -126,8 +126,8 @@ async fn nothing_is_recovered_while_quorum_exists_or_can_return() {
     let has_no_leader = async || one.group().await.leader().is_none().then_some(());
     cluster.wait("a database without a leader", has_no_leader).await;
     one.hears(3, &[3]);
-    // Long enough for the attempt after the limit.
-    tokio::time::sleep(2 * AGREE_LIMIT).await;
+    // The agent polls at most every two seconds, so these rounds include its attempt after the limit.
+    rqlite::drop_requests(cluster.ip(2), "/", AGREE_LIMIT.as_secs() as usize + 1).await;
     let group = one.group().await;
     assert_eq!((&group.epoch, group.voters().len()), (&None, 3), "{group:?}");
     launch(&cluster, 2);

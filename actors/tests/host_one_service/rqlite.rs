@@ -42,6 +42,27 @@ pub async fn get(address: Ipv4Addr, path: &str) -> Option<String> {
     answer.status().is_success().then_some(text)
 }
 
+/// Stands in for a node that is down, until it has left `count` requests for this path unanswered.
+pub async fn drop_requests(address: Ipv4Addr, path: &str, mut count: usize) {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    let listener = tokio::net::TcpListener::bind((address, 4001)).await.unwrap();
+    let requests = async {
+        while count > 0 {
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            let line = lines.next_line().await.ok().flatten().unwrap_or_default();
+            count -= usize::from(line.starts_with(&format!("GET {path}")));
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), requests).await.expect("the agent has stopped asking");
+}
+
+/// Waits until nodes 2 and 3 answer, with or without a leader.
+async fn both_run(cluster: &Cluster) {
+    for node in [2, 3] {
+        cluster.wait("an rqlited that runs", async || get(cluster.ip(node), "/readyz?noleader").await).await;
+    }
+}
+
 /// Nothing also if the node exits while it answers: the connection then closes after a part of the body.
 pub async fn get_json(address: Ipv4Addr, path: &str) -> Option<serde_json::Value> {
     match serde_json::from_str(&get(address, path).await?) {
@@ -150,8 +171,9 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     // Those that join are first, and begin nothing.
     cluster.start(2, JOINS, &[]);
     cluster.start(3, JOINS, &[]);
-    cluster.wait("an rqlited that runs", async || get(cluster.ip(2), "/readyz?noleader").await).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    both_run(&cluster).await;
+    // Each attempt to bootstrap ends with this line.
+    tokio::join!(cluster.logs_twice(2, "all targets"), cluster.logs_twice(3, "all targets"));
     assert!(is_ready(&cluster, 2).await.is_none() && is_ready(&cluster, 3).await.is_none());
     assert_eq!(told_to_begin(&cluster, 1, &[2, 3]), GOES_ON, "those that wait have nothing");
     cluster.start(1, GOES_ON, &[]);
@@ -330,11 +352,13 @@ async fn the_next_in_turn_begins_what_nobody_has() {
         let told = Seat::of("rqlite", &cluster.volume(node)).joins(|| JOINS).unwrap();
         cluster.start(node, told, &[]);
     }
+    both_run(&cluster).await;
     let [two, three] = [2, 3].map(|node| agent(&cluster, node, Duration::from_secs(3)));
     two.set_members(vec![member(&cluster, 3), member(&cluster, 4)], Default::default());
     three.set_members(vec![member(&cluster, 2), member(&cluster, 4)], Default::default());
     two.set_first();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    // It asks a second time only if it has decided to wait.
+    drop_requests(cluster.ip(4), "/nodes", 2).await;
     assert!(is_ready(&cluster, 2).await.is_none(), "one that does not answer may have it");
     two.set_members(vec![member(&cluster, 3)], Default::default());
     for node in [2, 3] {

@@ -1,6 +1,7 @@
 //! A scripted gateway: TLS with a certificate of its own authority, one WebSocket at a time, and a test that says what
 //! it sends.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use orama_protocol::Redacted;
 use orama_protocol::enroll::{ConfigPeer, ENROLL_SOCKET_PATH, GatewayMessage, NodeConfig, NodeMessage};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
@@ -23,7 +25,19 @@ pub struct Gateway {
     pub authority: Pin,
     pub fingerprint: Pin,
     sockets: mpsc::Receiver<Socket>,
+    handshakes: Arc<Handshakes>,
     handle: ServerHandle,
+}
+
+/// Counts the TLS handshakes that clients begin.
+#[derive(Debug)]
+struct Handshakes(AtomicUsize, Arc<dyn ResolvesServerCert>);
+
+impl ResolvesServerCert for Handshakes {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<rustls::sign::CertifiedKey>> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        self.1.resolve(hello)
+    }
 }
 
 /// One connection of a node.
@@ -49,12 +63,14 @@ impl Gateway {
         let fingerprint = Pin::Fingerprint(Sha256::digest(&chain[0]).into());
         let private = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ServerConfig::builder_with_provider(provider)
+        let mut tls = rustls::ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
             .with_single_cert(chain, private)
             .unwrap();
+        let handshakes = Arc::new(Handshakes(AtomicUsize::new(0), tls.cert_resolver));
+        tls.cert_resolver = handshakes.clone();
 
         let (offer, sockets) = mpsc::channel(4);
         let offer: Offered = Arc::new(Mutex::new(offer));
@@ -73,6 +89,7 @@ impl Gateway {
             authority: Pin::Authority(authority_certificate.pem().into_bytes()),
             fingerprint,
             sockets,
+            handshakes,
             handle,
         }
     }
@@ -83,8 +100,12 @@ impl Gateway {
         socket.expect("a node connects").unwrap()
     }
 
-    pub async fn no_socket_for(&mut self, limit: Duration) {
-        assert!(tokio::time::timeout(limit, self.sockets.recv()).await.is_err(), "a node connected");
+    pub fn handshakes(&self) -> usize {
+        self.handshakes.0.load(Ordering::Relaxed)
+    }
+
+    pub fn has_new_socket(&self) -> bool {
+        !self.sockets.is_empty()
     }
 }
 

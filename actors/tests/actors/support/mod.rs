@@ -9,6 +9,7 @@ pub mod relay;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -74,9 +75,14 @@ impl Power for Switch {
 /// An interface that is up as soon as it is asked: loopback reaches every guardian already.
 /// Every peer has just made a handshake.
 #[derive(Default)]
-pub struct Loopback(pub Mutex<Option<InterfaceStatus>>, pub Mutex<Vec<(Ipv4Addr, Reach)>>);
+pub struct Loopback(pub Mutex<Option<InterfaceStatus>>, pub Mutex<Vec<(Ipv4Addr, Reach)>>, AtomicUsize);
 
 impl Loopback {
+    /// How often the interface has been read.
+    pub fn reads(&self) -> usize {
+        self.2.load(Ordering::Relaxed)
+    }
+
     pub fn peers(&self) -> Option<usize> {
         self.0.lock().unwrap().as_ref().map(|interface| interface.peers.len())
     }
@@ -131,6 +137,7 @@ impl Mesh for Loopback {
         })
     }
     fn read(&self) -> Result<InterfaceStatus, MeshFailure> {
+        self.2.fetch_add(1, Ordering::Relaxed);
         self.with(|interface| interface.clone())
     }
 }

@@ -36,21 +36,30 @@ async fn told(gateway: &Gateway, member: &Member) -> orama_protocol::peers::Peer
     .await
 }
 
+/// Waits for two more rounds of visits, as counted by a member that refuses every list and so is retried.
+async fn two_rounds(refusing: &Member) {
+    let before =
+        eventually("a first visit", async || Some(refusing.statuses()).filter(|count| *count > 0)).await;
+    eventually("two more visits", async || (refusing.statuses() >= before + 2).then_some(())).await;
+}
+
 #[actix_web::test]
 async fn every_node_is_told_of_the_others_and_then_left_in_peace() {
-    let (mut gateway, members) = cluster(&[5, 6]).await;
+    let (mut gateway, mut members) = cluster(&[5, 6, 7]).await;
+    let refusing = members.pop().unwrap();
+    refusing.knows(u64::MAX);
     gateway.run().await;
     for (member, own, other) in [(&members[0], 5, 6), (&members[1], 6, 5)] {
         let list = told(&gateway, member).await;
         let ids: Vec<&str> = list.peers.iter().map(|peer| peer.node_id.as_str()).collect();
-        let expected = [1, other, 11, 12, 13].map(|last| id(&gateway, last));
+        let expected = [1, other, 7, 11, 12, 13].map(|last| id(&gateway, last));
         assert_eq!(ids, expected, "all but node {own}");
         let guardians: Vec<bool> = list.peers.iter().map(|peer| peer.guardian).collect();
-        assert_eq!(guardians, [false, false, true, true, true]);
+        assert_eq!(guardians, [false, false, false, true, true, true]);
         let endpoint = list.peers[1].endpoint.clone();
         assert_eq!(endpoint, Some(format!("192.0.2.{other}:51820")));
     }
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    two_rounds(&refusing).await;
     assert!(members.iter().all(|member| member.lists().len() == 1), "told once");
     assert!(members.iter().all(|member| member.statuses() <= 3), "{}", members[0].statuses());
 }
@@ -115,7 +124,7 @@ async fn an_old_agent_is_asked_once_and_a_restored_store_catches_up() {
     gateway.run().await;
     let list = told_eventually_above(&members[1], newest - 500).await;
     assert!(list < newest + 100, "{list}");
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    two_rounds(&members[2]).await;
     assert!(members[0].lists().is_empty() && members[0].statuses() <= 2, "{}", members[0].statuses());
     assert_eq!(members[2].last_list().unwrap().revision, u64::MAX);
     assert_eq!(gateway.registry().peers_revision().unwrap(), list);

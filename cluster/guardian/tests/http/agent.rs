@@ -101,8 +101,8 @@ fn who_resets_its_connection_does_not_take_the_turn_of_others() {
                 std::thread::sleep(Duration::from_millis(5));
             }
         } else {
-            // All turns are taken: this one must not reach the agent.
-            std::thread::sleep(Duration::from_millis(100));
+            // All turns are taken: a later read reaches the agent, and this write must not.
+            assert_eq!(guardian.get(&token, "one").status, 404);
         }
         setsockopt(&stream, sockopt::Linger, &linger { l_onoff: 1, l_linger: 0 }).unwrap();
     }

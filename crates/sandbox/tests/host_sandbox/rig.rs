@@ -140,7 +140,12 @@ impl Rig {
     }
 
     pub fn start(&mut self, args: &[&str]) -> Started {
-        let prepared = self.prepare(args);
+        self.prepare(args);
+        self.start_prepared()
+    }
+
+    pub fn start_prepared(&self) -> Started {
+        let prepared = self.prepared();
         let (out, out_end) = std::io::pipe().expect("pipe");
         let (err, err_end) = std::io::pipe().expect("pipe");
         let mut running = prepared
