@@ -233,6 +233,14 @@ pub fn wallet(args: &WalletArgs, connection: &Connection) -> Result<Wallet, Fail
 
 /// The folder appears whole or not at all: with its configuration but no dump, a gateway would start an empty registry.
 fn write_folder(files: &Files, folder: &PathBuf) -> Result<(), Failure> {
+    let is_there = |name: &String| {
+        orama_files::read_secret(&folder.join(name), files[name].len() as u64)
+            .is_ok_and(|text| text == files[name])
+    };
+    // An interrupted run has written it, and no gateway has used it yet.
+    if folder.read_dir().is_ok_and(|all| all.count() == files.len()) && files.keys().all(is_there) {
+        return Ok(());
+    }
     archive::new_path(Some(folder), "")?;
     let failed = |error| Failure::new(Exit::Failed, format!("cannot create {}: {error}", folder.display()));
     let parent = folder.parent().unwrap_or(Path::new("/"));
@@ -280,6 +288,8 @@ mod tests {
         files.retain(|name, _| name.len() < 300);
         write_folder(&files, &folder).unwrap();
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 2);
-        assert!(write_folder(&files, &folder).is_err(), "it exists");
+        write_folder(&files, &folder).expect("the same again");
+        std::fs::write(folder.join(DUMP_FILE), "else").unwrap();
+        assert!(write_folder(&files, &folder).is_err(), "it holds something else");
     }
 }

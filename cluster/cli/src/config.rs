@@ -21,11 +21,12 @@ use self::services::Review;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
-use crate::gateway::Gateway;
-use crate::node::{Node, several};
+use crate::gateway::{Gateway, PATIENCE};
+use crate::node::Node;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{bounded, fleet, statement, text};
+use crate::{bounded, fleet, monitor, statement, text};
 
 /// With its comments, which are not sent.
 const FILE_LIMIT_BYTES: u64 = 256 * 1024;
@@ -176,7 +177,17 @@ fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
 }
 
 pub fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {
-    several::current_report(gateway).map_err(|error| error.into_failure("cannot list the nodes"))
+    let mut wait = Wait::up_to(PATIENCE);
+    loop {
+        let (_, report) =
+            monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+        // A degraded report may lack a node or a label.
+        let Some(why) = &report.degraded else { return Ok(report) };
+        if !wait.again("waiting for the cluster to elect a leader") {
+            let what = format!("cannot list the nodes: {}", text::printable(why, 200));
+            return Err(Failure::new(Exit::Failed, what).next("see `orama status`, and try again"));
+        }
+    }
 }
 
 /// The nodes that have each of the document's labels now.
@@ -287,11 +298,21 @@ impl Proposal {
         let follow_services = |delivery: &Delivery| {
             if args.no_wait { Ok(()) } else { review.follow(&gateway, delivery, output) }
         };
+        let deliver = |statement: &OwnerStatement| {
+            let delivery = statement::send(&gateway, statement)?;
+            let networks = if args.no_wait { Ok(()) } else { progress::follow(&gateway, &delivery, output) };
+            let ended = networks.and_then(|()| follow_services(&delivery));
+            progress::report(&changes, Some(delivery), "applied", ended, output)
+        };
         if changes.is_empty()
             && !review.retries
             && !has_diverged(&state)
             && progress::failures(&state, sequence(&state)).is_empty()
         {
+            // After an interruption: the same revision again reaches the remaining nodes.
+            if let Some(latest) = state.latest(Document::KIND).filter(|_| progress::is_under_way(&state)) {
+                return deliver(latest);
+            }
             let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
             let ended = delivery.as_ref().map_or(Ok(()), follow_services);
             return progress::report(&changes, delivery, "nothing changes", ended, output);
@@ -308,10 +329,7 @@ impl Proposal {
             }
             None => draft,
         };
-        let delivery = statement::send(&gateway, &statement)?;
-        let networks = if args.no_wait { Ok(()) } else { progress::follow(&gateway, &delivery, output) };
-        let ended = networks.and_then(|()| follow_services(&delivery));
-        progress::report(&changes, Some(delivery), "applied", ended, output)
+        deliver(&statement)
     }
 }
 

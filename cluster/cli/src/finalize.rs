@@ -1,7 +1,7 @@
 //! `orama release finalize`: the owner ends the soak period of the release that every node runs. The gateway does the
 //! rest; this command waits for it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::finalize::{Finalization, Finalize, NodeRelease};
@@ -11,6 +11,7 @@ use crate::connection::{self, Connection};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{statement, suggest, text};
 
@@ -43,10 +44,8 @@ pub fn run(args: &FinalizeArgs, output: &Output) -> Result<(), Failure> {
         args.consent
             .ask(&format!("release {shown} becomes permanent: no node can roll back to an older one"))?;
         statement::submit(&gateway, &Finalize { release: release.clone() }, &args.wallet, output)?;
-        output.progress("waiting for the nodes to disarm their older slots");
-        let end = Instant::now() + WAIT;
-        while !is_final(&state) && Instant::now() < end {
-            std::thread::sleep(LOOK_EVERY);
+        let mut wait = Wait::up_to(WAIT).every(LOOK_EVERY);
+        while !is_final(&state) && wait.again("waiting for the nodes to disarm their older slots") {
             state = statement::state(&gateway)?;
         }
     }

@@ -7,13 +7,17 @@ mod node;
 mod proxy;
 mod route;
 mod stream;
+mod tcp;
 pub mod url;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use orama_protocol::backup::{BACKUP_PATH, DUMP_LIMIT_BYTES};
 use orama_protocol::gateway::CLUSTER_PATH;
-use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody, Redacted};
+use orama_protocol::retry::{OUTAGE_LIMIT, UNAVAILABLE_CODE};
+use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
@@ -24,13 +28,16 @@ use ureq::typestate::{AgentScope, WithBody};
 use ureq::{Agent, Body, RequestBuilder};
 
 pub use self::error::CallError;
+pub use self::failover::PATIENCE;
+use self::failover::{BRIEF_PATIENCE, Headers, Sent};
 pub use self::node::NodeClient;
 use self::route::Route;
 use crate::failure::{Exit, Failure};
 use crate::text;
 
-/// The gateway waits up to 50 s for an agent, an enrolling node or the whole cluster.
-const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const NODE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The gateway waits up to 50 s for an agent, an enrolling node or the whole cluster, and also for its registry.
+const CALL_TIMEOUT: Duration = Duration::from_secs(65 + OUTAGE_LIMIT.as_secs());
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shorter than the pause of any polling: a kept connection to a gateway that has died would hang until `CALL_TIMEOUT`.
 const IDLE_LIMIT: Duration = Duration::from_millis(400);
@@ -46,6 +53,7 @@ pub enum Trust {
 }
 
 /// A gateway, and the credential for it.
+#[derive(Clone)]
 pub struct Gateway {
     client: Client,
     key: Option<Redacted>,
@@ -80,8 +88,23 @@ impl Gateway {
         let route = if pin.is_some() { Route::to_any(urls)? } else { Route::to_gateway(urls)? };
         let cluster = route.url().to_owned();
         let base = if pin.is_some() { format!("https://{SELF_HOSTED_NAME}") } else { cluster.clone() };
-        let agent = route.agent(config().tls_config(tls).max_idle_age(IDLE_LIMIT).build());
-        Ok(Self { client: Client { agent, base, route: Some(route) }, key, pin, cluster, ambiguity: None })
+        let agent = route.agent(
+            config().tls_config(tls).max_idle_age(IDLE_LIMIT).timeout_global(Some(CALL_TIMEOUT)).build(),
+        );
+        let client = Client { patience: Some(PATIENCE), ..Client::new(agent, base, Some(route)) };
+        Ok(Self { client, key, pin, cluster, ambiguity: None })
+    }
+
+    /// A copy that repeats each request for this long. A loop with a deadline of its own gives zero.
+    pub fn with_patience(&self, patience: Duration) -> Self {
+        let mut copy = self.clone();
+        copy.client.patience = Some(patience);
+        copy
+    }
+
+    /// A copy that reports an outage instead of waiting for its end.
+    pub fn for_diagnosis(&self) -> Self {
+        self.with_patience(BRIEF_PATIENCE)
     }
 
     /// With an `ambiguity`, reads work and changes are refused.
@@ -115,6 +138,11 @@ impl Gateway {
         self.client.base.starts_with("https:")
     }
 
+    /// Whether any request of this command has got through.
+    pub fn was_reached(&self) -> bool {
+        self.client.has_reached.load(Ordering::Relaxed)
+    }
+
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }
@@ -128,6 +156,11 @@ impl Gateway {
         self.client.get(path, self.key.as_ref())
     }
 
+    /// Gets without waiting for a leader.
+    pub fn poll(&self, path: &str) -> Result<Vec<u8>, CallError> {
+        self.with_patience(Duration::ZERO).get(path)
+    }
+
     /// Gets and decodes; `doing` starts the error message.
     pub fn read<T: DeserializeOwned>(&self, path: &str, doing: &str) -> Result<T, Failure> {
         self.get(path).and_then(|body| decode(path, &body)).map_err(|error| error.into_failure(doing))
@@ -135,7 +168,7 @@ impl Gateway {
 
     /// Gets with an invite token in place of the API key.
     pub fn get_with_invite(&self, path: &str, token: &Redacted) -> Result<Vec<u8>, CallError> {
-        failover::after_election(|| self.client.get(path, Some(token)))
+        self.client.get(path, Some(token))
     }
 
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
@@ -151,7 +184,7 @@ impl Gateway {
         token: &Redacted,
     ) -> Result<Vec<u8>, CallError> {
         self.check_unambiguous()?;
-        failover::after_election(|| self.client.send(Agent::post::<String>, path, body, Some(token)))
+        self.client.send(Agent::post::<String>, path, body, Some(token))
     }
 }
 
@@ -162,20 +195,29 @@ fn config() -> ConfigBuilder<AgentScope> {
         // `Route` handles proxies.
         .proxy(None)
         .timeout_connect(Some(CONNECT_TIMEOUT))
-        .timeout_global(Some(CALL_TIMEOUT))
+        .timeout_global(Some(NODE_TIMEOUT))
 }
 
 /// Requests to one origin.
+#[derive(Clone)]
 struct Client {
     agent: Agent,
     base: String,
     /// None inside the mesh.
     route: Option<Route>,
+    /// How long a request is repeated. None: this is a node, which gets each request once.
+    patience: Option<Duration>,
+    has_reached: Arc<AtomicBool>,
 }
 
 impl Client {
+    fn new(agent: Agent, base: String, route: Option<Route>) -> Self {
+        Self { agent, base, route, patience: None, has_reached: Arc::default() }
+    }
+
     fn get(&self, path: &str, key: Option<&Redacted>) -> Result<Vec<u8>, CallError> {
-        self.call(path, true, || with_headers(self.agent.get(format!("{}{path}", self.base)), key).call())
+        let request = || self.agent.get(format!("{}{path}", self.base));
+        self.call(path, true, |more| with_headers(request(), key, more).call(), |it| self.body(path, it))
     }
 
     fn send(
@@ -185,42 +227,61 @@ impl Client {
         body: &impl Serialize,
         key: Option<&Redacted>,
     ) -> Result<Vec<u8>, CallError> {
-        let request = || with_headers(method(&self.agent, format!("{}{path}", self.base)), key);
+        let request = || method(&self.agent, format!("{}{path}", self.base)).content_type("application/json");
         // Serialized here, because the library would leave a copy of a key or token in memory.
         let body = zeroize::Zeroizing::new(serde_json::to_vec(body).expect("wire types are JSON"));
-        self.call(path, false, || request().content_type("application/json").send(&body[..]))
+        self.call(
+            path,
+            false,
+            |more| with_headers(request(), key, more).send(&body[..]),
+            |it| self.body(path, it),
+        )
     }
 
-    fn accept(&self, path: &str, result: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, CallError> {
-        let url = || {
-            self.route.as_ref().map_or_else(|| format!("{}{path}", self.base), |route| route.describe(path))
-        };
-        let mut response = result.map_err(|error| CallError::of(url(), error))?;
-        let status = response.status().as_u16();
+    /// For error messages.
+    fn url(&self, path: &str) -> String {
+        self.route.as_ref().map_or_else(|| format!("{}{path}", self.base), |route| route.describe(path))
+    }
+
+    fn body(&self, path: &str, mut response: Response<Body>) -> Result<Vec<u8>, CallError> {
         // A backup is a dump in hex, and a few files.
         let limit = if path == BACKUP_PATH { 3 * DUMP_LIMIT_BYTES } else { BODY_LIMIT_BYTES as u64 };
         let body = response.body_mut().with_config().limit(limit).read_to_vec();
-        let body = body.map_err(|error| CallError::of(url(), error))?;
-        let error = match status {
-            200..300 => return Ok(body),
-            407 => {
-                return Err(CallError::Proxy(format!(
-                    "cannot reach {}: the proxy answered 407, authentication required",
-                    url()
-                )));
-            }
-            _ => match serde_json::from_slice::<ErrorBody>(&body) {
-                Ok(body) => text::printable(&body.error, 500),
-                Err(_) if (300..400).contains(&status) => "a redirect, which is not followed".to_owned(),
-                Err(_) => "no reason given".to_owned(),
-            },
+        body.map_err(|error| CallError::of(self.url(path), error))
+    }
+
+    /// The response if it is a success, and whether it is a 503 with [`UNAVAILABLE_CODE`].
+    fn accept(&self, path: &str, sent: Sent) -> (Result<Response<Body>, CallError>, bool) {
+        let url = self.url(path);
+        let response = match sent {
+            Ok(response) if !response.status().is_success() => response,
+            other => return (other.map_err(|error| CallError::of(url, error)), false),
         };
-        Err(CallError::Status { url: url(), status, error })
+        let status = response.status().as_u16();
+        let problem: serde_json::Value = match self.body(path, response) {
+            Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
+            Err(error) => return (Err(error), false),
+        };
+        let error = match (status, problem["error"].as_str()) {
+            (407, _) => {
+                let what = format!("cannot reach {url}: the proxy answered 407, authentication required");
+                return (Err(CallError::Proxy(what)), false);
+            }
+            (_, Some(error)) => text::printable(error, 500),
+            (300..400, None) => "a redirect, which is not followed".to_owned(),
+            (_, None) => "no reason given".to_owned(),
+        };
+        (Err(CallError::Status { url, status, error }), status == 503 && problem["code"] == UNAVAILABLE_CODE)
     }
 }
 
-fn with_headers<B>(request: RequestBuilder<B>, key: Option<&Redacted>) -> RequestBuilder<B> {
+fn with_headers<B>(
+    request: RequestBuilder<B>,
+    key: Option<&Redacted>,
+    more: Headers<'_>,
+) -> RequestBuilder<B> {
     let request = request.header("accept", "application/json");
+    let request = more.iter().fold(request, |request, (name, value)| request.header(*name, value));
     let Some(key) = key else { return request };
     let text = zeroize::Zeroizing::new(format!("Bearer {}", key.expose()));
     match HeaderValue::from_str(&text) {

@@ -40,6 +40,7 @@ mod status;
 mod suggest;
 mod text;
 mod tunnel;
+mod wait;
 mod wallet;
 
 use std::io::IsTerminal as _;
@@ -228,9 +229,9 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Node(command) => node::run(command, connection, output)?,
         Command::Env(command) => environment::commands::run(command, connection, output)?,
         Command::Monitor(monitor::MonitorCommand::Report) => {
-            monitor::report(&connection.with_key()?, output)?
+            monitor::report(&connection.with_key()?.for_diagnosis(), output)?
         }
-        Command::Status(args) => status::run(&args, connection.with_key()?, output)?,
+        Command::Status(args) => status::run(&args, connection.with_key()?.for_diagnosis(), output)?,
         Command::Alarms(command) => alarms::run(command, &connection.with_key()?, output)?,
         Command::Certificate(args) => certificate::run(&args, &connection.with_key()?, output)?,
         Command::Secret(args) => secret::run(&args, &connection.with_key()?, output)?,
@@ -249,7 +250,7 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
             })?;
         }
         Command::Audit(command) => audit::run(command, &connection.with_key()?, output)?,
-        Command::Bundle(args) => bundle::run(&args, &connection.with_key()?, output)?,
+        Command::Bundle(args) => bundle::run(&args, &connection.with_key()?.for_diagnosis(), output)?,
         Command::Config(command) => config::run(command, connection, output)?,
         Command::Service(command) => service::run(command, connection, output)?,
         Command::Backup(command) => backup::run(command, connection, output)?,

@@ -262,17 +262,17 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         #[cfg(not(target_os = "linux"))]
         NodeCommand::Unseal(_) => Err(crate::platform::linux_only("node unseal")),
         NodeCommand::Status { nodes, network } => {
-            let gateway = connection.with_key()?;
+            let gateway = connection.with_key()?.for_diagnosis();
             nodes
                 .each_result(&gateway, output, |node, output| manage::status(node, network, &gateway, output))
         }
         NodeCommand::Update(args) => update::run(&args, &connection.with_key()?, output),
         NodeCommand::Rollback(args) => update::rollback::run(&args, &connection.with_key()?, output),
-        NodeCommand::Logs(args) => logs::run(&args, &connection.with_key()?, output),
-        NodeCommand::Doctor(args) => doctor::run(&args, &connection.with_key()?, output),
-        NodeCommand::Inspect(args) => inspect::run(&args, &connection.with_key()?, output),
+        NodeCommand::Logs(args) => logs::run(&args, &connection.with_key()?.for_diagnosis(), output),
+        NodeCommand::Doctor(args) => doctor::run(&args, &connection.with_key()?.for_diagnosis(), output),
+        NodeCommand::Inspect(args) => inspect::run(&args, &connection.with_key()?.for_diagnosis(), output),
         NodeCommand::Refusals { node, service } => {
-            refusals::run(&node, service.as_deref(), &connection.with_key()?, output)
+            refusals::run(&node, service.as_deref(), &connection.with_key()?.for_diagnosis(), output)
         }
         NodeCommand::Command { action, service: None, .. } if action.needs_service() => {
             Err(Failure::new(Exit::Usage, format!("{action} needs a service")).next("give --service NAME"))

@@ -92,7 +92,7 @@ pub(super) fn follow<T: DeserializeOwned>(
     output: &Output,
     mut data: impl FnMut(Frame) -> Result<(), Failure>,
 ) -> Result<T, Failure> {
-    let frames = gateway.post_for_frames(path, body).map_err(refused(doing))?;
+    let mut frames = gateway.post_for_frames(path, body).map_err(refused(doing))?;
     let lost = |error: CallError| {
         error.with_next(
             doing,

@@ -3,15 +3,16 @@
 
 use std::io::{self, Read};
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use clap::Args;
 use orama_backup::age::Identity;
 use orama_backup::{Digest, context, pins};
 use orama_protocol::backup::{
-    BackupStatus, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH, RESTORE_PART_PATH,
-    RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest, node_part,
-    split_part,
+    Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH, RESTORE_PART_PATH, RESTORE_PATH,
+    RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest, node_part, split_part,
 };
+use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
 use super::commands::{follow, refused, status};
@@ -21,7 +22,9 @@ use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
+use crate::node::several;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::Wallet;
 use crate::{statement, suggest, text};
 
@@ -30,6 +33,8 @@ pub const REPLACES_REGISTRY: &str =
 pub const TAKES_OVER: &str = "the alarm targets and stopped releases of the backup are added";
 const ON_HOLD: &str = "on hold until the nodes agree with it";
 const DOING: &str = "cannot restore";
+/// For the switch of an earlier restore.
+const SWITCH_LIMIT: Duration = Duration::from_secs(3600);
 
 #[derive(Args)]
 pub struct RestoreArgs {
@@ -93,7 +98,8 @@ impl Stager<'_> {
     }
 }
 
-/// Signs the order, has `stage` send its parts, and switches.
+/// Signs the order, has `stage` send its parts, and switches. A new leader knows nothing of what was staged, so after
+/// a change of leader it starts over, once.
 fn carry_out(
     gateway: &Gateway,
     wallet: &Wallet,
@@ -101,36 +107,84 @@ fn carry_out(
     output: &Output,
     mut stage: impl FnMut(&mut Stager<'_>, &Part) -> Result<(), Stop>,
 ) -> Result<Restored, Failure> {
-    let found = status(gateway)?;
-    let owner = super::key::owner(&found)?;
-    let BackupStatus { challenge, statement_cluster, .. } = found;
-    let order = Restore { backup: backup.into(), from_other_cluster, challenge, parts };
-    // The challenge prevents a replay, so the sequence number does not count.
-    let statement = match owner {
-        Some(owner) => statement::sign_as(wallet, &owner, &statement_cluster, 1, &order, output)?,
-        None => {
-            orama_config::statement::draft(&statement_cluster, 1, &order).map_err(statement::unwritable)?
+    let mut order = Restore { backup: backup.into(), from_other_cluster, challenge: String::new(), parts };
+    let mut may_restart = true;
+    loop {
+        let statement = sign(&mut order, gateway, wallet, output)?;
+        let begun = begin(gateway, &RestoreRequest { statement }, &order.challenge);
+        let has_begun = begun.is_ok();
+        // The next challenge changes only with a new leader or another restore.
+        let next_challenge = if has_begun { status(gateway)?.challenge } else { order.challenge.clone() };
+        let mut stager = Stager { gateway, challenge: &order.challenge, meter: Meter::new(output, "staged") };
+        let stage = |part: &Part| {
+            output.progress(&format!("staging {} ({})", part.name, text::size(part.bytes)));
+            stage(&mut stager, part)
+        };
+        let Err(stop) = begun.map_err(Stop::Gateway).and_then(|_| order.parts.iter().try_for_each(stage))
+        else {
+            break;
+        };
+        let now = status(&gateway.for_diagnosis()).ok();
+        let is_running = now.as_ref().is_some_and(|now| now.running.as_deref() == Some("restore"));
+        let is_replaced = now.is_some_and(|now| now.challenge != next_challenge);
+        let is_interrupted = match &stop {
+            Stop::Gateway(CallError::Status { status: 409, .. }) => !is_running && is_replaced,
+            Stop::Gateway(error) => error.is_transient(),
+            Stop::Backup(_) => false,
+        };
+        let doing = if has_begun {
+            format!("{DOING} {backup}, so the cluster's data is unchanged")
+        } else {
+            DOING.into()
+        };
+        let failure = match stop {
+            Stop::Backup(error) => unreadable(&doing)(error),
+            Stop::Gateway(error) => refused(&doing)(error),
+        };
+        if is_interrupted && std::mem::take(&mut may_restart) {
+            output.warning(&format!("{}; starting over", failure.what()));
+            continue;
         }
-    };
-    gateway.post(RESTORE_BEGIN_PATH, &RestoreRequest { statement }).map_err(refused(DOING))?;
-    let mut stager = Stager { gateway, challenge: &order.challenge, meter: Meter::new(output, "staged") };
-    for part in &order.parts {
-        output.progress(&format!("staging {} ({})", part.name, text::size(part.bytes)));
-        if let Err(stop) = stage(&mut stager, part) {
-            // Otherwise the gateway cancels it when it has been idle for some minutes. With none running, this
-            // request would clear the alarm of an earlier, interrupted restore.
-            if status(gateway).is_ok_and(|status| status.running.as_deref() == Some("restore")) {
-                let _best_effort = gateway.post(RESTORE_CANCEL_PATH, &json!({}));
-            }
-            let doing = format!("{DOING} {backup}, so the cluster's data is unchanged");
-            return Err(match stop {
-                Stop::Backup(error) => unreadable(&doing)(error),
-                Stop::Gateway(error) => refused(&doing)(error),
-            });
+        // Otherwise the gateway cancels it when it has been idle for some minutes. With none running, this
+        // request would clear the alarm of an earlier, interrupted restore.
+        if has_begun && is_running && !is_replaced {
+            let _best_effort = gateway.post(RESTORE_CANCEL_PATH, &json!({}));
+        }
+        return Err(failure);
+    }
+    let request = SwitchRequest { challenge: order.challenge };
+    follow(gateway, (RESTORE_SWITCH_PATH, &request), DOING, output, |_| Ok(()))
+}
+
+/// The gateway replaces an interrupted restore that was staging, but finishes one that was switching.
+fn begin(gateway: &Gateway, request: &RestoreRequest, challenge: &str) -> Result<Vec<u8>, CallError> {
+    let mut wait = Wait::up_to(SWITCH_LIMIT);
+    loop {
+        let is_busy = status(&gateway.for_diagnosis())
+            .is_ok_and(|now| now.running.as_deref() == Some("restore") && now.challenge == challenge);
+        wait.set_pause(several::pause(wait.elapsed()));
+        match gateway.post(RESTORE_BEGIN_PATH, request) {
+            Err(CallError::Status { status: 409, .. })
+                if is_busy && wait.again("waiting for an earlier restore to end") => {}
+            answer => return answer,
         }
     }
-    let request = SwitchRequest { challenge: order.challenge.clone() };
-    follow(gateway, (RESTORE_SWITCH_PATH, &request), DOING, output, |_| Ok(()))
+}
+
+/// Puts the leader's challenge into the order. That prevents a replay, so the sequence number does not count.
+fn sign(
+    order: &mut Restore,
+    gateway: &Gateway,
+    wallet: &Wallet,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
+    let found = status(gateway)?;
+    let (owner, cluster) = (super::key::owner(&found)?, found.statement_cluster);
+    order.challenge = found.challenge;
+    match owner {
+        Some(owner) => statement::sign_as(wallet, &owner, &cluster, 1, order, output),
+        None => orama_config::statement::draft(&cluster, 1, order).map_err(statement::unwritable),
+    }
 }
 
 /// Restores the dump of `orama cluster backup` into a registry that is in use, and says how it was verified.

@@ -6,8 +6,7 @@ mod plan;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::gateway::{DismissalText, LeaveRequest};
@@ -22,6 +21,7 @@ use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{suggest, text};
 
@@ -70,7 +70,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     let mut lost = args.lost.clone();
     lost.retain(|node_id| plan::is_known(&survey, node_id) || !is_named(node_id));
     let plan = Plan::new(&survey, &args.keep, &lost, entry.answering())?;
-    let end = || Instant::now() + Duration::from_secs(args.wait);
+    let limit = Duration::from_secs(args.wait);
     if let Some(refusal) = plan.refusal() {
         let may_continue = !args.dry_run && args.lost.iter().all(is_named);
         let rest = begun.filter(|_| may_continue).map(|begun| rest_of(begun, &survey, &entry)).transpose()?;
@@ -78,7 +78,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
             return Err(refusal);
         };
         output.progress("continuing the recovery that has already begun");
-        return finish(&recovery, &entry, (connection, &args.wallet), end(), output);
+        return finish(&recovery, &entry, (connection, &args.wallet), limit, output);
     }
     if args.dry_run {
         output.answer(&plan.to_json(), &plan.to_string());
@@ -88,7 +88,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     args.consent.ask(&plan.consequence())?;
     let recovery = plan.statement(&entry.peer_keys()?);
     entry.submit(&recovery, &args.wallet, output)?;
-    finish(&recovery, &entry, (connection, &args.wallet), end(), output)
+    finish(&recovery, &entry, (connection, &args.wallet), limit, output)
 }
 
 /// For `node leave --at`: if the nodes that were dismissed have made quorum impossible, starts the recovery without the agents' own
@@ -139,6 +139,7 @@ fn is_unfinished(recovery: &Recovery, survey: &Survey, connection: &Connection) 
         return is_recent;
     }
     connection.with_key().is_ok_and(|gateway| {
+        let gateway = gateway.for_diagnosis();
         let mut listings = recovery.remove.iter().map(|(node_id, key)| listed(&gateway, node_id, key));
         listings.any(|listing| listing.map_or(is_recent, |listing| listing.is_some()))
     })
@@ -148,7 +149,7 @@ fn finish(
     recovery: &Recovery,
     entry: &Entry,
     (connection, wallet): (&Connection, &WalletArgs),
-    end: Instant,
+    limit: Duration,
     output: &Output,
 ) -> Result<(), Failure> {
     let unfinished = |what: &str| {
@@ -156,20 +157,17 @@ fn finish(
         Failure::new(Exit::Unfinished, format!("the recovery has not finished: {what}"))
             .next(format!("the nodes continue by themselves; run `{again}` again to follow it"))
     };
-    let mut last = String::new();
-    let mut pause = |step: String| {
-        if step != last {
-            output.progress(&step);
-            last = step;
-        }
-        thread::sleep(PAUSE);
-        if Instant::now() < end { Ok(()) } else { Err(unfinished(&last)) }
-    };
+    let mut wait = Wait::up_to(limit).every(PAUSE);
+    let mut pause = |step: String| if wait.again(&step) { Ok(()) } else { Err(unfinished(&step)) };
     while let Some(step) = awaited(recovery, entry)? {
         pause(step)?;
     }
-    let mut removal =
-        Removal { gateway: connection.with_key()?, args: wallet, wallet: None, signed: BTreeMap::new() };
+    let mut removal = Removal {
+        gateway: connection.with_key()?.for_diagnosis(),
+        args: wallet,
+        wallet: None,
+        signed: BTreeMap::new(),
+    };
     for (node_id, key) in &recovery.remove {
         output.progress(&format!("removing {node_id} from the registry"));
         while let Err(error) = removal.remove(node_id, key, output)? {

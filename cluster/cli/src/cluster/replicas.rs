@@ -1,7 +1,6 @@
 //! `orama cluster compare` and `orama cluster rebuild`: finds replicas that differ, and replaces one with a copy of the leader's.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::replicas::{
@@ -17,6 +16,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::node::Node;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{monitor, statement, suggest, text};
 
@@ -118,31 +118,25 @@ fn without_old_digests(mut now: Survey, before: &Survey) -> Survey {
     now
 }
 
-/// Has the replicas compared now. False if some had not finished at `end`.
-fn compared(
-    gateway: &Gateway,
-    before: &Survey,
-    end: Instant,
-    output: &Output,
-) -> Result<(Survey, bool), Failure> {
-    output.progress("comparing the replicas");
+/// Has the replicas compared now. False if some had not finished in time.
+fn compared(gateway: &Gateway, before: &Survey, wait: &mut Wait) -> Result<(Survey, bool), Failure> {
     let node_id = &before.node_id;
     let started = gateway.post(&format!("{NODE_COMPARE_PATH}?node_id={node_id}"), &json!({}));
     started.map_err(|error| error.into_failure("cannot compare the replicas"))?;
     loop {
-        thread::sleep(PAUSE);
+        let has_time = wait.again("comparing the replicas");
         let now = survey(gateway, node_id)?;
         let is_complete = now.groups.iter().all(|group| is_compared(group, before));
-        if is_complete || Instant::now() >= end {
+        if is_complete || !has_time {
             return Ok((now, is_complete));
         }
     }
 }
 
 pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let end = Instant::now() + Duration::from_secs(args.wait);
+    let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
     let before = any_survey(gateway, &[])?;
-    let (now, is_complete) = compared(gateway, &before, end, output)?;
+    let (now, is_complete) = compared(gateway, &before, &mut wait)?;
     let survey = without_old_digests(now, &before);
     let (mut rows, mut objects, mut worst) = (Vec::new(), Vec::new(), None);
     for group in &survey.groups {
@@ -208,12 +202,12 @@ fn group_of<'a>(survey: &'a Survey, service: &str) -> Result<&'a Group, Failure>
 }
 
 pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let end = Instant::now() + Duration::from_secs(args.wait);
+    let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
     let service = &args.service;
     let path = format!("{NODE_REPLICAS_PATH}?{}", args.node.query());
     let before: Survey = gateway.read(&path, &format!("cannot ask {} for the replicas", args.node))?;
     group_of(&before, service)?;
-    let (now, _) = compared(gateway, &before, end, output)?;
+    let (now, _) = compared(gateway, &before, &mut wait)?;
     let node_id = now.node_id.clone();
     let doing = format!("cannot rebuild {service} on {node_id}");
     group_of(&without_old_digests(now.clone(), &before), service)?
@@ -236,10 +230,9 @@ pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result
         true => error.into_failure(&doing).next("wait until the other nodes are healthy, or add --force"),
         false => error.into_failure(&doing),
     })?;
-    let mut last = "";
-    while Instant::now() < end {
-        thread::sleep(PAUSE);
-        let step = match progress(gateway, &request.statement, &body, &now) {
+    let (gateway, mut step) = (&gateway.with_patience(Duration::ZERO), "waiting for the node to begin");
+    while wait.again(step) {
+        step = match progress(gateway, &request.statement, &body, &now) {
             Progress::Rebuilt => {
                 let json = json!({ "status": "rebuilt", "node_id": node_id, "service": service });
                 output.answer(
@@ -256,9 +249,6 @@ pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result
             }
             Progress::At(step) => step,
         };
-        if std::mem::replace(&mut last, step) != step {
-            output.progress(step);
-        }
     }
     let compare = suggest::command(&["cluster", "compare"]);
     Err(Failure::new(

@@ -7,14 +7,16 @@ mod plan;
 use std::fmt;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::rotate::{ROTATION_PATH, RotationState, STILL_VOTES};
 use serde::Serialize;
 
 use self::access::Access;
+pub use self::access::Cause;
 use self::plan::Plan;
+pub use self::plan::has_excluded;
 use crate::connection::{self, Connection};
 use crate::consent::Consent;
 use crate::environment::Environment;
@@ -23,6 +25,7 @@ use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::suggest;
 use crate::text::{self, printable};
+use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 
 /// For a confirmation.
@@ -33,7 +36,6 @@ const DOING: &str = "cannot rotate the cluster secret";
 const WAIT_SECONDS: u64 = 300;
 /// For the other voters to report that a demoted node has left.
 const LEAVE_LIMIT: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub struct RotateArgs {
@@ -67,27 +69,42 @@ struct Cluster {
     environment: Environment,
     /// With the credentials from before the rotation.
     gateway: Gateway,
+    cause: Option<Cause>,
 }
 
 pub fn run(args: &RotateArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let cluster = Cluster::open(connection)?;
+    let cluster = Cluster::open(connection, None)?;
     if args.dry_run {
         let plan = Plan::make(&cluster.gateway, None)?;
         output.answer(&plan.to_json(), &plan.to_string());
         return Ok(());
     }
-    let access = match cluster.interrupted(args.wait, output)? {
-        Some(access) => access,
-        None => {
-            let plan = Plan::make(&cluster.gateway, None)?;
-            output.progress(&plan.to_string());
-            args.consent.ask(CONSEQUENCE)?;
-            cluster.begin(&plan, &args.wallet, output)?
-        }
-    };
-    let rotated = cluster.follow(&access, args.wait, output)?;
+    let access = cluster.resume_or(args.wait, output, || {
+        let plan = Plan::make(&cluster.gateway, None)?;
+        output.progress(&plan.to_string());
+        args.consent.ask(CONSEQUENCE)?;
+        cluster.begin(&plan, &args.wallet, output)
+    })?;
+    let rotated = cluster.follow(&access, args.wait)?;
     output.answer(&serde_json::json!(rotated), &rotated.to_string());
+    // Last: from here on, the same command begins another rotation.
+    cluster.forget_pending();
     Ok(())
+}
+
+/// Finishes the rotation that an interrupted command began, if any. The gateway has the new credentials.
+pub fn resume(
+    cause: Cause,
+    connection: &Connection,
+    output: &Output,
+) -> Result<Option<(Rotated, Gateway)>, Failure> {
+    let pending = connection.target()?.environment.map(|it| Access::pending(&it)).unwrap_or_default();
+    if !pending.iter().any(|access| access.cause.as_ref() == Some(&cause)) {
+        return Ok(None);
+    }
+    let cluster = Cluster::open(connection, Some(cause))?;
+    let Some(access) = cluster.interrupted(WAIT_SECONDS, output)? else { return Ok(None) };
+    Ok(Some((cluster.finish(&access)?, access.open(&cluster.urls)?)))
 }
 
 /// After a demotion, whose confirmation covers it. `former` gets no grant, whatever the gateway says of it.
@@ -97,18 +114,18 @@ pub fn now(
     wallet: &WalletArgs,
     output: &Output,
 ) -> Result<Rotated, Failure> {
-    let cluster = Cluster::open(connection)?;
-    let end = Instant::now() + LEAVE_LIMIT;
-    let plan = loop {
-        match Plan::make(&cluster.gateway, Some(former)) {
-            Err(failure) if failure.what().contains(STILL_VOTES) && Instant::now() < end => {
-                std::thread::sleep(LOOK_EVERY);
+    let cluster = Cluster::open(connection, Some(Cause::Demoted(former.into())))?;
+    let (mut wait, step) =
+        (Wait::up_to(LEAVE_LIMIT), format!("waiting for {former} to leave its Raft groups"));
+    let access = cluster.resume_or(WAIT_SECONDS, output, || {
+        loop {
+            match Plan::make(&cluster.gateway, Some(former)) {
+                Err(failure) if failure.what().contains(STILL_VOTES) && wait.again(&step) => {}
+                plan => return cluster.begin(&plan?, wallet, output),
             }
-            plan => break plan?,
         }
-    };
-    let access = cluster.begin(&plan, wallet, output)?;
-    cluster.follow(&access, WAIT_SECONDS, output)
+    })?;
+    cluster.finish(&access)
 }
 
 /// After a revocation. Only an answer in a terminal begins a rotation: `--yes` was given for something else.
@@ -123,7 +140,8 @@ pub fn offer(revoked: &str, gateway: &Gateway, wallet: &WalletArgs, output: &Out
     if output.json() || !std::io::stdin().is_terminal() {
         return Ok(());
     }
-    let cluster = Cluster::open(Connection::of_this_run().ok_or_else(connection::no_gateway)?)?;
+    let connection = Connection::of_this_run().ok_or_else(connection::no_gateway)?;
+    let cluster = Cluster::open(connection, Some(Cause::Revoked(revoked.into())))?;
     let plan = match Plan::make(&cluster.gateway, Some(revoked)) {
         Ok(plan) => plan,
         Err(failure) => {
@@ -134,13 +152,17 @@ pub fn offer(revoked: &str, gateway: &Gateway, wallet: &WalletArgs, output: &Out
     output.progress(&plan.to_string());
     if Consent::default().ask(CONSEQUENCE).is_ok() {
         let access = cluster.begin(&plan, wallet, output)?;
-        output.progress(&cluster.follow(&access, WAIT_SECONDS, output)?.to_string());
+        output.progress(&cluster.finish(&access)?.to_string());
     }
     Ok(())
 }
 
 fn state(gateway: &Gateway) -> Result<RotationState, CallError> {
     gateway::decode(ROTATION_PATH, &gateway.get(ROTATION_PATH)?)
+}
+
+fn poll(gateway: &Gateway) -> Result<RotationState, CallError> {
+    state(&gateway.with_patience(Duration::ZERO))
 }
 
 fn failed(error: CallError) -> Failure {
@@ -162,7 +184,7 @@ fn unfinished(why: &str) -> Failure {
 }
 
 impl Cluster {
-    fn open(connection: &Connection) -> Result<Self, Failure> {
+    fn open(connection: &Connection, cause: Option<Cause>) -> Result<Self, Failure> {
         let target = connection.target()?;
         let gateway = connection.open_with_key(&target)?;
         let environment = target.environment.ok_or_else(|| {
@@ -172,25 +194,38 @@ impl Cluster {
             )
             .next(format!("create one with `{}`", suggest::command(&["login"])))
         })?;
-        Ok(Self { urls: target.urls, environment, gateway })
+        Ok(Self { urls: target.urls, environment, gateway, cause })
+    }
+
+    fn resume_or(
+        &self,
+        wait_seconds: u64,
+        output: &Output,
+        begin: impl FnOnce() -> Result<Access, Failure>,
+    ) -> Result<Access, Failure> {
+        let interrupted = || self.interrupted(wait_seconds, output);
+        // The request of a command that was just killed may be stored only now.
+        let or_late = |failure: Failure| interrupted().ok().flatten().ok_or(failure);
+        interrupted()?.map_or_else(|| begin().or_else(or_late), Ok)
     }
 
     /// The credentials of a rotation that this machine began and did not see to its end.
     fn interrupted(&self, wait_seconds: u64, output: &Output) -> Result<Option<Access>, Failure> {
         let mut pending = Access::pending(&self.environment);
-        let end = Instant::now() + Duration::from_secs(wait_seconds);
+        pending.retain(|access| self.cause.is_none() || access.cause == self.cause);
+        if pending.is_empty() {
+            return Ok(None);
+        }
+        let mut wait = Wait::up_to(Duration::from_secs(wait_seconds));
         loop {
-            let answers = |access: &Access| access.open(&self.urls).is_ok_and(|new| state(&new).is_ok());
-            let found = match (pending.iter().position(answers), state(&self.gateway)) {
+            let answers = |access: &Access| access.open(&self.urls).is_ok_and(|new| poll(&new).is_ok());
+            let found = match (pending.iter().position(answers), poll(&self.gateway)) {
                 (Some(found), _) => found,
-                (None, Ok(RotationState { next_certificate: None, .. })) => return Ok(None),
-                (None, Ok(RotationState { next_certificate: Some(next), obstacle, .. })) => pending
-                    .iter()
-                    .position(|access| access.fingerprint == next)
-                    .ok_or_else(|| elsewhere(obstacle))?,
-                // The nodes may be restarting.
-                (None, Err(_)) if !pending.is_empty() && Instant::now() < end => {
-                    std::thread::sleep(LOOK_EVERY);
+                (None, Ok(state)) => match pending.iter().position(|access| is_stored(access, &state)) {
+                    Some(found) => found,
+                    None => return Ok(None),
+                },
+                (None, Err(_)) if wait.again("waiting for a gateway; the nodes may be restarting") => {
                     continue;
                 }
                 (None, Err(error)) => return Err(failed(error)),
@@ -202,11 +237,17 @@ impl Cluster {
 
     /// The new credentials are on this machine's disk before the cluster hears of them.
     fn begin(&self, plan: &Plan, wallet: &WalletArgs, output: &Output) -> Result<Access, Failure> {
-        let (request, access) = plan.sign(&Wallet::find(wallet)?, output)?;
+        let (request, mut access) = plan.sign(&Wallet::find(wallet)?, output)?;
+        access.cause.clone_from(&self.cause);
         access.keep(&self.environment)?;
+        // A refusal may be that of a repeated request whose first attempt has succeeded.
+        let is_unused =
+            || state(&self.gateway).is_ok_and(|now| now.epoch < plan.epoch() && !is_stored(&access, &now));
         match self.gateway.post(ROTATION_PATH, &request) {
             Ok(_) => Ok(access),
-            Err(error @ (CallError::Status { status: 400..500, .. } | CallError::Ambiguous(_))) => {
+            Err(error @ (CallError::Status { status: 400..500, .. } | CallError::Ambiguous(_)))
+                if is_unused() =>
+            {
                 access.discard(&self.environment);
                 Err(failed(error))
             }
@@ -218,11 +259,19 @@ impl Cluster {
         }
     }
 
-    fn follow(&self, access: &Access, wait_seconds: u64, output: &Output) -> Result<Rotated, Failure> {
+    fn finish(&self, access: &Access) -> Result<Rotated, Failure> {
+        self.follow(access, WAIT_SECONDS).inspect(|_| self.forget_pending())
+    }
+
+    fn forget_pending(&self) {
+        Access::pending(&self.environment).iter().for_each(|access| access.discard(&self.environment));
+    }
+
+    fn follow(&self, access: &Access, wait_seconds: u64) -> Result<Rotated, Failure> {
         let new = access.open(&self.urls)?;
-        let (end, mut said) = (Instant::now() + Duration::from_secs(wait_seconds), String::new());
+        let mut wait = Wait::up_to(Duration::from_secs(wait_seconds));
         let done = loop {
-            let step = match state(&new) {
+            let step = match poll(&new) {
                 Ok(state) => match state.nodes.iter().filter(|node| node.behind && !node.absent).count() {
                     0 => break state,
                     left => format!(
@@ -230,8 +279,8 @@ impl Cluster {
                         state.nodes.len()
                     ),
                 },
-                Err(_) => match state(&self.gateway) {
-                    Ok(old) if old.next_certificate.as_ref() != Some(&access.fingerprint) => {
+                Err(_) => match poll(&self.gateway) {
+                    Ok(old) if !is_stored(access, &old) => {
                         let what = format!("{DOING}: the gateway did not store the request");
                         return Err(Failure::new(Exit::Failed, what).next("run the command again"));
                     }
@@ -241,20 +290,19 @@ impl Cluster {
                     Err(_) => "the nodes are restarting their services".into(),
                 },
             };
-            if Instant::now() >= end {
+            if !wait.again(&step) {
                 return Err(unfinished(&step));
             }
-            if step != said {
-                output.progress(&step);
-                said = step;
-            }
-            std::thread::sleep(LOOK_EVERY);
         };
         let (ca, api_key_file) = access.adopt(&self.environment)?;
         let behind = done.nodes.into_iter().filter(|node| node.behind).map(|node| node.node_id).collect();
         let RotationState { epoch, withdrawn, external, .. } = done;
         Ok(Rotated { status: "rotated", epoch, behind, withdrawn, external, ca, api_key_file })
     }
+}
+
+fn is_stored(access: &Access, state: &RotationState) -> bool {
+    state.certificate == access.fingerprint || state.next_certificate.as_ref() == Some(&access.fingerprint)
 }
 
 fn elsewhere(waits_for: Option<String>) -> Failure {

@@ -1,7 +1,7 @@
 //! How far the nodes are with the settings: after `apply` and `revert`, and for `status`.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_config::settings::{Change, Document};
 use orama_protocol::statement::{
@@ -13,6 +13,7 @@ use super::{document, members, sequence};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::{statement, suggest, text};
 
 /// Of one value that a node reports.
@@ -33,6 +34,14 @@ pub fn failures(state: &ClusterStatements, sequence: u64) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Whether a node that answers has yet to get the latest settings, or to change its network.
+pub fn is_under_way(state: &ClusterStatements) -> bool {
+    let mut progress = state.nodes.values().filter_map(|node| node.settings.progress);
+    let mut held = state.nodes.values().map(|node| node.held.get(Document::KIND));
+    progress.any(|at| at.sequence < sequence(state) || at.network == NetworkChange::Pending)
+        || held.any(|head| head.map_or(0, |head| head.sequence) < sequence(state))
 }
 
 /// Waits until the nodes that have the settings use their networks.
@@ -60,9 +69,10 @@ pub fn wait(
     revision: u64,
     mut unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
 ) -> Result<(), Failure> {
-    let (mut open, mut end) = (Vec::new(), Instant::now() + NODE_LIMIT);
+    let next_node = || Wait::up_to(NODE_LIMIT).every(PAUSE);
+    let (mut open, mut wait) = (Vec::new(), next_node());
     loop {
-        let read = gateway.get(STATEMENTS_PATH);
+        let read = gateway.poll(STATEMENTS_PATH);
         match read.and_then(|body| gateway::decode::<ClusterStatements>(STATEMENTS_PATH, &body)) {
             Ok(state) if sequence(&state) > revision => {
                 return Err(unfinished("another revision has replaced them"));
@@ -73,18 +83,17 @@ pub fn wait(
                     return Ok(());
                 }
                 if now.len() < open.len() {
-                    end = Instant::now() + NODE_LIMIT;
+                    wait = next_node();
                 }
                 open = now;
             }
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(error.into_failure("the settings are stored, but cannot be followed")),
         }
-        if Instant::now() > end {
+        if !wait.again(&format!("waiting for the nodes to use revision {revision}")) {
             let id = open.first().map_or("a node", String::as_str);
             return Err(unfinished(&format!("{} does not use them yet", text::printable(id, 64))));
         }
-        std::thread::sleep(PAUSE);
     }
 }
 

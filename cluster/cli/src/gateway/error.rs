@@ -14,6 +14,9 @@ pub enum CallError {
     Proxy(String),
     #[error("{0} did not answer in time")]
     Timeout(String),
+    /// The request is not safe to repeat.
+    #[error("the response was lost, so the request may have been carried out")]
+    Lost(#[source] Box<Self>),
     #[error("the TLS certificate of {0} is not trusted")]
     Untrusted(String, #[source] ureq::Error),
     #[error("{0} answered with more than {BODY_LIMIT_BYTES} bytes")]
@@ -58,7 +61,11 @@ impl CallError {
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable(..) | Self::Proxy(_) | Self::Timeout(_) | Self::Status { status: 503, .. }
+            Self::Unreachable(..)
+                | Self::Proxy(_)
+                | Self::Timeout(_)
+                | Self::Lost(_)
+                | Self::Status { status: 503, .. }
         )
     }
 
@@ -80,6 +87,7 @@ impl CallError {
             Self::Timeout(_) => {
                 (Exit::Unreachable, "try again; if it persists, check the gateway and its mesh")
             }
+            Self::Lost(_) => (Exit::Unreachable, "check `orama status` before you run the command again"),
             Self::Untrusted(..) => (
                 Exit::Unreachable,
                 "check that this is the right cluster, or give its CA with --ca FILE; after a rotation, run `orama login`",

@@ -1,63 +1,102 @@
-//! What the client does about a degraded gateway, which answers without the registry or the leader. It may be the only one
-//! that is cut off, so the others are tried; and a change of leader is over in seconds, so a refused request waits for it.
-//! A write is sent again only if the gateway said that it did nothing.
+//! The one rule by which a request to a gateway is repeated, so that an election is not an error.
+//!
+//! | Outcome | Repeated |
+//! |---|---|
+//! | 503 for want of a leader or the registry | yes, at another gateway if one is not degraded |
+//! | no connection | once this command has reached the cluster, so that a wrong address fails at once |
+//! | response lost | likewise, but only if `retry::is_repeatable` |
 
 use std::io::ErrorKind;
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, Once, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER, NO_QUORUM};
+use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
+use orama_protocol::retry::{self, KEY_HEADER, OUTAGE_LIMIT};
 use ureq::Body;
-use ureq::http::{Response, StatusCode};
+use ureq::http::Response;
 
-use super::{CallError, Client, SELF_HOSTED_NAME};
+use super::{CallError, Client, SELF_HOSTED_NAME, route};
 use crate::text;
+use crate::wait::Wait;
 
-/// How long a refused request is repeated: as long as a change of leader takes.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The same for an enrollment. The previous one may have added a voter that is still starting, and two voters need both.
-const ENROLLMENT_PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(500);
+/// How long a request is repeated after its first failure: a registry outage, and then a change of leader.
+pub const PATIENCE: Duration = Duration::from_secs(OUTAGE_LIMIT.as_secs() + 15);
+/// The same for commands that diagnose an outage.
+pub const BRIEF_PATIENCE: Duration = Duration::from_secs(5);
+/// The pause between two attempts, and the most that `Retry-After` can make it.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A call that takes longer shows progress.
+const SLOW_CALL: Duration = Duration::from_secs(10);
 /// How long the other gateways, which are asked at once, have to answer.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
 /// Between two searches.
 const SEARCH_EVERY: Duration = Duration::from_secs(5);
 
-type Sent = Result<Response<Body>, ureq::Error>;
+pub(super) type Sent = Result<Response<Body>, ureq::Error>;
+pub(super) type Headers<'a> = &'a [(&'static str, String)];
 
 impl Client {
-    pub(super) fn call(
+    /// `send` makes one attempt with the given headers, and `read` takes a successful response.
+    pub(super) fn call<T>(
         &self,
         path: &str,
         is_read: bool,
-        send: impl Fn() -> Sent,
-    ) -> Result<Vec<u8>, CallError> {
+        send: impl Fn(Headers<'_>) -> Sent,
+        read: impl Fn(Response<Body>) -> Result<T, CallError>,
+    ) -> Result<T, CallError> {
         static WARNED: Once = Once::new();
-        let began = Instant::now();
-        let mut may_repeat = is_read && self.base.ends_with(SELF_HOSTED_NAME);
+        let Some(patience) = self.patience else { return self.accept(path, send(&[])).0.and_then(read) };
+        // Other callers show their own progress, or own the screen.
+        let is_patient = patience > BRIEF_PATIENCE;
+        let headers =
+            headers(is_read, is_patient).map_err(|error| CallError::of(self.url(path), error.into()))?;
+        let mut waiting = None;
         loop {
-            let sent = send();
-            let Some((why, status)) = sent.as_ref().ok().and_then(degraded) else {
-                // A gateway closes its connections when the leader changes.
-                if sent.as_ref().is_err_and(is_cut) && std::mem::take(&mut may_repeat) {
-                    continue;
+            let attempt = || send(&headers);
+            let (sent, was_sent) =
+                route::track_sending(|| if is_patient { with_progress(attempt) } else { attempt() });
+            let (degraded, pause) = sent.as_ref().map_or((None, None), |it| (degraded(it), retry_after(it)));
+            let (response, has_code) = self.accept(path, sent);
+            let answer = response.and_then(&read);
+            let is_lost = answer.as_ref().is_err_and(is_connection_error);
+            // A TLS handshake proves the address as well as a response does.
+            if was_sent && (!is_lost || self.base.starts_with("https:")) {
+                self.has_reached.store(true, Ordering::Relaxed);
+            }
+            let is_first = waiting.is_none();
+            let wait = waiting.get_or_insert_with(|| Wait::up_to(patience));
+            let step = match &answer {
+                Err(_) if is_lost && was_sent && !is_read && !retry::is_repeatable(path) => {
+                    return answer.map_err(|error| CallError::Lost(Box::new(error)));
                 }
-                return self.accept(path, sent);
+                // A gateway closes its connections when the leader changes, even during a handshake.
+                Err(error) if is_first && is_cut(error) && self.base.ends_with(SELF_HOSTED_NAME) => continue,
+                Err(CallError::Timeout(_)) if !is_patient => None,
+                Err(error) if is_lost || (!was_sent && matches!(error, CallError::Proxy(_))) => {
+                    self.has_reached.load(Ordering::Relaxed).then_some("waiting for a gateway to come back")
+                }
+                // An older gateway sends only the header.
+                Err(CallError::Status { status: 503, .. }) if has_code || degraded.is_some() => {
+                    Some("waiting for the cluster to elect a leader")
+                }
+                _ => None,
             };
-            let (answer, is_refused) = (self.accept(path, sent), status == StatusCode::SERVICE_UNAVAILABLE);
-            let has_time = began.elapsed() < PATIENCE;
-            if has_time && (is_read || is_refused) && self.switch_gateway() {
+            let may_be_cut_off = has_code || (degraded.is_some() && (is_read || step.is_some()));
+            if may_be_cut_off && (is_first || !wait.is_over()) && self.switch_gateway() {
                 continue;
             }
-            WARNED.call_once(|| {
-                crate::warn(&format!(
-                    "the cluster is degraded: {why}; only status, logs and starting services work"
-                ));
-            });
-            if !(has_time && is_refused) {
-                return answer;
+            wait.set_pause(pause.unwrap_or_default().clamp(PAUSE_MIN, PAUSE_MAX));
+            if step.is_some_and(|step| if is_patient { wait.again(step) } else { wait.again_quietly() }) {
+                continue;
             }
-            std::thread::sleep(PAUSE);
+            if let Some(why) = degraded {
+                let text =
+                    format!("the cluster is degraded: {why}; only status, logs and starting services work");
+                WARNED.call_once(|| crate::warn(&text));
+            }
+            return answer;
         }
     }
 
@@ -84,29 +123,46 @@ impl Client {
     }
 }
 
-/// Repeats a request of an enrollment while the registry has no leader. An invite works once, so none is carried out twice.
-pub(super) fn after_election(call: impl Fn() -> Result<Vec<u8>, CallError>) -> Result<Vec<u8>, CallError> {
-    static WARNED: Once = Once::new();
-    let began = Instant::now();
-    loop {
-        match call() {
-            Err(CallError::Status { status: 503, error, .. })
-                if error.contains(NO_QUORUM) && began.elapsed() < ENROLLMENT_PATIENCE =>
-            {
-                WARNED.call_once(|| crate::warn(&format!("{NO_QUORUM}; waiting for one")));
-                std::thread::sleep(PAUSE);
-            }
-            answer => return answer,
-        }
+/// The same for every attempt at one request.
+fn headers(is_read: bool, is_patient: bool) -> std::io::Result<Vec<(&'static str, String)>> {
+    let mut headers = vec![("prefer", if is_patient { "wait=5" } else { "wait=1" }.to_owned())];
+    if !is_read {
+        let mut key = [0; 16];
+        getrandom::fill(&mut key)
+            .map_err(|error| std::io::Error::other(format!("no random bytes: {error}")))?;
+        headers.push((KEY_HEADER, orama_protocol::hex(&key)));
     }
+    Ok(headers)
 }
 
-fn degraded(response: &Response<Body>) -> Option<(String, StatusCode)> {
+fn with_progress(send: impl FnOnce() -> Sent) -> Sent {
+    std::thread::scope(|scope| {
+        let (_until_sent, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            let mut wait = Wait::up_to(Duration::MAX);
+            while ended.recv_timeout(SLOW_CALL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                wait.show("waiting for the gateway's response");
+            }
+        });
+        send()
+    })
+}
+
+fn degraded(response: &Response<Body>) -> Option<String> {
     let why = String::from_utf8_lossy(response.headers().get(DEGRADED_HEADER)?.as_bytes());
-    Some((text::printable(&why, 200), response.status()))
+    Some(text::printable(&why, 200))
 }
 
-fn is_cut(error: &ureq::Error) -> bool {
+fn retry_after(response: &Response<Body>) -> Option<Duration> {
+    response.headers().get("retry-after")?.to_str().ok()?.parse().ok().map(Duration::from_secs)
+}
+
+fn is_connection_error(error: &CallError) -> bool {
+    matches!(error, CallError::Timeout(_) | CallError::Unreachable(_, ureq::Error::Io(_)))
+}
+
+fn is_cut(error: &CallError) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    matches!(error, ureq::Error::Io(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe))
+    let CallError::Unreachable(_, ureq::Error::Io(error)) = error else { return false };
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }

@@ -23,16 +23,13 @@ impl NodeClient {
     pub fn enrollment_port(ip: Ipv4Addr, port: u16) -> Result<Self, Failure> {
         let base = format!("http://{ip}:{port}");
         let route = Route::to_node(&base)?;
-        Ok(Self {
-            client: Client { agent: route.agent(node_config()), base, route: Some(route) },
-            token: None,
-        })
+        Ok(Self { client: Client::new(route.agent(node_config()), base, Some(route)), token: None })
     }
 
     /// Uses only this connector, and never a proxy.
     pub fn in_mesh(connector: impl Connector, base: String, token: Redacted) -> Self {
         let agent = Agent::with_parts(node_config(), connector, DefaultResolver::default());
-        Self { client: Client { agent, base, route: None }, token: Some(token) }
+        Self { client: Client::new(agent, base, None), token: Some(token) }
     }
 
     pub fn get(&self, path: &str) -> Result<Vec<u8>, CallError> {

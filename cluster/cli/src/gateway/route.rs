@@ -3,6 +3,7 @@
 //! All gateways of a self-hosted cluster share one certificate. The first that completes a TLS handshake is used,
 //! since a node without a working gateway may still accept TCP. One that is slow is tried again only after all others.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
-    ConnectionDetails, Connector, NextTimeout, RustlsConnector, TcpConnector, Transport, time,
+    ConnectionDetails, Connector, NextTimeout, RustlsConnector, Transport, time,
 };
 
 use super::proxy::Proxy;
-use super::url;
+use super::{tcp, url};
 use crate::failure::{Exit, Failure};
 
 /// The most endpoints that are tried for one request.
@@ -146,11 +147,11 @@ impl Route {
             (Some(proxy), _) => proxy.connect(&endpoint.uri, &details)?,
             (None, Some(address)) => {
                 details.addrs.push(address);
-                tcp(&details)?
+                tcp::connect(&details)?
             }
             (None, None) => {
                 details.addrs = resolve(&endpoint.uri, &details)?;
-                tcp(&details)?
+                tcp::connect(&details)?
             }
         };
         limit(&mut details, QUICK_HANDSHAKE);
@@ -174,8 +175,15 @@ pub fn resolve(uri: &Uri, details: &ConnectionDetails) -> Result<ResolvedSocketA
     DefaultResolver::default().resolve(uri, details.config, details.timeout)
 }
 
-pub fn tcp(details: &ConnectionDetails) -> Result<Box<dyn Transport>, ureq::Error> {
-    Ok(TcpConnector::default().connect(details, None::<()>)?.ok_or(ureq::Error::ConnectionFailed)?.boxed())
+thread_local! {
+    /// ureq connects on the caller's thread, and its errors do not say how far a request got.
+    static CONNECT_FAILED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes a request, and tells whether any of it may have been sent.
+pub fn track_sending<T>(request: impl FnOnce() -> T) -> (T, bool) {
+    CONNECT_FAILED.set(false);
+    (request(), !CONNECT_FAILED.get())
 }
 
 /// `connect` chooses the address: the name in a request may be in no DNS, or be for a proxy to resolve.
@@ -209,6 +217,7 @@ impl Connector for Route {
                 }
             }
         }
+        CONNECT_FAILED.set(true);
         Err(first_error.unwrap_or(ureq::Error::HostNotFound))
     }
 }

@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use orama_protocol::gateway::{Decision, DecisionRequest};
 
 use super::{Node, dismissal, leave};
+use crate::cluster::rotate::{self, Cause};
+use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
@@ -31,18 +33,29 @@ pub fn revoke(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
+    // An earlier run in a terminal has revoked it, and was interrupted in the rotation that it offered.
+    if let Some(connection) = Connection::of_this_run().filter(|_| !output.json())
+        && let Some((rotated, new)) = rotate::resume(Cause::Revoked(node.to_id()), connection, output)?
+    {
+        // Another machine may have the id by now.
+        if !leave::has_left(&node.to_id(), &new) {
+            return revoke(node, consent, wallet, &new, output);
+        }
+        output.pass(b"", || format!("{node} is revoked\n{rotated}"));
+        return Ok(());
+    }
     consent.ask_or_warn(&format!(
         "{node} will be revoked permanently: its key shares are deleted, and only a recovery file can unlock its data"
     ))?;
     let doing = format!("cannot revoke {node} completely");
-    let node_id = leave::id(node, gateway)?;
+    let node_id = leave::id_or_former(node, gateway)?;
     // Every guardian writes to its disk before it answers.
     let give = |dismissal| {
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
         gateway.post("/v1/node/revoke", &request)
     };
     show(dismissal::order((node, &node_id), None, wallet, gateway, output, give)?, &doing, output)?;
-    crate::cluster::rotate::offer(&node_id, gateway, wallet, output)
+    rotate::offer(&node_id, gateway, wallet, output)
 }
 
 fn show(answer: Result<Vec<u8>, CallError>, doing: &str, output: &Output) -> Result<(), Failure> {

@@ -113,7 +113,13 @@ fn signed(
     output: &Output,
 ) -> Result<Option<String>, Failure> {
     let path = format!("/v1/node/dismissal?node_id={node_id}");
-    let Ok(answer) = gateway.get(&path) else { return Ok(None) };
+    let answer = match gateway.get(&path) {
+        Ok(answer) => answer,
+        Err(error) if error.is_transient() => {
+            return Err(error.into_failure(&format!("cannot remove {node_id}")));
+        }
+        Err(_) => return Ok(None),
+    };
     let answer: DismissalText = gateway::decode(&path, &answer)
         .map_err(|error| error.into_failure(&format!("cannot remove {node_id}")))?;
     let Some(text) = answer.statement else { return Ok(None) };

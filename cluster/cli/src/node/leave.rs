@@ -1,7 +1,6 @@
 //! `orama node leave`: requests a node's removal and waits until it is complete.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::gateway::{LeaveProgress, LeaveRequest, LeaveResponse};
 use orama_protocol::states::NodeRole;
@@ -12,6 +11,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::Wallet;
 use crate::{suggest, text};
 
@@ -25,7 +25,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     let node_id = match args.node.address() {
         // No gateway is reachable.
         Some(address) if !args.at.is_empty() => orama_protocol::node_id(address),
-        _ => id(&args.node, gateway)?,
+        _ => id_or_former(&args.node, gateway)?,
     };
     let failed = |error: CallError| {
         let forced = "a node named above may never unlock after its next reboot";
@@ -35,7 +35,8 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         "{node_id} will leave the cluster permanently: its services stop, and its data is erased"
     ))?;
     let mut known = None;
-    let end = Instant::now() + Duration::from_secs(args.wait);
+    let limit = Duration::from_secs(args.wait);
+    let mut wait = Wait::up_to(limit).every(PAUSE);
     if !args.at.is_empty() {
         let wallet = Wallet::find(&args.wallet)?;
         for path in &args.at {
@@ -53,7 +54,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
             return Ok(());
         }
         crate::cluster::recover::after_dismissals(&args.at, &args.wallet, output)?;
-        until_led(&node_id, end, gateway, output)?;
+        until_led(&node_id, &mut wait, gateway)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));
     let give = |dismissal| {
@@ -63,23 +64,23 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     let named = (&args.node, node_id.as_str());
     let order = || dismissal::order(named, known.clone(), &args.wallet, gateway, output, give);
     let mut answer = order()?;
-    // A leader that has just lost its quorum still answers reads, and fails only at this write.
+    // A leader that has just lost its quorum still answers reads, and a recovery takes longer than an election.
     while !args.at.is_empty()
         && matches!(answer, Err(CallError::Status { status: 503, .. }))
-        && Instant::now() + PAUSE <= end
+        && wait.again_quietly()
     {
-        thread::sleep(PAUSE);
-        until_led(&node_id, end, gateway, output)?;
+        until_led(&node_id, &mut wait, gateway)?;
         answer = order()?;
-        if matches!(answer, Err(CallError::Status { status: 404, .. })) {
-            // The failed write was applied after all.
-            return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
-        }
     }
     let body = match answer {
+        // An earlier run or attempt has removed it.
+        Err(CallError::Status { status: 404, .. }) if has_left(&node_id, gateway) => {
+            report_removed(&node_id, None, output);
+            return Ok(());
+        }
         // The gateway may have been on the leaving node; another one continues the removal.
-        Err(CallError::Unreachable(..) | CallError::Timeout(_)) if !args.no_wait => {
-            return follow(&node_id, None, Duration::from_secs(args.wait), gateway, output);
+        Err(CallError::Unreachable(..) | CallError::Timeout(_)) if !args.no_wait && gateway.was_reached() => {
+            return follow(&node_id, None, limit, gateway, output);
         }
         body => body.map_err(failed)?,
     };
@@ -97,21 +98,16 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         output.pass(&body, || format!("{node_id} is leaving: {}", step(&progress)));
         return Ok(());
     }
-    follow(&node_id, Some(progress), Duration::from_secs(args.wait), gateway, output)
+    follow(&node_id, Some(progress), limit, gateway, output)
 }
 
 /// Waits until a gateway accepts requests again.
-fn until_led(node_id: &str, end: Instant, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    output.progress("waiting for the gateway");
-    while let Err(error) = gateway.get(&format!("{PATH}?node_id={node_id}")) {
-        let late = Instant::now() + PAUSE > end;
+fn until_led(node_id: &str, wait: &mut Wait, gateway: &Gateway) -> Result<(), Failure> {
+    while let Err(error) = gateway.poll(&format!("{PATH}?node_id={node_id}")) {
+        let may_pass = error.is_transient() || matches!(error, CallError::Status { status: 500.., .. });
         match &error {
             CallError::Status { status: 404, .. } => return Ok(()),
-            _ if !late
-                && (error.is_transient() || matches!(error, CallError::Status { status: 500.., .. })) =>
-            {
-                thread::sleep(PAUSE);
-            }
+            _ if may_pass && wait.again("waiting for the gateway") => {}
             _ => {
                 return Err(error.into_failure(&format!(
                     "the nodes have dropped {node_id}, but cannot remove it from the registry"
@@ -126,21 +122,17 @@ fn until_led(node_id: &str, end: Instant, gateway: &Gateway, output: &Output) ->
 fn follow(
     node_id: &str,
     begun: Option<LeaveProgress>,
-    wait: Duration,
+    limit: Duration,
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let end = Instant::now() + wait;
+    let mut wait = Wait::up_to(limit).every(PAUSE);
     let path = format!("{PATH}?node_id={node_id}");
-    let mut last = String::new();
-    let wg_ip =
-        begun.as_ref().map_or(node_id.trim_start_matches("node-"), |progress| &progress.wg_ip).to_owned();
-    say(output, &mut last, begun.as_ref().map_or("lost the connection to the gateway".into(), step));
-    while Instant::now() + PAUSE <= end {
-        thread::sleep(PAUSE);
-        let looked = gateway.get(&path).and_then(|body| gateway::decode::<LeaveProgress>(&path, &body));
+    let mut last = begun.as_ref().map_or("lost the connection to the gateway".into(), step);
+    while wait.again(&last) {
+        let looked = gateway.poll(&path).and_then(|body| gateway::decode::<LeaveProgress>(&path, &body));
         match looked {
-            Ok(progress) if progress.status == "leaving" => say(output, &mut last, step(&progress)),
+            Ok(progress) if progress.status == "leaving" => last = step(&progress),
             Ok(_) => {
                 return Err(Failure::new(
                     Exit::Failed,
@@ -149,20 +141,19 @@ fn follow(
                 .next("see `orama status`"));
             }
             Err(CallError::Status { status: 404, .. }) => {
-                let json = serde_json::json!({ "status": "removed", "wg_ip": wg_ip });
-                output.answer(&json, &format!("{node_id} is removed and no longer part of the cluster"));
+                report_removed(node_id, begun.as_ref(), output);
                 return Ok(());
             }
             // A gateway that restarts continues the removal.
             Err(error) if error.is_transient() => {
-                say(output, &mut last, Failure::because(Exit::Unreachable, &error).what().to_owned());
+                last = orama_failure::chain(&error);
             }
             Err(error) => {
                 return Err(error.into_failure(&format!("{node_id} is leaving, but cannot be followed")));
             }
         }
     }
-    let waited = text::span(wait.as_secs());
+    let waited = text::span(limit.as_secs());
     let next = format!(
         "the removal continues in the background; if it is waiting for a dead node, run `{}`",
         forced_leave(node_id)
@@ -189,11 +180,24 @@ fn step(progress: &LeaveProgress) -> String {
     format!("waiting for {}{more}", named.join("; "))
 }
 
-fn say(output: &Output, last: &mut String, step: String) {
-    if *last != step {
-        output.progress(&step);
-        *last = step;
-    }
+fn report_removed(node_id: &str, begun: Option<&LeaveProgress>, output: &Output) {
+    let wg_ip = begun.map_or(node_id.trim_start_matches("node-"), |progress| &progress.wg_ip);
+    let json = serde_json::json!({ "status": "removed", "wg_ip": wg_ip });
+    output.answer(&json, &format!("{node_id} is removed and no longer part of the cluster"));
+}
+
+/// Tells a former node from a mistyped id: only the route for dismissals still knows it.
+pub(super) fn has_left(node_id: &str, gateway: &Gateway) -> bool {
+    matches!(gateway.get(&format!("{PATH}?node_id={node_id}")), Err(CallError::Status { status: 404, .. }))
+        && gateway.get(&format!("/v1/node/dismissal?node_id={node_id}")).is_ok()
+}
+
+/// Like [`id`], but also for the address of a node that an interrupted command has removed.
+pub(super) fn id_or_former(node: &Node, gateway: &Gateway) -> Result<String, Failure> {
+    id(node, gateway).or_else(|failure| {
+        let former = node.address().map(orama_protocol::node_id);
+        former.filter(|id| failure.exit == Exit::NotFound && has_left(id, gateway)).ok_or(failure)
+    })
 }
 
 /// Explains a refusal by the disruption budget. `forced` is what `--force` would do to other nodes.

@@ -20,6 +20,7 @@ use crate::failure::Failure;
 use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::text;
+use crate::wait::Wait;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// How long lines of several nodes are collected, to be printed in the order of their times.
@@ -106,22 +107,20 @@ fn follow(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Fai
             let (send, mut reader) =
                 (send.clone(), Reader::new(args, node, gateway, several || output.lines()));
             scope.spawn(move || {
+                let poll = Wait::up_to(Duration::MAX).every(POLL_EVERY);
                 loop {
                     let batch = reader.read();
                     let has_more = batch.as_ref().is_ok_and(Batch::has_more);
-                    if send.send((node, batch)).is_err() {
+                    if send.send((node, batch)).is_err() || !(has_more || poll.again_quietly()) {
                         break;
-                    }
-                    if !has_more {
-                        std::thread::sleep(POLL_EVERY);
                     }
                 }
             });
         }
         // Moved here, so that returning ends the threads.
         let (batches, mut failing, mut started) = (batches, BTreeSet::new(), several);
-        loop {
-            std::thread::sleep(COLLECT_FOR);
+        let collect = Wait::up_to(Duration::MAX).every(COLLECT_FOR);
+        while collect.again_quietly() {
             let mut all = Vec::new();
             for (node, batch) in batches.try_iter().take(2 * chosen.len()) {
                 match batch {
@@ -136,9 +135,10 @@ fn follow(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Fai
                 }
             }
             if !output.write(&interleaved(&all, output)) {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     })
 }
 

@@ -1,6 +1,6 @@
 //! `orama node status`, `command` and `restart`: requests to an enrolled node, through the gateway.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse, Status};
 use orama_wallet::statement::Deed;
@@ -13,12 +13,12 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::monitor;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{suggest, text};
 
 /// How long a restart of several nodes waits for the disruption budget without `--wait`.
 const BUDGET_WAIT_SECONDS: u64 = 300;
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| error.into_failure(&format!("cannot get the status of {node}"));
@@ -122,7 +122,7 @@ fn send(
     let path = format!("/v1/node/command?{}", node.query());
     let give = |signature| {
         let request = CommandRequest { signature, ..request.clone() };
-        within_budget(patience, &doing, output, || gateway.post(&path, &request))
+        within_budget(patience, &doing, || gateway.post(&path, &request))
     };
     let answer = match wallet.filter(|_| action == Action::Poweroff) {
         Some(wallet) => Signer::new(wallet).order(node, Deed::PowerOff, gateway, output, give)?,
@@ -138,20 +138,13 @@ fn send(
 fn within_budget(
     patience: Duration,
     doing: &str,
-    output: &Output,
     post: impl Fn() -> Result<Vec<u8>, CallError>,
 ) -> Result<Vec<u8>, CallError> {
-    let (began, mut said) = (Instant::now(), String::new());
+    let mut wait = Wait::up_to(patience);
     loop {
+        wait.set_pause(several::pause(wait.elapsed()));
         match post() {
-            Err(error) if error.is_over_budget() && began.elapsed() < patience => {
-                let why = format!("{doing} yet: {error}");
-                if why != said {
-                    output.progress(&why);
-                    said = why;
-                }
-                std::thread::sleep(several::pause(began.elapsed()).min(patience));
-            }
+            Err(error) if error.is_over_budget() && wait.again(&format!("{doing} yet: {error}")) => {}
             answer => return answer,
         }
     }
@@ -174,28 +167,27 @@ pub fn restart(
     let ids: Vec<&str> = nodes.iter().map(|node| &*node.node_id).collect();
     for (done, id) in ids.iter().enumerate() {
         let node = Node::named(id);
-        let look = || {
+        let look = |gateway: &Gateway| {
             let status = gateway.read::<Status>(&format!("/v1/node/status?{}", node.query()), "");
             status.ok()?.services.remove(service)
         };
-        let before = look().and_then(|service| service.pid);
+        let before = look(gateway).and_then(|service| service.pid);
         let mut is_restarted = false;
         let ended = output.for_node(id, |output| {
             restart(&node, output)?;
-            let began = Instant::now();
+            let mut waiting = Wait::up_to(Duration::from_secs(wait));
             loop {
-                let now = look().filter(|now| now.pid != before);
+                let now = look(&gateway.with_patience(Duration::ZERO)).filter(|now| now.pid != before);
                 is_restarted |= now.is_some();
                 if now.is_some_and(|now| now.healthy) {
                     return Ok(());
                 }
-                if began.elapsed().as_secs() >= wait {
+                output.bar(done, ids.len(), "nodes");
+                if !waiting.again(&format!("waiting for {service} on {id}")) {
                     let what = format!("{service} on {id} is not healthy after {}", text::span(wait));
                     let logs = suggest::command(&["node", "logs", id, "--service", service]);
                     return Err(Failure::new(Exit::Unfinished, what).next(format!("see `{logs}`")));
                 }
-                output.bar(done, ids.len(), "nodes");
-                std::thread::sleep(LOOK_EVERY);
             }
         });
         ended.map_err(|failure| {

@@ -14,6 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::fleet::{self, is_well};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::{monitor, suggest, text};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -92,7 +93,8 @@ impl Watch<'_> {
             }
             ordered = Instant::now();
             match self.gateway.post(&format!("/v1/node/command?{}", node.query()), &order) {
-                Ok(_) => Ok(None),
+                // The uptime shows whether a command without a response has arrived.
+                Ok(_) | Err(CallError::Lost(_)) => Ok(None),
                 // With 503 the command did not reach the node: the leader is changing, or the registry is down.
                 Err(error @ CallError::Status { status: 409 | 503, .. }) => {
                     Ok(Some(error.into_failure(&format!("cannot reboot {id} yet")).what().into()))
@@ -123,27 +125,23 @@ impl Watch<'_> {
         pause: fn(Duration) -> Duration,
         mut obstacle: impl FnMut(&FleetReport) -> Result<Option<String>, Failure>,
     ) -> Result<(), Failure> {
-        let (began, mut said) = (Instant::now(), String::new());
+        let mut wait = Wait::up_to(self.limit);
         loop {
-            let why = match monitor::fetch(self.gateway) {
+            let why = match monitor::fetch(&self.gateway.with_patience(Duration::ZERO)) {
                 Ok((_, report)) => obstacle(&report)?,
                 Err(error) if error.is_transient() => Some("no gateway is reachable".into()),
                 Err(error) => return Err(error.into_failure("cannot get the fleet report")),
             };
             let Some(why) = why else { return Ok(()) };
-            if began.elapsed() >= self.limit {
+            wait.set_pause(pause(wait.elapsed()));
+            self.output.bar(self.done, self.of, "nodes");
+            if !wait.again(&why) {
                 return Err(Failure::new(
                     Exit::Unfinished,
                     format!("timed out after {}: {why}", text::span(self.limit.as_secs())),
                 )
                 .next("see `orama status`"));
             }
-            if why != said {
-                self.output.progress(&why);
-                said = why;
-            }
-            self.output.bar(self.done, self.of, "nodes");
-            std::thread::sleep(pause(began.elapsed()));
         }
     }
 }

@@ -20,6 +20,7 @@ use super::file::NodeFile;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::{suggest, text};
 
 /// WireGuard retries a handshake every 5 s.
@@ -78,16 +79,16 @@ pub fn run(args: &ReconnectArgs, connection: &Connection, output: &Output) -> Re
     let local = local::Local::read(args, connection)?;
     let (files, begun, mut said) = (local.nodes(), Instant::now(), BTreeSet::new());
     output.progress(&format!("contacting {} nodes", files.len()));
+    let wait = Wait::up_to(Duration::from_secs(args.wait)).every(LOOK_EVERY);
     let (visits, problems) = loop {
         let (visits, failures) = visit_all(&files, args, begun);
         refuse_strangers(&visits, &args.moves)?;
         let problems = problems(&visits, &failures);
         let notes = failures.iter().map(|failure| failure.what().to_owned()).chain(problems.clone());
         notes.filter(|note| said.insert(note.clone())).for_each(|note| output.progress(&note));
-        if problems.is_empty() || begun.elapsed() + LOOK_EVERY > Duration::from_secs(args.wait) {
+        if problems.is_empty() || !wait.again_quietly() {
             break (visits, problems);
         }
-        std::thread::sleep(LOOK_EVERY);
     };
     let is_confirmed =
         |wg_ip| visits.iter().any(|visit| visit.wg_ip == wg_ip || visit.heard.contains(&wg_ip));

@@ -1,6 +1,6 @@
 //! `orama node promote` and `orama node demote`. Run again, either continues where it was interrupted.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_config::statement::{Authority, body};
@@ -12,12 +12,13 @@ use orama_protocol::states::NodePhase;
 use serde_json::json;
 
 use super::{Node, leave};
-use crate::cluster::rotate;
+use crate::cluster::rotate::{self, Cause, Rotated};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{Gateway, decode};
+use crate::gateway::{Gateway, PATIENCE};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{statement, suggest, text};
 
@@ -52,13 +53,26 @@ pub fn promote(args: &RoleArgs, gateway: &Gateway, output: &Output) -> Result<()
 }
 
 pub fn demote(args: &RoleArgs, force: bool, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let gateway = connection.with_key()?;
+    // First, as the old credentials may no longer work.
+    let (resumed, gateway) = match rotate::resume(Cause::Demoted(args.node.to_id()), connection, output)? {
+        Some((rotated, gateway)) => (Some(rotated), gateway),
+        None => (None, connection.with_key()?),
+    };
     let change = Change::prepare(args, NodeRole::Worker, &gateway, output)?;
     let node_id = &change.node_id;
     // Only a node with an entry has ever had the secret.
     if !change.is_needed && !change.had_entry {
         let json = json!({ "node_id": node_id, "role": change.role, "rotation": null });
         output.answer(&json, &format!("{node_id} has always been a worker"));
+        return Ok(());
+    }
+    let report = |rotation: Option<Rotated>| {
+        let how = rotation.as_ref().map_or("the cluster secret was rotated since".into(), Rotated::to_string);
+        let json = json!({ "node_id": node_id, "role": change.role, "rotation": rotation });
+        output.answer(&json, &format!("{node_id} is a worker\n{how}"));
+    };
+    if !change.is_needed && rotate::has_excluded(node_id, &gateway)? {
+        report(resumed);
         return Ok(());
     }
     args.consent.ask(&format!(
@@ -73,9 +87,7 @@ pub fn demote(args: &RoleArgs, force: bool, connection: &Connection, output: &Ou
         change.wait()?;
     }
     output.progress(&format!("rotating the cluster secret, which {node_id} still knows"));
-    let rotation = rotate::now(node_id, connection, &args.wallet, output)?;
-    let human = format!("{node_id} is a worker\n{rotation}");
-    output.answer(&json!({ "node_id": node_id, "role": change.role, "rotation": rotation }), &human);
+    report(Some(rotate::now(node_id, connection, &args.wallet, output)?));
     Ok(())
 }
 
@@ -137,52 +149,31 @@ impl<'a> Change<'a> {
     fn submit(&self, force: bool) -> Result<(), Failure> {
         let statement = statement::sign(self.gateway, &self.roles, &self.args.wallet, self.output)?;
         let request = RoleChange { node_id: self.node_id.clone(), statement, force };
-        match self.gateway.post(ROLE_PATH, &request) {
-            Ok(_) => Ok(()),
-            // A leader that demotes its own node is stopped before it can answer.
-            Err(error) if error.is_transient() && self.is_recorded() => Ok(()),
-            Err(error) => Err(error.into_failure(&self.doing)),
-        }
-    }
-
-    /// Whether the next leader knows the new role.
-    fn is_recorded(&self) -> bool {
-        let began = Instant::now();
-        loop {
-            match self.gateway.get(ROLE_PATH).and_then(|body| decode::<RoleList>(ROLE_PATH, &body)) {
-                Ok(list) => return list.nodes.get(&self.node_id).is_some_and(|node| node.role == self.role),
-                Err(error) if error.is_transient() && began.elapsed().as_secs() < self.args.wait => {
-                    std::thread::sleep(LOOK_EVERY);
-                }
-                Err(_) => return false,
-            }
-        }
+        // A leader that demotes its own node is stopped before it can answer.
+        let gateway = self.gateway.with_patience(PATIENCE.max(Duration::from_secs(self.args.wait)));
+        gateway.post(ROLE_PATH, &request).map(drop).map_err(|error| error.into_failure(&self.doing))
     }
 
     /// The gateway that answers may be the one that is restarted.
     fn wait(&self) -> Result<(), Failure> {
-        let (began, mut said, node_id) = (Instant::now(), String::new(), &self.node_id);
+        let (gateway, node_id) = (self.gateway.with_patience(Duration::ZERO), &self.node_id);
+        let mut wait = Wait::up_to(Duration::from_secs(self.args.wait)).every(LOOK_EVERY);
         loop {
-            let step =
-                match self.gateway.read::<Status>(&format!("/v1/node/status?node_id={node_id}"), "waiting") {
-                    Ok(status) => {
-                        awaited(&status, self.role).map(|what| format!("waiting for {node_id} to {what}"))
-                    }
-                    Err(failure) => Some(failure.what().to_owned()),
-                };
+            let step = match gateway.read::<Status>(&format!("/v1/node/status?node_id={node_id}"), "waiting")
+            {
+                Ok(status) => {
+                    awaited(&status, self.role).map(|what| format!("waiting for {node_id} to {what}"))
+                }
+                Err(failure) => Some(failure.what().to_owned()),
+            };
             let Some(step) = step else { return Ok(()) };
-            if began.elapsed().as_secs() >= self.args.wait {
+            if !wait.again(&step) {
                 let again = suggest::command(&["node", verb(self.role), node_id]);
                 let or =
                     if self.role.is_worker() { ", or add --force to rotate without waiting" } else { "" };
                 let what = format!("timed out after {}: {step}", text::span(self.args.wait));
                 return Err(Failure::new(Exit::Unfinished, what).next(format!("run `{again}` again{or}")));
             }
-            if step != said {
-                self.output.progress(&step);
-                said = step;
-            }
-            std::thread::sleep(LOOK_EVERY);
         }
     }
 }

@@ -22,6 +22,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// The id, as far as it is known without a gateway.
+    pub fn to_id(&self) -> String {
+        self.address().map_or_else(|| self.name(), orama_protocol::node_id)
+    }
+
     /// By its id, name or mesh address.
     pub fn named(name: &str) -> Self {
         Self { node: Some(name.to_owned()), node_id: None, wg_ip: None }

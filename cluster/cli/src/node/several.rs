@@ -136,7 +136,7 @@ pub fn resume(failure: Failure, words: &[&str], remaining: &[&str]) -> Failure {
 
 /// For following a change: a degraded report may lack a node or the rollout, so it counts as a failure that passes.
 pub fn current_report(gateway: &Gateway) -> Result<FleetReport, CallError> {
-    let (_, report) = monitor::fetch(gateway)?;
+    let (_, report) = monitor::fetch(&gateway.with_patience(Duration::ZERO))?;
     let Some(why) = &report.degraded else { return Ok(report) };
     Err(CallError::Status { url: gateway.cluster().into(), status: 503, error: text::printable(why, 200) })
 }

@@ -1,11 +1,12 @@
 //! `orama owner add`, `remove`, `replace` and `set`: drafts a succession, collects its signatures and submits it.
-//! Nothing changes before the last step, so an interrupted command can simply be run again.
+//! Run again after an interruption, the command finds its succession and does only what follows it.
 
 use clap::Args;
 use orama_config::statement::of_successions;
 use orama_protocol::owner::{OWNER_SIGNED_PATH, SignedTexts};
+use orama_protocol::statement::Delivery;
 use orama_wallet::Address;
-use orama_wallet::owner::{Holder, Owner, OwnerError, Succession};
+use orama_wallet::owner::{Holder, KIND, Owner, OwnerError, Succession};
 
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -33,7 +34,26 @@ pub fn run(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let state = statement::state(gateway)?;
+    let is_done = |owner: &Owner| {
+        owner.number() > 0
+            && (removed.is_some() || !added.is_empty() || args.threshold.is_some())
+            && removed.is_none_or(|wallet| {
+                owner.former().contains(&wallet) || added.iter().any(|it| it.wallet == wallet)
+            })
+            && added.iter().all(|holder| owner.holders().contains(holder))
+            && args.threshold.is_none_or(|threshold| threshold == owner.threshold())
+    };
+    let state = match statement::state(gateway) {
+        // The sign-in of a removed wallet has ended, but the successions are public.
+        Err(failure) if failure.exit == Exit::Unauthorized => {
+            let owner = removed.and_then(|wallet| super::at_gateway(gateway, &wallet).ok());
+            let owner = owner.filter(is_done).ok_or(failure)?;
+            output.warning("cannot list the nodes that have yet to learn of the new owner: not signed in");
+            finish((&owner, removed), None, None, gateway, output);
+            return Ok(());
+        }
+        state => state?,
+    };
     let owner = statement::owner_of(&state)?.ok_or_else(super::no_owner)?;
     let refused = |why: String| {
         Failure::new(Exit::Usage, format!("{DOING}: {why}"))
@@ -41,6 +61,15 @@ pub fn run(
     };
     if !gateway.uses_tls() {
         return Err(refused("this gateway is reached without TLS".into()).next("use its https URL"));
+    }
+    if let Some(latest) = state.latest(KIND).filter(|_| is_done(&owner)) {
+        output.progress("the owner has been changed already; finishing the remaining steps");
+        let delivery = statement::send(gateway, latest)?;
+        let wallet = Wallet::find(&args.wallet)?;
+        let stays =
+            removed.is_none() || super::holder(&wallet, None, output).is_ok_and(|it| owner.has(&it.wallet));
+        finish((&owner, removed), Some(delivery), stays.then_some(&wallet), gateway, output);
+        return Ok(());
     }
     if let Some(stranger) = removed.filter(|wallet| !owner.has(wallet)) {
         return Err(refused(format!("{stranger} is not one of its wallets")));
@@ -87,23 +116,35 @@ pub fn run(
             false => failure,
         })?;
 
-    // The wallet that has just left can no longer open, or sign for, what follows.
-    if signatures[0].recover(&next.text()).is_ok_and(|key| successor.has(&key.address())) {
-        crate::cluster::follow_owner(gateway, &wallet, output);
+    let stays = signatures[0].recover(&next.text()).is_ok_and(|key| successor.has(&key.address()));
+    finish((&successor, removed), Some(delivery), stays.then_some(&wallet), gateway, output);
+    Ok(())
+}
+
+/// What follows a succession. There is no `wallet` if it has just left, as it can no longer open or sign anything.
+fn finish(
+    (successor, removed): (&Owner, Option<Address>),
+    delivery: Option<Delivery>,
+    wallet: Option<&Wallet>,
+    gateway: &Gateway,
+    output: &Output,
+) {
+    if let Some(wallet) = wallet {
+        crate::cluster::follow_owner(gateway, wallet, output);
     } else {
         let (export, check) =
             (suggest::command(&["node", "export-recovery"]), suggest::command(&["cluster", "check"]));
         output
             .warning(&format!("with a wallet of the new owner, run `orama login`, `{export}` and `{check}`"));
     }
-    if owner.wallets().iter().any(|wallet| !successor.has(wallet)) {
+    if removed.is_some_and(|wallet| !successor.has(&wallet)) {
         let rotate = suggest::command(&["cluster", "rotate"]);
         output
             .warning(&format!("the removed wallet may know the cluster secret and API keys: run `{rotate}`"));
     }
-    let behind = delivery.nodes.into_iter().filter(|(_, receipt)| !receipt.has).map(|(id, _)| id);
-    super::report(&successor, behind.collect(), output);
-    Ok(())
+    let receipts = delivery.into_iter().flat_map(|delivery| delivery.nodes);
+    let behind = receipts.filter(|(_, receipt)| !receipt.has).map(|(id, _)| id);
+    super::report(successor, behind.collect(), output);
 }
 
 /// No succession names the founder's sealing key, so a founder who stays proves it here.

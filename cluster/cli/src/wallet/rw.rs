@@ -7,12 +7,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_wallet::{Signature, opened_key};
 use zeroize::Zeroizing;
 
 use crate::failure::{Exit, Failure};
+use crate::wait::Wait;
 
 /// Longest answer, bytes; a signature has 132 characters.
 const ANSWER_LIMIT_BYTES: usize = 4096;
@@ -95,11 +96,11 @@ fn run(program: &Path, arguments: &[&str]) -> Result<Zeroizing<Vec<u8>>, Failure
 }
 
 fn wait(child: &mut Child) -> Result<std::process::ExitStatus, String> {
-    let end = Instant::now() + PATIENCE;
+    let wait = Wait::up_to(PATIENCE).every(LOOK_EVERY);
     loop {
         match child.try_wait() {
             Ok(Some(status)) => return Ok(status),
-            Ok(None) if Instant::now() < end => std::thread::sleep(LOOK_EVERY),
+            Ok(None) if wait.again_quietly() => {}
             Ok(None) => {
                 // It may have ended this moment; either way it is waited for.
                 let _ = child.kill();

@@ -18,7 +18,8 @@ const REPORT: &str = r#"{"at":"2026-01-01T00:00:00Z","nodes":[{"node_id":"node-1
     "version":"2","uptime_seconds":1,"unhealthy_services":[],"detail":""}]}"#;
 
 /// `node-10.0.0.2` runs release 2 and takes every statement; the nodes in `silent` do not answer. The word `nosuch` in
-/// the settings cuts the node off, and the word `tampered` is changed in the history.
+/// the settings cuts the node off, the word `tampered` is changed in the history, and with the word `slow` the network
+/// changes only after a second delivery.
 fn cluster(silent: Value) -> FakeGateway {
     let owner = SecretKey::from_bytes(&[0x11; 32]).unwrap().public_key().address();
     let held = Mutex::new(BTreeMap::<String, OwnerStatement>::new());
@@ -44,6 +45,8 @@ fn cluster(silent: Value) -> FakeGateway {
         let cut_off = held.get("settings").filter(|settings| settings.body.contains("nosuch"));
         let progress =
             cut_off.map(|settings| json!({ "sequence": settings.sequence, "network": "reverted" }));
+        let is_slow = history.len() == 1 && held.values().any(|it| it.body.contains("slow"));
+        let progress = progress.or(is_slow.then(|| json!({ "sequence": 1, "network": "pending" })));
         let head = |it: &OwnerStatement| json!({ "sequence": it.sequence, "sha256": it.sha256() });
         let node = json!({
             "held": held.iter().map(|(kind, it)| (kind, head(it))).collect::<BTreeMap<_, _>>(),
@@ -93,6 +96,15 @@ fn what_get_prints_can_be_edited_and_applied_without_showing_a_secret() {
     assert!(!last.text().contains("hunter") && last.secret.unwrap().expose().contains("hunter2"));
     let ran = apply(&orama, &gateway, &BACKUP.replace("hunter2", "hunter3"), "--dry-run");
     assert!(ran.out.contains("~ backup.secret_access_key: a new secret"), "{ran:?}");
+}
+
+#[test]
+fn a_second_apply_finishes_the_same_revision() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    orama.file("settings.toml", "[update]\nchannel = 'slow'\n");
+    assert_eq!(change(&orama, &gateway, &["apply", "settings.toml", "--no-wait"]).code, 0);
+    let ran = change(&orama, &gateway, &["apply", "settings.toml"]);
+    assert_eq!(ran.out, "applied: 1 of 1 nodes have revision 1\n", "{ran:?}");
 }
 
 fn change(orama: &Orama, gateway: &FakeGateway, words: &[&str]) -> Ran {

@@ -212,7 +212,7 @@ fn enrollment_reaches_the_node_through_the_proxy() {
         let ran = enroll(variable, format!("{prefix}{}", proxy.address));
         assert_eq!((ran.code, proxy.seen()), (0, vec![expected]), "{ran:?}");
     }
-    assert!(gateway.requests()[0].body.contains(r#""node_ip":"127.0.0.1""#));
+    assert!(gateway.requests()[1].body.contains(r#""node_ip":"127.0.0.1""#));
     for value in [format!("127.0.0.1:{}", closed_port()), format!("me:wrong@{}", FakeProxy::start().address)]
     {
         let ran = enroll("http_proxy", value);

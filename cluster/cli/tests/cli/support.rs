@@ -1,5 +1,6 @@
 //! A gateway of a few lines, over real sockets, and the command under test in a folder of its own.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixListener;
@@ -16,6 +17,8 @@ pub struct Request {
     /// `GET /path?query`.
     pub line: String,
     pub authorization: String,
+    /// The other headers, by lower-case name.
+    pub headers: BTreeMap<String, String>,
     pub body: String,
 }
 
@@ -32,6 +35,13 @@ pub fn ok(body: &str) -> Answer {
 
 pub fn error(status: u16, text: &str) -> Answer {
     Answer::Json(status, serde_json::json!({ "error": text }).to_string())
+}
+
+/// The response during an election.
+pub fn unavailable() -> Answer {
+    let problem =
+        serde_json::json!({ "error": "no leader", "code": orama_protocol::retry::UNAVAILABLE_CODE });
+    Answer::Json(503, problem.to_string())
 }
 
 pub struct FakeGateway {
@@ -116,6 +126,7 @@ pub fn serve<S: Read + Write>(
 
 fn read_request(reader: &mut impl BufRead) -> Option<Request> {
     let (mut line, mut authorization, mut length) = (String::new(), String::new(), 0);
+    let mut headers = BTreeMap::new();
     reader.read_line(&mut line).ok().filter(|read| *read > 0)?;
     loop {
         let mut header = String::new();
@@ -128,13 +139,17 @@ fn read_request(reader: &mut impl BufRead) -> Option<Request> {
         match name.to_ascii_lowercase().as_str() {
             "authorization" => authorization = value.trim().to_owned(),
             "content-length" => length = value.trim().parse().ok()?,
-            _ => {}
+            other => drop(headers.insert(other.to_owned(), value.trim().to_owned())),
         }
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
+    // An upload keeps its chunk headers.
+    while headers.contains_key("transfer-encoding") && !body.ends_with(b"0\r\n\r\n") {
+        reader.read_until(b'\n', &mut body).ok().filter(|read| *read > 0)?;
+    }
     let line = line.trim_end().trim_end_matches(" HTTP/1.1").to_owned();
-    Some(Request { line, authorization, body: String::from_utf8(body).ok()? })
+    Some(Request { line, authorization, headers, body: String::from_utf8(body).ok()? })
 }
 
 /// How a run of the command ended.

@@ -60,7 +60,7 @@ impl Entry {
             return Ok(entry);
         }
         let through_gateway = || {
-            let gateway = connection.with_key()?;
+            let gateway = connection.with_key()?.for_diagnosis();
             let node_id = replicas::any_survey(&gateway, lost)?.node_id;
             Ok(Self { node_id, way: Way::Gateway(Box::new(gateway)), answering: BTreeSet::new() })
         };

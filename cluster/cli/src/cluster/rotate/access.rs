@@ -22,6 +22,15 @@ pub struct Access {
     pub fingerprint: String,
     certificate: String,
     key: Redacted,
+    pub cause: Option<Cause>,
+}
+
+/// The command that began a rotation, with its node's id. Run again, it resumes only that one.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cause {
+    Demoted(String),
+    Revoked(String),
 }
 
 impl Access {
@@ -29,7 +38,7 @@ impl Access {
         let common = Common::new(secret.expose(), Vec::new());
         let (certificate, key) = (common.tls_certificate(GATEWAY), common.secret_of(OPERATOR));
         let fingerprint = hex(&gateway::fingerprint(certificate.as_bytes())?);
-        Ok(Self { fingerprint, certificate, key: Redacted::new(key.to_string()) })
+        Ok(Self { fingerprint, certificate, key: Redacted::new(key.to_string()), cause: None })
     }
 
     pub fn sha256(&self) -> Result<[u8; 32], Failure> {
@@ -60,12 +69,11 @@ impl Access {
         files.filter_map(|path| read_toml(&path).ok().flatten()).collect()
     }
 
-    /// Returns the files of certificate and key. The pending file goes last, so an interrupted call is repeated.
+    /// Returns the files of certificate and key. The pending file stays, so an interrupted call is repeated.
     pub fn adopt(&self, environment: &Environment) -> Result<(PathBuf, PathBuf), Failure> {
         let key = own_file(environment, environment.settings.api_key_file.as_deref(), "first.key");
         write_private(&key, self.key.expose().as_bytes())?;
         let ca = pin(environment, &self.certificate, Some(key.clone()))?;
-        Self::pending(environment).iter().for_each(|access| access.discard(environment));
         Ok((ca, key))
     }
 }

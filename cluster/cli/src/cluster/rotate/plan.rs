@@ -63,6 +63,18 @@ fn decided<B: Body>(statements: &ClusterStatements, owner: &Owner) -> Result<Opt
     body(latest).map(Some).map_err(refused)
 }
 
+/// Whether a rotation has finished since this node's demotion. The gateway's word alone would let it skip one.
+pub fn has_excluded(node_id: &str, gateway: &Gateway) -> Result<bool, Failure> {
+    let (state, statements) = (super::state(gateway).map_err(failed)?, statement::state(gateway)?);
+    let Some(owner) = statement::owner_of(&statements)? else { return Ok(false) };
+    let last: Rotation = decided(&statements, &owner)?.unwrap_or_default();
+    let roles: Roles = decided(&statements, &owner)?.unwrap_or_default();
+    Ok(roles.nodes.get(node_id).is_some_and(|entry| entry.role.is_worker())
+        && last.after.get(Roles::KIND) == statements.latest(Roles::KIND).map(|latest| &latest.sequence)
+        && gateway.cluster_name() == last.certificate
+        && !state.exposed.iter().any(|exposed| exposed == node_id))
+}
+
 impl Member {
     fn verify(
         node: &RotationNode,
@@ -138,7 +150,7 @@ impl Plan {
         Ok(Self { state, statements, owner, last, members })
     }
 
-    fn epoch(&self) -> u64 {
+    pub fn epoch(&self) -> u64 {
         self.last.epoch.max(self.state.epoch).saturating_add(1)
     }
 

@@ -66,7 +66,8 @@ impl Proxy {
         let addrs = route::resolve(&self.uri, details)?;
         let details =
             ConnectionDetails { uri: &self.uri, addrs, config: &config, ..route::restarted(details) };
-        let transport = RustlsConnector::default().connect(&details, Some(route::tcp(&details)?))?;
+        let transport =
+            RustlsConnector::default().connect(&details, Some(crate::gateway::tcp::connect(&details)?))?;
         Ok(transport.ok_or(ureq::Error::ConnectionFailed)?.boxed())
     }
 

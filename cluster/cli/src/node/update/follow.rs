@@ -1,7 +1,6 @@
 //! Follows nodes until each runs the release or has failed. With `--now`, also reboots them one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::{FleetReport, NodeReport, RolloutReport};
@@ -15,6 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::node::several::current_report;
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::{suggest, text};
 
 /// Between two polls of the fleet report.
@@ -85,7 +85,7 @@ impl Follow {
     }
 
     pub fn run(mut self, wait: Duration, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-        let (end, all) = (Instant::now() + wait, self.nodes.len());
+        let (waiting, all) = (Wait::up_to(wait).every(PAUSE), self.nodes.len());
         loop {
             match current_report(gateway) {
                 Ok(report) => self.step(report, gateway, output)?,
@@ -105,7 +105,8 @@ impl Follow {
                         .next("`orama node update` shows the state of each node")),
                 };
             }
-            if Instant::now() + PAUSE > end {
+            output.bar(all - self.nodes.len(), all, "nodes");
+            if !waiting.again_quietly() {
                 let mut again =
                     vec!["node", "update", if self.apply.is_some() { "--now" } else { "--watch" }];
                 again.extend(self.to.iter().filter(|_| self.apply.is_some()).flat_map(|to| ["--to", to]));
@@ -116,8 +117,6 @@ impl Follow {
                 let what = format!("not updated after {}: {}", text::span(wait.as_secs()), open.join(", "));
                 return Err(Failure::new(Exit::Unfinished, what).next(format!("resume with `{watch}`")));
             }
-            output.bar(all - self.nodes.len(), all, "nodes");
-            thread::sleep(PAUSE);
         }
     }
 
@@ -214,7 +213,9 @@ impl Apply {
                 self.refused.insert(id.clone(), (Instant::now(), why));
             }
             // It may reboot even though no response arrived.
-            Ok(_) | Err(CallError::Timeout(_) | CallError::Status { status: 502 | 503, .. }) => {
+            Ok(_)
+            | Err(CallError::Lost(_) | CallError::Timeout(_) | CallError::Status { status: 502 | 503, .. }) =>
+            {
                 self.refused.remove(id);
                 self.rebooting = Some((id.clone(), Instant::now()));
             }

@@ -2,7 +2,7 @@
 //! time. Each node checks the statement and its other slot itself.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::agent::Status;
@@ -18,6 +18,7 @@ use crate::node::agent::{self, NodeAgent, TunnelMode};
 use crate::node::file;
 use crate::node::several::{self, Nodes};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{statement, suggest, text};
 
@@ -92,7 +93,7 @@ pub fn run(args: &RollbackArgs, gateway: &Gateway, output: &Output) -> Result<()
             Route::Direct(_) => failure,
         };
         let outcome = match target.command(args, output).map_err(resume)? {
-            Ok(()) => Ok(target.until_back(args, output).map_err(resume)?),
+            Ok(()) => Ok(target.until_back(args).map_err(resume)?),
             // It stays up, so the others can go on.
             Err(refusal) => Err(refusal),
         };
@@ -210,7 +211,7 @@ impl Route<'_> {
             Self::Direct(agent) => agent.status(),
             Self::Gateway(gateway) => {
                 let path = format!("/v1/node/status?node_id={id}");
-                gateway::decode(&path, &gateway.get(&path)?)
+                gateway::decode(&path, &gateway.for_diagnosis().get(&path)?)
             }
         }
     }
@@ -236,7 +237,7 @@ impl Target<'_> {
             ));
         }
         let was_lost = std::cell::Cell::new(false);
-        until(args, output, || {
+        until(args, || {
             // The command may have arrived although its answer did not.
             let is_under_way =
                 |now: Status| now.version != self.status.version || now.phase == NodePhase::Rebooting;
@@ -245,7 +246,10 @@ impl Target<'_> {
             }
             let answer = match &self.route {
                 Route::Direct(agent) => agent.post(AGENT_ROLLBACK_PATH, &request),
-                Route::Gateway(gateway) => gateway.post(&format!("{ROLLBACK_PATH}?node_id={id}"), &request),
+                // Each attempt must follow the check above.
+                Route::Gateway(gateway) => gateway
+                    .with_patience(Duration::ZERO)
+                    .post(&format!("{ROLLBACK_PATH}?node_id={id}"), &request),
             };
             let refusal = |error: CallError| {
                 let next = format!("see `{}`", suggest::command(&["node", "update", id]));
@@ -255,6 +259,7 @@ impl Target<'_> {
             Ok(match answer {
                 // It may reboot, and take the gateway with it, before the answer arrives.
                 Ok(_) | Err(CallError::Timeout(_) | CallError::Status { status: 502, .. }) => Ok(Ok(())),
+                Err(CallError::Lost(cause)) if matches!(*cause, CallError::Timeout(_)) => Ok(Ok(())),
                 // Waiting for it would keep the other nodes on the release.
                 Err(error @ CallError::Status { status: 503, .. })
                     if self.route.status(id).is_ok_and(is_locked) =>
@@ -272,9 +277,9 @@ impl Target<'_> {
     }
 
     /// The version that it then runs. A node that was healthy must be healthy again.
-    fn until_back(&self, args: &RollbackArgs, output: &Output) -> Result<String, Failure> {
+    fn until_back(&self, args: &RollbackArgs) -> Result<String, Failure> {
         let (id, before) = (&self.id, &self.status);
-        until(args, output, || {
+        until(args, || {
             let Ok(now) = self.route.status(id) else {
                 return Ok(Err(format!("waiting for {id} to answer")));
             };
@@ -296,23 +301,17 @@ impl Target<'_> {
 /// Polls until `look` gives a value instead of what it waits for.
 fn until<T>(
     args: &RollbackArgs,
-    output: &Output,
     look: impl Fn() -> Result<Result<T, String>, Failure>,
 ) -> Result<T, Failure> {
-    let (began, mut said) = (Instant::now(), String::new());
+    let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(LOOK_EVERY);
     loop {
         let why = match look()? {
             Ok(value) => return Ok(value),
             Err(why) => why,
         };
-        if began.elapsed() >= Duration::from_secs(args.wait) {
+        if !wait.again(&why) {
             let what = format!("timed out after {}: {why}", text::span(args.wait));
             return Err(Failure::new(Exit::Unfinished, what).next("see `orama status`"));
         }
-        if why != said {
-            output.progress(&why);
-            said = why;
-        }
-        std::thread::sleep(LOOK_EVERY);
     }
 }
