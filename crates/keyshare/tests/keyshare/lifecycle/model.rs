@@ -367,6 +367,11 @@ impl Cluster {
     }
 }
 
+/// A power cut and a loss in the same history take a minute to explore, so only `--full` combines them.
+fn budgets() -> &'static [[u8; 3]] {
+    if std::env::var_os("ORAMA_TEST_FULL").is_some() { &[[1, 1, 6]] } else { &[[1, 0, 6], [0, 1, 6]] }
+}
+
 fn check(first: Presence, committee: Committee, [crashes, losses, ticks]: [u8; 3]) {
     let model =
         Life { budget: Budget { crashes, losses, ticks }, memberships: memberships(first), committee };
@@ -377,7 +382,9 @@ fn check(first: Presence, committee: Committee, [crashes, losses, ticks]: [u8; 3
 
 #[test]
 fn every_order_of_a_power_cut_and_a_loss() {
-    check(Presence::Leaving, Committee::default(), [1, 1, 6]);
+    for budget in budgets() {
+        check(Presence::Leaving, Committee::default(), *budget);
+    }
 }
 
 #[test]
@@ -387,8 +394,7 @@ fn every_order_of_a_change_of_committee() {
     let mut committees =
         (0..=u8::MAX).map(|salt| Committee::new(Some(4), &[salt], (1..=GUARDIANS).map(seat)));
     let committee = committees.find(|it| !it.choose(&all).contains(&guardian(1))).unwrap();
-    let is_full = std::env::var_os("ORAMA_TEST_FULL").is_some();
-    for budget in if is_full { &[[1, 1, 6]][..] } else { &[[1, 0, 6], [0, 1, 6]] } {
+    for budget in budgets() {
         check(Presence::Alive, committee.clone(), *budget);
     }
 }

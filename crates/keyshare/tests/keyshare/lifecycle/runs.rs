@@ -24,7 +24,7 @@ const SMALL: Plan = Plan { start: 6, most: 9, committee: 15, incidents: 25, limi
 const COMMITTEES: Plan = Plan { start: 9, most: 13, committee: 6, incidents: 25, limit: 600_000 };
 const LARGE: Plan = Plan { start: 40, most: 50, committee: 15, incidents: 8, limit: 6_000_000 };
 
-/// Seeds of the gate, and of `cargo xtask test --full`.
+/// Seeds of `cargo xtask test`, without and with `--full`.
 const SMALL_SEEDS: u64 = 400;
 const SMALL_SEEDS_FULL: u64 = 2_000;
 const COMMITTEE_SEEDS: u64 = 24;
