@@ -24,8 +24,9 @@ use crate::unlock::{Keeper, Recovered};
 
 /// Seconds between packets to the operator's machine that keep its way to us open.
 const KEEPALIVE_SECONDS: u16 = 25;
-/// How long the gateway may take to say that it keeps the answer.
-const KEPT_LIMIT: Duration = Duration::from_secs(20);
+/// How long the gateway may take to say that it keeps the answer: its registry may be away while it stores an earlier
+/// step, and again for the answer. A lost gateway is noticed sooner, by its socket.
+const KEPT_LIMIT: Duration = orama_protocol::retry::OUTAGE_LIMIT.saturating_mul(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryProblem {

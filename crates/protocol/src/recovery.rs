@@ -5,10 +5,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::invite::SealedRecovery;
 use crate::states::RecoveryState;
 
-/// `GET` on the gateway with the invite token: [`RecoveryHandout`].
+/// `GET` on the gateway with the invite token: [`EnrollmentState`].
 pub const RECOVERY_PATH: &str = "/v1/node/enroll/recovery";
+/// `POST` on the gateway with the invite token: [`RecoveryReceipt`].
+pub const RECEIPT_PATH: &str = "/v1/node/enroll/receipt";
 /// `GET` on the agent's API while the owner's wallet keeps the key: [`RecoveryKey`].
 pub const RECOVERY_KEY_PATH: &str = "/v1/agent/recovery-key";
 /// `POST` on the gateway: [`SealingKeyChoice`].
@@ -74,6 +77,54 @@ pub struct RecoveryHandout {
     /// A node that enrolls now starts without guardians, so only a recovery key can unlock it after a reboot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needed: bool,
+}
+
+/// How far the enrollment with an invite has come, and whether the gateway has its recovery key.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RecoveryHandout")]
+#[non_exhaustive]
+pub struct EnrollmentState {
+    #[serde(flatten)]
+    pub recovery: RecoveryHandout,
+    /// The member that the invite admitted. Older gateways do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<InvitedNode>,
+    /// Its recovery file, if that was requested with an escrow and has no receipt yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<SealedRecovery>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct InvitedNode {
+    pub node_id: String,
+    pub wg_ip: String,
+    pub node_ip: String,
+    pub wireguard_public_key: String,
+    /// It has committed its volume, so its recovery key is final.
+    pub confirmed: bool,
+    /// It is provisioning, and connected to the leading gateway.
+    pub connected: bool,
+    /// Its last provisioning step.
+    pub step: String,
+}
+
+/// Has the gateway keep a requested recovery file for the owner, until a receipt says that it is on disk. The stored
+/// file's `admission` holds the request's statement and signature.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecoveryEscrow {
+    /// The private half of the request's operator key, sealed to the owner; hex.
+    pub sealed_operator_key: String,
+    /// SHA-256 of the receipt's text; hex.
+    pub receipt_digest: String,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecoveryReceipt {
+    /// Derived from the operator key, so that the invite alone cannot delete the file.
+    pub receipt: String,
 }
 
 /// The key of a node that nobody but the wallet opens, for keeping outside of the node.

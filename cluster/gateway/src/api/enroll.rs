@@ -2,29 +2,28 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::enroll::{Admission, EnrollResponse, PlaceAnswer};
 use orama_protocol::gateway::INVITE_ID_CHARS;
-use orama_protocol::recovery::{RecoveryHandout, RecoveryRequest};
+use orama_protocol::invite::SEALED_KEY_LIMIT_CHARS;
+use orama_protocol::recovery::{RecoveryEscrow, RecoveryHandout, RecoveryReceipt, RecoveryRequest};
+use orama_protocol::retry::{KEY_HEADER, OUTAGE_LIMIT};
 use orama_protocol::states::RecoveryState;
 use orama_protocol::{Redacted, empty_is_absent};
 use serde::Deserialize;
 use subtle::ConstantTimeEq;
+use tokio::time::Instant;
 
 use super::{ApiError, access, audit, request};
 use crate::clock::now;
-use crate::controllers::enrollment::attempt::{self, AttemptError};
+use crate::controllers::enrollment::attempt::{self, ATTEMPT_LIMIT, AttemptError};
 use crate::controllers::enrollment::code::well_formed_code;
 use crate::controllers::enrollment::{Enrollment, socket as enrollment_socket};
 use crate::registry::invite::Unusable;
 use crate::registry::{Blocking as _, Registry};
 use crate::token;
-
-/// When the operator is answered at the latest; the client gives up after 60 s.
-const OPERATOR_LIMIT: Duration = Duration::from_secs(45);
 
 /// `orama_protocol::enroll::EnrollRequest` without its token, which may also come in the header alone.
 #[derive(Deserialize, schemars::JsonSchema)]
@@ -38,6 +37,8 @@ pub struct Body {
     recovery: Option<RecoveryRequest>,
     #[serde(default)]
     admission: Option<Admission>,
+    #[serde(default)]
+    escrow: Option<RecoveryEscrow>,
 }
 
 /// Its token, out of a body that may be wrong in everything else: who holds no invite learns nothing about it.
@@ -54,17 +55,18 @@ pub async fn enroll(
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
+    let began = Instant::now();
     let bytes = request::body(payload).await?;
     let invite = invite(&request, &bytes)?;
     let digest = token::digest(&invite);
     let asked = digest.clone();
-    if let Err(why) = registry.store(move |registry| registry.check_invite(&asked, now())).await? {
+    if let Err(why) = registry.store(move |registry| registry.resumable_invite(&asked, now())).await? {
         return Err(unusable(&request, why));
     }
 
     let who = format!("invite {digest:.INVITE_ID_CHARS$}");
     let order = audit::begin(&request, who, audit::summary(request.path(), &bytes)).await?;
-    audit::finish(order, carry_out(enrollment.into_inner(), &request, digest, &bytes).await).await
+    audit::finish(order, carry_out(enrollment.into_inner(), &request, digest, &bytes, began).await).await
 }
 
 async fn carry_out(
@@ -72,6 +74,7 @@ async fn carry_out(
     request: &HttpRequest,
     digest: String,
     bytes: &[u8],
+    began: Instant,
 ) -> Result<HttpResponse, ApiError> {
     let mut body: Body = request::json(bytes)?;
     // People type it.
@@ -79,6 +82,14 @@ async fn carry_out(
     let node_ip = node_ip(&body.node_ip)?;
     if !well_formed_code(&body.code) {
         return Err(ApiError::bad_request("code is not 8 characters of Crockford base32"));
+    }
+    let is_hex =
+        |text: &str, limit| (1..=limit).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_hexdigit());
+    if let Some(escrow) = &body.escrow
+        && !(is_hex(&escrow.sealed_operator_key, SEALED_KEY_LIMIT_CHARS)
+            && is_hex(&escrow.receipt_digest, 64))
+    {
+        return Err(ApiError::bad_request("escrow does not hold a sealed key and a digest in hex"));
     }
     let asked = attempt::Request {
         invite: digest,
@@ -89,13 +100,15 @@ async fn carry_out(
         admission: body.admission,
         caller: request.peer_addr(),
     };
+    let repeats = request.headers().contains_key(KEY_HEADER);
+    let deadline = began + if repeats { ATTEMPT_LIMIT + OUTAGE_LIMIT } else { ATTEMPT_LIMIT };
     // A task of its own: when the operator hangs up, what was begun is still brought to an end.
-    let task = actix_web::rt::spawn(enrollment.enroll(asked));
-    let enrolled = match tokio::time::timeout(OPERATOR_LIMIT, task).await {
-        Ok(Ok(result)) => result.map_err(|error| refuse(&error))?,
-        Ok(Err(error)) => return Err(refuse(&error.into())),
-        Err(_) => return Err(refuse(&AttemptError::TooSlow)),
-    };
+    let task = actix_web::rt::spawn(enrollment.enroll_until(asked, body.escrow, deadline));
+    let enrolled = task.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| match error {
+        // After a 404 the client waits for the node to reconnect.
+        AttemptError::NodeLeft if repeats => ApiError::new(StatusCode::NOT_FOUND, error.to_string()),
+        error => refuse(&error),
+    })?;
     tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %request::peer(request), "registered");
     Ok(HttpResponse::Ok().json(EnrollResponse {
         status: "enrolled".into(),
@@ -104,7 +117,7 @@ async fn carry_out(
     }))
 }
 
-/// How far the recovery key is that was asked for with this invite, which is used up by then. A command asks here before,
+/// How far the enrollment with this invite is, and its recovery key. A command asks here before,
 /// too: a gateway that does not know this path would enroll without one.
 pub async fn recovery(
     _: request::NoQuery,
@@ -114,8 +127,8 @@ pub async fn recovery(
 ) -> Result<HttpResponse, ApiError> {
     let digest = token::digest(&invite(&request, b"")?);
     let asked = digest.clone();
-    if let Some(handout) = enrollment.store(move |enrollment| enrollment.recovery_key(&asked)).await? {
-        return Ok(HttpResponse::Ok().json(handout));
+    if let Some(state) = enrollment.store(move |enrollment| enrollment.state(&asked)).await? {
+        return Ok(HttpResponse::Ok().json(state));
     }
     match registry.store(move |registry| registry.check_invite(&digest, now())).await? {
         Ok(()) | Err(Unusable::Used | Unusable::Reserved) => {
@@ -128,6 +141,23 @@ pub async fn recovery(
     }
 }
 
+/// The recovery file of this invite's node is on the operator's disk.
+pub async fn receipt(
+    _: request::NoQuery,
+    enrollment: web::Data<Enrollment>,
+    request: HttpRequest,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let invite = token::digest(&invite(&request, b"")?);
+    let receipt: RecoveryReceipt = request::json(&request::body(payload).await?).unwrap_or_default();
+    let digest = token::digest(&Redacted::new(receipt.receipt.clone()));
+    if enrollment.store(move |enrollment| enrollment.take_receipt(&invite, &digest)).await? {
+        return Ok(HttpResponse::Ok().json(receipt));
+    }
+    let error = access::unauthorized("this is not the receipt of an enrollment with this invite token");
+    Err(access::wrong_credential(&request, error))
+}
+
 /// What the owner's wallet must sign before a node can be enrolled with this invite.
 pub async fn place(
     _: request::NoQuery,
@@ -137,9 +167,10 @@ pub async fn place(
 ) -> Result<HttpResponse, ApiError> {
     let digest = token::digest(&invite(&request, b"")?);
     let asked = digest.clone();
-    if let Err(why) = registry.store(move |registry| registry.check_invite(&asked, now())).await? {
+    if let Err(why) = registry.store(move |registry| registry.resumable_invite(&asked, now())).await? {
         return Err(unusable(&request, why));
     }
+    let _lock = enrollment.lock_invite(&digest).await;
     let place = enrollment.blocking(move |enrollment| enrollment.place(&digest)).await;
     Ok(HttpResponse::Ok().json(PlaceAnswer { place: place.map_err(|error| refuse(&error))? }))
 }
@@ -200,7 +231,8 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
             StatusCode::SERVICE_UNAVAILABLE
         }
         AttemptError::Refused(_) | AttemptError::NodeLeft => StatusCode::BAD_GATEWAY,
-        AttemptError::NoAnswer | AttemptError::TooSlow => StatusCode::GATEWAY_TIMEOUT,
+        AttemptError::NoAnswer => StatusCode::GATEWAY_TIMEOUT,
+        AttemptError::TooSlow => return ApiError::unavailable(error.to_string()),
         AttemptError::Store(error) => return ApiError::of_store(error),
         AttemptError::Random(_) | AttemptError::Lost(_) => {
             return ApiError::internal(error);

@@ -9,6 +9,7 @@ pub mod machine;
 pub mod node_config;
 pub mod place;
 mod recovery;
+mod resume;
 pub mod socket;
 pub mod waiting;
 
@@ -31,6 +32,7 @@ use crate::config::{ControlPlane, Overlay};
 use crate::registry::{Blocking as _, Node, Registry};
 use place::Places;
 use recovery::RecoveryDesk;
+use resume::Held;
 use waiting::WaitingNodes;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
@@ -47,6 +49,10 @@ pub struct Enrollment {
     waiting: Arc<WaitingNodes>,
     places: Places,
     recovery: RecoveryDesk,
+    /// By the digest of the token.
+    invites: Held<tokio::sync::Mutex<()>>,
+    /// WireGuard keys of the registered nodes whose sockets are open.
+    connected: Held<()>,
     standby: Option<Arc<Standby>>,
 }
 
@@ -69,6 +75,8 @@ impl Enrollment {
             waiting: Arc::default(),
             places: Places::default(),
             recovery: RecoveryDesk::default(),
+            invites: Held::default(),
+            connected: Held::default(),
             standby: None,
         }
     }
@@ -80,6 +88,10 @@ impl Enrollment {
     /// The file goes into the standby's copy too: the registry may have no quorum while this node is locked. Blocks.
     fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
         self.registry.keep_recovery(file)?;
+        self.update_standby()
+    }
+
+    fn update_standby(&self) -> Result<(), SqlError> {
         self.standby.as_ref().map_or(Ok(()), |standby| standby.catch_up(&self.registry))
     }
 

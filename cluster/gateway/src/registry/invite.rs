@@ -3,9 +3,33 @@
 
 /// Shortest and longest lifetime that can be asked for, seconds.
 pub const LIFETIME_SECONDS: std::ops::RangeInclusive<u64> = 60..=30 * 24 * 3600;
-/// How long one attempt holds an invite, seconds: longer than an attempt may take, so that only a crash of the
-/// gateway ever lets it run out.
-pub const RESERVATION_SECONDS: i64 = 90;
+/// How long one attempt holds an invite, seconds: longer than an attempt may take with a registry outage, so that
+/// only a crash of the gateway ever lets it run out.
+pub const RESERVATION_SECONDS: i64 = 180;
+
+/// The attempt that holds an invite, as text in `reserved_by`. It stays there when the invite is spent.
+#[derive(Clone)]
+pub(crate) struct Holder {
+    /// The machine's WireGuard key.
+    pub public_key: String,
+    pub code: String,
+    /// Empty without an escrow.
+    pub receipt_digest: String,
+}
+
+impl Holder {
+    /// None for the random word that earlier releases stored.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut words = text.split(' ').map(str::to_owned);
+        Some(Self { public_key: words.next()?, code: words.next()?, receipt_digest: words.next()? })
+    }
+}
+
+impl std::fmt::Display for Holder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {} {}", self.public_key, self.code, self.receipt_digest)
+    }
+}
 
 /// What the store knows of one invite; times in seconds since the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

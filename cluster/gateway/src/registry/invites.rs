@@ -2,8 +2,8 @@
 
 use orama_protocol::gateway::{INVITE_ID_CHARS, Invite as Shown};
 
-use super::invite::{Invite, RESERVATION_SECONDS, Unusable};
-use super::{Cells, Registry};
+use super::invite::{Holder, Invite, RESERVATION_SECONDS, Unusable};
+use super::{Cells, Node, NodeKey, Registry};
 use crate::clients::sql::{SqlError, Value};
 use crate::clock::rfc3339;
 
@@ -99,6 +99,59 @@ impl Registry {
         }
         // Between the two statements the other attempt may have given it back: say "reserved", which was true.
         Ok(Err(self.check_invite(digest, now)?.err().unwrap_or(Unusable::Reserved)))
+    }
+
+    /// Reserves the invite in place of any earlier attempt, which can then no longer spend it.
+    pub(crate) fn take_invite(
+        &self,
+        digest: &str,
+        holder: &Holder,
+        now: i64,
+    ) -> Result<Result<(), Unusable>, SqlError> {
+        let changed = self.execute(
+            "UPDATE invite_tokens SET reserved_by = ?, reserved_until = ? WHERE token = ? AND used_at IS NULL",
+            vec![Value::Text(holder.to_string()), (now + RESERVATION_SECONDS).into(), digest.into()],
+        )?;
+        Ok(if changed == 1 { Ok(()) } else { Err(Unusable::Used) })
+    }
+
+    /// The attempt that spent the invite, and its node unless that has failed, left or is being removed.
+    pub(crate) fn spent_invite(&self, digest: &str) -> Result<Option<(Holder, Option<Node>)>, SqlError> {
+        let mut rows = self.query(
+            "SELECT coalesce(reserved_by, ''), (SELECT node_id FROM wireguard_peers
+               WHERE instr(reserved_by, public_key || ' ') = 1 AND role = 'agent' AND leaving_at IS NULL
+                 AND public_key NOT IN (SELECT public_key FROM expelled))
+             FROM invite_tokens WHERE token = ? AND used_at IS NOT NULL",
+            vec![digest.into()],
+        )?;
+        let Some(mut cells) = rows.pop().map(Cells::new) else { return Ok(None) };
+        let Some(holder) = Holder::parse(&cells.text()?) else { return Ok(None) };
+        let node = cells.optional_text()?.map(|node_id| self.node(&NodeKey::Id(node_id)));
+        Ok(Some((holder, node.transpose()?.flatten())))
+    }
+
+    /// Like [`Self::check_invite`], but until it expires an invite may be reserved, or spent on a member, which is returned.
+    pub(crate) fn resumable_invite(
+        &self,
+        digest: &str,
+        now: i64,
+    ) -> Result<Result<Option<(Holder, Node)>, Unusable>, SqlError> {
+        let unexpired = "SELECT 1 FROM invite_tokens WHERE token = ? AND expires_at > ?";
+        Ok(match self.check_invite(digest, now)? {
+            Ok(()) | Err(Unusable::Reserved) => Ok(None),
+            Err(Unusable::Used) if !self.query(unexpired, vec![digest.into(), now.into()])?.is_empty() => {
+                let member = self.spent_invite(digest)?.and_then(|(holder, node)| Some((holder, node?)));
+                member.map(Some).ok_or(Unusable::Used)
+            }
+            Err(why) => Err(why),
+        })
+    }
+
+    /// Why the node that this invite admitted failed to provision.
+    pub(crate) fn failure_of_invite(&self, digest: &str) -> Result<Option<String>, SqlError> {
+        let sql = "SELECT reason FROM enrollment_failures JOIN invite_tokens ON public_ip = used_by_ip
+                   WHERE token = ? AND failed_at >= used_at ORDER BY id DESC LIMIT 1";
+        self.query(sql, vec![digest.into()])?.pop().map(|row| Cells::new(row).text()).transpose()
     }
 
     /// Gives the invite back, if `attempt` still holds it and nothing was enrolled with it.

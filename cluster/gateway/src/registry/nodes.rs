@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use super::invite::Holder;
 use super::{Cells, Registry, beginning};
 use crate::clients::sql::{SqlError, Statement, Value};
 use crate::node::{Node, Role};
@@ -139,8 +140,34 @@ impl Registry {
                     attempt.into(),
                 ],
             },
+            // An invite that was spent on this machine before cannot resume this enrollment.
+            Statement {
+                sql: "UPDATE invite_tokens SET reserved_by = NULL
+                      WHERE token <> ? AND used_at IS NOT NULL AND instr(reserved_by, ? || ' ') = 1",
+                values: vec![digest.into(), node.public_key.as_str().into()],
+            },
+            forget_uncommitted_key(node, digest),
         ])?;
-        Ok(changed == [1, 1])
+        Ok(changed.starts_with(&[1, 1]))
+    }
+
+    /// A registered node has begun again, with a new agent token. False if it was confirmed or removed meanwhile.
+    pub(crate) fn enroll_again(&self, node: &Node, digest: &str, holder: &Holder) -> Result<bool, SqlError> {
+        let key = || Value::from(node.public_key.as_str());
+        let changed = self.sql.execute(&[
+            Statement {
+                sql: "UPDATE wireguard_peers SET agent_token = ?, detail = ''
+                      WHERE node_id = ? AND public_key = ? AND confirmed_at IS NULL AND leaving_at IS NULL",
+                values: vec![self.concealed_token(node)?, node.node_id.as_str().into(), key()],
+            },
+            Statement {
+                sql: "UPDATE invite_tokens SET reserved_by = ? WHERE token = ?
+                      AND EXISTS (SELECT 1 FROM wireguard_peers WHERE public_key = ? AND confirmed_at IS NULL)",
+                values: vec![Value::Text(holder.to_string()), digest.into(), key()],
+            },
+            forget_uncommitted_key(node, digest),
+        ])?;
+        Ok(changed.starts_with(&[1, 1]))
     }
 
     /// The last step of a node that is still enrolling, for the report.
@@ -161,6 +188,11 @@ impl Registry {
                 values: vec![now.into(), node_id.into()],
             },
             beginning::begin_with(node_id),
+            // Until now a second attempt could need its signed invite.
+            Statement {
+                sql: "DELETE FROM settings WHERE name = 'invite:' || ?",
+                values: vec![node_id.into()],
+            },
         ])?;
         Ok(())
     }
@@ -241,6 +273,15 @@ impl Registry {
             detail: cells.text()?,
             node_id,
         })
+    }
+}
+
+/// A recovery key from an earlier attempt is for a volume that the node is about to format again.
+fn forget_uncommitted_key(node: &Node, digest: &str) -> Statement {
+    Statement {
+        sql: "DELETE FROM settings WHERE name IN ('recovery:' || ?1, 'handout:' || ?2)
+              AND EXISTS (SELECT 1 FROM wireguard_peers WHERE public_key = ?1 AND confirmed_at IS NULL)",
+        values: vec![node.public_key.as_str().into(), digest.into()],
     }
 }
 

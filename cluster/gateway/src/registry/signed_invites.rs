@@ -24,7 +24,7 @@ pub struct StoredInvite {
 }
 
 impl Registry {
-    /// By node id: those that are open, and those that were used by a node which delivered no recovery file.
+    /// By node id: those that are open, and those that were used by a node which was not confirmed.
     pub fn signed_invites(&self, now: i64) -> Result<BTreeMap<String, StoredInvite>, SqlError> {
         let stored = self.records::<StoredInvite>(INVITE)?;
         if stored.is_empty() {
@@ -46,10 +46,12 @@ impl Registry {
         self.set_record(&format!("{INVITE}{node_id}"), invite)
     }
 
-    /// It takes the place of the invite.
     pub fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
-        self.set_record(&format!("{RECOVERY}{}", file.public_key), file)?;
-        self.remove_record(&format!("{INVITE}{}", file.node_id))
+        self.set_record(&format!("{RECOVERY}{}", file.public_key), file)
+    }
+
+    pub(crate) fn recovery(&self, public_key: &str) -> Result<Option<SealedRecovery>, SqlError> {
+        self.record(&format!("{RECOVERY}{public_key}"))
     }
 
     /// Of members only: a node that left, or failed to enroll, needs none.

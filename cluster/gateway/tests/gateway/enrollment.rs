@@ -67,7 +67,8 @@ async fn a_node_is_enrolled_from_hello_to_confirmed() {
     assert!(row.confirmed_at.is_some());
 
     // A second enrollment: neither the invite nor the code is good for another.
-    let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
+    assert_eq!(gateway.enroll(CODE, &invite, "203.0.113.7").await, answer, "the same request is harmless");
+    let (status, body) = gateway.enroll("ZZZZ2345", &invite, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (401, &json!("the invite token was already used")));
     let (status, body) = gateway.enroll(CODE, &gateway.invite().await, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (404, &json!("no node is waiting with this code")));
@@ -83,7 +84,8 @@ async fn a_node_is_enrolled_from_hello_to_confirmed() {
 
 async fn handout(gateway: &Gateway, invite: &str) -> (u16, serde_json::Value) {
     let sent = gateway.client.get(gateway.url("/v1/node/enroll/recovery")).bearer_auth(invite).send().await;
-    let (status, body) = read(sent.unwrap()).await;
+    let (status, mut body) = read(sent.unwrap()).await;
+    body.as_object_mut().unwrap().remove("node");
     (status.as_u16(), body)
 }
 

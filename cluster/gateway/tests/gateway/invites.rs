@@ -184,7 +184,8 @@ async fn one_timely_use_is_countersigned_and_its_recovery_file_waits_for_the_own
     node.say(NodeMessage::Recovery { answer: "5ea1ed".into() }).await;
     assert!(matches!(node.hear().await, Some(GatewayMessage::RecoveryKept)));
     let for_holder = gateway.client.get(gateway.url(RECOVERY_PATH)).bearer_auth(&token).send().await;
-    assert_eq!(read(for_holder.unwrap()).await.1, json!({ "state": "there", "answer": "" }));
+    let shown = read(for_holder.unwrap()).await.1;
+    assert_eq!(json!([shown["state"], shown["answer"], shown["file"]]), json!(["there", "", null]));
     let file = json!({ "node_id": node_id, "node_ip": "203.0.113.7", "public_key": public_key(4),
         "admission": admission, "sealed_operator_key": "aa", "answer": "5ea1ed" });
     assert_eq!(gateway.get(RECOVERY_FILES_PATH).await.1, json!({ "files": [file] }));
@@ -221,4 +222,38 @@ async fn without_an_unused_address_the_terms_are_refused_for_good() {
         }
     }
     panic!("it reserved more addresses than its network has");
+}
+
+#[actix_web::test]
+async fn an_invited_node_that_missed_the_acknowledgement_begins_again() {
+    let mut gateway = cluster().await;
+    let (invite, token) = invite(&gateway).await;
+    for (code, answer) in [("ABCD2345", "01d"), ("BBBB2345", "5ea1ed")] {
+        let mut node = FakeNode::waiting(&gateway, code, 4).await;
+        let (response, ()) =
+            join(enroll(&gateway, (&invite, &token), HOLDER, (code, 4)), node.accept()).await;
+        assert_eq!(response.1["node_id"], invite.invite().node.as_str());
+        assert_eq!(gateway.get(RECOVERY_FILES_PATH).await.1, json!({ "files": [] }));
+        node.say(NodeMessage::Recovery { answer: answer.into() }).await;
+        assert!(matches!(node.hear().await, Some(GatewayMessage::RecoveryKept)));
+        drop(node);
+        gateway.stop().await;
+        gateway.run().await;
+        assert_eq!(gateway.get(RECOVERY_FILES_PATH).await.1["files"][0]["answer"], answer);
+    }
+}
+
+#[actix_web::test]
+async fn a_new_leader_gives_the_address_that_the_owner_has_signed_for() {
+    let gateway = cluster().await;
+    let (node_id, mut node) =
+        (format!("node-{}", gateway.overlay(5)), FakeNode::waiting(&gateway, "ABCD2345", 4).await);
+    let signature = key(OWNER).sign(&machine(&node_id, 4).to_string()).to_string();
+    let body = json!({
+        "code": "ABCD2345", "token": gateway.invite().await, "node_ip": "203.0.113.7",
+        "recovery": { "statement": "s", "signature": "s" },
+        "admission": { "cluster": public_key(CLUSTER), "signature": signature },
+    });
+    let sent = gateway.client.post(gateway.url("/v1/node/enroll")).send_json(&body);
+    assert_eq!(read(join(sent, node.accept()).await.0.unwrap()).await.1["node_id"], node_id);
 }

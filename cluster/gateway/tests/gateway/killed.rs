@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::harness::node::AGENT_TOKEN;
 use crate::harness::{FakeNode, Gateway, public_key, trusting};
+use orama_gateway::registry::Node;
 use orama_protocol::Redacted;
 use orama_protocol::enroll::NodeMessage;
 use serde_json::json;
@@ -61,7 +62,8 @@ async fn reach(node: &mut FakeNode, step: Step) {
 async fn a_gateway_that_dies_in_the_middle_of_an_enrollment_costs_nothing() {
     let mut gateway = Gateway::start().await;
     gateway.stop().await;
-    for (key, step) in (1..).zip(STEPS) {
+    let cases = STEPS.into_iter().flat_map(|step| [(step, true), (step, false)]);
+    for (key, (step, has_same_invite)) in (1..).zip(cases) {
         let mut process = serve(&mut gateway);
         let mut node = FakeNode::waiting(&gateway, CODE, key).await;
         let invite = gateway.invite().await;
@@ -80,15 +82,26 @@ async fn a_gateway_that_dies_in_the_middle_of_an_enrollment_costs_nothing() {
         process.wait().unwrap();
 
         let mut process = serve(&mut gateway);
-        // The machine begins anew, and the operator does, with another invite.
-        let mut again = FakeNode::waiting(&gateway, "ZZZZ2345", key).await;
-        let enrolled = gateway.enroll_node(&mut again, "ZZZZ2345", "203.0.113.7").await;
-        again.say(NodeMessage::Provisioned).await;
-        assert_eq!(again.closed().await, "enrolled", "{step:?}");
+        let is_confirmed = |node: &Node| node.public_key == public_key(key) && node.confirmed_at.is_some();
+        let (status, enrolled) = if gateway.registry().nodes().unwrap().iter().any(is_confirmed) {
+            gateway.enroll(CODE, &invite, "203.0.113.7").await
+        } else {
+            let mut again = FakeNode::waiting(&gateway, "ZZZZ2345", key).await;
+            let invite = if has_same_invite { invite } else { gateway.invite().await };
+            let (response, ()) =
+                tokio::join!(gateway.enroll("ZZZZ2345", &invite, "203.0.113.7"), again.accept());
+            again.say(NodeMessage::Provisioned).await;
+            assert_eq!(again.closed().await, "enrolled", "{step:?}");
+            response
+        };
+        assert_eq!(status, 200, "{step:?}: {enrolled}");
         let nodes = gateway.registry().nodes().unwrap();
         let own: Vec<_> = nodes.iter().filter(|node| node.public_key == public_key(key)).collect();
         assert_eq!(own.len(), 1, "{step:?}: {own:?}");
-        assert_eq!((own[0].node_id.as_str(), own[0].confirmed_at.is_some()), (&*enrolled.node_id, true));
+        assert_eq!(
+            (own[0].node_id.as_str(), own[0].confirmed_at.is_some()),
+            (enrolled["node_id"].as_str().unwrap(), true)
+        );
         let addresses: BTreeSet<_> = nodes.iter().map(|node| node.wg_ip).collect();
         assert_eq!(addresses.len(), nodes.len(), "{step:?}: an address has two nodes");
         assert!(gateway.mesh.peers().iter().any(|peer| peer.public_key == public_key(key)), "{step:?}");

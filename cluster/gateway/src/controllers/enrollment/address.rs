@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use orama_protocol::peers::PEERS_MAX;
 use orama_protocol::{enroll, node_id};
 
 use super::Enrollment;
@@ -27,7 +28,7 @@ pub(super) enum Reuse {
     Never,
 }
 
-fn address_of(node_id: &str) -> Option<Ipv4Addr> {
+pub(super) fn address_of(node_id: &str) -> Option<Ipv4Addr> {
     node_id.strip_prefix("node-")?.parse().ok()
 }
 
@@ -39,17 +40,42 @@ impl Enrollment {
             Authority::Gateway => return Ok(None),
             Authority::Unadopted => return Err(AttemptError::NotAdopted),
         };
+        if let Some((_, Some(node))) = self.registry.spent_invite(invite)? {
+            return Ok(Some(enroll::Place { node_id: node.node_id, cluster }));
+        }
         // One at a time, also when the owner is asked again.
         drop(self.places.take(invite));
         let own = self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
-        let (members, mut signed) = (self.members()?, self.registry.signed_invites(now())?.into_iter());
-        let address = match signed.find(|(_, stored)| token::same_digest(&stored.digest, invite)) {
-            Some((node_id, _)) => self.invited_address(&node_id, &members)?,
-            None => self.free_address(&own, &members, Reuse::AsLastResort)?,
-        };
+        let address = self.address_for(invite, (&own, &self.members()?), None)?;
         let node_id = node_id(address.address);
         self.places.keep(invite, address, std::time::Instant::now());
         Ok(Some(enroll::Place { node_id, cluster }))
+    }
+
+    /// Reserves the address that the invite names, or else a free one.
+    pub(super) fn address_for(
+        &self,
+        invite: &str,
+        (own, nodes): (&OwnInterface, &[Node]),
+        preferred: Option<Ipv4Addr>,
+    ) -> Result<HeldAddress, AttemptError> {
+        let mut signed = self.registry.signed_invites(now())?.into_iter();
+        match signed.find(|(_, stored)| token::same_digest(&stored.digest, invite)) {
+            Some((node_id, _)) => self.invited_address(&node_id, nodes),
+            None => self.free_address(own, nodes, Reuse::AsLastResort, preferred),
+        }
+    }
+
+    /// The address that the owner has signed for. Its reservation is lost when the leader changes or an attempt fails.
+    pub(super) fn admitted_address(
+        &self,
+        authority: &Authority,
+        key: &str,
+        given: Option<&enroll::Admission>,
+    ) -> Option<Ipv4Addr> {
+        let first = self.overlay.network.lowest_free(&BTreeSet::new())?;
+        let mut candidates = (first..=self.overlay.network.operators()).take(PEERS_MAX);
+        candidates.find(|address| authority.admit(&node_id(*address), key, given).is_ok())
     }
 
     /// Reserves the address that a signed invite names.
@@ -59,12 +85,13 @@ impl Enrollment {
         address.ok_or_else(|| AttemptError::NotReserved(node_id.into()))
     }
 
-    /// Reserves the lowest free address.
+    /// Reserves the preferred address if it is free, or else the lowest that is.
     pub(super) fn free_address(
         &self,
         own: &OwnInterface,
         nodes: &[Node],
         reuse: Reuse,
+        preferred: Option<Ipv4Addr>,
     ) -> Result<HeldAddress, AttemptError> {
         let (overlay, (mut taken, claims)) = (self.overlay, self.promised_addresses()?);
         taken.extend(nodes.iter().map(|node| node.wg_ip));
@@ -78,7 +105,9 @@ impl Enrollment {
             // One of them may lie, and claim holders everywhere: where fewer say so comes next, not never.
             (1..=claims_ignored + 1).find_map(|many| {
                 let claimed = claims.iter().filter(|(_, count)| **count >= many).map(|(address, _)| address);
-                overlay.network.lowest_free(&taken.iter().chain(held).chain(claimed).copied().collect())
+                let taken: BTreeSet<_> = taken.iter().chain(held).chain(claimed).copied().collect();
+                let preferred = preferred.filter(|ip| overlay.network.has_host(*ip) && !taken.contains(ip));
+                preferred.or_else(|| overlay.network.lowest_free(&taken))
             })
         });
         address.ok_or_else(|| AttemptError::Exhausted(overlay.network.to_string()))

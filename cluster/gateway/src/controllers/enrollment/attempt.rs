@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::Enrollment;
-use super::address::Reuse;
 use super::error::ANSWER_LIMIT;
 use super::invite::Invited;
 use super::node_config::{self, MeshHost, Place};
@@ -23,9 +22,8 @@ use super::waiting::{Answer, Call, Claim, HeldAddress, NoClaim};
 use crate::authority::{Authority, Refusal};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
-use crate::registry::invite::Unusable;
+use crate::registry::invite::{Holder, Unusable};
 use crate::registry::{Blocking as _, Node, Role};
-use crate::token;
 
 pub use super::error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
 pub use crate::node::mesh_peer;
@@ -48,12 +46,12 @@ pub struct Request {
 }
 
 impl Request {
-    fn invite_signature(&self) -> Option<InviteSignature> {
+    pub(super) fn invite_signature(&self) -> Option<InviteSignature> {
         self.admission.as_ref()?.signature.parse().ok()
     }
 
     /// A node with a signed invite always makes a recovery key.
-    fn has_recovery(&self) -> bool {
+    pub(super) fn has_recovery(&self) -> bool {
         self.recovery.is_some() || self.invite_signature().is_some()
     }
 }
@@ -64,64 +62,34 @@ pub struct Enrolled {
 }
 
 impl Enrollment {
-    /// Checks what can be checked without taking anything, then holds the invite for the time of the attempt.
-    pub async fn enroll(self: Arc<Self>, request: Request) -> Result<Enrolled, AttemptError> {
-        self.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
-        let (nodes, owner) =
-            self.store(|this| Ok((this.members()?, this.registry.owner_public_key()?))).await?;
-        keeper(&nodes, owner, request.has_recovery())?;
-        if !self.waiting.knows(&request.code) {
-            return Err(AttemptError::UnknownCode);
-        }
-
-        let attempt = token::generate()?.expose().to_owned();
-        let (invite, holder) = (request.invite.clone(), attempt.clone());
-        self.store(move |this| this.registry.reserve_invite(&invite, &holder, now())).await??;
-        // One invite protects one connection at a time.
-        let (caller, connections) = (request.caller, Arc::clone(&self.connections));
-        let protect = |time| caller.map(|caller| connections.protect(caller, time));
-        protect(ATTEMPT_LIMIT + ANSWER_LIMIT);
-        let (invite, holder) = (request.invite.clone(), attempt.clone());
-        let result = self.with_invite(request, attempt).await;
-        if result.is_err() {
-            protect(Duration::ZERO);
-            // Does nothing when the invite was spent.
-            let released = self.store(move |this| this.registry.release_invite(&invite, &holder)).await;
-            if let Err(error) = released {
-                tracing::error!(%error, "cannot release an invite; its reservation will expire");
-            }
-        }
-        result
-    }
-
-    async fn with_invite(
+    pub(super) async fn attempt(
         self: &Arc<Self>,
         request: Request,
-        attempt: String,
+        hold: &Hold,
     ) -> Result<Enrolled, AttemptError> {
-        let deadline = Instant::now() + ATTEMPT_LIMIT;
         let claim = self.waiting.claim(&request.code).map_err(|why| match why {
             NoClaim::Unknown => AttemptError::UnknownCode,
             NoClaim::Busy => AttemptError::Busy,
         })?;
-        let shown = request.wireguard_public_key.as_ref();
-        if shown.is_some_and(|key| *key != claim.introduction.wireguard_public_key) {
+        let mut expected = request.wireguard_public_key.iter().chain([&hold.holder.public_key]);
+        if expected.any(|key| *key != claim.introduction.wireguard_public_key) {
             return Err(AttemptError::OtherKey);
         }
         let wanted = request.has_recovery();
-        let offer = self.prepare(&claim, &request).await?;
+        let offer = self.prepare(&claim, &request, hold.resumed.clone()).await?;
+        let for_owner = offer.for_owner.or_else(|| escrowed(&offer.node, &request, hold));
         // Held until the row is stored or the attempt is over.
         let _address = offer.address;
         let admission = offer.admission.map(|admission| admission.signature);
         let result = async {
             let agent_token = Some(propose(&claim, offer.config, request.recovery).await?);
             let node = Node { agent_token, ..offer.node };
+            self.recovery.forget(&node.node_id);
             if wanted {
                 // Before the node goes on: it brings the key within seconds.
                 self.recovery.expect(&request.invite, &node.node_id, std::time::Instant::now());
             }
-            let hold = Hold { invite: request.invite, attempt, admission, deadline };
-            let registered = self.register(&claim, &node, &hold, offer.for_owner).await;
+            let registered = self.register(&claim, (&node, admission), hold, for_owner).await;
             registered.inspect_err(|_| self.recovery.forget(&node.node_id))?;
             Ok(Enrolled { node_id: node.node_id, wg_ip: node.wg_ip })
         }
@@ -133,33 +101,43 @@ impl Enrollment {
     }
 
     /// Chooses the address and composes what the node is told.
-    async fn prepare(self: &Arc<Self>, claim: &Claim, request: &Request) -> Result<Offer, AttemptError> {
+    async fn prepare(
+        self: &Arc<Self>,
+        claim: &Claim,
+        request: &Request,
+        resumed: Option<String>,
+    ) -> Result<Offer, AttemptError> {
         let (key, invite) = (claim.introduction.wireguard_public_key.clone(), request.invite.clone());
-        let (signature, node_ip) = (request.invite_signature(), request.node_ip);
+        let (signature, node_ip, given) =
+            (request.invite_signature(), request.node_ip, request.admission.clone());
         let (own, nodes, (address, for_owner), (owner, admissions, authority), (cluster_secret, common_data)) =
             self.blocking(move |this| {
                 if this.registry.handover()?.is_some() {
                     return Err(AttemptError::Rotating);
                 }
-                // First, so that its old address is free again.
-                this.forget_unfinished(&key)?;
+                if resumed.is_none() {
+                    // First, so that its old address is free again.
+                    this.forget_unfinished(&key)?;
+                }
                 let own = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
-                let (nodes, registry) = (this.members()?, &this.registry);
-                let kept = this.places.take(&invite).filter(|_| signature.is_none());
-                let address = match (signature, kept) {
-                    (Some(signature), _) => {
+                let (mut nodes, registry) = (this.members()?, &this.registry);
+                nodes.retain(|node| Some(&node.node_id) != resumed.as_ref());
+                let authority = registry.authority(this.control_plane)?;
+                let kept = this.places.take(&invite).filter(|_| signature.is_none() && resumed.is_none());
+                let address = match (signature, kept, resumed) {
+                    (Some(signature), ..) => {
                         let Invited { address, recovery } =
                             this.countersign((&invite, signature), (&key, node_ip), &nodes)?;
                         (address, Some(Box::new(recovery)))
                     }
-                    (None, Some(address)) => (address, None),
-                    (None, None) => (this.free_address(&own, &nodes, Reuse::AsLastResort)?, None),
+                    (None, Some(address), _) => (address, None),
+                    (None, None, Some(node_id)) => (this.invited_address(&node_id, &nodes)?, None),
+                    (None, None, None) => {
+                        let admitted = this.admitted_address(&authority, &key, given.as_ref());
+                        (this.address_for(&invite, (&own, &nodes), admitted)?, None)
+                    }
                 };
-                let known = (
-                    registry.owner_public_key()?,
-                    registry.admissions()?,
-                    registry.authority(this.control_plane)?,
-                );
+                let known = (registry.owner_public_key()?, registry.admissions()?, authority);
                 let common = (registry.cluster_secret()?, registry.has_common_data()?);
                 Ok::<_, AttemptError>((own, nodes, address, known, common))
             })
@@ -253,16 +231,16 @@ impl Enrollment {
     async fn register(
         self: &Arc<Self>,
         claim: &Claim,
-        node: &Node,
+        (node, admission): (&Node, Option<String>),
         hold: &Hold,
         for_owner: Option<Box<SealedRecovery>>,
     ) -> Result<(), AttemptError> {
         let (row, held) = (node.clone(), hold.clone());
         self.blocking(move |this| {
             let mesh = this.mesh.as_ref().ok_or(AttemptError::NoMesh)?;
-            mesh.set_peer(mesh_peer(&row), held.admission.clone())?;
-            let stored = this.record(&row, &held);
-            if stored.is_err() {
+            mesh.set_peer(mesh_peer(&row), admission.clone())?;
+            let stored = this.record(&row, admission, &held);
+            if stored.is_err() && held.resumed.is_none() {
                 this.remove_from_mesh(&row.public_key);
             }
             stored
@@ -276,49 +254,67 @@ impl Enrollment {
             for_owner,
             sent,
         };
-        let told = match call(claim, go).await {
-            Ok(()) => timeout(SOCKET_LIMIT, confirmed).await.is_ok_and(|sent| sent.is_ok()),
-            Err(_) => false,
-        };
-        if told {
+        let is_late = Instant::now() > hold.deadline;
+        if !is_late
+            && call(claim, go).await.is_ok()
+            && timeout(SOCKET_LIMIT, confirmed).await.is_ok_and(|sent| sent.is_ok())
+        {
             return Ok(());
         }
-        let (row, held) = (node.clone(), hold.clone());
-        self.store(move |this| {
-            this.registry.remove_agent(&row.node_id)?;
-            this.remove_from_mesh(&row.public_key);
-            this.membership_changed.notify_one();
-            this.registry.unspend_invite(&held.invite, &held.attempt)
-        })
-        .await?;
-        Err(AttemptError::NodeLeft)
+        if hold.resumed.is_none() {
+            let (row, held) = (node.clone(), hold.clone());
+            self.store(move |this| {
+                // The invite first: the next attempt removes a row that is left over.
+                this.registry.unspend_invite(&held.invite, &held.holder.to_string())?;
+                this.registry.remove_agent(&row.node_id)?;
+                this.remove_from_mesh(&row.public_key);
+                this.membership_changed.notify_one();
+                Ok(())
+            })
+            .await?;
+        }
+        Err(if is_late { AttemptError::TooSlow } else { AttemptError::NodeLeft })
     }
 
-    fn record(&self, row: &Node, hold: &Hold) -> Result<(), AttemptError> {
+    fn record(&self, row: &Node, admission: Option<String>, hold: &Hold) -> Result<(), AttemptError> {
         if Instant::now() > hold.deadline {
             return Err(AttemptError::TooSlow);
         }
-        if let Some(signature) = &hold.admission {
-            self.registry.admit(&row.public_key, signature)?;
+        if let Some(signature) = admission {
+            self.registry.admit(&row.public_key, &signature)?;
         }
-        if self.registry.enroll(row, &hold.invite, &hold.attempt, now())? {
-            self.membership_changed.notify_one();
-            Ok(())
-        } else {
-            // Our reservation ran out and another attempt was quicker.
-            Err(AttemptError::Invite(Unusable::Used))
-        }
+        let is_stored = match hold.resumed {
+            Some(_) => self.registry.enroll_again(row, &hold.invite, &hold.holder)?,
+            None => self.registry.enroll(row, &hold.invite, &hold.holder.to_string(), now())?,
+        };
+        self.membership_changed.notify_one();
+        if is_stored { Ok(()) } else { Err(Unusable::Used.into()) }
     }
 }
 
-/// The attempt's hold on the invite, and until when it may end well.
+/// The attempt's hold on the invite, and until when it may succeed.
 #[derive(Clone)]
-struct Hold {
-    invite: String,
-    attempt: String,
-    /// What is stored with the node.
-    admission: Option<String>,
-    deadline: Instant,
+pub(super) struct Hold {
+    pub invite: String,
+    pub holder: Holder,
+    /// The id under which an earlier attempt registered this machine.
+    pub resumed: Option<String>,
+    /// Of the request's escrow.
+    pub sealed_operator_key: Option<String>,
+    pub deadline: Instant,
+}
+
+/// The owner's request takes the place of an invite's admission: it too names both WireGuard keys.
+fn escrowed(node: &Node, request: &Request, hold: &Hold) -> Option<Box<SealedRecovery>> {
+    let RecoveryRequest { statement, signature } = request.recovery.clone()?;
+    Some(Box::new(SealedRecovery {
+        node_id: node.node_id.clone(),
+        node_ip: node.public_ip,
+        public_key: node.public_key.clone(),
+        admission: Admission { cluster: statement, signature },
+        sealed_operator_key: hold.sealed_operator_key.clone()?,
+        answer: String::new(),
+    }))
 }
 
 struct Offer {
@@ -338,7 +334,11 @@ fn is_first_guardian(node: &Node) -> bool {
 /// The owner whose wallet keeps a new node's key until five others can; none where it can be split at once. Nobody but the
 /// holder of a recovery file has a WireGuard tunnel to the new node, so without one no wallet would be of any use; where
 /// the five are there already, that is a matter of seconds and needs none.
-fn keeper(nodes: &[Node], owner: Option<String>, recovery: bool) -> Result<Option<String>, AttemptError> {
+pub(super) fn keeper(
+    nodes: &[Node],
+    owner: Option<String>,
+    recovery: bool,
+) -> Result<Option<String>, AttemptError> {
     let have = nodes.iter().filter(|node| is_first_guardian(node)).count();
     let soon = nodes.iter().filter(|node| node.keeps_shares()).count() >= GENESIS_GUARDIANS;
     match owner {

@@ -12,7 +12,7 @@ pub const GUARDIANS_NEEDED: usize = 3;
 /// How long the node may think about its configuration; it only parses it.
 pub const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// After this the node is not registered any more: the operator's client gives up after 60 s, and an attempt that
-/// it took for failed must not succeed behind its back.
+/// it took for failed must not succeed behind its back. A client that repeats its request also gets the time of an outage.
 pub const ATTEMPT_LIMIT: Duration = Duration::from_secs(40);
 
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +78,7 @@ pub enum AttemptError {
     NodeLeft,
     #[error("the node did not answer in {} s", ANSWER_LIMIT.as_secs())]
     NoAnswer,
-    #[error("the enrollment took longer than {} s", ATTEMPT_LIMIT.as_secs())]
+    #[error("the registry was too slow for the enrollment; try again")]
     TooSlow,
     #[error("the node id or address was taken by another enrollment meanwhile: try again")]
     Conflict,

@@ -16,13 +16,14 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::Enrollment;
-use super::address::Reuse;
+use super::address::{Reuse, address_of};
 use super::error::AttemptError;
 use super::waiting::HeldAddress;
 use crate::authority::Authority;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::controllers::statements::TOO_OLD;
+use crate::registry::invite::Unusable;
 use crate::registry::{Node, Role, StoredInvite};
 use crate::token;
 
@@ -47,7 +48,7 @@ impl Enrollment {
             return Err(AttemptError::NotFinalized(why));
         }
         let (own, members) = (self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?, self.members()?);
-        let address = self.free_address(&own, &members, Reuse::Never)?;
+        let address = self.free_address(&own, &members, Reuse::Never, None)?;
         let node_id = node_id(address.address);
         self.places.keep(&node_id, address, Instant::now());
         let running = members.iter().filter(|node| node.role == Role::Agent && node.confirmed_at.is_some());
@@ -67,6 +68,16 @@ impl Enrollment {
         signed: &SignedInvite,
         request: SignedInviteRequest,
     ) -> Result<Redacted, AttemptError> {
+        self.store_signed_invite(signed, request, token::generate()?)
+    }
+
+    /// May be repeated with the same token. Blocks.
+    pub(crate) fn store_signed_invite(
+        &self,
+        signed: &SignedInvite,
+        request: SignedInviteRequest,
+        token: Redacted,
+    ) -> Result<Redacted, AttemptError> {
         let ((cluster, owner), invite) = (self.owner()?, signed.invite());
         if signed.verify(&owner).is_err()
             || invite.cluster.to_string() != cluster
@@ -75,12 +86,30 @@ impl Enrollment {
             return Err(AttemptError::ForeignInvite);
         }
         let node_id = invite.node.as_str();
-        // Held until the record reserves it.
-        let _address = self.places.take(node_id).ok_or_else(|| AttemptError::NotReserved(node_id.into()))?;
-        let token = token::generate()?;
         let (digest, now) = (token::digest(&token), now());
-        let expires_at = invite.valid_until.unix_seconds().cast_signed();
-        self.registry.add_invite(&digest, &request.created_by, expires_at, now)?;
+        if self
+            .registry
+            .signed_invites(now)?
+            .get(node_id)
+            .is_some_and(|stored| token::same_digest(&stored.digest, &digest))
+        {
+            return Ok(token);
+        }
+        // Held until the record reserves it. A new leader knows of no reservation.
+        let address = match self.places.take(node_id) {
+            Some(address) => address,
+            None => {
+                let own = self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
+                self.free_address(&own, &self.members()?, Reuse::Never, address_of(node_id))?
+            }
+        };
+        if address_of(node_id) != Some(address.address) {
+            return Err(AttemptError::NotReserved(node_id.into()));
+        }
+        if self.registry.check_invite(&digest, now)? == Err(Unusable::Unknown) {
+            let expires_at = invite.valid_until.unix_seconds().cast_signed();
+            self.registry.add_invite(&digest, &request.created_by, expires_at, now)?;
+        }
         let stored = StoredInvite {
             digest,
             invite: signed.to_string(),
@@ -91,7 +120,7 @@ impl Enrollment {
     }
 
     /// Countersigns the machine that the invite's key chose. The caller holds the reservation of the token with this
-    /// digest, which proves that the invite is open. Blocks.
+    /// digest, which proves that the invite is open, or it was spent on this machine. Blocks.
     pub(super) fn countersign(
         &self,
         (digest, signature): (&str, InviteSignature),

@@ -9,6 +9,7 @@ use actix_ws::{AggregatedMessage, CloseCode, CloseReason, MessageStream, Session
 use orama_protocol::enroll::{GatewayMessage, NodeMessage};
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES;
+use orama_wallet::invite::InviteSignature;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
@@ -18,11 +19,12 @@ use super::waiting::{Answer, Call, Seat};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::registry::Blocking as _;
+use crate::registry::invite::RESERVATION_SECONDS;
 
 /// From the upgrade, or from a rejected or failed code, to a hello.
 const HELLO_LIMIT: Duration = Duration::from_secs(10);
 /// From the offer to the end of the attempt; the attempt itself is shorter.
-const ATTEMPT_LIMIT: Duration = Duration::from_secs(60);
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(RESERVATION_SECONDS.unsigned_abs());
 /// From registration to the committed volume: formatting and storing shares takes seconds, a slow disk minutes.
 const PROVISIONING_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// Nodes wait for their operator for a day at most, then connect anew.
@@ -47,6 +49,7 @@ struct Conversation {
     session: Session,
     phase: Phase,
     deadline: Instant,
+    heard: Instant,
     /// Our own end of the channel that goes into the registry with the code.
     calls: mpsc::Sender<Call>,
     /// The attempt that waits for the node's word.
@@ -59,6 +62,7 @@ struct Registered {
     public_key: String,
     last_step: String,
     for_owner: Option<Box<SealedRecovery>>,
+    _connected: Arc<()>,
 }
 
 pub async fn serve(enrollment: Arc<Enrollment>, peer: SocketAddr, session: Session, messages: MessageStream) {
@@ -71,6 +75,7 @@ pub async fn serve(enrollment: Arc<Enrollment>, peer: SocketAddr, session: Sessi
         session: session.clone(),
         phase: Phase::Greeting,
         deadline: Instant::now() + HELLO_LIMIT,
+        heard: Instant::now(),
         calls,
         answer: None,
         registered: None,
@@ -85,12 +90,11 @@ impl Conversation {
             .aggregate_continuations()
             .max_continuation_size(MESSAGE_LIMIT_BYTES);
         let mut ping = interval(PING_INTERVAL);
-        let mut heard = Instant::now();
         let mut budget = MESSAGES;
         let (code, ending) = loop {
             let outcome = tokio::select! {
                 message = messages.recv() => {
-                    heard = Instant::now();
+                    self.heard = Instant::now();
                     budget = budget.saturating_sub(1);
                     match message {
                         Some(Ok(message)) if budget > 0 => self.message(message).await,
@@ -104,7 +108,7 @@ impl Conversation {
                 }
                 Some(call) = calls.recv() => self.call(call).await,
                 _ = ping.tick() => {
-                    if heard.elapsed() > SILENCE_LIMIT {
+                    if self.heard.elapsed() > SILENCE_LIMIT {
                         Err((CloseCode::Away, "the node stopped responding"))
                     } else {
                         self.ping().await
@@ -175,8 +179,13 @@ impl Conversation {
                     self.advance(Event::Register).await?;
                     // It is not waiting any more: who comes now finds nobody, and not a node that is about to go.
                     self.seat.withdraw();
-                    self.registered =
-                        Some(Registered { node_id, public_key, last_step: "registered".into(), for_owner });
+                    self.registered = Some(Registered {
+                        _connected: self.enrollment.connected.hold(&public_key),
+                        node_id,
+                        public_key,
+                        last_step: "registered".into(),
+                        for_owner,
+                    });
                     let _ = sent.send(());
                 }
                 Ok(())
@@ -254,10 +263,12 @@ impl Conversation {
             Some((node, invite))
         });
         let (node, invite) = expected.ok_or((CloseCode::Policy, "nobody asked for this recovery key"))?;
-        let for_owner = node.for_owner.take();
-        let stored = self.enrollment.store(move |enrollment| {
+        let (node_id, for_owner) = (node.node_id.clone(), node.for_owner.take());
+        let stored = self.try_store(move |enrollment| {
             if let Some(file) = for_owner {
-                enrollment.keep_recovery(&SealedRecovery { answer: std::mem::take(&mut answer), ..*file })?;
+                let is_invited = file.admission.signature.parse::<InviteSignature>().is_ok();
+                let answer = if is_invited { std::mem::take(&mut answer) } else { answer.clone() };
+                enrollment.keep_recovery(&SealedRecovery { answer, ..*file })?;
             }
             enrollment.registry.keep_handout(&invite, answer, now())
         });
@@ -265,7 +276,7 @@ impl Conversation {
             tracing::error!(%error, "cannot store a recovery file");
             return Err((CloseCode::Error, "the gateway cannot store the recovery file"));
         }
-        desk.forget(&node.node_id);
+        self.enrollment.recovery.forget(&node_id);
         self.send(&GatewayMessage::RecoveryKept).await
     }
 
@@ -295,8 +306,25 @@ impl Conversation {
         .await;
     }
 
-    async fn store(&self, work: impl FnOnce(&Enrollment) -> Result<(), SqlError> + Send + 'static) {
-        if let Err(error) = self.enrollment.store(work).await {
+    /// The registry may take a minute. Meanwhile the node hears pings, and the time does not count against it.
+    async fn try_store(
+        &mut self,
+        work: impl FnOnce(&Enrollment) -> Result<(), SqlError> + Send + 'static,
+    ) -> Result<(), SqlError> {
+        let (enrollment, began) = (Arc::clone(&self.enrollment), Instant::now());
+        let mut stored = std::pin::pin!(enrollment.store(work));
+        loop {
+            if let Ok(result) = timeout(PING_INTERVAL, &mut stored).await {
+                (self.heard, self.deadline) = (Instant::now(), self.deadline + began.elapsed());
+                return result;
+            }
+            // The main loop notices a broken socket.
+            let _ = self.ping().await;
+        }
+    }
+
+    async fn store(&mut self, work: impl FnOnce(&Enrollment) -> Result<(), SqlError> + Send + 'static) {
+        if let Err(error) = self.try_store(work).await {
             tracing::error!(%error, "cannot store an enrollment step");
         }
     }

@@ -20,7 +20,7 @@ pub enum Call {
         recovery: Option<RecoveryRequest>,
         answer: oneshot::Sender<Answer>,
     },
-    /// `for_owner`: the recovery file of an invited node, still without its answer.
+    /// `for_owner`: the recovery file that the gateway will keep, still without its answer.
     Register {
         node_id: String,
         public_key: String,
@@ -94,6 +94,11 @@ impl WaitingNodes {
     /// Whether a claim would find a node.
     pub fn knows(&self, code: &str) -> bool {
         self.lock().codes.contains_key(code)
+    }
+
+    /// The WireGuard key of the node that waits with this code.
+    pub(super) fn key_of(&self, code: &str) -> Option<String> {
+        self.lock().codes.get(code).map(|entry| entry.introduction.wireguard_public_key.clone())
     }
 
     /// Chooses an address that no other attempt holds, and holds it until the answer is dropped.
