@@ -2,7 +2,7 @@
 //! one-time key goes the way of one from a gateway. Judging it is `genesis_check`, the HTTP is `page`.
 
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix::{Context, Handler, Message};
 use orama_mesh::{PrivateKey, WgConfig};
@@ -12,6 +12,7 @@ use orama_protocol::states::GenesisState;
 use orama_volume::vault::AgentToken;
 use orama_wallet::statement::OneTimeKey;
 use orama_wallet::{RandomError, SealError, SecretKey, seal, sealed_to_text};
+use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 use super::genesis_check::{self, Accepted, Expected, GenesisProblem};
@@ -23,31 +24,51 @@ use crate::unlock::Keeper;
 
 /// Steps that are kept for whoever asks; provisioning has nine.
 const STEPS_MAX: usize = 32;
+/// How long the CLI may take to write the agent token to its disk.
+const RECEIPT_LIMIT: Duration = Duration::from_secs(60);
 
 /// What the page shows of a provisioning that the owner began.
 #[derive(Clone)]
-pub struct Progress(Arc<Mutex<GenesisProgress>>);
+pub struct Progress {
+    shown: Arc<Mutex<GenesisProgress>>,
+    awaits_receipt: watch::Sender<bool>,
+}
 
 impl Default for Progress {
     fn default() -> Self {
         let waiting = GenesisProgress { state: GenesisState::Waiting, ..GenesisProgress::default() };
-        Self(Arc::new(Mutex::new(waiting)))
+        Self { shown: Arc::new(Mutex::new(waiting)), awaits_receipt: watch::Sender::new(false) }
     }
 }
 
 impl Progress {
     pub fn read(&self) -> GenesisProgress {
-        lock(&self.0).clone()
+        lock(&self.shown).clone()
     }
 
-    fn begin(&self, agent_token_sealed: String) {
+    pub(super) fn take_receipt(&self) {
+        self.awaits_receipt.send_replace(false);
+    }
+
+    /// The token cannot be fetched once the port has closed, and without it nobody could reach the node.
+    pub(super) async fn await_receipt(&self) -> Result<(), String> {
+        let mut awaits = self.awaits_receipt.subscribe();
+        let has_come = tokio::time::timeout(RECEIPT_LIMIT, awaits.wait_for(|awaits| !awaits)).await.is_ok();
+        self.awaits_receipt.send_replace(false);
+        has_come
+            .then_some(())
+            .ok_or_else(|| "the CLI did not store the agent token, so nothing was formatted".into())
+    }
+
+    fn begin(&self, agent_token_sealed: String, awaits_receipt: bool) {
+        self.awaits_receipt.send_replace(awaits_receipt);
         let state = GenesisState::Enrolling;
         let agent_token_sealed = Some(agent_token_sealed);
-        *lock(&self.0) = GenesisProgress { state, agent_token_sealed, ..GenesisProgress::default() };
+        *lock(&self.shown) = GenesisProgress { state, agent_token_sealed, ..GenesisProgress::default() };
     }
 
     pub(super) fn step(&self, step: &str) {
-        let steps = &mut lock(&self.0).steps;
+        let steps = &mut lock(&self.shown).steps;
         if steps.len() < STEPS_MAX {
             steps.push(step.to_owned());
         }
@@ -55,7 +76,7 @@ impl Progress {
 
     /// Only what the owner began is the owner's business here.
     pub(super) fn failed(&self, why: &str) {
-        let mut progress = lock(&self.0);
+        let mut progress = lock(&self.shown);
         if progress.state == GenesisState::Enrolling {
             progress.state = GenesisState::Failed;
             progress.why = Some(orama_keyshare::printable(why));
@@ -77,6 +98,8 @@ pub(super) struct EnrollGenesisChecked {
     pub clock: Option<OtherClock>,
     /// Whether it will make a WireGuard handshake when the node asks for one.
     pub handshake: bool,
+    /// Whether it will confirm that it has stored the agent token.
+    pub receipt: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -179,7 +202,7 @@ impl Handler<EnrollGenesis> for EnrollActor {
     type Result = Result<GenesisAccepted, GenesisRefused>;
 
     fn handle(&mut self, EnrollGenesis(request): EnrollGenesis, context: &mut Context<Self>) -> Self::Result {
-        self.handle(EnrollGenesisChecked { request, clock: None, handshake: false }, context)
+        self.handle(EnrollGenesisChecked { request, clock: None, handshake: false, receipt: false }, context)
     }
 }
 
@@ -192,9 +215,28 @@ impl Handler<EnrollGenesisChecked> for EnrollActor {
         })?;
         // Used up: the same statement is a replay from here on, also after a failure.
         self.one_time_key = None;
-        self.progress.begin(accepted.agent_token_sealed.clone());
+        self.progress.begin(accepted.agent_token_sealed.clone(), asked.receipt);
         self.console.line("the owner's wallet enrolls this node");
         self.apply(Event::OwnerSigned, context);
         Ok(accepted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[actix_rt::test]
+    async fn provisioning_waits_only_for_a_receipt_that_was_promised() {
+        let progress = Progress::default();
+        progress.begin(String::new(), false);
+        assert_eq!(progress.await_receipt().now_or_never(), Some(Ok(())));
+        progress.begin(String::new(), true);
+        let mut waiting = std::pin::pin!(progress.await_receipt());
+        assert_eq!((&mut waiting).now_or_never(), None);
+        progress.take_receipt();
+        assert_eq!(waiting.await, Ok(()));
     }
 }

@@ -13,7 +13,8 @@ use actix_web::{App, HttpRequest, HttpResponse, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::enroll::{GATEWAY_PATH, RegistrationCode};
 use orama_protocol::genesis::{
-    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_TIME_HEADER,
+    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_RECEIPT_HEADER,
+    GENESIS_RECEIPT_QUERY, GENESIS_TIME_HEADER,
 };
 use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody};
 use serde::de::DeserializeOwned;
@@ -120,11 +121,12 @@ async fn genesis(request: HttpRequest, page: web::Data<Page>, body: web::Payload
     let clock = seconds.and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
     let (clock, handshake) =
         (clock.map(OtherClock::says), request.headers().contains_key(GENESIS_HANDSHAKE_HEADER));
+    let receipt = request.headers().contains_key(GENESIS_RECEIPT_HEADER);
     let (enroll, request) = match owners_request(&request, &page, body).await {
         Ok(asked) => asked,
         Err(refusal) => return refusal,
     };
-    match enroll.ask(EnrollGenesisChecked { request, clock, handshake }).await {
+    match enroll.ask(EnrollGenesisChecked { request, clock, handshake, receipt }).await {
         Ok(Ok(accepted)) => HttpResponse::Ok().force_close().json(accepted),
         Ok(Err(refused)) => {
             let status = match &refused {
@@ -190,7 +192,12 @@ async fn progress(request: HttpRequest, page: web::Data<Page>) -> HttpResponse {
     match &page.genesis {
         None => no_owner(),
         Some(_) if request.method() != Method::GET => not_allowed("GET"),
-        Some((_, progress)) => HttpResponse::Ok().force_close().json(progress.read()),
+        Some((_, progress)) => {
+            if request.query_string() == GENESIS_RECEIPT_QUERY {
+                progress.take_receipt();
+            }
+            HttpResponse::Ok().force_close().json(progress.read())
+        }
     }
 }
 

@@ -48,11 +48,14 @@ impl EnrollActor {
                 Answerer::hand_out(answerer, keys).await;
             }
         };
-        let links = self.links.clone();
+        let (links, genesis) = (self.links.clone(), self.progress.clone());
         let gateway_url = self.gateway_url().unwrap_or_else(|| "none".to_owned());
         let work = async move {
             // Steps are forwarded while the work goes on, and the last of them before its end is told.
-            let run = run(&links, agreed, seal, gateway_url, progress);
+            let run = async {
+                genesis.await_receipt().await?;
+                run(&links, agreed, seal, gateway_url, progress).await
+            };
             let (result, (), ()) = tokio::join!(run, forward, hand_out);
             if let Err(why) = &result {
                 let failed = boot::Event::ProvisioningFailed { why: why.clone() };

@@ -14,6 +14,10 @@ pub const GENESIS_PROGRESS_PATH: &str = "/v1/agent/enroll/progress";
 pub const GENESIS_TIME_HEADER: &str = "X-Orama-Time";
 /// Optional header of a [`GenesisRequest`]: the operator's machine will connect by WireGuard at [`HANDSHAKE_STEP`].
 pub const GENESIS_HANDSHAKE_HEADER: &str = "X-Orama-Handshake";
+/// With this header, the node formats nothing until its progress is read with [`GENESIS_RECEIPT_QUERY`].
+pub const GENESIS_RECEIPT_HEADER: &str = "X-Orama-Receipt";
+/// Says that the agent token is on the operator's disk.
+pub const GENESIS_RECEIPT_QUERY: &str = "token=stored";
 /// The step of an enrollment in which the node checks that UDP passes, before it formats anything.
 pub const HANDSHAKE_STEP: &str = "waiting for a WireGuard handshake";
 /// Shows [`GenesisKey`], on the agent's API.

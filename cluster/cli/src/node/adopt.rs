@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use orama_mesh::PublicKey;
@@ -26,6 +26,7 @@ use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet, WalletArgs};
 use crate::{cluster, suggest, text};
 
@@ -144,6 +145,7 @@ fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent, u6
                 ])
             )));
     }
+    genesis::mark_committed(&args.file);
     Ok((file, agent, status.peers_revision))
 }
 
@@ -166,7 +168,6 @@ fn by_gateway(
     if let Err(failure) = SealingKey::register_stored(&file.owner, gateway) {
         output.warning(&format!("{}; until that works, its backups cannot be opened", failure.what()));
     }
-    output.progress("waiting until the gateway reaches the node");
     until_reached(node_id, gateway, Duration::from_secs(args.wait))?;
     if let Some(environment) = Environment::holding(&args.file) {
         complete(&environment, gateway, target, output)?;
@@ -303,14 +304,13 @@ fn request(file: &NodeFile, cluster_secret: Option<Redacted>, force: bool) -> Re
 
 /// Waits until the agent answers through the gateway.
 fn until_reached(node_id: &str, gateway: &Gateway, wait: Duration) -> Result<(), Failure> {
-    let end = Instant::now() + wait;
+    let mut wait = Wait::up_to(wait).every(LOOK_EVERY);
     loop {
-        let Err(error) = gateway.get(&format!("/v1/node/status?node_id={node_id}")) else { return Ok(()) };
-        if Instant::now() + LOOK_EVERY > end {
+        let Err(error) = gateway.poll(&format!("/v1/node/status?node_id={node_id}")) else { return Ok(()) };
+        if !wait.again("waiting until the gateway reaches the node") {
             let cause = error.into_failure(&format!("the gateway does not reach {node_id} yet"));
             return Err(Failure::new(Exit::Unfinished, cause.what())
                 .next("check that UDP is allowed between them; the gateway keeps trying"));
         }
-        std::thread::sleep(LOOK_EVERY);
     }
 }

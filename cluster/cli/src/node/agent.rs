@@ -1,7 +1,7 @@
 //! A node's agent API without a gateway: through WireGuard, by the in-process tunnel or this machine's own
 //! interface. Never unencrypted, as requests carry a token and, for an unlock, the volume key.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::ValueEnum;
 use orama_mesh::connector::MeshConnector;
@@ -13,13 +13,13 @@ use serde::Serialize;
 use super::file::NodeFile;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
-use crate::output::Output;
 use crate::text;
 use crate::tunnel::{Tunnel, TunnelConnector, TunnelSettings};
+use crate::wait::Wait;
 
 const STATUS_PATH: &str = "/v1/agent/status";
 /// How often a starting node is polled.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// How to reach the node's mesh address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -79,9 +79,8 @@ impl NodeAgent {
     }
 
     /// Polls until the node is running and healthy, and reports each new phase.
-    pub fn until_running(&self, node_id: &str, wait: Duration, output: &Output) -> Result<Status, Failure> {
-        let end = Instant::now() + wait;
-        let mut last = String::new();
+    pub fn until_running(&self, node_id: &str, wait: Duration) -> Result<Status, Failure> {
+        let mut waiting = Wait::up_to(wait).every(LOOK_EVERY);
         loop {
             let now = match self.status() {
                 Ok(status) if status.phase == NodePhase::Running && status.healthy => return Ok(status),
@@ -98,16 +97,11 @@ impl NodeAgent {
                 }
                 Err(error) => return Err(failure(error, &format!("cannot get the status of {node_id}"))),
             };
-            if now != last {
-                output.progress(&now);
-                last = now;
-            }
-            if Instant::now() + LOOK_EVERY > end {
+            if !waiting.again(&now) {
                 let waited = text::span(wait.as_secs());
-                let what = format!("{node_id} was not running after {waited}: {last}");
+                let what = format!("{node_id} was not running after {waited}: {now}");
                 return Err(Failure::new(Exit::Unfinished, what).next("see the node's console"));
             }
-            std::thread::sleep(LOOK_EVERY);
         }
     }
 }
@@ -115,7 +109,9 @@ impl NodeAgent {
 /// A failed call to a node, with the next step.
 pub fn failure(error: CallError, doing: &str) -> Failure {
     let (exit, next) = match &error {
-        CallError::Proxy(_) | CallError::Ambiguous(_) => return error.into_failure(doing),
+        CallError::Proxy(_) | CallError::Ambiguous(_) | CallError::Lost(_) => {
+            return error.into_failure(doing);
+        }
         CallError::Unreachable(..) | CallError::Timeout(_) => (
             Exit::Unreachable,
             "check that the node is up and that its UDP port is reachable from here; WireGuard cannot use a proxy",

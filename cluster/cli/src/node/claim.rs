@@ -1,7 +1,7 @@
 //! Gives an owner to a node that has none, against the code on its console: the first step of enrolling a generic image.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::claim::{CLAIM_PATH, Claim, UNCLAIMED_STATUS, parse_code};
 use orama_wallet::Address;
@@ -10,6 +10,7 @@ use super::EnrollArgs;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, NodeClient};
 use crate::output::Output;
+use crate::wait::Wait;
 
 /// A claimed node closes its port, starts the rest of its agent and opens the port again.
 const REOPEN_LIMIT: Duration = Duration::from_secs(60);
@@ -37,10 +38,10 @@ pub fn front_page(
         error => error.into_failure(&doing),
     })?;
     output.progress(&format!("the node's owner is now {owner}"));
-    let claimed = Instant::now();
+    let mut wait = Wait::up_to(REOPEN_LIMIT).every(LOOK_EVERY);
     loop {
         match client.get("/") {
-            Err(_) if claimed.elapsed() < REOPEN_LIMIT => std::thread::sleep(LOOK_EVERY),
+            Err(_) if wait.again("waiting for the node to start its agent") => {}
             answer => return Ok(answer),
         }
     }

@@ -1,39 +1,43 @@
 //! `orama node enroll`: fetches the node's registration code, sends it to the gateway with an invite, and waits.
 
+mod request;
+mod resume;
+
 use std::cell::OnceCell;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
-use orama_mesh::PublicKey;
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{
-    Admission, EnrollRequest, EnrollResponse, GATEWAY_PATH, GatewayIntroduction, PLACE_PATH, RegistrationCode,
-};
-use orama_wallet::Address;
-use orama_wallet::owner::Owner;
-use orama_wallet::statement::{self, WireguardKey};
+use orama_protocol::enroll::EnrollResponse;
 
 use super::invitation::Invitation;
-use super::recovery::PendingRecovery;
-use super::{EnrollArgs, admission, claim, follow, invite, recovery};
+use super::{EnrollArgs, follow, invite};
 use crate::bounded;
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway, NodeClient, url};
+use crate::gateway::{Gateway, url};
 use crate::output::Output;
 use crate::wallet::Wallet;
 use crate::{suggest, text};
 
-const PATH: &str = "/v1/node/enroll";
-/// How often the gateway is asked while it does not know the node's code, and the pause between.
-const ASKED_TIMES: u32 = 6;
-const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// Longest token file, in bytes.
 const TOKEN_LIMIT_BYTES: u64 = 16 * 1024;
 /// Longest code, in characters: 8 of ours, 20 of a node in sealed-push mode, and room.
 const CODE_CHARS_MAX: usize = 32;
+
+/// One run of the command.
+struct Enrollment<'a> {
+    args: &'a EnrollArgs,
+    gateway: &'a Gateway,
+    environment: Option<&'a Environment>,
+    token: &'a Redacted,
+    /// None if the wallet signs.
+    invitation: Option<Invitation>,
+    wallet: &'a dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &'a Output,
+}
 
 pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let (token, invitation) = token(args.token.clone(), args.token_file.as_deref())?;
@@ -69,47 +73,13 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
         }
         other => other.filter(|_| args.recovery.is_none()),
     };
-    let (shown, pending, admission) = match &invitation {
-        Some(invitation) => {
-            let (shown, admission) = by_invite(&args, invitation, gateway, output)?;
-            (shown, None, Some(admission))
-        }
-        None => by_wallet(&args, (gateway, &token), environment, &wallet, output)?,
-    };
-    let code = shown.code;
-    output.progress(&format!(
-        "enrolling the node with code {code} at {} into {}",
-        args.node_ip,
-        gateway.cluster()
-    ));
-    let request = EnrollRequest {
-        code,
-        token: token.clone(),
-        node_ip: args.node_ip.to_string(),
-        wireguard_public_key: shown.wireguard.map(|key| key.to_string()),
-        recovery: pending.as_ref().map(|pending| pending.request.clone()),
-        admission,
-    };
-    let body = post(gateway, &request, &token, output)
-        .map_err(|error| recovery::explain_old_image(refused(error, args.node_ip)))?;
-    let enrolled: EnrollResponse = gateway::decode(PATH, &body)
-        .map_err(|error| error.into_failure("cannot tell whether the node is enrolled"))?;
-    let node_id = text::printable(&enrolled.node_id, 64);
-    output.progress(&format!(
-        "the gateway accepted it: {node_id}, mesh address {}",
-        text::printable(&enrolled.wg_ip, 64)
-    ));
-    let recovery = match pending {
-        Some(pending) => Some(pending.finish(&args, &enrolled, gateway, &token, output)?),
-        None if invitation.is_some() => {
-            recovery::left_for_owner(&args, &enrolled.node_id, (gateway, &token), &wallet, output)?
-        }
-        None => None,
-    };
+    let (enrolled, recovery) =
+        Enrollment { args: &args, gateway, environment, token: &token, invitation, wallet: &wallet, output }
+            .join()?;
     if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
         remember(environment, args.node_ip, output);
     }
-    await_running(&args, (&enrolled, &body), recovery.as_deref(), gateway, output)
+    await_running(&args, &enrolled, recovery.as_deref(), gateway, output)
 }
 
 /// Whether this machine has a credential for the cluster, and a wallet that signs for the owner by itself.
@@ -126,94 +96,6 @@ fn is_owner<'a>(
     gateway.has_key() && Wallet::is_there(args.genesis.wallet()) && signs_alone().unwrap_or(false)
 }
 
-/// The invite's key signs the introduction and the admission. The invite itself asks for the recovery key.
-fn by_invite(
-    args: &EnrollArgs,
-    invitation: &Invitation,
-    gateway: &Gateway,
-    output: &Output,
-) -> Result<(Shown, Admission), Failure> {
-    let doing = format!("cannot enroll the node at {}", args.node_ip);
-    invitation.check_expiry()?;
-    // Before the node is touched: this also refuses an invite that was used or withdrawn.
-    gateway.post_enroll(PLACE_PATH, &serde_json::json!({}), &invitation.token).map_err(
-        |error| match error {
-            CallError::Untrusted(..) => error.with_next(
-                &doing,
-                Exit::Unreachable,
-                "the invite is for another cluster: omit --gateway, or use an invite of this one",
-            ),
-            error => refused(error, args.node_ip),
-        },
-    )?;
-    let (owner, invite) = (invitation.signed.owner(), invitation.signed.invite());
-    let current = crate::owner::at_gateway(gateway, &owner)?;
-    let shown = fetch_code(args, &|| Ok(owner), output)?;
-    let (Some(node), true) = (shown.wireguard, shown.owner.is_some_and(|it| current.ever_had(&it))) else {
-        let found = shown.owner.map_or_else(|| "nobody".to_owned(), |other| other.to_string());
-        return Err(Failure::new(
-            Exit::Unauthorized,
-            format!("{doing}: it belongs to {found}, and the invite is from {owner}"),
-        )
-        .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
-    };
-    introduce(args, (&shown, Some(&current)), gateway, &|_, text| Ok(invitation.sign(text)), output)
-        .map_err(|failure| match failure.exit {
-            Exit::Unauthorized if failure.what().contains("401: signature") => {
-                failure.next("the node's image does not support signed invites: flash a newer one")
-            }
-            _ => failure,
-        })?;
-    let machine = statement::Admission {
-        node: invite.node.clone(),
-        wireguard: WireguardKey::from_bytes(*node.as_bytes()),
-        cluster: invite.cluster,
-    };
-    output.progress(&format!("the invite admits the machine with WireGuard key {node} as {}", invite.node));
-    Ok((
-        shown,
-        Admission { cluster: invite.cluster.to_string(), signature: invitation.sign(&machine.to_string()) },
-    ))
-}
-
-/// With a plain token, the owner's wallet signs whatever the node and the cluster require.
-fn by_wallet<'a>(
-    args: &EnrollArgs,
-    (gateway, token): (&Gateway, &Redacted),
-    environment: Option<&Environment>,
-    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
-    output: &Output,
-) -> Result<(Shown, Option<PendingRecovery>, Option<Admission>), Failure> {
-    let shown = match args.code.clone() {
-        Some(code) => Shown { code, wireguard: None, owner: None, gateway: None },
-        None => fetch_code(args, &|| wallet()?.address(), output)?,
-    };
-    let owner = shown.owner.map(|wallet| crate::owner::at_gateway(gateway, &wallet)).transpose()?;
-    introduce(
-        args,
-        (&shown, owner.as_ref()),
-        gateway,
-        &|owner, text| wallet()?.sign_for(owner, text),
-        output,
-    )?;
-    let path = match &args.recovery {
-        Some(path) => Some(path.clone()),
-        None => recovery::default_path(args, environment, (shown.owner, &shown.code), gateway, token)?,
-    };
-    let pending = match path {
-        Some(path) => {
-            let node = (shown.wireguard, owner.as_ref());
-            Some(recovery::request(&path, args, node, gateway, token, (wallet()?, output))?)
-        }
-        None => None,
-    };
-    let admission = match (shown.wireguard, &owner) {
-        (Some(node), Some(owner)) => admission::of_new_node(node, owner, (gateway, token), wallet, output)?,
-        _ => None,
-    };
-    Ok((shown, pending, admission))
-}
-
 /// Adds the new node's gateway to the environment, which then survives the loss of the genesis node.
 pub fn remember(environment: &Environment, ip: Ipv4Addr, output: &Output) {
     let saved = environment.save(|saved| {
@@ -227,12 +109,13 @@ pub fn remember(environment: &Environment, ip: Ipv4Addr, output: &Output) {
 
 fn await_running(
     args: &EnrollArgs,
-    (enrolled, body): (&EnrollResponse, &[u8]),
+    enrolled: &EnrollResponse,
     recovery: Option<&Path>,
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
     let node_id = text::printable(&enrolled.node_id, 64);
+    let body = &serde_json::to_vec(enrolled).expect("wire types are JSON");
     if args.no_wait {
         output.pass(body, || format!("{node_id} is enrolled; {}", how_to_check(&node_id)));
         return Ok(());
@@ -246,7 +129,7 @@ fn await_running(
         });
         return Ok(());
     }
-    let running = follow::until_running(enrolled, Duration::from_secs(args.wait), gateway, output)?;
+    let running = follow::until_running(enrolled, Duration::from_secs(args.wait), gateway)?;
     let mut json = serde_json::json!({
         "status": enrolled.status, "node_id": enrolled.node_id, "wg_ip": enrolled.wg_ip,
         "phase": running.phase, "healthy": running.healthy,
@@ -256,57 +139,6 @@ fn await_running(
     }
     output.answer(&json, &format!("{node_id} is running at {}", text::printable(&enrolled.wg_ip, 64)));
     Ok(())
-}
-
-/// Redirects the node to this self-hosted cluster, if it is waiting at another gateway. `sign` speaks for its owner.
-fn introduce(
-    args: &EnrollArgs,
-    (shown, owner): (&Shown, Option<&Owner>),
-    gateway: &Gateway,
-    sign: &dyn Fn(&Owner, &str) -> Result<String, Failure>,
-    output: &Output,
-) -> Result<(), Failure> {
-    let (Some((url, certificate)), Some(node), Some(owner)) = (gateway.own(), shown.wireguard, owner) else {
-        return Ok(());
-    };
-    if shown.gateway.as_deref() == Some(url) {
-        return Ok(());
-    }
-    let malformed = |error: &dyn std::error::Error| Failure::because(Exit::Usage, error);
-    let statement = statement::Gateway {
-        wireguard: WireguardKey::from_bytes(*node.as_bytes()),
-        url: url.parse().map_err(|error| malformed(&error))?,
-        certificate,
-        valid_until: recovery::valid_until()?,
-    };
-    let statement = statement.to_string();
-    output.progress(&format!("signing: the node with WireGuard key {node} is enrolled by {url}"));
-    let signature = sign(owner, &statement)?;
-    let introduction =
-        GatewayIntroduction { statement, signature, successions: owner.successions().map(str::to_owned) };
-    let sent = NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
-    sent.map(drop).map_err(|error| error.into_failure("cannot direct the node to this gateway"))
-}
-
-/// A node shows its code just before it connects to the gateway, and reconnects within seconds after a
-/// disconnect. A retry does not use up the invite.
-fn post(
-    gateway: &Gateway,
-    request: &EnrollRequest,
-    token: &Redacted,
-    output: &Output,
-) -> Result<Vec<u8>, CallError> {
-    for left in (1..ASKED_TIMES).rev() {
-        match gateway.post_enroll(PATH, request, token) {
-            Err(CallError::Status { status: 404, .. }) => output.progress(&format!(
-                "the gateway does not know this code yet; asking again in {} s ({left} attempts left)",
-                ASK_AGAIN.as_secs()
-            )),
-            result => return result,
-        }
-        std::thread::sleep(ASK_AGAIN);
-    }
-    gateway.post_enroll(PATH, request, token)
 }
 
 fn how_to_check(node_id: &str) -> String {
@@ -329,56 +161,6 @@ fn token(argument: Option<String>, file: Option<&Path>) -> Result<(Redacted, Opt
         Failure::new(Exit::Usage, "the invite token is not one line of printable characters")
             .next("copy it again from `orama node invite`")
     })
-}
-
-/// What a node shows: its code, its key and its owner.
-struct Shown {
-    code: String,
-    wireguard: Option<PublicKey>,
-    owner: Option<Address>,
-    /// The gateway at which it is waiting.
-    gateway: Option<String>,
-}
-
-/// A node without an owner gets `owner` first.
-fn fetch_code(
-    args: &EnrollArgs,
-    owner: &dyn Fn() -> Result<Address, Failure>,
-    output: &Output,
-) -> Result<Shown, Failure> {
-    let (ip, port) = (args.node_ip, args.node_port);
-    output.progress(&format!("asking {ip} for its registration code"));
-    let url = format!("http://{ip}:{port}/");
-    let doing = format!("cannot get the registration code of {ip}");
-    let body = claim::front_page(&NodeClient::enrollment_port(ip, port)?, args, owner, output)?.map_err(
-        |error| match error {
-            CallError::Unreachable(..) | CallError::Timeout(_) => error.into_failure(&doing).next(format!(
-                "is the node in enrollment mode, and does the provider's firewall let port {port} through? \
-             The code is on its console, too: with a plain token, give it with --code"
-            )),
-            CallError::Proxy(_) => error.into_failure(&doing),
-            CallError::Status { status: 410, .. } => {
-                Failure::new(Exit::Failed, format!("{doing}: the node has already handed it out"))
-                    .next("read the code from the node's console and give it with --code")
-            }
-            error => error
-                .into_failure(&doing)
-                .next("check that an OramaOS node in enrollment mode is at this address"),
-        },
-    )?;
-    let answer: RegistrationCode = gateway::decode(&url, &body).map_err(|error| {
-        error.into_failure(&doing).next("check that an OramaOS node in enrollment mode is at this address")
-    })?;
-    let code = parse_code(&answer.code)
-        .map_err(|error| Failure::new(Exit::Failed, format!("{doing}: it sent {error}")))?;
-    // Only the syntax is checked here; the gateway compares it with the key that the node connected with.
-    let key =
-        answer.wireguard_public_key.map(|text| text.parse::<PublicKey>()).transpose().map_err(|error| {
-            Failure::new(Exit::Failed, format!("{doing}: it sent an invalid WireGuard key: {error}"))
-        })?;
-    // Unverified, but the node accepts only its real owner's signatures.
-    let owner = answer.genesis.and_then(|genesis| genesis.owner.parse().ok());
-    Ok(Shown { code, wireguard: key, owner, gateway: answer.gateway })
 }
 
 /// An IPv4 address, or a host name that has exactly one.
@@ -411,24 +193,6 @@ pub fn parse_code(text: &str) -> Result<String, String> {
     } else {
         Err(format!("{:?}, which is not a registration code", text::printable(text, CODE_CHARS_MAX)))
     }
-}
-
-fn refused(error: CallError, ip: Ipv4Addr) -> Failure {
-    let doing = format!("cannot enroll the node at {ip}");
-    let next = match &error {
-        CallError::Status { status: 401 | 403, .. } => {
-            "the invite is wrong, used or expired: create a new one with `orama node invite`"
-        }
-        CallError::Status { status: 404, .. } => {
-            "no node with this code is waiting at the gateway: check the code, and that the node can reach the gateway"
-        }
-        CallError::Timeout(_) => "it may still succeed: check `orama monitor report` before trying again",
-        CallError::Status { status: 400..500, .. } => {
-            "see the message, then try again: the invite was not used up"
-        }
-        _ => return error.into_failure(&doing),
-    };
-    error.into_failure(&doing).next(next)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `orama node export-recovery`: opens the recovery files that invited nodes left at the gateway, and stores them in the
+//! `orama node export-recovery`: opens the recovery files that new nodes left at the gateway, and stores them in the
 //! environment. The gateway deletes its copy only after the file is on this machine's disk.
 
 use std::cell::OnceCell;
@@ -10,15 +10,16 @@ use orama_protocol::invite::{
     SealedRecovery,
 };
 use orama_protocol::peers::PEERS_MAX;
+use orama_wallet::Signature;
 use orama_wallet::invite::InviteSignature;
-use orama_wallet::sealing::{Recipient, detach};
-use orama_wallet::statement::Admission;
+use orama_wallet::owner::SEPARATOR;
+use orama_wallet::sealing::{Recipient, detach, named_in};
+use orama_wallet::statement::{Admission, Recovery};
 use serde_json::json;
 
-use super::file::{self, NodeFile};
+use super::file::NodeFile;
 use super::recovery::{self, own_path};
 use crate::connection::Connection;
-use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
@@ -30,7 +31,9 @@ pub fn run(wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<()
     let wallet = || Wallet::find_once(wallet, &opened);
     // An invite's file comes first, as the renewed one replaces it. That also drops one that this wallet cannot open.
     let invited = all(gateway, &wallet, output);
-    let renewed = super::renewed::export(gateway, &wallet, output)?;
+    // The quorum may depend on the nodes that those files unlock, so it is not waited for.
+    let brief = (!invited.as_ref().is_ok_and(Vec::is_empty)).then(|| gateway.for_diagnosis());
+    let renewed = super::renewed::export(brief.as_ref().unwrap_or(gateway), &wallet, output)?;
     let mut files = match invited {
         Err(failure) if failure.exit == Exit::Failed && !renewed.is_empty() => all(gateway, &wallet, output)?,
         invited => invited?,
@@ -65,7 +68,9 @@ pub fn all<'a>(
             let opened = match open(&sealed, wallet()?) {
                 Ok(file) => file.map_err(|why| (why, "remove that node and enroll it again")),
                 Err(failure) if failure.exit != Exit::Failed => return Err(failure),
-                Err(failure) => Err((failure.what().to_owned(), "use the wallet that signed its invite")),
+                Err(failure) => {
+                    Err((failure.what().to_owned(), "use the wallet that invited or enrolled it"))
+                }
             };
             let file = match opened {
                 Ok(file) => file,
@@ -75,17 +80,20 @@ pub fn all<'a>(
                     continue;
                 }
             };
-            let path = store(&file, environment.as_ref())?;
+            let path = own_path(environment.as_ref(), file.node_ip, &file.wireguard_public_key.to_string())?;
+            file.keep(&path)?;
             output.progress(&format!(
                 "the recovery file of {node_id} is {}; store a copy offline",
                 path.display()
             ));
             exported.push((node_id, path));
-            if let Some(environment) = &environment {
+            if let Some(environment) = environment.as_ref().filter(|_| gateway.is_of_nodes()) {
                 super::enroll::remember(environment, file.node_ip, output);
             }
             let public_key = sealed.public_key;
-            if let Err(error) = gateway.post(RECOVERY_EXPORTED_PATH, &ExportedRecovery { public_key }) {
+            if let Err(error) =
+                gateway.for_diagnosis().post(RECOVERY_EXPORTED_PATH, &ExportedRecovery { public_key })
+            {
                 output.warning(error.into_failure("the gateway keeps its copy until the next export").what());
                 has_more = false;
             }
@@ -99,7 +107,11 @@ pub fn all<'a>(
 
 /// The outer error is the wallet's. The gateway cannot forge a file: the invite names one of its two WireGuard keys, and
 /// the invite's key signed the other.
-fn open(sealed: &SealedRecovery, wallet: &Wallet) -> Result<Result<NodeFile, String>, Failure> {
+pub fn open(sealed: &SealedRecovery, wallet: &Wallet) -> Result<Result<NodeFile, String>, Failure> {
+    let (text, seal_to) = named_in(&sealed.admission.cluster);
+    if let Ok(request) = text.parse() {
+        return open_escrowed(sealed, (&request, seal_to), wallet);
+    }
     let Some((chain, node, recipient)) = verified(sealed) else {
         return Ok(Err("no invite admitted this machine".into()));
     };
@@ -111,6 +123,36 @@ fn open(sealed: &SealedRecovery, wallet: &Wallet) -> Result<Result<NodeFile, Str
     Ok(recovery::file(&sealed.answer, (&sealed.node_id, node, sealed.node_ip), &operator, &recipient))
 }
 
+/// Of an enrollment by this wallet, whose request names both WireGuard keys.
+fn open_escrowed(
+    sealed: &SealedRecovery,
+    (request, seal_to): (&Recovery, Option<orama_wallet::PublicKey>),
+    wallet: &Wallet,
+) -> Result<Result<NodeFile, String>, Failure> {
+    let (own, signed) = (wallet.address()?, &sealed.admission);
+    let signer = |text: &str| text.parse::<Signature>().ok()?.recover(&signed.cluster).ok();
+    let signer = signed.signature.split(SEPARATOR).filter_map(signer).find(|key| key.address() == own);
+    let signer = signer.ok_or_else(|| {
+        Failure::new(Exit::Failed, format!("the wallet {own} did not request this recovery file"))
+    })?;
+    let operator = PrivateKey::from_bytes(wallet.open_key_of(&own, &sealed.sealed_operator_key)?);
+    let is_named = operator.public().as_bytes() == request.operator.as_bytes();
+    let Some(recipient) =
+        recipient(sealed, seal_to.unwrap_or(signer)).filter(|it| is_named && it.owner() == own)
+    else {
+        return Ok(Err("its key is not the one that the request names".into()));
+    };
+    let node = PublicKey::from_bytes(*request.wireguard.as_bytes());
+    Ok(recovery::file(&sealed.answer, (&sealed.node_id, node, sealed.node_ip), &operator, &recipient))
+}
+
+fn recipient(sealed: &SealedRecovery, seal_to: orama_wallet::PublicKey) -> Option<Recipient> {
+    match detach(&sealed.sealed_operator_key).ok()? {
+        (Some(key), _) => (key.public_key() == seal_to).then(|| Recipient::Passphrase(key.into())),
+        (None, _) => Some(Recipient::Wallet(seal_to)),
+    }
+}
+
 fn verified(sealed: &SealedRecovery) -> Option<(InviteSignature, PublicKey, Recipient)> {
     let chain: InviteSignature = sealed.admission.signature.parse().ok()?;
     let machine = Admission {
@@ -118,21 +160,7 @@ fn verified(sealed: &SealedRecovery) -> Option<(InviteSignature, PublicKey, Reci
         wireguard: sealed.public_key.parse().ok()?,
         cluster: sealed.admission.cluster.parse().ok()?,
     };
-    let recipient = match detach(&sealed.sealed_operator_key).ok()? {
-        (Some(key), _) if key.public_key() == chain.invite().seal_to => Recipient::Passphrase(key.into()),
-        (Some(_), _) => return None,
-        (None, _) => Recipient::Wallet(chain.invite().seal_to),
-    };
+    let recipient = recipient(sealed, chain.invite().seal_to)?;
     let node = sealed.public_key.parse().ok()?;
     chain.chose(&machine).then_some((chain, node, recipient))
-}
-
-/// An export that was interrupted, or repeated after a restore, finds its own file.
-fn store(file: &NodeFile, environment: Option<&Environment>) -> Result<PathBuf, Failure> {
-    let path = own_path(environment, file.node_ip, &file.wireguard_public_key.to_string())?;
-    let volume = |file: &NodeFile| file.recovery.as_ref().map(|key| key.volume.clone());
-    if !file::parse(&path).is_ok_and(|stored| volume(&stored) == volume(file)) {
-        file.write_to(&path)?;
-    }
-    Ok(path)
 }

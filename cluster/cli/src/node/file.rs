@@ -103,6 +103,18 @@ impl NodeFile {
         })
     }
 
+    /// The same for a command that may be repeated. A file for another volume of this machine is set aside.
+    pub fn keep(&self, path: &Path) -> Result<(), Failure> {
+        let volume = |file: &Self| file.recovery.as_ref().map(|key| key.volume.clone());
+        let stored =
+            parse(path).ok().filter(|stored| stored.wireguard_public_key == self.wireguard_public_key);
+        match stored.as_ref().and_then(volume) {
+            None => self.write_to(path),
+            stored if stored == volume(self) => Ok(()),
+            Some(_) => set_aside(path).and_then(|()| self.write_to(path)),
+        }
+    }
+
     /// Replaces the file that this was read from.
     pub fn write_back(&self, path: &Path) -> Result<(), Failure> {
         write_private(path, self.to_text(path)?.as_bytes())
@@ -183,6 +195,12 @@ pub fn parse(path: &Path) -> Result<NodeFile, Failure> {
         return Err(Failure::new(Exit::Usage, what));
     }
     Ok(file)
+}
+
+/// Hides an outdated file from other commands. It is not deleted, in case it is still needed.
+pub fn set_aside(path: &Path) -> Result<(), Failure> {
+    let suffix = format!("before-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
+    fs::rename(path, path.with_extension(suffix)).map_err(|error| failed(path, "cannot set aside", &error))
 }
 
 /// The node files in a folder, in order of name.

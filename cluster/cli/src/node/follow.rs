@@ -1,7 +1,6 @@
 //! Polls the fleet report until a newly enrolled node is running, and prints each step once.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::enroll::EnrollResponse;
 use orama_protocol::gateway::NodeReport;
@@ -9,11 +8,11 @@ use orama_protocol::states::NodePhase;
 
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
-use crate::output::Output;
 use crate::text;
+use crate::wait::Wait;
 
 /// Between two polls: a provisioning step takes seconds.
-const PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
 /// Reports in a row without the node until it counts as gone.
 const ABSENCES_MAX: u32 = 2;
 
@@ -32,10 +31,9 @@ pub fn until_running(
     enrolled: &EnrollResponse,
     wait: Duration,
     gateway: &Gateway,
-    output: &Output,
 ) -> Result<NodeReport, Failure> {
     let node_id = text::printable(&enrolled.node_id, 64);
-    let end = Instant::now() + wait;
+    let mut waiting = Wait::up_to(wait).every(PAUSE);
     let mut absences = 0;
     let mut last = String::new();
     loop {
@@ -45,11 +43,11 @@ pub fn until_running(
             Ok(Sight::Absent) => absences += 1,
             Ok(Sight::Step(step)) => {
                 absences = 0;
-                say(output, &mut last, step);
+                last = step;
             }
             // The gateway may be restarting; any other refusal will not get better.
             Err(error) if error.is_transient() => {
-                say(output, &mut last, Failure::because(Exit::Unreachable, &error).what().to_owned());
+                last = orama_failure::chain(&error);
             }
             Err(error) => {
                 return Err(error.into_failure(&format!("{node_id} is enrolled, but cannot be followed")));
@@ -59,14 +57,13 @@ pub fn until_running(
         if absences >= ABSENCES_MAX {
             return Err(failed(&node_id, if last.is_empty() { "the gateway forgot it" } else { &last }));
         }
-        if Instant::now() + PAUSE > end {
+        if !waiting.again(&last) {
             let waited = text::span(wait.as_secs());
             let last = if last.is_empty() { "no step was reported" } else { &last };
             let what = format!("{node_id} is enrolled, but was not running after {waited}: {last}");
             return Err(Failure::new(Exit::Unfinished, what)
                 .next(format!("check again with `orama node status --node-id {node_id}`")));
         }
-        thread::sleep(PAUSE);
     }
 }
 
@@ -97,17 +94,9 @@ fn sight(node: Option<NodeReport>) -> Sight {
     Sight::Step(step)
 }
 
-fn failed(node_id: &str, reason: &str) -> Failure {
+pub fn failed(node_id: &str, reason: &str) -> Failure {
     Failure::new(Exit::Failed, format!("{node_id} could not be provisioned: {reason}"))
         .next("the node is back in enrollment mode with a new code: enroll it with a new invite")
-}
-
-/// Prints a step unless it repeats the last one.
-fn say(output: &Output, last: &mut String, step: String) {
-    if *last != step {
-        output.progress(&step);
-        *last = step;
-    }
 }
 
 #[cfg(test)]

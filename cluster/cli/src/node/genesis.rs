@@ -9,10 +9,12 @@ use crate::wallet::WalletArgs;
 
 mod enroll;
 mod gateway;
+mod resume;
 mod unlock;
 
 pub use enroll::run as enroll;
 pub use gateway::begin;
+pub use resume::mark_committed;
 pub use unlock::{UnlockArgs, run as unlock};
 
 /// What the help calls these flags.

@@ -4,43 +4,39 @@
 use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ipnet::Ipv4Net;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::Redacted;
-use orama_protocol::enroll::EnrollResponse;
 use orama_protocol::recovery::{
-    RECOVERY_ANSWER_INFO, RECOVERY_KEY_PATH, RECOVERY_PATH, RecoveryAnswer, RecoveryHandout, RecoveryKey,
-    RecoveryRequest,
+    EnrollmentState, RECEIPT_PATH, RECOVERY_ANSWER_INFO, RECOVERY_KEY_PATH, RECOVERY_PATH, RecoveryAnswer,
+    RecoveryEscrow, RecoveryKey, RecoveryReceipt, RecoveryRequest,
 };
-use orama_protocol::states::RecoveryState;
 use orama_wallet::owner::Owner;
 use orama_wallet::sealing::Recipient;
 use orama_wallet::statement::{Recovery, UtcSeconds, WireguardKey};
 use orama_wallet::{Address, open_between, sealed_from_text};
+use sha2::{Digest as _, Sha256};
 
 use super::EnrollArgs;
 use super::agent::{NodeAgent, failure};
-use super::export;
-use super::file::{NodeFile, SealedKey};
+use super::file::{NodeFile, SealedKey, list, parse};
 use crate::connection::{bearer, config_folder};
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::wallet::{SealingKey, Wallet};
-use crate::{suggest, text};
 
 /// How long a signed statement is valid: time to read it on the wallet, and slack for slow clocks.
 const VALID: Duration = Duration::from_secs(3600);
-/// How often the gateway is polled.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RECEIPT_LABEL: &str = "orama recovery receipt 1";
 
 /// A request that the node has not answered yet.
 pub struct PendingRecovery {
     pub request: RecoveryRequest,
-    path: PathBuf,
+    pub escrow: RecoveryEscrow,
     operator: PrivateKey,
     node: PublicKey,
     sealing_key: SealingKey,
@@ -63,35 +59,50 @@ pub fn explain_old_image(failure: Failure) -> Failure {
     )
 }
 
-/// The recovery file without `--recovery`: one is written in a self-hosted cluster, and wherever the gateway requires it.
-pub fn default_path(
-    args: &EnrollArgs,
-    environment: Option<&Environment>,
-    (owner, code): (Option<Address>, &str),
-    gateway: &Gateway,
-    token: &Redacted,
-) -> Result<Option<PathBuf>, Failure> {
-    if owner.is_none() || !Wallet::is_there(args.genesis.wallet()) {
-        return Ok(None);
-    }
-    let is_wanted = match handout(gateway, token) {
-        Ok(handout) => handout.needed || gateway.is_of_nodes(),
-        // An outage is no reason to do without the file. The enrollment request reports a bad invite.
-        Err(error) => error.is_transient(),
-    };
-    if !is_wanted {
-        return Ok(None);
-    }
-    own_path(environment, args.node_ip, code).map(Some)
+/// Without `--recovery`, a file is written in a self-hosted cluster, and wherever the gateway requires it.
+pub fn is_default(args: &EnrollArgs, gateway: &Gateway, token: &Redacted) -> bool {
+    Wallet::is_there(args.genesis.wallet())
+        && match state(gateway, token) {
+            Ok(state) => state.recovery.needed || gateway.is_of_nodes(),
+            // An outage is no reason to do without the file. The enrollment request reports a bad invite.
+            Err(error) => error.is_transient(),
+        }
 }
 
-/// A path in the environment's recovery folder. The registration code tells enrollments at one address apart.
+/// Where the recovery file of the node with this WireGuard key goes.
+pub fn path(
+    args: &EnrollArgs,
+    environment: Option<&Environment>,
+    node: PublicKey,
+) -> Result<PathBuf, Failure> {
+    args.recovery.clone().map_or_else(|| own_path(environment, args.node_ip, &node.to_string()), Ok)
+}
+
+/// A recovery file that an earlier run wrote, at `named` or in the environment.
+pub fn find(
+    named: Option<&PathBuf>,
+    environment: Option<&Environment>,
+    is_wanted: impl Fn(&NodeFile) -> bool,
+) -> Option<PathBuf> {
+    let own = folder(environment).map(|folder| list(&folder)).unwrap_or_default();
+    named
+        .cloned()
+        .into_iter()
+        .chain(own)
+        .find(|path| parse(path).is_ok_and(|file| file.recovery.is_some() && is_wanted(&file)))
+}
+
+fn folder(environment: Option<&Environment>) -> Result<PathBuf, Failure> {
+    Ok(environment.map_or_else(config_folder, |found| Ok(found.folder.clone()))?.join("recovery"))
+}
+
+/// A path in the environment's recovery folder. `code` tells enrollments at one address apart.
 pub fn own_path(
     environment: Option<&Environment>,
     node_ip: Ipv4Addr,
     code: &str,
 ) -> Result<PathBuf, Failure> {
-    let folder = environment.map_or_else(config_folder, |found| Ok(found.folder.clone()))?.join("recovery");
+    let folder = folder(environment)?;
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
     made.map_err(|error| Failure::new(Exit::Usage, format!("cannot create {}: {error}", folder.display())))?;
     let code: String = code.chars().filter(char::is_ascii_alphanumeric).take(16).collect();
@@ -100,14 +111,13 @@ pub fn own_path(
 
 /// Does everything that can fail locally before the node is told anything.
 pub fn request(
-    path: &Path,
+    environment: Option<&Environment>,
     args: &EnrollArgs,
     node: (Option<PublicKey>, Option<&Owner>),
     gateway: &Gateway,
     token: &Redacted,
     (wallet, output): (&Wallet, &Output),
 ) -> Result<PendingRecovery, Failure> {
-    NodeFile::refuse_unwritable(path)?;
     let (Some(node), Some(owner)) = node else {
         let what =
             format!("the node at {} cannot have a recovery key: its image names no owner", args.node_ip);
@@ -115,8 +125,12 @@ pub fn request(
             "build the image with [owner] wallet = \"0x…\" in agent.toml, or enroll it without --recovery",
         ));
     };
+    let path = path(args, environment, node)?;
+    if !parse(&path).is_ok_and(|file| file.wireguard_public_key == node) {
+        NodeFile::refuse_unwritable(&path)?;
+    }
     // An older gateway would silently enroll the node without a recovery key.
-    handout(gateway, token).map_err(|error| match error {
+    state(gateway, token).map_err(|error| match error {
         CallError::Status { status: 404 | 405, .. } => {
             Failure::new(Exit::Failed, "cannot enroll the node: this gateway does not support recovery keys")
                 .next("upgrade the gateway, or enroll without --recovery")
@@ -133,63 +147,30 @@ pub fn request(
     let statement = sealing_key.recipient().name_in(&statement);
     let signature = wallet.sign_for(owner, &statement)?;
     let request = RecoveryRequest { statement, signature };
-    Ok(PendingRecovery { request, path: path.to_owned(), operator, node, sealing_key })
+    let mut escrow = RecoveryEscrow::default();
+    escrow.sealed_operator_key = sealing_key.seal(operator.expose())?;
+    escrow.receipt_digest = base16ct::lower::encode_string(&Sha256::digest(receipt(&operator)));
+    Ok(PendingRecovery { request, escrow, operator, node, sealing_key })
 }
 
 impl PendingRecovery {
-    /// Waits for the node's answer and writes the file.
-    pub fn finish(
-        self,
-        args: &EnrollArgs,
-        enrolled: &EnrollResponse,
-        gateway: &Gateway,
-        token: &Redacted,
-        output: &Output,
-    ) -> Result<PathBuf, Failure> {
-        let node_id = text::printable(&enrolled.node_id, 64);
-        let lacking = |what: String| {
-            Failure::new(Exit::Failed, format!("{node_id} has no recovery key: {what}")).next(format!(
-                "if it is enrolled, remove it with `{}` and enroll it again",
-                suggest::command(&["node", "leave", &node_id, "--force"])
-            ))
-        };
-        output.progress("waiting for the recovery key");
-        let sealed = await_answer(gateway, token, Duration::from_secs(args.wait)).map_err(&lacking)?;
-        let node = (&*enrolled.node_id, self.node, args.node_ip);
-        file(&sealed, node, &self.operator, self.sealing_key.recipient())
-            .map_err(lacking)?
-            .write_to(&self.path)?;
-        output.progress(&format!("the recovery key is in {}; store a copy offline", self.path.display()));
-        Ok(self.path)
+    pub fn open(&self, answer: &str, node_id: &str, node_ip: Ipv4Addr) -> Result<NodeFile, String> {
+        file(answer, (node_id, self.node, node_ip), &self.operator, self.sealing_key.recipient())
     }
 }
 
-/// Waits until an invited node has left its recovery file at the gateway, which is its last step before it commits.
-/// The owner gets the file at once, and nobody else at all.
-pub fn left_for_owner<'a>(
-    args: &EnrollArgs,
-    node_id: &str,
-    (gateway, token): (&Gateway, &Redacted),
-    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
-    output: &Output,
-) -> Result<Option<PathBuf>, Failure> {
-    output.progress("waiting for the node to format its disk");
-    await_answer(gateway, token, Duration::from_secs(args.wait)).map_err(|why| {
-        let what =
-            format!("cannot confirm that {} made its data volume: {why}", text::printable(node_id, 64));
-        Failure::new(Exit::Failed, what)
-            .next("read its console: if it shows a registration code again, enroll it with a new invite")
-    })?;
-    if gateway.has_key() && Wallet::is_there(args.genesis.wallet()) {
-        match export::all(gateway, wallet, output) {
-            Ok(files) => return Ok(files.into_iter().find(|(id, _)| id == node_id).map(|(_, path)| path)),
-            Err(failure) => output.warning(failure.what()),
-        }
-    }
-    output.warning(
-        "the node's recovery file is at the gateway: the owner should run `orama node export-recovery` now",
-    );
-    Ok(None)
+fn receipt(operator: &PrivateKey) -> String {
+    base16ct::lower::encode_string(
+        &Sha256::new_with_prefix(RECEIPT_LABEL).chain_update(operator.expose()).finalize(),
+    )
+}
+
+/// Lets the gateway delete its copy of a file that is on disk.
+pub fn send_receipt(file: &NodeFile, gateway: &Gateway, token: &Redacted) -> Result<(), Failure> {
+    let mut body = RecoveryReceipt::default();
+    body.receipt = receipt(&file.operator_key()?);
+    let sent = gateway.post_enroll(RECEIPT_PATH, &body, token);
+    sent.map(drop).map_err(|error| error.into_failure("the gateway keeps its copy until the next export"))
 }
 
 /// Opens the answer of the node with this id, WireGuard key and public address.
@@ -240,28 +221,8 @@ fn open(sealed: &str, node: PublicKey, operator: &PrivateKey) -> Result<Recovery
     serde_json::from_slice(&text).map_err(|error| format!("not understood (column {})", error.column()))
 }
 
-fn handout(gateway: &Gateway, token: &Redacted) -> Result<RecoveryHandout, CallError> {
+pub fn state(gateway: &Gateway, token: &Redacted) -> Result<EnrollmentState, CallError> {
     gateway::decode(RECOVERY_PATH, &gateway.get_with_invite(RECOVERY_PATH, token)?)
-}
-
-fn await_answer(gateway: &Gateway, token: &Redacted, wait: Duration) -> Result<String, String> {
-    let end = Instant::now() + wait;
-    loop {
-        match handout(gateway, token) {
-            Ok(RecoveryHandout { answer: Some(answer), .. }) => return Ok(answer),
-            Ok(shown) if shown.state == RecoveryState::Waiting => {}
-            Ok(shown) => {
-                return Err(text::printable(shown.why.as_deref().unwrap_or("the gateway lost it"), 300));
-            }
-            // The gateway may be busy, or another one may be taking over.
-            Err(error) if error.is_transient() => {}
-            Err(error) => return Err(Failure::because(Exit::Failed, &error).what().to_owned()),
-        }
-        if Instant::now() + ASK_AGAIN > end {
-            return Err(format!("none arrived within {}", text::span(wait.as_secs())));
-        }
-        std::thread::sleep(ASK_AGAIN);
-    }
 }
 
 /// Writes the recovery file of a genesis node, which stores its key sealed to the owner.
@@ -280,7 +241,7 @@ pub fn keep_genesis_key(
     }
     let sealed_key = sealing_key.recipient().attach(&key.sealed_key);
     file.recovery = Some(SealedKey { volume: key.volume, sealed_key });
-    file.write_to(path)?;
+    file.keep(path)?;
     output.progress(&format!("the recovery key is in {}; store a copy offline", path.display()));
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! former key, only after the new file is on this machine's disk. Former files are renamed, never deleted.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::gateway::NodeReport;
@@ -20,6 +20,7 @@ use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::Wallet;
 use crate::{backup, fleet, monitor, text};
 
@@ -39,12 +40,10 @@ pub fn ask<T: DeserializeOwned>(
     if !node.reachable || node.phase != NodePhase::Running {
         return Err(failed(format!("{node_id} is not running")).next("try again when it is"));
     }
-    let (path, end) = (format!("{path}?node_id={node_id}"), Instant::now() + PATIENCE);
+    let (path, mut wait) = (format!("{path}?node_id={node_id}"), Wait::up_to(PATIENCE).every(ASK_AGAIN));
     loop {
         match gateway.post(&path, body).and_then(|body| gateway::decode(&path, &body)) {
-            Err(CallError::Status { status: 503, .. }) if Instant::now() < end => {
-                std::thread::sleep(ASK_AGAIN)
-            }
+            Err(CallError::Status { status: 503, .. }) if wait.again(&format!("waiting for {node_id}")) => {}
             Err(CallError::Status { status: 404 | 405, .. }) => {
                 return Err(
                     failed(format!("{node_id} or the gateway is too old for this")).next("update both")
@@ -153,12 +152,9 @@ fn set_aside_former(current: &Path, environment: Option<&Environment>) -> Result
             .filter(|old| old.wireguard_public_key == new.wireguard_public_key && access(old) != access(new))
     };
     let suffix = format!("before-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    let failed = |path: &Path, error| {
-        Failure::new(Exit::Usage, format!("cannot set {} aside: {error}", path.display()))
-    };
     for path in current.parent().map(file::list).unwrap_or_default() {
         if is_former(&path, &new).is_some() {
-            std::fs::rename(&path, path.with_extension(&suffix)).map_err(|error| failed(&path, error))?;
+            file::set_aside(&path)?;
         }
     }
     // The genesis node's file stays under its name, as its certificate is found beside it.

@@ -1,8 +1,11 @@
 //! `orama node enroll`: the node's code, the gateway's answer, and following the node.
 
-use crate::support::{Answer, FakeGateway, Orama, Request, closed_port, error, ok};
+use std::cell::Cell;
+
+use crate::support::{Answer, FakeGateway, Orama, Request, closed_port, error, ok, unavailable};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+const STATE: &str = "GET /v1/node/enroll/recovery";
 const ENROLLED: &str = r#"{"status":"enrolled","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4"}"#;
 
 fn node() -> FakeGateway {
@@ -17,9 +20,22 @@ fn sighting(phase: &str, healthy: bool, detail: &str) -> Answer {
     ok(&serde_json::json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node] }).to_string())
 }
 
+/// An older gateway, which does not report the state of an enrollment. Those requests are not counted.
+fn stateless(answer: impl Fn(&Request, usize) -> Answer + Send + 'static) -> FakeGateway {
+    let count = Cell::new(0);
+    FakeGateway::start(move |request, _| match request.line.as_str() {
+        STATE => ok(r#"{"state":"none"}"#),
+        _ => answer(request, count.replace(count.get() + 1)),
+    })
+}
+
+fn requests(gateway: &FakeGateway) -> Vec<Request> {
+    gateway.requests().into_iter().filter(|request| request.line != STATE).collect()
+}
+
 /// A gateway that takes the node and then reports the sightings, the last one for ever.
 fn gateway(sightings: Vec<Answer>) -> FakeGateway {
-    FakeGateway::start(move |request: &Request, before| match request.line.as_str() {
+    stateless(move |request: &Request, before| match request.line.as_str() {
         "POST /v1/node/enroll" => ok(ENROLLED),
         _ => sightings[(before - 1).min(sightings.len() - 1)].clone(),
     })
@@ -44,7 +60,7 @@ fn a_node_is_enrolled_and_followed_until_it_runs() {
     assert!(ran.err.contains("enrolling: formatting the data volume"), "{ran:?}");
     assert!(!ran.err.contains(TOKEN) && !ran.out.contains(TOKEN));
     assert_eq!(node.only_request().line, "GET /");
-    let request = &gateway.requests()[0];
+    let request = &requests(&gateway)[0];
     assert_eq!(request.authorization, format!("Bearer {TOKEN}"), "the invite, not the API key");
     let expected = format!(r#"{{"code":"7K3M9QXZ","token":"{TOKEN}","node_ip":"127.0.0.1"}}"#);
     assert_eq!(request.body, expected);
@@ -75,7 +91,7 @@ fn a_node_without_an_owner_is_claimed_with_its_console_code() {
     assert!(ran.code == 2 && ran.err.contains("--console-code"), "{ran:?}");
     let ran = run(&["--console-code", "7K2M-9QXD-4TBW-H3ZC"]);
     assert!(
-        ran.code != 0 && ran.err.contains("read the code again") && gateway.requests().is_empty(),
+        ran.code != 0 && ran.err.contains("read the code again") && requests(&gateway).is_empty(),
         "{ran:?}"
     );
     let ran = run(&["--console-code", "7k2m 9qxd-4tbw-h3ol"]);
@@ -93,16 +109,16 @@ fn a_degraded_report_without_the_node_is_no_failed_enrollment() {
 
 #[test]
 fn an_enrollment_waits_for_a_leader_but_for_no_other_outage() {
-    let run = |why: &'static str| {
-        let gateway = FakeGateway::start(move |_: &Request, before| match before {
-            0 | 1 => error(503, why),
+    let run = |refusal: Answer| {
+        let gateway = stateless(move |_: &Request, before| match before {
+            0 | 1 => refusal.clone(),
             _ => ok(ENROLLED),
         });
         let flags = ["--token", TOKEN, "--code", "7K3M9QXZ", "--no-wait"];
-        (Orama::new().at(&gateway, &enroll("9999", &flags)).code == 0, gateway.requests().len())
+        (Orama::new().at(&gateway, &enroll("9999", &flags)).code == 0, requests(&gateway).len())
     };
-    assert_eq!(run("the registry has no leader; try again in a moment"), (true, 3));
-    assert_eq!(run("the mesh has no free address"), (false, 1));
+    assert_eq!(run(unavailable()), (true, 3));
+    assert_eq!(run(error(503, "the mesh has no free address")), (false, 1));
 }
 
 #[test]
@@ -124,7 +140,7 @@ fn the_token_may_come_from_a_file_or_stdin_and_the_code_from_the_console() {
         let check = format!("orama --gateway {url} node status --node-id node-10.0.0.4");
         assert!(ran.out.contains(&check), "{ran:?}");
     }
-    for request in gateway.requests() {
+    for request in requests(&gateway) {
         assert_eq!(request.authorization, format!("Bearer {TOKEN}"));
         assert!(request.body.contains("7k3m9qxz") && request.body.contains("192.0.2.4"));
     }
@@ -155,7 +171,7 @@ fn without_an_api_key_it_says_how_to_check() {
     assert_eq!((ran.code, ran.out.trim_end()), (0, ENROLLED));
     let ran = Orama::new().run(&arguments[1..], "");
     assert!(ran.out.contains("cannot be followed without an API key"), "{ran:?}");
-    assert_eq!(gateway.requests().len(), 2, "nothing but the enrollments");
+    assert_eq!(requests(&gateway).len(), 2, "nothing but the enrollments");
 }
 
 #[test]
@@ -179,7 +195,7 @@ fn what_the_node_must_not_answer() {
     let ran = Orama::new().at(&gateway, &enroll(&closed_port().to_string(), &["--token", TOKEN]));
     assert_eq!(ran.code, 3, "{ran:?}");
     assert!(ran.err.contains("is the node in enrollment mode"), "{ran:?}");
-    assert!(gateway.requests().is_empty(), "no token was sent");
+    assert!(requests(&gateway).is_empty(), "nothing was enrolled");
 }
 
 #[test]
@@ -187,15 +203,15 @@ fn the_key_that_the_node_shows_is_handed_on_and_a_slow_connection_of_the_node_wa
     const KEY: &str = "hSDwCYkwp1R0i33ctD73Wg2/Og0mOBr066SpjqqbTmo=";
     let shown = format!(r#"{{"code":"7K3M9QXZ","expires":"","wireguard_public_key":"{KEY}"}}"#);
     let node = FakeGateway::answering(ok(&shown));
-    let gateway = FakeGateway::start(|_, before| match before {
+    let gateway = stateless(|_, before| match before {
         0 => error(404, "no node is waiting with this code"),
         _ => ok(ENROLLED),
     });
     let port = node.address.port().to_string();
     let ran = Orama::new().at(&gateway, &enroll(&port, &["--token", TOKEN, "--no-wait"]));
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.err.contains("asking again in 2 s"), "{ran:?}");
-    let requests = gateway.requests();
+    assert!(ran.err.contains("waiting for the node to connect"), "{ran:?}");
+    let requests = requests(&gateway);
     assert_eq!(requests.len(), 2);
     assert!(requests.iter().all(|request| request.body.contains(KEY)), "{requests:?}");
 }
@@ -211,7 +227,8 @@ fn what_the_gateway_refuses_is_explained() {
         (ok("[]"), 1, "cannot tell whether the node is enrolled"),
     ] {
         let (node, gateway) = (node(), FakeGateway::answering(answer));
-        let ran = Orama::new().at(&gateway, &enroll(&node.address.port().to_string(), &["--token", TOKEN]));
+        let ran = Orama::new()
+            .at(&gateway, &enroll(&node.address.port().to_string(), &["--wait", "1s", "--token", TOKEN]));
         assert_eq!(ran.code, code, "{expected}: {ran:?}");
         assert!(ran.err.contains(expected), "{expected}: {ran:?}");
     }

@@ -41,7 +41,7 @@ pub fn page(node: &PrivateKey, owner: &SecretKey) -> FakeGateway {
 }
 
 /// What a node answers to the request, sealed.
-fn sealed(node: &PrivateKey, request: &Request, answer: &RecoveryAnswer) -> String {
+pub fn sealed(node: &PrivateKey, request: &Request, answer: &RecoveryAnswer) -> String {
     let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
     let text = body["recovery"]["statement"].as_str().unwrap();
     let signature: Signature = body["recovery"]["signature"].as_str().unwrap().parse().unwrap();
@@ -116,7 +116,7 @@ pub fn there(answer: String) -> Answer {
     ok(&serde_json::json!({ "state": "there", "answer": answer }).to_string())
 }
 
-fn enroll(orama: &Orama, page: &FakeGateway, gateway: &FakeGateway, file: &str) -> Ran {
+pub fn enroll(orama: &Orama, page: &FakeGateway, gateway: &FakeGateway, file: &str) -> Ran {
     orama.file("owner.json", &Keystore::write(&owner(), b"pass", Cost::Cheap).unwrap());
     orama.file("password", "pass\n");
     let (port, url) = (page.address.port().to_string(), gateway.url());
@@ -279,7 +279,7 @@ fn an_outage_of_the_gateway_does_not_enroll_a_node_without_its_recovery_file() {
         gateway.url()
     );
     let ran = orama.run(&Vec::from_iter(command.split(' ')), "");
-    assert!(ran.code != 0 && ran.err.contains("the node is not enrolled"), "{ran:?}");
+    assert!(ran.code != 0 && ran.err.contains("cannot enroll the node"), "{ran:?}");
     assert!(gateway.requests().iter().all(|request| request.line.starts_with("GET")), "{ran:?}");
 }
 

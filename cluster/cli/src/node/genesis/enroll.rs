@@ -9,8 +9,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::enroll::RegistrationCode;
 use orama_protocol::genesis::{
-    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_TIME_HEADER,
-    GenesisAccepted, GenesisConfiguration, GenesisOffer, GenesisProgress, GenesisRequest, HANDSHAKE_STEP,
+    GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_RECEIPT_HEADER,
+    GENESIS_RECEIPT_QUERY, GENESIS_TIME_HEADER, GenesisAccepted, GenesisConfiguration, GenesisOffer,
+    GenesisProgress, GenesisRequest, HANDSHAKE_STEP,
 };
 use orama_protocol::states::GenesisState;
 use orama_protocol::{Redacted, WIREGUARD_PORT};
@@ -21,14 +22,16 @@ use sha2::{Digest as _, Sha256};
 use super::super::EnrollArgs;
 use super::super::agent::{NodeAgent, TunnelMode, failure};
 use super::super::claim;
-use super::super::file::{NodeFile, NodeFiles};
-use super::super::recovery::{explain_old_image, keep_genesis_key, own_path, valid_until};
+use super::super::file::{NodeFile, NodeFiles, read_path};
+use super::super::recovery::{self, explain_old_image, keep_genesis_key, valid_until};
 use super::gateway as own;
+use super::resume::{self, Earlier};
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet};
 use crate::{suggest, text};
 
@@ -41,62 +44,93 @@ struct Offer {
     one_time_key: OneTimeKey,
     owner: Address,
     wireguard: PublicKey,
-    code: String,
 }
 
 pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    if let Some(path) = &args.recovery {
-        NodeFile::refuse_unwritable(path)?;
-    }
-    let operator_address = args.genesis.operator()?;
-    let environment = environment(&args, connection)?;
-    let wallet = Wallet::find(&args.genesis.wallet)?;
     let node = PublicPort {
         client: NodeClient::enrollment_port(args.node_ip, args.node_port)?,
         ip: args.node_ip,
         checks_udp: args.genesis.tunnel != TunnelMode::Never && (!args.no_wait || args.recovery.is_some()),
     };
-
+    let environment = match resume::earlier_run(&args, connection, &node, output)? {
+        Earlier::Enrolled(environment, path) => {
+            return finish(&args, (connection, &environment), &path, None, output);
+        }
+        Earlier::Failed(environment) => environment,
+        Earlier::None => environment(&args, connection)?,
+    };
+    if let Some(path) = &args.recovery {
+        NodeFile::refuse_unwritable(path)?;
+    }
+    let operator = (&PrivateKey::generate(), args.genesis.operator()?);
+    let wallet = Wallet::find(&args.genesis.wallet)?;
     output.progress(&format!("asking {} for its one-time key", args.node_ip));
     let offer = node.offer(claim::front_page(&node.client, &args, &|| wallet.address(), output)?)?;
     let sealing_key = SealingKey::prove(&wallet, Some(&offer.owner), output)?;
-    let keys = (&wallet, &sealing_key);
-    let recovery = match &args.recovery {
-        Some(path) => Some(path.clone()),
-        None if args.no_wait || args.genesis.led_by_host => None,
-        None => Some(own_path(Some(&environment), args.node_ip, &offer.code)?),
-    };
-    let operator = (&PrivateKey::generate(), operator_address);
     let wireguard = (offer.wireguard, WIREGUARD_PORT);
     let mut file = NodeFile::new(args.node_ip, args.genesis.address, wireguard, offer.owner, operator);
-    let path = configure(&node, &offer, &mut file, &NodeFiles::of(&environment), keys, output)?;
+    let path =
+        configure(&node, &offer, &mut file, &NodeFiles::of(&environment), (&wallet, &sealing_key), output)?;
+    finish(&args, (connection, &environment), &path, Some((wallet, sealing_key)), output)
+}
+
+/// Everything after the node has closed its port. Each step is skipped or harmless if an earlier run took it.
+fn finish(
+    args: &EnrollArgs,
+    (connection, environment): (&Connection, &Environment),
+    path: &Path,
+    keys: Option<(Wallet, SealingKey)>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let mut file = read_path(path)?;
     environment.save(|_| {})?;
-    connection.choose(&environment);
+    connection.choose(environment);
 
     let mut json = serde_json::json!({
         "status": "enrolled", "node_id": file.node_id, "wg_ip": file.wg_ip, "file": path,
         "environment": environment.name,
     });
-    let adopt = how_to_adopt(&path, &environment, args.genesis.led_by_host);
-    if args.no_wait && recovery.is_none() {
+    let adopt = how_to_adopt(path, environment, args.genesis.led_by_host);
+    let (saved, is_external) = (own::Access::saved(environment, (&file, path)), args.genesis.led_by_host);
+    if args.no_wait && args.recovery.is_none() && saved.is_none() {
         output.answer(&json, &format!("{} is enrolled{adopt}", file.node_id));
         return Ok(());
     }
     let (agent, wait) = (NodeAgent::of(&file, args.genesis.tunnel)?, Duration::from_secs(args.wait));
-    let running = agent.until_running(&file.node_id, wait, output)?;
+    let running = agent.until_running(&file.node_id, wait)?;
+    resume::mark_committed(path);
     json["phase"] = running.phase.as_str().into();
     json["healthy"] = running.healthy.into();
-    // Before anything else can fail: the node hands out this key only now.
-    if let Some(recovery) = &recovery {
-        keep_genesis_key(recovery, (&agent, &sealing_key), &mut file, output)?;
-        json["recovery"] = recovery.display().to_string().into();
+    let (wallet, sealing_key) = match keys {
+        Some(keys) => keys,
+        None => {
+            let wallet = Wallet::find(&args.genesis.wallet)?;
+            let sealing_key = SealingKey::prove(&wallet, Some(&file.owner), output)?;
+            (wallet, sealing_key)
+        }
+    };
+    // A node with a peer list but no certificate beside its file was adopted by an external gateway.
+    let is_adopted = saved.is_some() || (running.peers_revision > 0 && !path.with_extension("crt").exists());
+    let (node, begins) = (file.wireguard_public_key, !is_adopted && !is_external);
+    let mut kept =
+        recovery::find(args.recovery.as_ref(), Some(environment), |kept| kept.wireguard_public_key == node);
+    // Before anything else can fail: the node hands out this key only until it has guardians.
+    if (args.recovery.is_some() && kept != args.recovery) || (begins && kept.is_none()) {
+        let path = kept.insert(recovery::path(args, Some(environment), node)?);
+        keep_genesis_key(path, (&agent, &sealing_key), &mut file, output)?;
+    }
+    if let Some(path) = kept {
+        json["recovery"] = path.display().to_string().into();
     }
     let mut said = format!("{} is running at {}; keep {}", file.node_id, file.wg_ip, path.display());
-    if !args.genesis.led_by_host
-        && let Some(access) = own::begin((&file, &path), &agent, &environment, keys, wait, output)?
+    if begins
+        && let Some(access) =
+            own::begin((&file, path), &agent, environment, (&wallet, &sealing_key), wait, output)?
     {
         access.tell(&mut json, &mut said);
-    } else if args.genesis.led_by_host {
+    } else if let Some(access) = saved.filter(|_| !is_external) {
+        access.tell(&mut json, &mut String::new());
+    } else if is_external && running.peers_revision == 0 {
         said += &adopt;
     }
     output.answer(&json, &said);
@@ -142,7 +176,6 @@ fn configure(
     keys: (&Wallet, &SealingKey),
     output: &Output,
 ) -> Result<PathBuf, Failure> {
-    let token_key = SecretKey::generate().map_err(|error| Failure::because(Exit::Failed, &error))?;
     let operator = file.operator_address()?;
     let configuration = GenesisConfiguration {
         node_id: file.node_id.clone(),
@@ -150,7 +183,7 @@ fn configure(
         listen_port: WIREGUARD_PORT,
         operator_public_key: file.operator_key()?.public().to_string(),
         operator_address: operator.addr().to_string(),
-        token_key: token_key.public_key().to_string(),
+        token_key: token_key(file)?.public_key().to_string(),
     };
     output.progress(&format!(
         "signing: {} with WireGuard key {} becomes the first node of a cluster owned by {}",
@@ -160,10 +193,11 @@ fn configure(
     file.owner_public_key = Some(owner_public_key.to_string());
 
     // Before the node gets it: a power cut here must not lose the only key that reaches the node.
+    files.write_beside(&file.node_id, resume::UNCOMMITTED, b"")?;
     let (path, node_id) = (files.write(file)?, file.node_id.clone());
     let undo = |failure| files.remove(&node_id).err().unwrap_or(failure);
     let sealed = node.enroll(&request, output).map_err(explain_old_image).map_err(undo)?;
-    file.agent_token = Some(opened(&token_key, &sealed)?);
+    file.agent_token = Some(opened(file, &sealed)?);
     files.write(file)?;
     output.progress(&format!("the keys to reach the node are in {}", path.display()));
     node.follow(file, output).map_err(undo)?;
@@ -190,11 +224,19 @@ fn signed(
     Ok((GenesisRequest { statement, configuration: configuration_text, signature }, owner))
 }
 
-fn opened(token_key: &SecretKey, sealed: &str) -> Result<Redacted, Failure> {
+/// Derived from the node file, so that a second run can decrypt the token.
+fn token_key(file: &NodeFile) -> Result<SecretKey, Failure> {
+    let hash =
+        Sha256::new_with_prefix("orama genesis token key 1").chain_update(file.operator_key()?.expose());
+    let bytes = zeroize::Zeroizing::<[u8; 32]>::new(hash.finalize().into());
+    SecretKey::from_bytes(&bytes).map_err(|error| Failure::because(Exit::Failed, &error))
+}
+
+pub(super) fn opened(file: &NodeFile, sealed: &str) -> Result<Redacted, Failure> {
     let failed =
         |why: &str| Failure::new(Exit::Failed, format!("cannot decrypt the node's agent token: {why}"));
     let sealed = sealed_from_text(sealed).map_err(|error| failed(&error.to_string()))?;
-    let token = open(token_key, &sealed).map_err(|error| failed(&error.to_string()))?;
+    let token = open(&token_key(file)?, &sealed).map_err(|error| failed(&error.to_string()))?;
     let hex = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let text =
         std::str::from_utf8(&token).ok().filter(|text| text.len() == 64 && text.bytes().all(|b| hex(&b)));
@@ -202,7 +244,7 @@ fn opened(token_key: &SecretKey, sealed: &str) -> Result<Redacted, Failure> {
 }
 
 /// Port 9999 of the node.
-struct PublicPort {
+pub(super) struct PublicPort {
     client: NodeClient,
     ip: Ipv4Addr,
     /// Whether the command goes on to use WireGuard, and so proves that it can before the node is formatted.
@@ -234,14 +276,14 @@ impl PublicPort {
             one_time_key: one_time_key.parse().map_err(|error| malformed(&error))?,
             owner: owner.parse().map_err(|error| malformed(&error))?,
             wireguard: wireguard.parse().map_err(|error| malformed(&error))?,
-            code: shown.code,
         })
     }
 
     /// The sealed agent token.
     fn enroll(&self, request: &GenesisRequest, output: &Output) -> Result<String, Failure> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let mut headers = vec![(GENESIS_TIME_HEADER, now.as_secs().to_string())];
+        let mut headers =
+            vec![(GENESIS_TIME_HEADER, now.as_secs().to_string()), (GENESIS_RECEIPT_HEADER, "1".into())];
         headers.extend(self.checks_udp.then(|| (GENESIS_HANDSHAKE_HEADER, "1".to_owned())));
         let answer = self.client.post_with(GENESIS_ENROLL_PATH, &headers, request);
         let decoded = answer.and_then(|body| gateway::decode::<GenesisAccepted>(GENESIS_ENROLL_PATH, &body));
@@ -263,16 +305,18 @@ impl PublicPort {
         }
     }
 
-    fn progress(&self) -> Result<GenesisProgress, CallError> {
+    pub fn progress(&self) -> Result<GenesisProgress, CallError> {
         gateway::decode(GENESIS_PROGRESS_PATH, &self.client.get(GENESIS_PROGRESS_PATH)?)
     }
 
-    /// Reports progress until the port closes.
-    fn follow(&self, file: &NodeFile, output: &Output) -> Result<(), Failure> {
+    /// Reports progress until the port closes. The file must be on disk with its token.
+    pub fn follow(&self, file: &NodeFile, output: &Output) -> Result<(), Failure> {
         let mut said = BTreeSet::new();
         let mut misses = 0;
-        while misses < MISSES_MAX {
-            match self.progress() {
+        let wait = Wait::up_to(Duration::MAX).every(LOOK_EVERY);
+        let path = format!("{GENESIS_PROGRESS_PATH}?{GENESIS_RECEIPT_QUERY}");
+        loop {
+            match self.client.get(&path).and_then(|body| gateway::decode::<GenesisProgress>(&path, &body)) {
                 Ok(progress) => {
                     misses = 0;
                     let awaits_handshake = progress.steps.last().is_some_and(|step| step == HANDSHAKE_STEP);
@@ -294,8 +338,9 @@ impl PublicPort {
                 }
                 Err(_) => misses += 1,
             }
-            std::thread::sleep(LOOK_EVERY);
+            if misses == MISSES_MAX || !wait.again_quietly() {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 }

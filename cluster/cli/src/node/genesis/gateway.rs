@@ -2,7 +2,7 @@
 //! The certificate and the first API key are derived from the cluster secret, which only the owner can read.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_policy::Common;
 use orama_protocol::Redacted;
@@ -17,6 +17,7 @@ use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway, Trust};
 use crate::output::Output;
+use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet};
 use crate::{cluster, login, suggest};
 
@@ -66,12 +67,12 @@ pub fn begin(
     // From here on the owner must sign each node's admission.
     let owner = Owner::new(file, wallet, file.wireguard_public_key.to_string(), output)?;
     output.progress("waiting for the node's gateway");
-    let end = Instant::now() + wait;
+    let mut wait = Wait::up_to(wait).every(LOOK_EVERY);
     // A registry that has just started can lose its leader again. Each step is idempotent.
-    let until_ready = |step: &dyn Fn() -> Result<(), Failure>| loop {
+    let mut until_ready = |step: &dyn Fn() -> Result<(), Failure>| loop {
         let Err(failure) = step() else { return Ok(()) };
         let may_pass = failure.exit == Exit::Unreachable || failure.is_unavailable;
-        if !may_pass || Instant::now() + LOOK_EVERY > end {
+        if !may_pass || !wait.again(failure.what()) {
             let retry = suggest::local_command(&[
                 "node",
                 "adopt",
@@ -81,7 +82,6 @@ pub fn begin(
             ]);
             return Err(failure.next(format!("the node is running; retry with `{retry}`")));
         }
-        std::thread::sleep(LOOK_EVERY);
     };
     until_ready(&|| {
         adopt::take_in(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output).map(drop)
@@ -94,18 +94,30 @@ pub fn begin(
     if sealing_key.has_passphrase() {
         until_ready(&|| sealing_key.register(&gateway))?;
     }
-    environment.save(|saved| {
-        saved.gateway.get_or_insert_with(|| access.url.clone());
-        (saved.ca, saved.api_key_file) = (Some(access.certificate.clone()), Some(access.key.clone()));
-    })?;
     active::set(&environment.name)?;
     if environment.has_distinct_name() {
         cluster::name_new(&gateway, &environment.name, output);
     }
+    // Last, as a second run of genesis takes this for the end of the first.
+    environment.save(|saved| {
+        saved.gateway.get_or_insert_with(|| access.url.clone());
+        (saved.ca, saved.api_key_file) = (Some(access.certificate.clone()), Some(access.key.clone()));
+    })?;
     Ok(Some(access))
 }
 
 impl Access {
+    /// What an earlier run saved beside this node file.
+    pub fn saved(environment: &Environment, (file, path): (&NodeFile, &Path)) -> Option<Self> {
+        let settings = &environment.settings;
+        Some(Self {
+            environment: environment.name.clone(),
+            url: environment.pin().map(|_| format!("https://{}", file.node_ip))?,
+            certificate: settings.ca.clone().unwrap_or_else(|| path.with_extension("crt")),
+            key: settings.api_key_file.clone().unwrap_or_else(|| path.with_extension("key")),
+        })
+    }
+
     /// Adds it to the command's result.
     pub fn tell(&self, json: &mut serde_json::Value, said: &mut String) {
         let (ca, key) = (self.certificate.display(), self.key.display());

@@ -3,7 +3,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,6 +24,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway;
 use crate::output::Output;
 use crate::text;
+use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 
 /// How long a node may take to answer the first request, and the pause between attempts.
@@ -77,7 +78,7 @@ pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result
         UnlockKind::Recovery => format!("asking {node_id} for a challenge"),
     };
     output.progress(&asking);
-    let (sealed_key, found) = first(kind, &agent, &file, output)?;
+    let (sealed_key, found) = first(kind, &agent, &file)?;
     check_volume(&file, &found)?;
     let wallet = Wallet::find(&args.wallet)?;
     let key = wallet.open_key_of(&file.owner, &sealed_key)?;
@@ -101,7 +102,7 @@ pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result
         output.answer(&json, &format!("{node_id} has its key"));
         return Ok(());
     }
-    let running = agent.until_running(&node_id, Duration::from_secs(args.wait), output)?;
+    let running = agent.until_running(&node_id, Duration::from_secs(args.wait))?;
     json["phase"] = running.phase.as_str().into();
     json["healthy"] = running.healthy.into();
     output.answer(&json, &format!("{node_id} is running at {}", file.wg_ip));
@@ -156,22 +157,13 @@ fn find(args: &UnlockArgs, connection: &Connection) -> Result<PathBuf, Failure> 
 }
 
 /// A node that boots listens a moment after its WireGuard is up.
-fn first(
-    kind: UnlockKind,
-    agent: &NodeAgent,
-    file: &NodeFile,
-    output: &Output,
-) -> Result<(String, UnlockChallenge), Failure> {
-    let end = Instant::now() + PATIENCE;
-    let mut said = false;
+fn first(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String, UnlockChallenge), Failure> {
+    let mut wait = Wait::up_to(PATIENCE).every(ASK_AGAIN);
     loop {
         match fetch(kind, agent, file) {
-            Err(failure) if failure.exit == Exit::Unreachable && Instant::now() < end => {
-                if !std::mem::replace(&mut said, true) {
-                    output.progress("the node is not reachable yet; retrying");
-                }
-                std::thread::sleep(ASK_AGAIN);
-            }
+            Err(failure)
+                if failure.exit == Exit::Unreachable
+                    && wait.again("the node is not reachable yet; retrying") => {}
             result => return result,
         }
     }
