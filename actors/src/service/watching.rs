@@ -16,6 +16,11 @@ use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
 use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
 
+/// On a slow machine, probes would otherwise take much of the processor from the service that is starting.
+fn pause_after(probe: Duration) -> Duration {
+    (20 * probe).clamp(PROBE_EVERY, 10 * PROBE_EVERY)
+}
+
 impl ServiceActor {
     fn readiness_target(&self) -> Option<Target> {
         match &self.plan.readiness {
@@ -40,10 +45,11 @@ impl ServiceActor {
         let waiting = async move {
             let began = Instant::now();
             loop {
+                let asked = Instant::now();
                 match probe::check(&target, READY_TIMEOUT).await {
                     Ok(()) => return Event::Ready,
                     Err(error) if began.elapsed() >= overdue => return Event::Overdue(error.to_string()),
-                    Err(_) => tokio::time::sleep(PROBE_EVERY).await,
+                    Err(_) => tokio::time::sleep(pause_after(asked.elapsed())).await,
                 }
             }
         };
