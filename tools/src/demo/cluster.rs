@@ -20,6 +20,8 @@ use super::story::{Failure, Reason};
 
 /// The same small image as the tests boot: two processors emulate several machines.
 pub const IMAGE: Image = Image::Small;
+/// Enough to keep the programs cached: dm-verity hashes every page that is read again.
+const MEMORY_MIB: u32 = 512;
 /// Rows that are written one by one: before the leader fails, after it, and after the snapshot.
 const SINGLE_ROWS: usize = 20;
 /// Rows that are written at once. They fill more than the 4 MiB of write-ahead log at which rqlite takes a snapshot.
@@ -66,6 +68,7 @@ pub fn tell(artifacts: &Artifacts, machines: u8, port: u16, narrator: &Narrator)
 
 fn play(owned: &mut OwnedCluster, machines: usize, narrator: &Narrator) -> Result<(), Reason> {
     narrator.begin("blank machines are switched on");
+    (0..machines).for_each(|machine| owned.fleet.machine(machine).set_memory_mib(MEMORY_MIB));
     owned.fleet.start_enrolling(0..machines)?;
     narrator.say(&format!("{machines} blank machines wait for their owner; no other host is asked"));
 
@@ -90,8 +93,7 @@ fn play(owned: &mut OwnedCluster, machines: usize, narrator: &Narrator) -> Resul
         is_healthy.then(|| report.nodes.into_iter().map(|node| node.node_id).collect::<Vec<_>>())
     })?;
     narrator.say(&format!("all {machines} are healthy, says the gateway of the last one"));
-    let mut table =
-        Table { database: until("password of rqlite", || owned.database().ok())?, acknowledged: 0 };
+    let mut table = Table { database: owned.database()?, acknowledged: 0 };
     the_leader_fails(owned, &nodes, &mut table, narrator)?;
     a_snapshot_is_taken(owned, &nodes, &mut table, narrator)?;
     the_power_fails(owned, &nodes, narrator)?;
@@ -120,7 +122,7 @@ fn the_leader_fails(
     drop(client);
 
     narrator.begin("the cluster is led without the first node");
-    until("gateway that leads", || owned.orama::<Value>(&["node", "invite"]).ok())?;
+    owned.orama::<Value>(&["node", "invite"])?;
     narrator.say("the gateways of the others lead the cluster: the next machine could join");
     Ok(())
 }
@@ -278,7 +280,7 @@ impl Table {
 fn until<T>(what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, StoryError> {
     let begun = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = qemu_tests::reads::only(&mut look) {
             return Ok(found);
         }
         if interrupted() {
@@ -287,7 +289,7 @@ fn until<T>(what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T
         if begun.elapsed() > LIMIT {
             return Err(StoryError::Late(what));
         }
-        std::thread::sleep(Duration::from_millis(200));
+        std::thread::sleep(Duration::from_millis(500));
     }
 }
 
