@@ -1,6 +1,9 @@
 //! Machines and their owner's wallet, and nothing else: the first begins a cluster and is its gateway, the others join it. The gateway on
 //! the host, which the images name, is there to show that nobody asks it.
 
+use std::io::Write as _;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -100,13 +103,19 @@ impl OwnedCluster {
         ["--keystore".into(), path(whose), "--password-file".into(), path("password")]
     }
 
-    /// Starts the CLI and kills it as soon as `when` holds. `when` is given the output so far, and may read the cluster.
+    /// Starts the CLI and kills it as soon as `when` holds. `when` is given its stderr so far, and may read the cluster.
     /// Returns the output. The scenario fails if the command ends by itself.
     #[track_caller]
     pub fn interrupt(&self, arguments: &[&str], mut when: impl FnMut(&str) -> bool) -> String {
         let log = tempfile::NamedTempFile::with_prefix_in("interrupted-", self.fleet.folder()).or_fail();
         let output = || String::from_utf8_lossy(&std::fs::read(log.path()).or_fail()).into_owned();
-        let mut cli = Process::start("orama", self.command(arguments), log.path()).or_fail();
+        // Its stdout is full, so even a quick command cannot print its result and finish first.
+        let (mut full, _unread) = UnixStream::pair().or_fail();
+        full.set_nonblocking(true).or_fail();
+        while full.write(&[0; 4096]).is_ok() {}
+        full.set_nonblocking(false).or_fail();
+        let stdout = Some(OwnedFd::from(full).into());
+        let mut cli = Process::start_with("orama", self.command(arguments), log.path(), stdout).or_fail();
         let (begun, limit) = (Instant::now(), self.fleet.host_time(Backend::current().settle_limit()));
         while cli.ended().or_fail().is_none() && !reads::only(|| when(&output())) {
             assert!(
@@ -120,6 +129,13 @@ impl OwnedCluster {
         let code = cli.ended().or_fail().and_then(|status| status.code());
         assert_eq!(code, None, "{arguments:?} ended before it was interrupted:\n{}", output());
         output()
+    }
+
+    /// Starts the CLI with the owner's wallet, for a fault to strike meanwhile.
+    pub fn start_with_wallet(&self, arguments: &[&str], log: &Path) -> Process {
+        let mut command = self.command(arguments);
+        command.args(self.wallet_flags("owner"));
+        Process::start("orama", command, log).or_fail()
     }
 
     /// [`Self::interrupt`] with the owner's wallet.

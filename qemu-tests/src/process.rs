@@ -71,12 +71,22 @@ pub enum ProcessError {
 
 impl Process {
     /// Starts the command with standard output and error appended to the log.
-    pub fn start(name: &str, mut command: Command, log: &Path) -> Result<Self, ProcessError> {
+    pub fn start(name: &str, command: Command, log: &Path) -> Result<Self, ProcessError> {
+        Self::start_with(name, command, log, None)
+    }
+
+    /// With a `stdout`, only stderr goes to the log.
+    pub(crate) fn start_with(
+        name: &str,
+        mut command: Command,
+        log: &Path,
+        stdout: Option<Stdio>,
+    ) -> Result<Self, ProcessError> {
         let open = || OpenOptions::new().create(true).append(true).open(log);
         let log_error = |source| ProcessError::Log { path: log.to_owned(), source };
         let output: File = open().map_err(log_error)?;
         let errors: File = output.try_clone().map_err(log_error)?;
-        command.stdin(Stdio::null()).stdout(output).stderr(errors);
+        command.stdin(Stdio::null()).stdout(stdout.unwrap_or_else(|| output.into())).stderr(errors);
         // Ctrl-C on the terminal is for us: we end the others, in order.
         command.process_group(0);
         let child = spawn(command).map_err(|source| ProcessError::Start { name: name.to_owned(), source })?;

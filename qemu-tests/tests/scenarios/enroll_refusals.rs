@@ -106,8 +106,8 @@ fn enrollment_port_survives_nonsense(scenario: &Scenario) {
 }
 
 fn used_invite_and_second_enrollment(scenario: &Scenario, token: &str, code: &str) {
-    let again = scenario.operator.enroll(token).expect_err("an enrolled node");
-    assert!(!again.message().is_empty());
+    // A second run finds the job done.
+    scenario.operator.enroll(token).or_fail();
     assert!(matches!(post_enroll(scenario, token, code), 401 | 429), "a used invite");
     let fresh = scenario.operator.invite("1h").or_fail();
     let status = post_enroll(scenario, &fresh, code);

@@ -1,12 +1,5 @@
 //! Each command of several steps is killed after its first change. Run again once, it finishes and does nothing twice.
 
-use std::io::Write as _;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
-use std::process::Stdio;
-use std::time::{Duration, Instant};
-
 use orama_protocol::gateway::CustodyReport;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
@@ -17,11 +10,9 @@ use serde_json::Value;
 const NODES: usize = 6;
 const CONTROL_PLANE: usize = 3;
 const WORKER: &str = "node-10.0.0.4";
-const LIMIT: Duration = Duration::from_secs(180);
 
 struct Operator {
     owned: OwnedCluster,
-    program: PathBuf,
 }
 
 impl Operator {
@@ -29,33 +20,8 @@ impl Operator {
         self.owned.fleet.folder().join(name).display().to_string()
     }
 
-    /// Kills the command when `when` holds for its stderr. Its stdout is full, so even a quick one cannot finish first.
     fn kill(&self, words: &[&str], when: impl Fn(&str) -> bool) {
-        let (mut full, _unread) = UnixStream::pair().or_fail();
-        full.set_nonblocking(true).or_fail();
-        while full.write(&[0; 4096]).is_ok() {}
-        full.set_nonblocking(false).or_fail();
-        let (fleet, log) = (&self.owned.fleet, self.path("interrupted.log"));
-        let mut command = fleet.network().command(&self.program);
-        command.args(words).args([
-            "--yes",
-            "--keystore",
-            &self.path("owner"),
-            "--password-file",
-            &self.path("password"),
-        ]);
-        command.env_clear().env("XDG_CONFIG_HOME", fleet.folder()).envs(self.owned.access.clone());
-        command
-            .stdin(Stdio::null())
-            .stdout(OwnedFd::from(full))
-            .stderr(std::fs::File::create(&log).or_fail());
-        let (mut child, began) = (command.spawn().or_fail(), Instant::now());
-        let said = || std::fs::read_to_string(&log).or_fail();
-        while !when(&said()) && child.try_wait().or_fail().is_none() && began.elapsed() < LIMIT {
-            std::thread::sleep(Duration::from_millis(2));
-        }
-        child.kill().or_fail();
-        assert!(child.wait().or_fail().code().is_none() && began.elapsed() < LIMIT, "{words:?}: {}", said());
+        self.owned.interrupt_with_wallet(&[words, &["--yes"]].concat(), when);
     }
 
     fn run(&self, words: &[&str]) -> Value {
@@ -95,7 +61,7 @@ fn a_killed_command_finishes_when_it_is_run_again() {
     owned.wait_healthy(NODES);
     owned.finalize();
     owned.with_wallet(&["backup", "init"]).or_fail();
-    let operator = Operator { owned, program: artifacts.program("orama").or_fail() };
+    let operator = Operator { owned };
     settings_and_owner(&operator);
     restores(&operator);
     roles_and_rotation(&operator);

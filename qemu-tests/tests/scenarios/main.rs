@@ -9,6 +9,7 @@ mod disk_full;
 mod disks;
 mod early_guardian;
 mod enroll_and_reboot;
+mod enroll_election;
 mod enroll_interrupted;
 mod enroll_refusals;
 mod firmware;
