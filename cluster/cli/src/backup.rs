@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use orama_protocol::backup::{
     BACKUP_PATH, Backup, BackupRequest, CERTIFICATE_FILE, CONFIG_FILE, Cell, DUMP_FILE, Dump, KEY_FILE,
-    RESTORE_PATH,
+    RESTORE_PATH, RESTORED_BEFORE,
 };
 use orama_wallet::archive::{Files, seal_for};
 use orama_wallet::owner::Owner;
@@ -29,7 +29,7 @@ pub use self::source::SourceArgs;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, Gateway};
+use crate::gateway::{self, CallError, Gateway};
 use crate::node::export;
 use crate::node::file::{self, write_private};
 use crate::output::Output;
@@ -213,8 +213,14 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
                 let text = files[DUMP_FILE].as_bytes();
                 how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);
             } else {
-                let sent = gateway.post(RESTORE_PATH, &dump);
-                sent.map_err(|error| error.into_failure("cannot restore the registry"))?;
+                match gateway.post(RESTORE_PATH, &dump) {
+                    Err(CallError::Status { status: 409, error, .. }) if error.ends_with(RESTORED_BEFORE) => {
+                        how = format!(
+                            " ({RESTORED_BEFORE}, so nothing changed now; `--replace` restores it again)"
+                        );
+                    }
+                    sent => drop(sent.map_err(|error| error.into_failure("cannot restore the registry"))?),
+                }
             }
             format!("the registry is restored{how}; see `{}`", suggest::command(&["status"]))
         }

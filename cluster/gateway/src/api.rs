@@ -28,6 +28,7 @@ mod metrics;
 mod middleware;
 mod node;
 mod node_key;
+mod once;
 mod openapi;
 mod operator;
 mod owner;

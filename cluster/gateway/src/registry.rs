@@ -25,6 +25,8 @@ mod nodes;
 mod operators;
 mod owner;
 mod records;
+mod request;
+mod retrying;
 mod revocations;
 mod roles;
 mod rotation;
@@ -48,6 +50,7 @@ pub use membership::{Custodies, Leave, Leaving};
 pub use node_keys::Scope;
 pub use nodes::{Failure, NodeKey};
 pub use operators::{KeyRefused, Operator};
+pub(crate) use retrying::Retrying;
 pub use revocations::{Owners, Revocation};
 pub use roles::may_run;
 pub use rotation::{Handover, Rotated};
@@ -55,13 +58,15 @@ pub use seal::Seal;
 pub use signed_invites::StoredInvite;
 pub use updates::{Lease, Outcome, Rollout};
 
+use std::sync::Arc;
+
 use crate::clients::sql::{Sql, SqlError, Statement, Value};
 pub use crate::node::{Node, Role};
 
 pub struct Registry {
-    sql: Box<dyn Sql>,
+    sql: Arc<dyn Sql>,
     /// Where others than gateways have a copy of the store.
-    seal: Option<Seal>,
+    seal: Option<Arc<Seal>>,
 }
 
 impl Registry {
@@ -75,7 +80,7 @@ impl Registry {
 
     /// For a store that is, or will be, migrated through another handle.
     pub(crate) fn migrated(sql: Box<dyn Sql>) -> Self {
-        Self { sql, seal: None }
+        Self { sql: sql.into(), seal: None }
     }
 
     /// Other hosts with a replica of the store, to ask when the configured one does not answer.

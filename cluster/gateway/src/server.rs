@@ -27,7 +27,7 @@ use crate::controllers::certificates::tls::{self, TlsError};
 use crate::controllers::leader::{Role, UnderWay};
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
-use crate::registry::{Registry, Seal};
+use crate::registry::{Registry, Retrying, Seal};
 use crate::wiring::Wiring;
 use roles::Roles;
 use site::Site;
@@ -88,6 +88,8 @@ pub struct Running {
     roles: Option<JoinHandle<Result<(), StartError>>>,
     stop_roles: Arc<Notify>,
     under_way: UnderWay,
+    /// Of a gateway that always leads.
+    store: Option<Arc<Retrying>>,
 }
 
 impl Running {
@@ -121,6 +123,7 @@ impl Running {
                 tracing::error!(%error, "a listener failed");
             }
         }
+        self.store.iter().for_each(|store| store.stop_waiting());
         self.tasks.iter().for_each(JoinHandle::abort);
         self.under_way.drain().await;
         outcome
@@ -133,7 +136,9 @@ impl Running {
 
 /// Opens the store of a configuration, for `serve` and for the commands beside it.
 pub fn open_registry(config: &Config) -> Result<Registry, StartError> {
-    migrate(config, open_store(config)?)
+    let sql = open_store(config)?;
+    migrate(config, Arc::clone(&sql))?;
+    seal(config, Registry::migrated(Box::new(Retrying::new(sql))))
 }
 
 fn open_store(config: &Config) -> Result<Arc<dyn Sql>, StartError> {
@@ -204,6 +209,8 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         Err(error) => return Err(error),
     };
     let registry = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&sql))))?);
+    let store = Arc::new(Retrying::new(Arc::clone(&sql)));
+    let retrying = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&store))))?);
     let (servers, tasks, stop_roles, under_way) = Default::default();
     let mut running = Running {
         public: None,
@@ -215,9 +222,10 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         roles: None,
         stop_roles,
         under_way,
+        store: Some(store),
     };
     let Some(public) = &config.public else {
-        let wiring = Wiring::new(config, registry, Connections::new(CONNECTIONS), None, None);
+        let wiring = Wiring::new(config, retrying, Connections::new(CONNECTIONS), None, None);
         serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
         if wiring.config.control_plane() != ControlPlane::Detached {
             running.tasks = wiring.run();
@@ -231,21 +239,20 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     running.certificate = Some((tls.fingerprint.clone(), tls.certificate.clone()));
     running.public = Some(address);
     let (sha256, certificate) = (tls.fingerprint.clone(), tls.certificate.clone());
-    let site = Site::new(Arc::clone(&config), tls, address.port(), is_elected || !config.rqlite.is_empty())?;
+    let has_standby = is_elected || !config.rqlite.is_empty();
+    let site = Site::new(Arc::clone(&config), Arc::clone(&registry), tls, address.port(), has_standby)?;
     let is_waiting = is_elected || outage.is_some();
     match (site.fallback.clone().filter(|_| is_waiting), outage) {
         (Some((standby, _)), Some(error)) if !standby.is_usable() => return Err(error),
         (Some((standby, degraded)), _) => {
             let (role, watched) = watch::channel(Role::Alone);
             let local = serve_local(&degraded, watched, &mut running)?;
-            let (site, registry, under_way) =
-                (site.clone(), Arc::clone(&registry), running.under_way.clone());
-            let roles =
-                Roles { site, standby, degraded, sql, registry, socket, role, local, under_way, is_elected };
+            let (site, under_way) = (site.clone(), running.under_way.clone());
+            let roles = Roles { site, standby, degraded, sql, socket, role, local, under_way, is_elected };
             running.roles = Some(roles.start(Arc::clone(&running.stop_roles)).await?);
         }
         (None, _) => {
-            let wiring = site.wiring(Arc::clone(&registry));
+            let wiring = site.wiring(retrying);
             serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
             site.prepare_to_lead(&registry);
             running.add(site.serve(&wiring, socket, true)?);

@@ -306,6 +306,8 @@ async fn a_restore_is_signed_single_and_undone_if_the_gateway_dies() {
             "cannot accept the statement",
         );
     }
+    // Its CLI is interrupted, and the second run replaces it. A restore of another backup does not.
+    answers(&cluster, "POST", RESTORE_BEGIN_PATH, &order(&cluster, &file, Some(OWNER)).0, "staging");
     let (begin, challenge) = order(&cluster, &file, Some(OWNER));
     let (part, switch) = (
         format!("{RESTORE_PART_PATH}?part=rqlite&challenge={challenge}"),

@@ -399,7 +399,10 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
         let status: serde_json::Value = serde_json::from_str(&get(cluster[0].number, "/status")?).ok()?;
         (status["store"]["raft"]["state"] == "Candidate").then_some(())
     });
-    let (status, body) = gateways[1].post("/v1/node/invite", serde_json::json!({})).await;
+    let request =
+        gateways[1].client.post(gateways[1].url("/v1/node/invite")).insert_header(("Prefer", "wait=1"));
+    let (status, body) =
+        harness::read(request.bearer_auth(&gateways[1].admin_key).send().await.unwrap()).await;
     assert!(status == 503 && body.to_string().contains("has no leader"), "{status} {body}");
 }
 

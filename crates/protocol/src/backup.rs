@@ -12,6 +12,8 @@ use crate::statement::{Body, OwnerStatement};
 
 pub const BACKUP_PATH: &str = "/v1/cluster/backup";
 pub const RESTORE_PATH: &str = "/v1/cluster/restore";
+/// Ends the error of its 409 if the request is the second run of a restore that has finished.
+pub const RESTORED_BEFORE: &str = "this backup was restored within the last hour";
 pub const RESUME_PATH: &str = "/v1/cluster/resume";
 pub const BACKUP_STATUS_PATH: &str = "/v1/backup";
 pub const BACKUP_LIST_PATH: &str = "/v1/backup/list";

@@ -111,7 +111,7 @@ fn carry_out(
     let mut may_restart = true;
     loop {
         let statement = sign(&mut order, gateway, wallet, output)?;
-        let begun = begin(gateway, &RestoreRequest { statement }, &order.challenge);
+        let begun = begin(gateway, &RestoreRequest { statement });
         let has_begun = begun.is_ok();
         // The next challenge changes only with a new leader or another restore.
         let next_challenge = if has_begun { status(gateway)?.challenge } else { order.challenge.clone() };
@@ -156,15 +156,15 @@ fn carry_out(
     follow(gateway, (RESTORE_SWITCH_PATH, &request), DOING, output, |_| Ok(()))
 }
 
-/// The gateway replaces an interrupted restore that was staging, but finishes one that was switching.
-fn begin(gateway: &Gateway, request: &RestoreRequest, challenge: &str) -> Result<Vec<u8>, CallError> {
+/// The gateway replaces an interrupted restore that was staging, and answers 503 until one that was switching ends.
+fn begin(gateway: &Gateway, request: &RestoreRequest) -> Result<Vec<u8>, CallError> {
     let mut wait = Wait::up_to(SWITCH_LIMIT);
     loop {
-        let is_busy = status(&gateway.for_diagnosis())
-            .is_ok_and(|now| now.running.as_deref() == Some("restore") && now.challenge == challenge);
+        let is_busy =
+            status(&gateway.for_diagnosis()).is_ok_and(|now| now.running.as_deref() == Some("restore"));
         wait.set_pause(several::pause(wait.elapsed()));
         match gateway.post(RESTORE_BEGIN_PATH, request) {
-            Err(CallError::Status { status: 409, .. })
+            Err(CallError::Status { status: 503, .. })
                 if is_busy && wait.again("waiting for an earlier restore to end") => {}
             answer => return answer,
         }

@@ -1,11 +1,12 @@
 //! Setting, showing and removing the heartbeat URL. No answer contains more of it than its host.
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::alarms::{HeartbeatStatus, NewHeartbeat};
 use orama_protocol::gateway::AlarmForm;
 
 use super::alarm_targets::host;
+use super::once::Once;
 use super::{ApiError, request};
 use crate::controllers::notifier::Notifier;
 use crate::registry::{Blocking as _, Registry};
@@ -37,11 +38,11 @@ pub async fn show(
 
 pub async fn remove(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
-    if !registry.store(|registry| registry.remove_heartbeat_url()).await? {
+    let (once, _) = Once::read::<serde_json::Map<_, _>>(&request, payload).await?;
+    if !once.registry.store(|registry| registry.remove_heartbeat_url()).await? {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "no heartbeat URL is set"));
     }
     Ok(HttpResponse::Ok().json(HeartbeatStatus::default()))

@@ -1,10 +1,11 @@
 //! Adding, listing, testing and removing alarm targets.
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::{AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList};
 use ureq::http::Uri;
 
+use super::once::Once;
 use super::operator::check_name;
 use super::{ApiError, request};
 use crate::clients::mail::Mail;
@@ -43,12 +44,12 @@ pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<
 
 pub async fn remove(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let NamedTarget { name } = request::json(&request::body(payload).await?)?;
+    let (once, NamedTarget { name }) = Once::read(&request, payload).await?;
     let asked = name.clone();
-    if !registry.store(move |registry| registry.remove_alarm_target(&asked)).await? {
+    if !once.registry.store(move |registry| registry.remove_alarm_target(&asked)).await? {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target with this name"));
     }
     Ok(HttpResponse::Ok().json(NamedTarget { name }))

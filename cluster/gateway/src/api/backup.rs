@@ -3,11 +3,12 @@
 mod jobs;
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::agent::CommandResponse;
-use orama_protocol::backup::{BackupRequest, DUMP_LIMIT_BYTES, Dump};
+use orama_protocol::backup::{BackupRequest, DUMP_LIMIT_BYTES, Dump, RESTORED_BEFORE};
 
 pub use self::jobs::{PartQuery, begin, cancel, create, list, stage, status, switch};
+use super::once::Once;
 use super::{ApiError, request};
 use crate::clients::sql::SqlError;
 use crate::controllers::backup::Backups;
@@ -32,17 +33,27 @@ pub async fn take(
 pub async fn restore(
     _: request::NoQuery,
     backups: web::Data<Backups>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let dump: Dump = request::json(&request::body_of_at_most(DUMP_LIMIT_BYTES as usize, payload).await?)?;
-    backups.blocking(move |backups| backups.restore(&dump)).await.map_err(|error| match error {
-        RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why)) => {
-            ApiError::new(StatusCode::CONFLICT, format!("cannot restore: {why}"))
-        }
-        RestoreError::Store(error) => ApiError::of_store(&error),
-        RestoreError::InUse | RestoreError::Foreign => ApiError::new(StatusCode::CONFLICT, error.to_string()),
-    })?;
-
+    let body = request::body_of_at_most(DUMP_LIMIT_BYTES as usize, payload).await?;
+    let dump: Dump = request::json(&body)?;
+    let once = Once::of(&request, &body).await?;
+    let restore = move |backups: &Backups| {
+        let conflict = match backups.restore(&once.registry, &dump) {
+            Ok(()) => return Ok(()),
+            Err(RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why))) => {
+                format!("cannot restore: {why}")
+            }
+            Err(RestoreError::Store(error)) => return Err(error.into()),
+            Err(error @ RestoreError::InUse) if backups.has_restored(&dump)? => {
+                format!("{error}; {RESTORED_BEFORE}")
+            }
+            Err(error @ (RestoreError::InUse | RestoreError::Foreign)) => error.to_string(),
+        };
+        Err(ApiError::new(StatusCode::CONFLICT, conflict))
+    };
+    backups.blocking(restore).await?;
     Ok(HttpResponse::Ok().json(CommandResponse { status: "restored".into() }))
 }
 

@@ -60,8 +60,13 @@ pub async fn enroll(
     let invite = invite(&request, &bytes)?;
     let digest = token::digest(&invite);
     let asked = digest.clone();
-    if let Err(why) = registry.store(move |registry| registry.resumable_invite(&asked, now())).await? {
-        return Err(unusable(&request, why));
+    let spent = registry.store(move |registry| registry.resumable_invite(&asked, now())).await?;
+    if spent.map_err(|why| unusable(&request, why))?.is_some_and(|(_, node)| node.confirmed_at.is_some()) {
+        if !request.headers().contains_key(KEY_HEADER) {
+            return Err(unusable(&request, Unusable::Used));
+        }
+        // A repeat changes nothing, and a used invite must not fill the audit log.
+        return carry_out(enrollment.into_inner(), &request, digest, &bytes, began).await;
     }
 
     let who = format!("invite {digest:.INVITE_ID_CHARS$}");

@@ -3,22 +3,45 @@
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
 use orama_protocol::gateway::{NO_QUORUM, Problem};
+use orama_protocol::retry::UNAVAILABLE_CODE;
 
 use crate::clients::sql::SqlError;
 
-/// In RQLite's refusal of a write.
-const FULL: &str = "database or disk is full";
+/// In every 503. An election takes 1 to 4 s.
+const RETRY_AFTER_SECONDS: u32 = 1;
+
+/// The body of every failed request: problem details (RFC 9457).
+#[derive(serde::Serialize, schemars::JsonSchema)]
+#[schemars(rename = "Problem")]
+pub(super) struct CodedProblem {
+    #[serde(flatten)]
+    problem: Problem,
+    /// `registry_unavailable`: send the same request again after `Retry-After`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'static str>,
+}
 
 /// Any failed request: a status and a sentence for a person.
 #[derive(Debug)]
 pub struct ApiError {
     pub(super) status: StatusCode,
     pub(super) message: String,
+    code: Option<&'static str>,
 }
 
 impl ApiError {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into() }
+        Self { status, message: message.into(), code: None }
+    }
+
+    /// The client may send the same request again once there is a leader.
+    pub(super) fn unavailable(message: impl Into<String>) -> Self {
+        Self { code: Some(UNAVAILABLE_CODE), ..Self::new(StatusCode::SERVICE_UNAVAILABLE, message) }
+    }
+
+    pub(super) fn full() -> Self {
+        let message = "the registry is full; make room on the nodes that `orama status` names";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {
@@ -27,19 +50,18 @@ impl ApiError {
 
     /// Strangers may read it, too: addresses stay in the log.
     pub(super) fn of_store(error: &SqlError) -> Self {
-        let SqlError::Unavailable { why, may_be_written } = error else { return Self::internal(error) };
+        let SqlError::Unavailable { may_be_written, .. } = error else { return Self::internal(error) };
         tracing::warn!(%error, "a request failed");
-        let message = match may_be_written {
-            _ if why.contains(FULL) => {
-                "the registry is full; make room on the nodes that `orama status` names".into()
-            }
+        if error.is_full() {
+            return Self::full();
+        }
+        Self::unavailable(match may_be_written {
             true => {
                 "the registry lost its leader during a write, which may have been applied; repeat the command"
                     .into()
             }
             false => format!("{NO_QUORUM}; try again in a moment, and check that most nodes are up"),
-        };
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        })
     }
 
     /// Logs what happened; the caller learns only that it was us.
@@ -65,13 +87,17 @@ impl ResponseError for ApiError {
         if self.status == StatusCode::UNAUTHORIZED {
             response.insert_header(("WWW-Authenticate", "Bearer"));
         }
-        response.content_type("application/problem+json").json(Problem {
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+            response.insert_header(("Retry-After", RETRY_AFTER_SECONDS));
+        }
+        let problem = Problem {
             r#type: "about:blank".into(),
             title: self.status.canonical_reason().unwrap_or_default().into(),
             status: self.status.as_u16(),
             detail: self.message.clone(),
             error: self.message.clone(),
-        })
+        };
+        response.content_type("application/problem+json").json(CodedProblem { problem, code: self.code })
     }
 }
 

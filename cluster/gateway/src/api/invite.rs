@@ -1,7 +1,7 @@
 //! Invites: making, listing and withdrawing them, and the recovery files that signed ones leave at the gateway.
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 use orama_protocol::invite::{
     ExportedRecovery, RECOVERY_FILES_MAX, SEALED_KEY_LIMIT_CHARS, SealedRecoveries, SignedInviteRequest,
@@ -9,6 +9,7 @@ use orama_protocol::invite::{
 use orama_wallet::invite::SignedInvite;
 
 use super::enroll::refuse;
+use super::once::Once;
 use super::{ApiError, request};
 use crate::clients::agents::Agents;
 use crate::clock::{now, rfc3339};
@@ -27,9 +28,10 @@ const CLOCK_SLACK_SECONDS: u64 = 3600;
 pub async fn create(
     _: request::NoQuery,
     registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let asked: InviteRequest = request::json(&request::body(payload).await?)?;
+    let (once, asked) = Once::read::<InviteRequest>(&request, payload).await?;
     if !LIFETIME_SECONDS.contains(&asked.expiry_seconds) {
         let (shortest, longest) = (LIFETIME_SECONDS.start(), LIFETIME_SECONDS.end());
         let message = format!("expiry_seconds {} is not {shortest} to {longest}", asked.expiry_seconds);
@@ -37,11 +39,12 @@ pub async fn create(
     }
     check_creator(&asked.created_by)?;
     super::backup::refuse_while_behind(&registry).await?;
-    let token = token::generate().map_err(|error| ApiError::internal(&error))?;
+    let (token, now) = (once.token, once.time);
     let digest = token::digest(&token);
-    let now = now();
     let expires_at = now.saturating_add_unsigned(asked.expiry_seconds);
-    registry.store(move |registry| registry.add_invite(&digest, &asked.created_by, expires_at, now)).await?;
+    once.registry
+        .store(move |registry| registry.add_invite(&digest, &asked.created_by, expires_at, now))
+        .await?;
     Ok(HttpResponse::Ok().json(InviteResponse { token, expires: rfc3339(expires_at) }))
 }
 
@@ -81,9 +84,10 @@ pub async fn terms(
 pub async fn create_signed(
     _: request::NoQuery,
     enrollment: web::Data<Enrollment>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let asked: SignedInviteRequest = request::json(&request::body(payload).await?)?;
+    let (once, asked) = Once::read::<SignedInviteRequest>(&request, payload).await?;
     check_creator(&asked.created_by)?;
     let signed = asked.invite.parse::<SignedInvite>();
     let signed = signed.map_err(|error| ApiError::bad_request(format!("cannot read the invite: {error}")))?;
@@ -101,7 +105,9 @@ pub async fn create_signed(
             rfc3339(now)
         )));
     }
-    let token = enrollment.blocking(move |enrollment| enrollment.add_signed_invite(&signed, asked)).await;
+    let token = enrollment
+        .blocking(move |enrollment| enrollment.store_signed_invite(&signed, asked, once.token))
+        .await;
     let token = token.map_err(|error| refuse(&error))?;
     Ok(HttpResponse::Ok().json(InviteResponse { token, expires: until.to_string() }))
 }
@@ -133,12 +139,12 @@ pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<
 
 pub async fn withdraw(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let WithdrawnInvite { id } = request::json(&request::body(payload).await?)?;
+    let (once, WithdrawnInvite { id }) = Once::read(&request, payload).await?;
     let asked = id.clone();
-    registry.store(move |registry| registry.withdraw_invite(&asked, now())).await?.map_err(|why| {
+    once.registry.store(move |registry| registry.withdraw_invite(&asked, now())).await?.map_err(|why| {
         let status = if why == Unusable::Unknown { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
         ApiError::new(status, why.to_string())
     })?;

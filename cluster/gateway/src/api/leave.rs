@@ -1,5 +1,6 @@
 //! Removes a node from the cluster, and reports the progress.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
@@ -7,13 +8,13 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::{LeaveRequest, LeaveResponse};
 use tokio::time::{Instant, sleep};
 
-use super::{ApiError, dismissal, lookup, node, request};
+use super::{ApiError, dismissal, lookup, node, once, request};
 use crate::clients::agents::Agents;
 use crate::controllers::alarms::Alarms;
 use crate::controllers::budget::{Budget, Disruption};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::leave::FinishError;
-use crate::registry::{Leave, Node, Registry, Role};
+use crate::registry::{Leave, Registry, Role};
 
 /// How long an order waits for the others to move their shares, so that a caller who knows only one answer gets
 /// it when that is quick.
@@ -23,17 +24,31 @@ const LOOK: Duration = Duration::from_millis(200);
 
 pub async fn order(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     membership: web::Data<Membership>,
     alarms: web::Data<Alarms>,
     budget: web::Data<Budget>,
     agents: web::Data<Agents>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let asked: LeaveRequest = request::json(&request::body(payload).await?)?;
-    let node = lookup::find_any(&registry, Some(asked.node_id), None).await?;
+    let (registry, body) = (request::data::<Registry>(&request)?, request::body(payload).await?);
+    let asked: LeaveRequest = request::json(&body)?;
+    let found = match lookup::find_any(registry, Some(asked.node_id.clone()), None).await {
+        Err(error) if error.status != StatusCode::NOT_FOUND => return Err(error),
+        found => found,
+    };
+    // An earlier attempt may have removed it, and another machine may have its id by now.
+    let member = found.as_ref().ok().map(|node| (node.wg_ip, node.public_key.clone()));
+    let first = once::of_first_attempt(&request, &body, member.clone()).await?;
+    if let Some((wg_ip, _)) = first.filter(|first| Some(first) != member.as_ref()) {
+        if asked.force {
+            shut_out(&membership, &alarms, &agents, &asked.node_id).await;
+        }
+        return Ok(removed(wg_ip));
+    }
+    let node = found?;
     if !asked.force {
-        super::backup::refuse_while_behind(&registry).await?;
+        super::backup::refuse_while_behind(registry).await?;
     }
     let begun = membership.leaving(&node).await?.is_some();
     if !asked.force
@@ -66,9 +81,9 @@ pub async fn order(
         match membership.finish_leave(&agents, &node).await {
             Ok(()) => {
                 if asked.force && node.role == Role::Agent {
-                    shut_out(&membership, &alarms, &agents, &node).await;
+                    shut_out(&membership, &alarms, &agents, &node.node_id).await;
                 }
-                return Ok(removed(&node));
+                return Ok(removed(node.wg_ip));
             }
             Err(FinishError::LastCopy(_)) => {}
             Err(FinishError::Mesh(error)) => {
@@ -80,7 +95,7 @@ pub async fn order(
     membership.wake();
     let deadline = Instant::now() + ORDER_WAIT;
     loop {
-        let Some(leaving) = membership.leaving(&node).await? else { return Ok(removed(&node)) };
+        let Some(leaving) = membership.leaving(&node).await? else { return Ok(removed(node.wg_ip)) };
         if Instant::now() >= deadline {
             return Ok(HttpResponse::Accepted().json(membership.leave_progress(&node, Some(leaving)).await?));
         }
@@ -94,10 +109,10 @@ async fn shut_out(
     membership: &web::Data<Membership>,
     alarms: &web::Data<Alarms>,
     agents: &Agents,
-    node: &Node,
+    node_id: &str,
 ) {
     send_lists(membership, agents).await;
-    if let Err(error) = alarms.deliver_revocation(&node.node_id).await {
+    if let Err(error) = alarms.deliver_revocation(node_id).await {
         tracing::warn!(%error, "cannot have the guardians delete a removed node's shares yet");
     }
 }
@@ -120,6 +135,6 @@ pub async fn show(
     Ok(HttpResponse::Ok().json(membership.leave_progress(&node, leaving).await?))
 }
 
-fn removed(node: &Node) -> HttpResponse {
-    HttpResponse::Ok().json(LeaveResponse { status: "removed".into(), wg_ip: node.wg_ip.to_string() })
+fn removed(wg_ip: Ipv4Addr) -> HttpResponse {
+    HttpResponse::Ok().json(LeaveResponse { status: "removed".into(), wg_ip: wg_ip.to_string() })
 }

@@ -56,7 +56,7 @@ pub async fn ready(local: web::Data<Local>) -> HttpResponse {
     let why = match role {
         Role::Leading | Role::Following(_) => return alive().await,
         Role::Guessing(_) => "cannot read the leader lease: the registry has no leader",
-        Role::Alone => {
+        Role::Alone | Role::Full => {
             "cannot reach a leading gateway: the registry has no leader, or the lease is changing hands"
         }
     };

@@ -11,11 +11,11 @@ use orama_protocol::node_key::NodeKeyRequest;
 use orama_protocol::peers::PEERS_MAX;
 use serde::Deserialize;
 
+use super::once::Once;
 use super::request::{self, data};
 use super::{ApiError, access, degraded, lookup, operator};
 use crate::clock::now;
 use crate::registry::{Blocking as _, Operator, Registry, Scope};
-use crate::token;
 
 const COMMAND_PATH: &str = "/v1/node/command";
 /// Reads that name no node. The report is cut down by [`limit_report`].
@@ -45,7 +45,7 @@ pub async fn create(
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let NodeKeyRequest { name, role, nodes: named } = request::json(&request::body(payload).await?)?;
+    let (once, NodeKeyRequest { name, role, nodes: named }) = Once::read(&request, payload).await?;
     operator::check_name(&name)?;
     if role == OperatorRole::Own {
         return Err(ApiError::bad_request("a key for some nodes has the role read or operate"));
@@ -59,12 +59,11 @@ pub async fn create(
         let (node_id, wg_ip) = if is_address { (None, Some(node)) } else { (Some(node), None) };
         nodes.push(lookup::find(&registry, node_id, wg_ip).await?);
     }
-    let random = token::generate().map_err(|error| ApiError::internal(&error))?;
     let (who, made_by) = (Operator { name: name.clone(), role }, access::operator(&request));
     let add = move |registry: &Registry| {
-        registry.add_node_key(&random, (&who, &Scope::of(&nodes)), &made_by, now())
+        registry.add_node_key(&once.token, (&who, &Scope::of(&nodes)), &made_by, now())
     };
-    let key = registry.store(add).await?.map_err(operator::refused)?;
+    let key = once.registry.store(add).await?.map_err(operator::refused)?;
     Ok(HttpResponse::Ok().json(KeyResponse { name, role, key }))
 }
 

@@ -1,11 +1,11 @@
 //! `GET /v1/openapi.json`: OpenAPI 3.1, from the table of routes and the types that parse the requests.
 
-use orama_protocol::gateway::Problem;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
+use super::error::CodedProblem;
 use super::{Access, PUBLIC_ROUTES, Route};
 
 pub fn text() -> String {
@@ -61,7 +61,7 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
         Access::Invite => json!([{ "invite": [] }]),
         Access::Anyone => json!([]),
     };
-    let problem = json!({ "application/problem+json": { "schema": types.subschema_for::<Problem>() } });
+    let problem = json!({ "application/problem+json": { "schema": types.subschema_for::<CodedProblem>() } });
     let mut operation = json!({
         "operationId": route.method.to_lowercase() + &route.path.replace("/v1", "").replace(['/', '-', '.'], "_"),
         "summary": route.about.trim(),

@@ -4,6 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::gateway::{KeyList, KeyRequest, KeyResponse, WithdrawnKey};
 
+use super::once::Once;
 use super::{ApiError, access, request};
 use crate::clock::now;
 use crate::registry::{Blocking as _, KeyRefused, Operator, Registry};
@@ -13,13 +14,12 @@ const NAME_LIMIT_CHARS: usize = 32;
 
 pub async fn create(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
     request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let KeyRequest { name, role } = request::json(&request::body(payload).await?)?;
+    let (once, KeyRequest { name, role }) = Once::read(&request, payload).await?;
     check_name(&name)?;
-    let key = token::generate().map_err(|error| ApiError::internal(&error))?;
+    let key = once.token;
     let (digest, made_by) = (token::digest(&key), access::operator(&request));
     let operator = Operator { name: name.clone(), role };
     let add = move |registry: &Registry| {
@@ -29,7 +29,7 @@ pub async fn create(
         }
         registry.add_operator_key(&digest, &operator, &made_by, now())
     };
-    registry.store(add).await?.map_err(refused)?;
+    once.registry.store(add).await?.map_err(refused)?;
     Ok(HttpResponse::Ok().json(KeyResponse { name, role, key }))
 }
 
@@ -52,14 +52,14 @@ pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<
 
 pub async fn withdraw(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let WithdrawnKey { name } = request::json(&request::body(payload).await?)?;
+    let (once, WithdrawnKey { name }) = Once::read(&request, payload).await?;
     let asked = name.clone();
-    registry.store(move |registry| registry.withdraw_operator_key(&asked)).await?.map_err(refused)?;
+    once.registry.store(move |registry| registry.withdraw_operator_key(&asked)).await?.map_err(refused)?;
     let asked = name.clone();
-    registry.store(move |registry| registry.forget_key_nodes(&asked)).await?;
+    once.registry.store(move |registry| registry.forget_key_nodes(&asked)).await?;
     Ok(HttpResponse::Ok().json(WithdrawnKey { name }))
 }
 

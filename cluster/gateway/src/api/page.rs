@@ -70,7 +70,7 @@ impl From<ApiError> for PageError {
 
 impl ResponseError for PageError {
     fn error_response(&self) -> HttpResponse {
-        let ApiError { status, message } = &self.0;
+        let ApiError { status, message, .. } = &self.0;
         let content = if *status == StatusCode::UNAUTHORIZED { view::sign_in } else { view::failure };
         page(*status, None, content(message))
     }

@@ -21,7 +21,9 @@ use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
 use orama_protocol::owner::{OWNER_PATH, OWNER_SIGNED_PATH, SignedTexts, Successions};
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ReleaseProfile};
-use orama_protocol::recovery::{RECOVERY_PATH, RecoveryHandout, SEALING_KEY_PATH, SealingKeyChoice};
+use orama_protocol::recovery::{
+    EnrollmentState, RECEIPT_PATH, RECOVERY_PATH, RecoveryReceipt, SEALING_KEY_PATH, SealingKeyChoice,
+};
 use orama_protocol::refusals::Refusals;
 use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
@@ -102,8 +104,10 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST NODE_KEY_CHECK_PATH, OPERATE, keys::check[NodeQuery](Object) -> [KeyCheck];
     /// Enroll the node that shows this code
     POST "/v1/node/enroll", Access::Invite, enroll::enroll(enroll::Body) -> [EnrollResponse];
-    /// Fetch the sealed recovery key of an enrollment
-    GET RECOVERY_PATH, Access::Invite, enroll::recovery() -> [RecoveryHandout];
+    /// Get the state and the sealed recovery key of an enrollment
+    GET RECOVERY_PATH, Access::Invite, enroll::recovery() -> [EnrollmentState];
+    /// Confirm that the recovery file of an enrollment is on disk
+    POST RECEIPT_PATH, Access::Invite, enroll::receipt(RecoveryReceipt) -> [RecoveryReceipt];
     /// Reserve the node id that the owner's admission names
     POST PLACE_PATH, Access::Invite, enroll::place() -> [PlaceAnswer];
     /// Open the WebSocket on which a node waits for enrollment

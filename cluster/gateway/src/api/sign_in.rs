@@ -1,7 +1,7 @@
 //! Operators' wallets, and the signed certificate by which a wallet's holder recognizes this gateway.
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 
 use orama_protocol::gateway::{
     CertificateSignature, ClusterIdentity, OperatorWallet, WalletList, WithdrawnWallet,
@@ -9,6 +9,7 @@ use orama_protocol::gateway::{
 use orama_wallet::Address;
 use orama_wallet::statement::Certificate;
 
+use super::once::Once;
 use super::{ApiError, request};
 use crate::controllers::certificates::Identity;
 use crate::controllers::operators::Operators;
@@ -42,12 +43,12 @@ pub async fn list(_: request::NoQuery, registry: web::Data<Registry>) -> Result<
 
 pub async fn withdraw(
     _: request::NoQuery,
-    registry: web::Data<Registry>,
+    request: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let withdrawn: WithdrawnWallet = request::json(&request::body(payload).await?)?;
+    let (once, withdrawn) = Once::read::<WithdrawnWallet>(&request, payload).await?;
     let address = canonical(&withdrawn.address)?;
-    if !registry.store(move |registry| registry.withdraw_operator_wallet(&address)).await? {
+    if !once.registry.store(move |registry| registry.withdraw_operator_wallet(&address)).await? {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "this wallet is not in the list of operators"));
     }
     Ok(HttpResponse::Ok().json(withdrawn))

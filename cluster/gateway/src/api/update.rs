@@ -13,6 +13,7 @@ use super::{ApiError, request};
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::status;
 use crate::controllers::backup::Backups;
+use crate::controllers::fleet::Fleet;
 use crate::controllers::rollout::{Obstacle, Rollouts};
 use crate::registry::{Blocking as _, Node, Registry};
 
@@ -128,6 +129,8 @@ pub struct RolloutRequest {
 pub async fn rollout(
     _: request::NoQuery,
     rollouts: web::Data<Rollouts>,
+    fleet: web::Data<Fleet>,
+    agents: web::Data<Agents>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let RolloutRequest { order, version } = request::json(&request::body(payload).await?)?;
@@ -142,6 +145,10 @@ pub async fn rollout(
     if !rollouts.is_enabled() {
         let what = "cannot control rollouts: this gateway has no [mesh] section";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what));
+    }
+    if paused && version.as_ref().is_some_and(|version| !rollouts.has_seen(version)) {
+        // A new leader has not polled the nodes yet.
+        fleet.report(&agents).await?;
     }
     let one = version.clone();
     let done = rollouts.store(move |rollouts| match one {

@@ -35,10 +35,42 @@ pub enum SqlError {
     Unavailable { why: String, may_be_written: bool },
 }
 
+impl SqlError {
+    /// For a call that failed after a write had committed.
+    pub(crate) fn after_a_write(self) -> Self {
+        match self {
+            Self::Unavailable { why, .. } => Self::Unavailable { why, may_be_written: true },
+            error => error,
+        }
+    }
+
+    /// RQLite reports a full disk in the same way as an election.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Unavailable { why, .. } if why.contains("database or disk is full"))
+    }
+
+    /// Whether waiting for an election can help.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable { .. }) && !self.is_full()
+    }
+}
+
+/// For a reader that can do without a damaged record. An unavailable store is not an empty one.
+pub(crate) fn default_if_damaged<T: Default>(read: Result<T, SqlError>) -> Result<T, SqlError> {
+    match read {
+        Err(SqlError::Failed(_)) => Ok(T::default()),
+        read => read,
+    }
+}
+
 /// All calls block.
 pub trait Sql: Send + Sync {
     /// Runs all statements in one transaction and tells how many rows each changed.
     fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError>;
+    /// The same, but a store that keeps receipts skips a write whose id it knows, and returns its earlier result.
+    fn execute_once(&self, _id: &str, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.execute(statements)
+    }
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError>;
     /// From the nearest copy, which may be behind: for what every gateway asks all the time.
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
@@ -58,6 +90,10 @@ pub trait Sql: Send + Sync {
 impl<T: Sql + ?Sized> Sql for Arc<T> {
     fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
         T::execute(self, statements)
+    }
+
+    fn execute_once(&self, id: &str, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        T::execute_once(self, id, statements)
     }
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {

@@ -17,13 +17,14 @@ use std::sync::Arc;
 use orama_protocol::backup::{Backup, CERTIFICATE_FILE, CONFIG_FILE, DUMP_FILE, Dump, KEY_FILE};
 use orama_protocol::update::Release;
 use orama_wallet::archive::{self, Files};
+use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 pub use self::jobs::{BackupJobs, IDLE_LIMIT};
 use super::Wake;
 use super::certificates::{Identity, tls};
 use super::rotation::Epochs;
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::{now, rfc3339};
 use crate::config::{Config, ControlPlane};
 use crate::data_folder;
@@ -31,9 +32,17 @@ use crate::registry::{Registry, RestoreError};
 
 /// Beside the store, for when that is what broke.
 const BEFORE_UPDATE: &str = "before-update.backup";
+/// The record of which dump was restored last, and when.
+const LAST_RESTORE: &str = "last_restore";
+/// For this long, restoring it again counts as the second run of an interrupted command.
+const REPEAT_SECONDS: u64 = 3600;
 
 fn failed(error: impl std::error::Error) -> SqlError {
     SqlError::Failed(format!("backup: {}", orama_failure::chain(&error)))
+}
+
+fn digest(dump: &Dump) -> Result<String, SqlError> {
+    Ok(orama_protocol::hex(&Sha256::digest(Zeroizing::new(serde_json::to_vec(dump).map_err(failed)?))))
 }
 
 pub struct Backups {
@@ -113,15 +122,24 @@ impl Backups {
 
     /// Fills an empty registry from a dump of this cluster. One that has lost its owner counts as empty, as it
     /// cannot verify the signature that [`Self::replace`] needs. Blocks.
-    pub fn restore(&self, dump: &Dump) -> Result<(), RestoreError> {
+    pub fn restore(&self, registry: &Registry, dump: &Dump) -> Result<(), RestoreError> {
+        let digest = digest(dump)?;
         let resealed = self.own(dump)?;
         let dump = resealed.as_ref().unwrap_or(dump);
-        match self.registry.restore(dump) {
-            Err(RestoreError::InUse) if self.registry.has_lost_owner(dump)? => self.registry.replace(dump)?,
+        match registry.restore(dump) {
+            Err(RestoreError::InUse) if registry.has_lost_owner(dump)? => registry.replace(dump)?,
             restored => restored?,
         }
+        registry.set_record(LAST_RESTORE, &(digest, now()))?;
         self.membership_changed.notify_one();
         Ok(())
+    }
+
+    /// Whether this dump is the one that was restored last, a short time ago. Blocks.
+    pub fn has_restored(&self, dump: &Dump) -> Result<bool, SqlError> {
+        let (last, digest) =
+            (default_if_damaged(self.registry.record::<(String, i64)>(LAST_RESTORE))?, digest(dump)?);
+        Ok(last.is_some_and(|(of, at)| of == digest && now().abs_diff(at) < REPEAT_SECONDS))
     }
 
     /// Tries [`Self::replace`] on a scratch copy. Blocks.

@@ -6,6 +6,7 @@
 //! `registry::Fence` is.
 
 mod forward;
+mod relay;
 mod under_way;
 mod worker;
 
@@ -18,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::registry::{Blocking as _, LeaderLease, Registry};
 pub use forward::{Forwarders, forward};
+pub use relay::Relay;
 pub use under_way::UnderWay;
 pub use worker::Worker;
 
@@ -29,8 +31,10 @@ const BEAT_EVERY: Duration = Duration::from_secs(2);
 const SUSPECT_AFTER: Duration = Duration::from_secs(3);
 /// How long it has to react.
 const PROBE_LIMIT: Duration = Duration::from_millis(2500);
-/// The leader steps down when it could not renew the lease for this long.
+/// A leader that could not renew the lease for this long is not ready. It steps down if the registry refused the write.
 const BEAT_LIMIT: Duration = Duration::from_secs(10);
+/// It keeps its term through an outage of this length, by the end of which its waiting requests have their 503.
+const TERM_OUTAGE_LIMIT: Duration = Duration::from_secs(75);
 /// After this long without a heartbeat, the lease is taken even from a leader that is alive.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// For releasing the lease at shutdown.
@@ -45,13 +49,15 @@ pub enum Role {
     Guessing(Ipv4Addr),
     /// There is nobody to forward to.
     Alone,
+    /// Likewise, because the registry has no room for the lease. Waiting does not help.
+    Full,
 }
 
 impl Role {
     fn leader(self) -> Option<Ipv4Addr> {
         match self {
             Self::Following(address) | Self::Guessing(address) => Some(address),
-            Self::Leading | Self::Alone => None,
+            Self::Leading | Self::Alone | Self::Full => None,
         }
     }
 }
@@ -70,6 +76,13 @@ enum Next {
 struct Seen(Option<(LeaderLease, Instant)>);
 
 impl Seen {
+    /// The registry did not answer for this long, so the leader could not renew the lease either. It is probed all the same.
+    fn excuse(&mut self, outage: Duration) {
+        if let Some((_, since)) = &mut self.0 {
+            *since += outage.min(since.elapsed().saturating_sub(SUSPECT_AFTER));
+        }
+    }
+
     fn judge(&mut self, own: Ipv4Addr, lease: Option<LeaderLease>, now: Instant) -> Next {
         let Some(lease) = lease else { return Next::Take };
         let since = match self.0 {
@@ -105,14 +118,15 @@ impl Election {
             }
         };
         loop {
+            let asked = Instant::now();
             let lease = match self.registry.store(Registry::leader_lease).await {
-                Ok(lease) => lease,
+                Ok(lease) => {
+                    seen.excuse(asked.elapsed());
+                    lease
+                }
                 Err(error) => {
                     tracing::warn!(%error, "cannot read the leader lease");
-                    // The leader could not renew it meanwhile either.
-                    if let Some((_, since)) = &mut seen.0 {
-                        *since = Instant::now().checked_sub(SUSPECT_AFTER).unwrap_or(*since);
-                    }
+                    seen.excuse(Duration::MAX);
                     abandoned = None;
                     self.guess(role).await;
                     sleep(LOOK_EVERY).await;
@@ -129,7 +143,7 @@ impl Election {
                 next @ (Next::Probe(_) | Next::Take) => {
                     if next != Next::Take {
                         abandoned = lease;
-                        role.send_replace(Role::Alone);
+                        role.send_modify(|role| *role = role.leader().map_or(*role, |_| Role::Alone));
                     }
                     match self.registry.store(move |registry| registry.take_leader_lease(own, lease)).await {
                         Ok(true) => return tracing::info!("this gateway holds the leader lease"),
@@ -137,7 +151,7 @@ impl Election {
                         Err(error) => {
                             tracing::warn!(%error, "cannot take the leader lease");
                             // Nobody leads, and a full registry can still be read.
-                            role.send_replace(Role::Alone);
+                            role.send_replace(if error.is_full() { Role::Full } else { Role::Alone });
                         }
                     }
                 }
@@ -158,27 +172,35 @@ impl Election {
     }
 
     /// Renews the lease. Returns when it is or may be lost, with the cause.
-    pub async fn keep(&self) -> &'static str {
+    pub async fn keep(&self, role: &watch::Sender<Role>) -> &'static str {
         let (own, mut kept) = (*self.own.ip(), Instant::now());
         let mut pause = BEAT_EVERY;
         loop {
             sleep(pause).await;
-            let begun = Instant::now();
-            let beat = self.registry.store(move |registry| registry.renew_leader_lease(own));
-            // After a pause of this process the lease may well be ours still, so every attempt gets some time.
-            match timeout(BEAT_LIMIT.saturating_sub(kept.elapsed()).max(BEAT_EVERY), beat).await {
-                Ok(Ok(true)) => {
+            let (begun, was_cut_off) = (Instant::now(), *role.borrow() != Role::Leading);
+            // A recovery during the outage may have taken the registry back to before a rotation. The next term reseals it.
+            let beat = self.registry.store(move |registry| {
+                Ok(registry.renew_leader_lease(own)? && (!was_cut_off || registry.has_this_seal()?))
+            });
+            match beat.await {
+                Ok(true) => {
+                    role.send_replace(Role::Leading);
                     (kept, pause) = (Instant::now(), BEAT_EVERY.saturating_sub(begun.elapsed()));
-                    continue;
                 }
-                Ok(Ok(false)) => return "another gateway has taken the leader lease",
-                Ok(Err(error)) => tracing::warn!(%error, "cannot renew the leader lease"),
-                Err(_) => {}
+                Ok(false) => {
+                    return "another gateway has taken the leader lease, or the registry was replaced";
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot renew the leader lease");
+                    if kept.elapsed() >= if error.is_outage() { TERM_OUTAGE_LIMIT } else { BEAT_LIMIT } {
+                        return "cannot renew the leader lease in time";
+                    }
+                    if kept.elapsed() >= BEAT_LIMIT {
+                        role.send_replace(Role::Alone);
+                    }
+                    pause = LOOK_EVERY;
+                }
             }
-            if kept.elapsed() >= BEAT_LIMIT {
-                return "cannot renew the leader lease in time";
-            }
-            pause = LOOK_EVERY;
         }
     }
 
@@ -227,5 +249,13 @@ mod tests {
         assert_eq!(judge(own, 2, 36), Next::Take);
         assert_eq!(judge(other, 3, 36), Next::Take, "its own, from before a restart");
         assert_eq!(seen.judge(own, None, start), Next::Take);
+    }
+
+    #[test]
+    fn a_slow_registry_is_not_held_against_the_leader() {
+        let lease = LeaderLease { wg_ip: Ipv4Addr::new(10, 0, 0, 2), beat: 1 };
+        let mut seen = Seen(Some((lease, Instant::now() - SILENCE_LIMIT)));
+        seen.excuse(Duration::from_secs(9));
+        assert_eq!(seen.judge(Ipv4Addr::LOCALHOST, Some(lease), Instant::now()), Next::Probe(lease.wg_ip));
     }
 }

@@ -294,7 +294,8 @@ impl Membership {
             if confirmed {
                 this.registry.confirm(&node_id, now())?;
             }
-            if behind {
+            // A command may have sent a newer list since this round read the registry.
+            if behind && this.registry.peers_revision()? < known.cast_unsigned() {
                 tracing::warn!(
                     node_id,
                     "a node has a newer peer list than the registry, which may have been restored"

@@ -124,6 +124,11 @@ impl Rollouts {
         self.lock().sights.keep_only(&nodes.iter().map(|node| node.node_id.as_str()).collect());
     }
 
+    /// Whether a node has reported a release of this version.
+    pub fn has_seen(&self, version: &str) -> bool {
+        !self.lock().sights.releases(version).is_empty()
+    }
+
     /// The release that the node would boot next.
     pub fn ready(&self, node_id: &str) -> Option<Release> {
         self.lock().sights.shown.get(node_id)?.ready().cloned()
@@ -257,6 +262,12 @@ impl Rollouts {
         let Ok(noted) = self.audit.begin("the rollout".into(), self.own.to_string(), what).await else {
             return self.stays(&node, budget, Some(taken_at)).await;
         };
+        if budget.is_stale() {
+            noted
+                .end(StatusCode::SERVICE_UNAVAILABLE, Some("postponed after a registry outage".into()))
+                .await;
+            return self.stays(&node, budget, Some(taken_at)).await;
+        }
         let reply = agents.ask(&node, Ask::Post("/v1/agent/update", body), None).await;
         noted.end(reply.as_ref().map_or(StatusCode::BAD_GATEWAY, |reply| reply.status), None).await;
         match &reply {
@@ -302,10 +313,13 @@ impl Rollouts {
     pub fn stop(&self, version: &str) -> Result<bool, SqlError> {
         let mut releases = self.lock().sights.releases(version);
         // Just after the start no node has shown anything yet.
-        let known = self.registry.rollout()?;
-        let known = known.releases().into_iter().filter(|(_, named)| *named == version);
+        let rollout = self.registry.rollout()?;
+        let known = rollout.releases().into_iter().filter(|(_, named)| *named == version);
         releases.extend(known.map(|(release, _)| release.to_owned()));
-        for release in &releases {
+        let is_done = |release: &String| {
+            rollout.stops.get(release).is_some_and(|it| it.why.as_deref() == Some(ORDERED))
+        };
+        for release in releases.iter().filter(|release| !is_done(release)) {
             self.registry.stop_release(release, version, ORDERED, now())?;
         }
         self.decided()?;

@@ -11,6 +11,7 @@ use orama_protocol::alarms::NamedAlarm;
 use orama_protocol::gateway::{FleetReport, NO_QUORUM};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::audit::Journal;
@@ -65,8 +66,8 @@ pub struct Standby {
     state: Mutex<State>,
     /// Held from reading the registry to saving, so that older rows never replace newer ones.
     refreshing: Mutex<()>,
-    /// Whether the last call to the registry failed.
-    outage: watch::Sender<bool>,
+    /// Since when calls to the registry have failed.
+    outage: watch::Sender<Option<Instant>>,
 }
 
 impl Standby {
@@ -82,7 +83,7 @@ impl Standby {
             }
             Err(why) => tracing::error!("cannot read {}: {why}; it will be replaced", path.display()),
         }
-        let (journal, outage) = (Arc::new(Journal::new(folder)), watch::Sender::new(true));
+        let (journal, outage) = (Arc::new(Journal::new(folder)), watch::Sender::new(Some(Instant::now())));
         Self {
             copy: Arc::new(copy),
             journal,
@@ -109,17 +110,24 @@ impl Standby {
 
     /// Why requests are served from the copy.
     pub fn reason(&self) -> &'static str {
-        if *self.outage.borrow() { NO_QUORUM } else { NO_LEADER }
+        if self.outage.borrow().is_some() { NO_QUORUM } else { NO_LEADER }
     }
 
     /// The next refresh that succeeds ends an outage.
     pub fn set_outage(&self, is_down: bool) {
-        self.outage.send_replace(is_down);
+        self.outage.send_modify(|since| *since = is_down.then(|| since.unwrap_or_else(Instant::now)));
     }
 
     /// Returns once the registry is known to be unavailable.
     pub async fn outage(&self) {
-        let _sender_is_ours = self.outage.subscribe().wait_for(|is_down| *is_down).await.map(drop);
+        let _sender_is_ours = self.outage.subscribe().wait_for(Option::is_some).await.map(drop);
+    }
+
+    /// Whether the outage ends before it has lasted for `limit`.
+    pub async fn recovers_within(&self, limit: Duration) -> bool {
+        let mut outage = self.outage.subscribe();
+        let Some(since) = *outage.borrow() else { return true };
+        tokio::time::timeout_at(since + limit, outage.wait_for(Option::is_none)).await.is_ok()
     }
 
     /// Marks a report that was made from the copy. No node is healthy in it, so that older clients fail too.

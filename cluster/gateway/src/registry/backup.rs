@@ -400,7 +400,7 @@ mod tests {
 
     /// What a gateway learns anew, what must not come back (invites), and the audit log, which the command exports.
     const LEFT_OUT: &str = "alarms_told audit custody_seen enrollment_failures gateway_turn invite_tokens peers_revision \
-        revocations_told schema_version update_backup update_heard update_leases";
+        revocations_told schema_version update_backup update_heard update_leases write_receipts";
 
     #[test]
     fn no_table_and_no_column_is_forgotten() {

@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use crate::clients::sql::{Row, Sql, SqlError, Statement};
 
@@ -11,6 +12,8 @@ use crate::clients::sql::{Row, Sql, SqlError, Statement};
 const GUARD: &str = "INSERT INTO gateway_turn (row, wg_ip, beat) SELECT 1, NULL, 0
                      WHERE NOT EXISTS (SELECT 1 FROM gateway_turn WHERE wg_ip = ?)";
 const VIOLATED: &str = "gateway_turn.wg_ip";
+/// Less than it takes to replace a leader.
+const SLOW_WRITE: Duration = Duration::from_secs(2);
 
 pub struct Fence {
     sql: Arc<dyn Sql>,
@@ -35,6 +38,25 @@ impl Fence {
         self.calls.load(Ordering::SeqCst) > 0
     }
 
+    fn write(
+        &self,
+        statements: &[Statement],
+        execute: impl FnOnce(&[Statement]) -> Result<Vec<usize>, SqlError>,
+    ) -> Result<Vec<usize>, SqlError> {
+        let guard = Statement { sql: GUARD, values: vec![self.holder.as_str().into()] };
+        let (guarded, began) = ([&[guard], statements].concat(), Instant::now());
+        let fenced = |error| match error {
+            SqlError::Constraint(why) if why.contains(VIOLATED) => deposed(),
+            error => error,
+        };
+        let changed = self.pass(|| execute(&guarded)).map_err(fenced)?;
+        // It may have committed before an outage in which the lease was taken, and the caller is about to act on it.
+        if began.elapsed() > SLOW_WRITE {
+            self.pass(|| self.sql.execute(&guarded[..1])).map_err(|error| fenced(error).after_a_write())?;
+        }
+        Ok(changed.into_iter().skip(1).collect())
+    }
+
     fn pass<T>(&self, call: impl FnOnce() -> Result<T, SqlError>) -> Result<T, SqlError> {
         struct Call<'a>(&'a AtomicUsize);
         impl Drop for Call<'_> {
@@ -55,13 +77,11 @@ fn deposed() -> SqlError {
 
 impl Sql for Fence {
     fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
-        let guard = Statement { sql: GUARD, values: vec![self.holder.as_str().into()] };
-        let guarded = [&[guard], statements].concat();
-        match self.pass(|| self.sql.execute(&guarded)) {
-            Ok(changed) => Ok(changed.into_iter().skip(1).collect()),
-            Err(SqlError::Constraint(why)) if why.contains(VIOLATED) => Err(deposed()),
-            Err(error) => Err(error),
-        }
+        self.write(statements, |guarded| self.sql.execute(guarded))
+    }
+
+    fn execute_once(&self, id: &str, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.write(statements, |guarded| self.sql.execute_once(id, guarded))
     }
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
@@ -78,6 +98,21 @@ mod tests {
     use super::super::Registry;
     use super::*;
     use crate::clients::sql::sqlite::Sqlite;
+
+    #[test]
+    fn a_write_that_is_confirmed_after_the_takeover_fails() {
+        let sql: Arc<dyn Sql> = Arc::new(Sqlite::in_memory());
+        let plain = Registry::new(Box::new(Arc::clone(&sql))).unwrap();
+        let take = |own| assert!(plain.take_leader_lease(own, plain.leader_lease().unwrap()).unwrap());
+        take(Ipv4Addr::LOCALHOST);
+        let late = Fence::new(Arc::clone(&sql), Ipv4Addr::LOCALHOST).write(&[], |guarded| {
+            let committed = sql.execute(guarded);
+            take(Ipv4Addr::new(10, 0, 0, 2));
+            std::thread::sleep(SLOW_WRITE);
+            committed
+        });
+        assert!(matches!(late, Err(SqlError::Unavailable { may_be_written: true, .. })), "{late:?}");
+    }
 
     #[test]
     fn a_former_leader_writes_nothing() {

@@ -172,6 +172,9 @@ pub const ADDITIONS: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS audit (
         number INTEGER PRIMARY KEY, answers INTEGER NOT NULL, at TEXT NOT NULL, who TEXT NOT NULL, origin TEXT NOT NULL,
         what TEXT NOT NULL, hash TEXT NOT NULL)",
+    // The latest writes, so that none is applied twice. outcome: their row counts, or what attempts at a request share.
+    "CREATE TABLE IF NOT EXISTS write_receipts (
+        number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, outcome TEXT NOT NULL)",
     // From before the first node was sent into this release.
     "CREATE TABLE IF NOT EXISTS update_backup (
         row INTEGER PRIMARY KEY CHECK (row = 1), release TEXT NOT NULL, at TEXT NOT NULL, archive TEXT NOT NULL)",

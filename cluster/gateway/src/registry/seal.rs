@@ -32,19 +32,19 @@ impl Seal {
 impl Registry {
     /// From now on.
     pub fn sealed(self, seal: Seal) -> Self {
-        Self { seal: Some(seal), ..self }
+        Self { seal: Some(seal.into()), ..self }
     }
 
     /// As it is stored: `what` says whose secret it is, and it cannot be made anybody else's.
     pub(super) fn conceal(&self, what: &str, secret: &Redacted) -> Result<String, SqlError> {
-        let Some(Seal { key, .. }) = &self.seal else { return Ok(secret.expose().to_owned()) };
+        let Some(Seal { key, .. }) = self.seal.as_deref() else { return Ok(secret.expose().to_owned()) };
         let sealed = seal_between(key, what.as_bytes(), secret.expose().as_bytes());
         sealed.map_err(|error| SqlError::Failed(format!("cannot seal {what}: {error}")))
     }
 
     /// Nothing that somebody else wrote.
     pub(super) fn reveal(&self, what: &str, stored: String) -> Result<Redacted, SqlError> {
-        let Some(Seal { key, is_lenient }) = &self.seal else { return Ok(Redacted::new(stored)) };
+        let Some(Seal { key, is_lenient }) = self.seal.as_deref() else { return Ok(Redacted::new(stored)) };
         let opened = open_between(key, what.as_bytes(), &stored).ok();
         opened
             .and_then(|text| Some(Redacted::new(std::str::from_utf8(&text).ok()?.to_owned())))
@@ -54,7 +54,7 @@ impl Registry {
 
     /// What is stored of an operator's key, so that it holds for this role only.
     pub(super) fn bound(&self, role: &str, digest: &str) -> String {
-        let Some(Seal { key, .. }) = &self.seal else { return digest.to_owned() };
+        let Some(Seal { key, .. }) = self.seal.as_deref() else { return digest.to_owned() };
         let mut hmac =
             <Hmac<Sha256> as KeyInit>::new_from_slice(&**key).expect("HMAC takes keys of any length");
         for part in ["operator", role, digest] {

@@ -25,10 +25,10 @@ use tokio::time::sleep;
 use super::{Site, StartError, prepare};
 use crate::api::Local;
 use crate::clients::sql::Sql;
-use crate::controllers::leader::{Election, Role, UnderWay, forward};
+use crate::controllers::leader::{Election, Relay, Role, UnderWay, forward};
 use crate::controllers::rotation::Epochs;
 use crate::controllers::standby::Standby;
-use crate::registry::{Blocking as _, Fence, Registry};
+use crate::registry::{Blocking as _, Fence, Registry, Retrying};
 use crate::wiring::Wiring;
 
 /// Connections forwarded at once.
@@ -44,8 +44,6 @@ pub struct Roles {
     /// The controllers on the standby's copy.
     pub degraded: Arc<Wiring>,
     pub sql: Arc<dyn Sql>,
-    /// Not fenced.
-    pub registry: Arc<Registry>,
     pub socket: TcpListener,
     pub role: watch::Sender<Role>,
     pub local: Arc<Local>,
@@ -63,6 +61,7 @@ struct Front {
 
 /// One leadership. Its controllers, requests and loops live on two threads, which end with it.
 struct Term {
+    store: Arc<Retrying>,
     fence: Option<Arc<Fence>>,
     server: ServerHandle,
     served: JoinHandle<std::io::Result<()>>,
@@ -76,7 +75,7 @@ impl Roles {
         let mut terminated = signal(SignalKind::terminate()).map_err(StartError::Serve)?;
         let mut interrupted = signal(SignalKind::interrupt()).map_err(StartError::Serve)?;
         let own = SocketAddrV4::new(self.site.config.overlay.address, self.site.port);
-        let election = self.is_elected.then(|| Election { registry: Arc::clone(&self.registry), own });
+        let election = self.is_elected.then(|| Election { registry: Arc::clone(&self.site.registry), own });
         Ok(spawn(async move {
             let mut term = None;
             let outcome = tokio::select! {
@@ -100,12 +99,14 @@ impl Roles {
         orama_http::prepare(&self.socket)?;
         self.socket.set_nonblocking(true)?;
         let Site { connections, tls, .. } = self.site.clone();
+        let own = SocketAddrV4::new(self.site.config.overlay.address, self.site.port);
+        let relay = Relay { role: self.role.subscribe(), own, certificate: self.site.identity.pem.clone() };
         Ok(Front {
             listener: tokio::net::TcpListener::from_std(self.socket.try_clone()?)?,
             serve_degraded: orama_http::serve_accepted(
                 connections,
                 tls,
-                self.site.application(&self.degraded),
+                self.site.application(&self.degraded).app_data(relay),
             )
             .await?,
             places: Arc::new(Semaphore::new(FORWARDED_MAX)),
@@ -130,7 +131,8 @@ impl Roles {
                     self.reseal().await?;
                 }
                 let site = self.site.clone();
-                self.registry
+                self.site
+                    .registry
                     .store(move |registry| {
                         site.prepare_to_lead(registry);
                         Ok(())
@@ -142,7 +144,7 @@ impl Roles {
             let term = current.insert(self.lead()?);
             let lost = async {
                 let Some(election) = election else { return std::future::pending().await };
-                election.keep().await
+                election.keep(&self.role).await
             };
             let why = tokio::select! { why = lost => why, _ = &mut term.served => "the listener failed" };
             tracing::warn!("{why}: stepping down");
@@ -156,7 +158,8 @@ impl Roles {
 
     /// Before every term, since a recovery can take the registry back to before a rotation.
     async fn reseal(&self) -> Result<(), StartError> {
-        let (site, sql, registry) = (self.site.clone(), Arc::clone(&self.sql), Arc::clone(&self.registry));
+        let (site, sql, registry) =
+            (self.site.clone(), Arc::clone(&self.sql), Arc::clone(&self.site.registry));
         let reseal = move || {
             if !registry.has_this_seal()?
                 && let Some(epochs) = Epochs::ask(&site.config, &orama_protocol::hex(&site.identity.sha256))?
@@ -192,18 +195,20 @@ impl Roles {
 
     fn lead(&self) -> Result<Term, StartError> {
         let config = &self.site.config;
-        let fence = self.is_elected.then(|| Fence::new(Arc::clone(&self.sql), config.overlay.address));
-        let registry = match fence.clone() {
-            Some(fence) => Arc::new(super::seal(config, Registry::migrated(Box::new(fence)))?),
-            None => Arc::clone(&self.registry),
+        let store = Arc::new(Retrying::new(Arc::clone(&self.sql)));
+        let fence = self.is_elected.then(|| Fence::new(store.clone(), config.overlay.address));
+        let sql: Box<dyn Sql> = match fence.clone() {
+            Some(fence) => Box::new(fence),
+            None => Box::new(Arc::clone(&store)),
         };
+        let registry = Arc::new(super::seal(config, Registry::migrated(sql))?);
         let (site, wiring) = (self.site.clone(), self.site.wiring(registry));
         let server = site.serve(&wiring, self.socket.try_clone().map_err(StartError::Serve)?, false)?;
         self.local.report_to(&wiring.fleet);
         let loops = actix_rt::Arbiter::new();
         loops.spawn_fn(move || drop(site.run(&wiring)));
         self.role.send_replace(Role::Leading);
-        Ok(Term { fence, server: server.handle(), served: spawn(server), loops })
+        Ok(Term { store, fence, server: server.handle(), served: spawn(server), loops })
     }
 
     /// Accepts connections until `work` is done. Those that were accepted go on.
@@ -240,6 +245,7 @@ impl Roles {
 impl Term {
     /// At shutdown, requests that are under way may still write.
     async fn end(self) {
+        self.store.stop_waiting();
         self.loops.stop();
         self.server.stop(true).await;
     }

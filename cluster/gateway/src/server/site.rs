@@ -26,7 +26,7 @@ use crate::registry::Registry;
 use crate::wiring::Wiring;
 
 /// With RQLite. Calls that wait for a registry without quorum must leave threads to those that are served without it.
-const BLOCKING_THREADS_WITH_STANDBY: usize = 16;
+const BLOCKING_THREADS_WITH_STANDBY: usize = 64;
 
 #[derive(Clone)]
 pub struct Site {
@@ -35,12 +35,20 @@ pub struct Site {
     pub identity: Arc<Identity>,
     pub connections: Arc<Connections>,
     pub port: u16,
+    /// Neither fenced nor waiting for an outage to end.
+    pub registry: Arc<Registry>,
     /// The standby, and the controllers on its copy. None where the registry cannot lose quorum.
     pub fallback: Option<(Arc<Standby>, Arc<Wiring>)>,
 }
 
 impl Site {
-    pub fn new(config: Arc<Config>, tls: Tls, port: u16, has_standby: bool) -> Result<Self, StartError> {
+    pub fn new(
+        config: Arc<Config>,
+        registry: Arc<Registry>,
+        tls: Tls,
+        port: u16,
+        has_standby: bool,
+    ) -> Result<Self, StartError> {
         let (connections, identity) = (Connections::new(CONNECTIONS), tls.identity);
         let mut fallback = None;
         if has_standby {
@@ -52,7 +60,7 @@ impl Site {
                 Wiring::new(config.clone(), copy, connections.clone(), identity, Some(standby.clone()));
             fallback = Some((standby, Arc::new(wiring)));
         }
-        Ok(Self { config, tls: tls.config, identity, connections, port, fallback })
+        Ok(Self { config, tls: tls.config, identity, connections, port, registry, fallback })
     }
 
     /// New controllers for a leader.
@@ -120,7 +128,11 @@ impl Site {
             let Some((standby, degraded)) = &self.fallback else { return };
             let replacements =
                 (!Arc::ptr_eq(wiring, degraded)).then(|| Rc::new(degraded.replacements(&self.identity)));
-            app.app_data(web::Data::new(Fallback { standby: standby.clone(), replacements }));
+            app.app_data(web::Data::new(Fallback {
+                standby: standby.clone(),
+                registry: self.registry.clone(),
+                replacements,
+            }));
         };
         App::new()
             .configure(provide)

@@ -41,6 +41,7 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
             servers: Vec::new(),
             tasks: vec![spawn(worker.run(public, Connections::new(CONNECTIONS), under_way.clone()))],
             under_way,
+            store: None,
             roles: None,
             stop_roles: Default::default(),
         };

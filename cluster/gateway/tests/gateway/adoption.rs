@@ -302,9 +302,8 @@ async fn where_the_owner_admits_each_node_nobody_is_enrolled_without_his_word() 
         let sent = gateway.client.post(gateway.url("/v1/node/enroll")).send_json(&body).await;
         read(sent.unwrap()).await
     };
-    // The second signature is for the address that the other invite holds.
     for (signature, why) in
-        [(None, "takes only nodes that its owner's wallet admits"), (Some(word(5, 4)), "did not admit")]
+        [(None, "takes only nodes that its owner's wallet admits"), (Some(word(6, 4)), "did not admit")]
     {
         let (status, body) = enroll(signature).await;
         assert!(status == 409 && body.to_string().contains(why), "{status} {body}");

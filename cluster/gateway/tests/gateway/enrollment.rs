@@ -67,8 +67,9 @@ async fn a_node_is_enrolled_from_hello_to_confirmed() {
     assert!(row.confirmed_at.is_some());
 
     // A second enrollment: neither the invite nor the code is good for another.
-    assert_eq!(gateway.enroll(CODE, &invite, "203.0.113.7").await, answer, "the same request is harmless");
-    let (status, body) = gateway.enroll("ZZZZ2345", &invite, "203.0.113.7").await;
+    assert_eq!(gateway.repeat_enroll(CODE, &invite, "203.0.113.7").await, answer);
+    assert_eq!(gateway.repeat_enroll("ZZZZ2345", &invite, "203.0.113.7").await.0, 401);
+    let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (401, &json!("the invite token was already used")));
     let (status, body) = gateway.enroll(CODE, &gateway.invite().await, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (404, &json!("no node is waiting with this code")));

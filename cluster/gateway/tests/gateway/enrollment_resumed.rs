@@ -91,7 +91,7 @@ async fn nothing_is_offered_after_confirmation_removal_or_expiry() {
         disconnect(&gateway, node, &invite).await;
         gateway.sql(change);
         let _again = FakeNode::waiting(&gateway, NEXT_CODE, 1).await;
-        assert_eq!(gateway.enroll(NEXT_CODE, &invite, IP).await.0, 401, "{change}");
+        assert_eq!(gateway.repeat_enroll(NEXT_CODE, &invite, IP).await.0, 401, "{change}");
     }
 }
 

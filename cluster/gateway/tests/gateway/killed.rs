@@ -84,7 +84,7 @@ async fn a_gateway_that_dies_in_the_middle_of_an_enrollment_costs_nothing() {
         let mut process = serve(&mut gateway);
         let is_confirmed = |node: &Node| node.public_key == public_key(key) && node.confirmed_at.is_some();
         let (status, enrolled) = if gateway.registry().nodes().unwrap().iter().any(is_confirmed) {
-            gateway.enroll(CODE, &invite, "203.0.113.7").await
+            gateway.repeat_enroll(CODE, &invite, "203.0.113.7").await
         } else {
             let mut again = FakeNode::waiting(&gateway, "ZZZZ2345", key).await;
             let invite = if has_same_invite { invite } else { gateway.invite().await };

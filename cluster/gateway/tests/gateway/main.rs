@@ -6,7 +6,9 @@ mod budget;
 mod cluster;
 mod compatibility;
 mod crowd;
+mod elections;
 mod enrollment;
+mod enrollment_resumed;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod hosts;

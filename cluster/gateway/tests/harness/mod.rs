@@ -10,15 +10,18 @@ pub mod mesh;
 pub mod node;
 pub mod stranger;
 
+use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use actix_tls::connect::{Resolve, Resolver};
 use actix_web::http::StatusCode;
 use awc::{Client, Connector};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::LocalBoxFuture;
 use orama_gateway::registry::{Node, Registry, Role};
 use orama_gateway::{Config, Running};
 use orama_protocol::enroll::EnrollResponse;
@@ -38,6 +41,8 @@ pub struct Gateway {
     pub running: Option<Running>,
     /// Where it serves, in this process or in one of its own.
     pub public: Option<SocketAddr>,
+    /// The name in its URL.
+    pub host: &'static str,
     pub client: Client,
     pub admin_key: String,
     pub mesh: FakeMesh,
@@ -73,6 +78,13 @@ impl Gateway {
     }
 
     pub async fn start_with(setting: Setting) -> Self {
+        let mut gateway = Self::configure(setting);
+        gateway.run().await;
+        gateway
+    }
+
+    /// It does not run yet.
+    pub fn configure(setting: Setting) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let folder = tempfile::tempdir().unwrap();
         // Test programs may run beside each other, so the process takes part in the choice.
@@ -88,7 +100,8 @@ impl Gateway {
         // For the commands that run beside the gateway.
         std::fs::write(folder.path().join("gateway.toml"), &text).unwrap();
         let config = Config::parse("test.toml", &text).unwrap();
-        let mut gateway = Self {
+        let gateway = Self {
+            host: "127.0.0.1",
             folder,
             config,
             running: None,
@@ -101,7 +114,6 @@ impl Gateway {
         for number in 0..setting.guardians {
             gateway.add_guardian(11 + number);
         }
-        gateway.run().await;
         gateway
     }
 
@@ -176,7 +188,7 @@ impl Gateway {
     }
 
     pub fn url(&self, path: &str) -> String {
-        format!("https://127.0.0.1:{}{path}", self.public.unwrap().port())
+        format!("https://{}:{}{path}", self.host, self.public.unwrap().port())
     }
 
     pub fn local_url(&self, path: &str) -> String {
@@ -205,6 +217,13 @@ impl Gateway {
         let body = json!({ "code": code, "token": invite, "node_ip": node_ip });
         let request = self.client.post(self.url("/v1/node/enroll")).bearer_auth(invite);
         read(request.send_json(&body).await.unwrap()).await
+    }
+
+    /// As a client that repeats its requests.
+    pub async fn repeat_enroll(&self, code: &str, invite: &str, node_ip: &str) -> (StatusCode, Value) {
+        let request = self.client.post(self.url("/v1/node/enroll")).bearer_auth(invite);
+        let request = request.insert_header(("Idempotency-Key", "0123456789abcdef"));
+        read(request.send_json(&json!({ "code": code, "node_ip": node_ip })).await.unwrap()).await
     }
 
     /// Enrolls the node up to `Registered`.
@@ -247,6 +266,19 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
+/// Resolves every name to 127.0.0.1.
+struct Loopback;
+
+impl Resolve for Loopback {
+    fn lookup<'a>(
+        &'a self,
+        _: &'a str,
+        port: u16,
+    ) -> LocalBoxFuture<'a, Result<Vec<SocketAddr>, Box<dyn Error>>> {
+        Box::pin(async move { Ok(vec![(Ipv4Addr::LOCALHOST, port).into()]) })
+    }
+}
+
 /// A client that believes this certificate and no other.
 pub fn trusting(certificate: &Path) -> Client {
     let mut roots = rustls::RootCertStore::empty();
@@ -254,8 +286,9 @@ pub fn trusting(certificate: &Path) -> Client {
     let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     // WebSockets need HTTP/1.1. Not `max_http_version`: it throws this whole configuration away.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    let tcp = actix_tls::connect::Connector::new(Resolver::custom(Loopback)).service();
     Client::builder()
-        .connector(Connector::new().rustls_0_23(Arc::new(config)))
+        .connector(Connector::new().connector(tcp).rustls_0_23(Arc::new(config)))
         .timeout(std::time::Duration::from_secs(60))
         .disable_redirects()
         .finish()

@@ -211,9 +211,11 @@ impl Cluster {
     /// With a body it is a POST. None: the connection failed.
     async fn ask(&self, index: usize, key: &str, path: &str, body: Option<Value>) -> Option<Answer> {
         let url = format!("https://{}:{}{path}", ip(NODES[index]), self.port);
+        let request = if body.is_some() { self.client.post(url) } else { self.client.get(url) };
+        let request = request.force_close().bearer_auth(key).insert_header(("Prefer", "wait=1"));
         let response = match body {
-            Some(body) => self.client.post(url).force_close().bearer_auth(key).send_json(&body).await,
-            None => self.client.get(url).force_close().bearer_auth(key).send().await,
+            Some(body) => request.send_json(&body).await,
+            None => request.send().await,
         };
         let response = response.ok()?;
         let is_degraded = response.headers().contains_key(DEGRADED_HEADER);
@@ -274,16 +276,21 @@ impl Cluster {
 async fn the_api_outlives_its_leader_and_the_registrys_quorum() {
     let mut cluster = Cluster::start().await;
     let (reader, withdrawn) = keys_reach_every_copy(&cluster).await;
+    a_repeated_request_is_applied_once(&cluster).await;
     the_last_gateway_is_not_stopped(&cluster).await;
     a_gateway_answers_its_own_restart(&mut cluster).await;
     a_stalled_registry_changes_no_leader(&cluster).await;
     the_leader_hangs_and_comes_back(&mut cluster).await;
     quorum_is_lost(&mut cluster, &reader, &withdrawn).await;
+    // It may still be in its term.
+    cluster.start_gateway(1);
+    cluster.degraded_report(1).await;
     a_gateway_answers_its_own_restart(&mut cluster).await;
     the_copy_and_the_journal_survive_power_cuts(&mut cluster, &reader, &withdrawn).await;
     quorum_returns(&mut cluster).await;
     an_unusable_registry_leaves_a_degraded_gateway(&mut cluster).await;
-    a_command_outlives_the_step_down(&mut cluster).await;
+    a_command_waits_for_the_next_leader(&mut cluster).await;
+    a_command_waits_for_quorum(&mut cluster).await;
 }
 
 /// Only this agent reports a gateway.
@@ -361,14 +368,10 @@ async fn the_leader_hangs_and_comes_back(cluster: &mut Cluster) {
 }
 
 async fn quorum_is_lost(cluster: &mut Cluster, reader: &str, withdrawn: &str) {
-    let leader = cluster.leader();
     (cluster.machines[0].registry, cluster.machines[1].registry) = (None, None);
     for index in 0..NODES.len() {
         cluster.degraded_report(index).await;
     }
-    let has_stepped_down =
-        async || std::fs::read_to_string(log(NODES[leader])).unwrap().contains("in time: stepping down");
-    until("the step-down", has_stepped_down, |has| *has).await;
     cluster.no_gateway_has_exited();
 
     // As after a reboot, on a node whose own registry does not run either.
@@ -457,14 +460,65 @@ async fn an_unusable_registry_leaves_a_degraded_gateway(cluster: &mut Cluster) {
     cluster.no_gateway_has_exited();
 }
 
-/// The leader steps down 8 to 10 s after quorum is lost, and its server ends 5 s later. A command that arrives just
-/// before would wait for the registry for longer than that.
-async fn a_command_outlives_the_step_down(cluster: &mut Cluster) {
-    cluster.start_registry(0);
+/// Sent once, to a gateway that forwards it, and held for longer than the leader's attempts to renew its lease.
+async fn a_command_waits_for_quorum(cluster: &mut Cluster) {
     let leader = cluster.leader();
-    cluster.is_served(leader).await;
-    (1..NODES.len()).for_each(|step| cluster.machines[(leader + step) % NODES.len()].registry = None);
-    tokio::time::sleep(Duration::from_secs(7)).await;
+    let others = [1, 2].map(|step| (leader + step) % NODES.len());
+    cluster.is_served(others[0]).await;
+    let failed_renewals =
+        async || std::fs::read_to_string(log(NODES[leader])).unwrap().matches("cannot renew").count();
+    let (terms, earlier) = (cluster.terms(), failed_renewals().await);
+    others.iter().for_each(|index| cluster.machines[*index].registry = None);
+    let url = format!("https://{}:{}/v1/operator/key", ip(NODES[others[0]]), cluster.port);
+    let request =
+        cluster.client.post(url).bearer_auth(KEY).send_json(&json!({ "name": "held", "role": "read" }));
+    let held = actix_web::rt::spawn(request);
+    until("failed renewals", failed_renewals, |count| *count >= earlier + 2).await;
     let answer = cluster.command(leader, KEY, json!({ "action": "start", "service": "registry" })).await;
     assert!(answer.status == 200 && answer.is_degraded, "{answer:?}");
+    cluster.start_registry(others[0]);
+    assert_eq!(held.await.unwrap().unwrap().status(), 200);
+    assert_eq!(cluster.terms(), terms);
+}
+
+/// RQLite's own errors and row counts, on which the receipts of writes rely.
+async fn a_repeated_request_is_applied_once(cluster: &Cluster) {
+    let post = async |index: usize, path: &str, body: &Value| {
+        let request = cluster.client.post(format!("https://{}:{}{path}", ip(NODES[index]), cluster.port));
+        let request =
+            request.force_close().bearer_auth(KEY).insert_header(("Idempotency-Key", "0123456789abcdef"));
+        read(request.send_json(body).await.unwrap()).await
+    };
+    for (path, body, expected) in [
+        ("/v1/operator/key", json!({ "name": "once", "role": "read" }), 200),
+        ("/v1/operator/key/withdraw", json!({ "name": "once" }), 200),
+        ("/v1/operator/key/withdraw", json!({ "name": "never" }), 404),
+    ] {
+        let first = post(0, path, &body).await;
+        assert_eq!(first.0, expected, "{first:?}");
+        assert_eq!(post(1, path, &body).await, first);
+    }
+}
+
+/// Sent once to each survivor, so one of them holds it for itself and one for the other.
+async fn a_command_waits_for_the_next_leader(cluster: &mut Cluster) {
+    cluster.start_registry(0);
+    let leader = cluster.leader();
+    cluster.machines[leader].gateway = None;
+    let create = async |step: usize| {
+        let url =
+            format!("https://{}:{}/v1/operator/key", ip(NODES[(leader + step) % NODES.len()]), cluster.port);
+        let key = json!({ "name": format!("relayed{step}"), "role": "read" });
+        let (status, body) =
+            read(cluster.client.post(url).bearer_auth(KEY).send_json(&key).await.unwrap()).await;
+        assert!(status == 200 && body["key"].is_string(), "{status} {body}");
+    };
+    tokio::join!(create(1), create(2));
+    cluster.start_gateway(leader);
+    cluster.is_served(leader).await;
+    let log = cluster.ask(leader, KEY, "/v1/audit", None).await.unwrap().body;
+    let entries =
+        log["entries"].as_array().unwrap().iter().filter(|it| it["what"].to_string().contains("relayed"));
+    let callers = entries.map(|it| it["from"].as_str().unwrap().split(' ').next().unwrap());
+    assert_eq!(Vec::from_iter(callers), ["127.0.0.1"; 2]);
 }

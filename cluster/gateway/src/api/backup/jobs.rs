@@ -44,8 +44,13 @@ pub struct PartQuery {
 }
 
 fn failed(error: Error) -> ApiError {
+    if let Some(error @ SqlError::Unavailable { .. }) = error.get_ref().and_then(|inner| inner.downcast_ref())
+    {
+        return ApiError::of_store(error);
+    }
     let status = match error.kind() {
         ErrorKind::InvalidInput | ErrorKind::InvalidData => StatusCode::BAD_REQUEST,
+        ErrorKind::WouldBlock => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::CONFLICT,
     };
     ApiError::new(status, orama_failure::chain(&error))

@@ -1,7 +1,7 @@
 //! The store of several gateways: RQLite, by its HTTP API as of 8.36. Each call is one transaction. A read goes through the
 //! cluster's log, or to the leader within [`LEASE`] of something that did, so none is stale. RQLite's own "linearizable" always takes the
 //! log, which costs every node a write to its disk: it compares a term with an index.
-//! A write is sent again only when it was surely not carried out.
+//! A write is sent again only when it was surely not carried out; `registry::Retrying` handles the rest.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};

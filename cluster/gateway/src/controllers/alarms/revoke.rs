@@ -22,8 +22,10 @@ impl Alarms {
         send_lists: impl Future<Output = ()>,
     ) -> Result<Vec<GuardianAnswer>, DecisionError> {
         let (node_id, has_secrets) = (node.node_id.clone(), node.role == Role::Agent);
+        let public_key = node.public_key.clone();
         let marked = self.store(move |this| {
-            if has_secrets {
+            // One that was revoked before has learned no secret since.
+            if has_secrets && !this.registry.expelled()?.contains(&public_key) {
                 this.registry.note_exposure(&node_id)?;
             }
             this.registry.begin_leaving(&node_id, Leave::Revoked, now())
@@ -59,6 +61,12 @@ impl Alarms {
                 stored.await?;
                 let told = self.tell_revoked(guardians, &owner, known.guardians()).await;
                 Ok(told?)
+            }
+            // In a small cluster the wallet keeps the keys, so there is no share to delete.
+            Err(board::OwnerProblem::Unknown(_))
+                if known.nodes.iter().all(|it| !it.guardian || lists.contains_key(&it.node_id)) =>
+            {
+                Ok(vec![])
             }
             Err(problem) => {
                 let since =

@@ -20,7 +20,7 @@ use super::schedule::{self, History};
 use super::services::Services;
 use super::target::{self, Key};
 use crate::clients::agents::Agents;
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::{now, rfc3339};
 use crate::config::Config;
 use crate::controllers::named_alarms::NamedAlarms;
@@ -58,6 +58,7 @@ impl Drop for Slot {
 
 struct Restoring {
     challenge: String,
+    backup: String,
     /// Locked while a part is staged; with the time when the last one ended.
     session: Mutex<(Session, Instant)>,
     slot: Slot,
@@ -112,10 +113,11 @@ impl BackupJobs {
         Ok(Slot(self.running.clone(), cancel))
     }
 
-    /// A clean-up is short, and no operator asked for it, so it is waited for.
+    /// Waits for a job that is cancelled, and for a clean-up, which is short and which no operator asked for.
     async fn await_slot(&self, what: &'static str) -> Result<Slot> {
         let began = Instant::now();
-        while matches!(*lock(&self.running), Some((CLEAN_UP, _))) && began.elapsed() < CANCEL_LIMIT {
+        let ends_soon = |(what, cancel): &(&str, Cancel)| *what == CLEAN_UP || cancel.load(Ordering::Relaxed);
+        while lock(&self.running).as_ref().is_some_and(ends_soon) && began.elapsed() < CANCEL_LIMIT {
             tokio::time::sleep(POLL_EVERY).await;
         }
         self.take_slot(what)
@@ -134,12 +136,12 @@ impl BackupJobs {
         Services::survey(&self.registry, agents, self.config.overlay.address).await.map_err(Error::other)
     }
 
-    fn unfinished(&self) -> Unfinished {
-        self.registry.record(RESTORE_RECORD).ok().flatten().unwrap_or_default()
+    fn unfinished(&self) -> std::result::Result<Unfinished, SqlError> {
+        Ok(default_if_damaged(self.registry.record(RESTORE_RECORD))?.unwrap_or_default())
     }
 
     fn note(&self, change: impl FnOnce(&mut Unfinished)) -> std::result::Result<(), SqlError> {
-        let mut unfinished = self.unfinished();
+        let mut unfinished = self.unfinished()?;
         change(&mut unfinished);
         self.registry.set_record(RESTORE_RECORD, &unfinished)
     }
@@ -153,8 +155,9 @@ impl BackupJobs {
             challenge =
                 Some(lock(&self.challenge).get_or_insert_with(|| fresh.expose()[..32].into()).clone());
         }
-        let settings = self.registry.settings().ok().and_then(|settings| settings.backup);
-        let history = settings.as_ref().map(|settings| target::history(&self.registry, settings));
+        let settings = default_if_damaged(self.registry.settings())?.backup;
+        let history =
+            settings.as_ref().map(|settings| target::history(&self.registry, settings)).transpose()?;
         let due = settings
             .as_ref()
             .zip(history.as_ref())
@@ -173,7 +176,7 @@ impl BackupJobs {
             not_pruned,
             next: due.map(rfc3339),
             interrupted_restore: self
-                .unfinished()
+                .unfinished()?
                 .switching
                 .filter(|_| running.as_deref() != Some("restore")),
             running,
@@ -210,6 +213,23 @@ impl BackupJobs {
 
     /// The caller has verified the owner's signature over `order`.
     pub async fn begin(self: &Arc<Self>, agents: &Agents, order: Restore) -> Result<()> {
+        // The same restore, signed again, replaces one whose CLI was interrupted before the switch.
+        let is_fresh = lock(&self.challenge).as_ref() == Some(&order.challenge);
+        if let Some(earlier) =
+            lock(&self.restoring).take_if(|earlier| is_fresh && earlier.backup == order.backup)
+        {
+            AtomicBool::store(&earlier.slot.1, true, Ordering::Relaxed);
+        }
+        if matches!(*lock(&self.running), Some(("restore", _)))
+            && self.store(Self::unfinished).await.map_err(Error::other)?.switching.as_ref()
+                == Some(&order.backup)
+            && lock(&self.restoring).is_none()
+        {
+            return Err(Error::new(
+                ErrorKind::WouldBlock,
+                "a restore is running, of this same backup; wait for it",
+            ));
+        }
         let slot = self.await_slot("restore").await?;
         if lock(&self.challenge).take_if(|challenge| *challenge == order.challenge).is_none() {
             return Err(conflict(
@@ -223,12 +243,12 @@ impl BackupJobs {
             let finalization = self.registry.store(Registry::finalization).await.map_err(Error::other)?;
             finalized = finalization.is_some_and(|release| release.finalized);
         }
-        let challenge = order.challenge.clone();
+        let (challenge, backup) = (order.challenge.clone(), order.backup.clone());
         let session = Mutex::new((Session::new(order, services, finalized)?, Instant::now()));
         self.store(move |this| this.note(|unfinished| unfinished.staged |= staged))
             .await
             .map_err(Error::other)?;
-        *lock(&self.restoring) = Some(Arc::new(Restoring { challenge, session, slot }));
+        *lock(&self.restoring) = Some(Arc::new(Restoring { challenge, backup, session, slot }));
         Ok(())
     }
 
@@ -252,7 +272,11 @@ impl BackupJobs {
                 restoring.session.try_lock().map_err(|_| conflict("another part is being staged"))?;
             let staged = session.0.stage(&job, &backups, &part, pin, data);
             session.1 = Instant::now();
-            staged.map_err(context(format!("cannot stage {part}")))
+            // The API must still recognise an outage.
+            staged.map_err(|error| match error.downcast::<SqlError>() {
+                Ok(error) => Error::other(error),
+                Err(error) => context(format!("cannot stage {part}"))(error),
+            })
         }))
     }
 
@@ -302,7 +326,7 @@ impl BackupJobs {
     }
 
     async fn clean_up(self: &Arc<Self>, agents: &Agents) -> Result<()> {
-        if !self.store(|this| Ok(this.unfinished().staged)).await.map_err(Error::other)? {
+        if !self.store(|this| Ok(this.unfinished()?.staged)).await.map_err(Error::other)? {
             return Ok(());
         }
         let (services, this) = (self.survey(agents).await?, self.clone());
@@ -327,7 +351,7 @@ impl BackupJobs {
                     "the restore of {backup} stopped during its switch; run it again, or run `orama backup cancel`"
                 )
             };
-            alarm("restore-interrupted", self.unfinished().switching.map(text));
+            alarm("restore-interrupted", self.unfinished()?.switching.map(text));
         }
         let (mut history, mut interval) = (History::default(), 0);
         if let Some(settings) = &settings {

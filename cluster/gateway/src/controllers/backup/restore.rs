@@ -19,6 +19,7 @@ use super::services::{Driver, Services};
 use crate::clients::backup::files::Folder;
 use crate::clients::backup::rqlite::Database;
 use crate::clients::backup::{Endpoint, LONG_PATIENCE, first_of};
+use crate::registry::RestoreError;
 
 /// In the order of the switch: what only adds comes first, and the registry, which may replace the operator's key, last.
 enum Staged {
@@ -100,9 +101,10 @@ impl Session {
             let mut text = Zeroizing::new(Vec::with_capacity(part.bytes as usize + 1));
             data.read_to_end(&mut text)?;
             let dump = serde_json::from_slice(&text).map_err(|_| refused("it is not a registry".into()))?;
-            backups
-                .rehearse(&dump, self.order.from_other_cluster)
-                .map_err(|error| refused(error.to_string()))?;
+            backups.rehearse(&dump, self.order.from_other_cluster).map_err(|error| match error {
+                RestoreError::Store(error) if error.is_outage() => Error::other(error),
+                error => refused(error.to_string()),
+            })?;
             Staged::Registry(dump)
         } else {
             match self.services.driver(split_part(name).0, &part.format)? {

@@ -18,7 +18,7 @@ use crate::clients::backup::Endpoint;
 use crate::clients::backup::files::Folder;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::rqlite::Database;
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
 use crate::node::{Node, Role};
 use crate::registry::{Blocking as _, Registry, may_run};
@@ -69,7 +69,7 @@ impl Services {
     ) -> std::result::Result<Self, SqlError> {
         let read = |registry: &Registry| {
             // A restore does not need them, and a backup reads them again.
-            let settings = registry.settings().unwrap_or_default();
+            let settings = default_if_damaged(registry.settings())?;
             let roles = (settings, registry.workers()?);
             Ok((registry.nodes()?, registry.cluster_secret()?, registry.has_common_data()?, roles))
         };

@@ -19,6 +19,7 @@ use super::export::Export;
 use super::job::Job;
 use super::schedule::{History, RECORD};
 use super::services::Services;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::now;
 use crate::config::Config;
 use crate::registry::Registry;
@@ -36,8 +37,8 @@ pub fn interval(settings: &Settings) -> i64 {
     i64::from(settings.interval_minutes) * 60
 }
 
-pub fn history(registry: &Registry, settings: &Settings) -> History {
-    History::of(registry.record(RECORD).ok().flatten(), &settings.url(), now())
+pub fn history(registry: &Registry, settings: &Settings) -> std::result::Result<History, SqlError> {
+    Ok(History::of(default_if_damaged(registry.record(RECORD))?, &settings.url(), now()))
 }
 
 fn settings(registry: &Registry) -> Result<Settings> {
@@ -114,7 +115,7 @@ pub fn back_up(
         return write(&FrameSink(|frame| job.send(frame))).map(|(summary, _)| summary);
     }
     let settings = settings(registry)?;
-    let mut history = history(registry, &settings);
+    let mut history = history(registry, &settings).map_err(Error::other)?;
     history.begin(now());
     registry.set_record(RECORD, &history).map_err(Error::other)?;
     let made = bucket(&settings).and_then(|bucket| Ok((write(&bucket)?, bucket)));

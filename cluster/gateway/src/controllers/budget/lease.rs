@@ -2,6 +2,7 @@
 //! time, so gateways need not agree on a clock.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use orama_protocol::agent::Status;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,8 @@ pub const RECORD: &str = "disruption_leases";
 const PENDING_SECONDS: u64 = 120;
 /// A node that is not healthy again after this long is no longer coming back, but simply unhealthy.
 const RETURNING_SECONDS: u64 = 300;
+/// From the poll of the nodes to the command.
+pub(super) const ANSWERS_EXPIRE: Duration = Duration::from_secs(15);
 /// Kept for one command that is repeated, so that the record stays small.
 const REPEATS_MAX: usize = 4;
 
@@ -51,15 +54,24 @@ impl Disruption {
 
 /// Identifies a granted lease. Dropping it does not release it.
 #[derive(Clone, Debug)]
-pub struct Lease(pub(super) Option<u64>);
+pub struct Lease {
+    number: Option<u64>,
+    /// When the nodes gave the answers that justify it. None if it needed none.
+    pub(super) polled: Option<Instant>,
+}
 
 impl Lease {
     /// For a disruption that the budget does not count.
-    pub(super) const FREE: Self = Self(None);
+    pub(super) const FREE: Self = Self { number: None, polled: None };
+
+    /// Such a lease must not be used: a registry that was this slow may have lost a voter since the poll.
+    pub fn is_stale(&self) -> bool {
+        self.polled.is_some_and(|polled| polled.elapsed() > ANSWERS_EXPIRE)
+    }
 
     /// Blocks.
     pub fn release(self, registry: &Registry) -> Result<(), SqlError> {
-        let Some(number) = self.0 else { return Ok(()) };
+        let Some(number) = self.number else { return Ok(()) };
         let without = |leases: Option<Leases>| {
             let mut leases = leases.unwrap_or_default();
             leases.held.retain(|held| held.number != number);
@@ -130,7 +142,7 @@ impl Leases {
         self.number += 1;
         let (number, public_key) = (self.number, node.public_key.clone());
         self.held.push(Held { number, public_key, disruption: disruption.clone(), taken_at: now, before });
-        Lease(Some(number))
+        Lease { number: Some(number), polled: None }
     }
 }
 

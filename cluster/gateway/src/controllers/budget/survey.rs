@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::time::Instant;
 
 use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
 use orama_protocol::agent::{ServiceState, Status};
@@ -38,6 +39,7 @@ pub struct Survey {
     pub(super) workers: BTreeSet<String>,
     restored: Option<String>,
     now: i64,
+    pub(super) polled: Instant,
 }
 
 impl Survey {
@@ -74,6 +76,7 @@ impl Survey {
             workers,
             restored,
             now: 0,
+            polled: Instant::now(),
         })
     }
 
@@ -83,7 +86,7 @@ impl Survey {
 
     /// Takes in the answers, and drops the leases that they show to be over.
     pub(super) fn see(&mut self, looks: Vec<(String, Look)>, now: i64) {
-        self.now = now;
+        (self.now, self.polled) = (now, Instant::now());
         for (node_id, look) in looks {
             let Some(member) = self.members.get_mut(&node_id) else { continue };
             member.look = Some(look);
@@ -118,9 +121,14 @@ impl Survey {
             self.check(member, disruption).map_err(BudgetError::Exceeded)?;
         }
         let mut leases = self.leases.clone();
-        let lease = leases.grant(node, disruption, member.status(), self.now);
+        let mut lease = leases.grant(node, disruption, member.status(), self.now);
+        lease.polled = (!force).then_some(self.polled);
         let stored =
             registry.swap_record(RECORD, self.stored.as_deref(), &leases)?.ok_or(BudgetError::Busy)?;
+        if lease.is_stale() {
+            lease.release(registry)?;
+            return Err(BudgetError::Busy);
+        }
         (self.stored, self.leases) = (Some(stored), leases);
         if let Some(member) = self.members.get_mut(&node.node_id) {
             member.leases.push((disruption.clone(), Progress::Pending));

@@ -328,3 +328,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn answers_from_before_an_outage_grant_no_lease() {
+    let cluster = Cluster::new(3, 3);
+    let mut stale = cluster.survey();
+    stale.polled -= lease::ANSWERS_EXPIRE;
+    let taken = stale.take(&cluster.registry, &cluster.node(1), &Reboot, false);
+    assert!(matches!(taken, Err(BudgetError::Busy)), "{taken:?}");
+    cluster.survey().take(&cluster.registry, &cluster.node(2), &Reboot, false).unwrap();
+}

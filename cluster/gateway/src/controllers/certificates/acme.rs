@@ -17,6 +17,7 @@ use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
 use ureq::http::Request;
 use ureq::tls::{Certificate, RootCerts};
 
@@ -25,7 +26,7 @@ use crate::clients::internet;
 use crate::clock::now;
 use crate::registry::{Blocking as _, Registry};
 
-/// For a whole order: the operator's command waits 60 s.
+/// For the authority's part of an order: the operator's command waits 60 s.
 const ORDER_LIMIT: Duration = Duration::from_secs(50);
 /// Between two looks at the certificate's age. Let's Encrypt allows five failures an hour.
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
@@ -76,16 +77,17 @@ pub async fn subscribe(
     request: AcmeRequest,
 ) -> Result<PublicCertificate, AcmeError> {
     certificates.check_name(&request.name)?;
+    let deadline = Instant::now() + ORDER_LIMIT;
+    let _alone = timeout_at(deadline, certificates.changing.lock()).await.map_err(|_| AcmeError::Late)?;
     let subscribed = async {
-        let _alone = certificates.changing.lock().await;
         let new = NewAccount { contact: &[], terms_of_service_agreed: true, only_return_existing: false };
         let builder = Account::builder_with_http(Client::to(&request)?);
         let (_, account) = builder.create(&new, request.directory.clone(), None).await?;
         let text = serde_json::to_string(&Subscription { request, account });
-        let text = text.map_err(|error| AcmeError::Make(error.to_string()))?;
-        obtain(registry, certificates, Redacted::new(text)).await
+        text.map(Redacted::new).map_err(|error| AcmeError::Make(error.to_string()))
     };
-    tokio::time::timeout(ORDER_LIMIT, subscribed).await.map_err(|_| AcmeError::Late)?
+    let subscription = timeout_at(deadline, subscribed).await.map_err(|_| AcmeError::Late)??;
+    obtain(registry, certificates, subscription, deadline).await
 }
 
 /// Runs as long as the gateway serves.
@@ -93,8 +95,7 @@ pub async fn renew(registry: Arc<Registry>, certificates: Arc<Certificates>) {
     loop {
         let alone = certificates.changing.lock().await;
         if let Some(subscription) = certificates.to_renew(now()) {
-            let renewed = tokio::time::timeout(ORDER_LIMIT, obtain(&registry, &certificates, subscription));
-            match renewed.await.unwrap_or(Err(AcmeError::Late)) {
+            match obtain(&registry, &certificates, subscription, Instant::now() + ORDER_LIMIT).await {
                 Ok(public) => {
                     tracing::info!(name = public.name, sha256 = public.sha256, "certificate renewed")
                 }
@@ -110,7 +111,15 @@ async fn obtain(
     registry: &Arc<Registry>,
     certificates: &Arc<Certificates>,
     subscription: Redacted,
+    deadline: Instant,
 ) -> Result<PublicCertificate, AcmeError> {
+    let given =
+        timeout_at(deadline, issue(certificates, &subscription)).await.map_err(|_| AcmeError::Late)??;
+    let certificates = Arc::clone(certificates);
+    Ok(registry.blocking(move |registry| certificates.install(registry, &given, Some(subscription))).await?)
+}
+
+async fn issue(certificates: &Certificates, subscription: &Redacted) -> Result<GivenCertificate, AcmeError> {
     let Subscription { request, account } =
         serde_json::from_str(subscription.expose()).map_err(|_| PublicCertificateError::Sealed)?;
     let account = Account::builder_with_http(Client::to(&request)?).from_credentials(account).await?;
@@ -123,9 +132,7 @@ async fn obtain(
     wanted.distinguished_name = DistinguishedName::new();
     order.finalize_csr(wanted.serialize_request(&key)?.der()).await?;
     let certificate = order.poll_certificate(&RetryPolicy::default()).await?;
-    let given = GivenCertificate { name, certificate, key: Redacted::new(key.serialize_pem()) };
-    let certificates = Arc::clone(certificates);
-    Ok(registry.blocking(move |registry| certificates.install(registry, &given, Some(subscription))).await?)
+    Ok(GivenCertificate { name, certificate, key: Redacted::new(key.serialize_pem()) })
 }
 
 async fn prove(order: &mut Order, name: &str, certificates: &Certificates) -> Result<(), AcmeError> {

@@ -147,13 +147,15 @@ impl Enrollment {
         let admission = match &for_owner {
             Some(invited) => Some(invited.admission.clone()),
             None => {
-                authority.admit(&node_id, key, request.admission.as_ref()).map_err(
-                    |refusal| match refusal {
+                if let Err(refusal) = authority.admit(&node_id, key, request.admission.as_ref()) {
+                    // The owner may still sign for it.
+                    self.places.keep(&request.invite, address, std::time::Instant::now());
+                    return Err(match refusal {
                         Refusal::Unsigned => AttemptError::NoAdmission,
-                        Refusal::WrongSignature => AttemptError::OtherPlace(node_id.clone()),
+                        Refusal::WrongSignature => AttemptError::OtherPlace(node_id),
                         Refusal::Unadopted => AttemptError::NotAdopted,
-                    },
-                )?;
+                    });
+                }
                 request.admission.clone()
             }
         };

@@ -1,9 +1,9 @@
 //! Forwards TCP connections to the leader's gateway, and tells the leader on request who is behind each.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::str::FromStr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
@@ -26,9 +26,10 @@ const WHO: [u8; 4] = *b"who ";
 const PORT: [u8; 4] = *b"port";
 const WHO_LIMIT: Duration = Duration::from_secs(3);
 
-thread_local! {
-    /// Callers, by the local port from which each is forwarded.
-    static CALLERS: RefCell<BTreeMap<u16, SocketAddr>> = const { RefCell::new(BTreeMap::new()) };
+/// Callers, by the local address from which each is forwarded.
+fn callers() -> MutexGuard<'static, BTreeMap<SocketAddr, SocketAddr>> {
+    static CALLERS: Mutex<BTreeMap<SocketAddr, SocketAddr>> = Mutex::new(BTreeMap::new());
+    CALLERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The leader's view of the gateways that forward to it.
@@ -45,6 +46,10 @@ impl Forwarders {
     /// connection.
     pub async fn origin(&self, peer: SocketAddr) -> String {
         let last = peer.ip();
+        // This gateway held the request before it became the leader.
+        if let Some(caller) = callers().get(&peer).filter(|_| last == self.overlay.address) {
+            return caller.ip().to_string();
+        }
         let Some(caller) = self.ask::<IpAddr>(WHO, peer).await else { return last.to_string() };
         let behind_worker = async {
             self.in_mesh(caller)?;
@@ -83,19 +88,25 @@ pub(super) async fn answer_question(mut asker: TcpStream) -> Option<TcpStream> {
         return Some(asker);
     }
     let (_question, port) = (asker.read_u32().await.ok()?, asker.read_u16().await.ok()?);
-    let caller = CALLERS.with_borrow(|callers| callers.get(&port).copied())?;
+    let caller = *callers().get(&SocketAddr::new(asker.local_addr().ok()?.ip(), port))?;
     let answer = if first.starts_with(&WHO) { caller.ip().to_string() } else { caller.port().to_string() };
     asker.write_all(answer.as_bytes()).await.ok()?;
     None
 }
 
-/// A caller's entry in [`CALLERS`], which also ends when its connection is evicted.
-struct Listed(u16);
+/// A caller's entry in [`callers`], which also ends when its connection is evicted.
+pub(super) struct Listed(SocketAddr);
+
+impl Listed {
+    pub fn new(local: SocketAddr, caller: SocketAddr) -> Self {
+        callers().insert(local, caller);
+        Self(local)
+    }
+}
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        // At exit the table may be gone before the tasks are.
-        let _gone = CALLERS.try_with(|callers| callers.borrow_mut().remove(&self.0));
+        callers().remove(&self.0);
     }
 }
 
@@ -145,7 +156,7 @@ pub(super) async fn splice(
     mut leader: TcpStream,
     until: impl Future<Output = ()>,
 ) -> std::io::Result<()> {
-    let (listed, address) = (Listed(leader.local_addr()?.port()), caller.peer_addr()?);
+    let _listed = Listed::new(leader.local_addr()?, caller.peer_addr()?);
     caller.set_nodelay(true)?;
     let ((mut from_caller, mut to_caller), (mut from_leader, mut to_leader)) =
         (caller.split(), leader.split());
@@ -154,7 +165,6 @@ pub(super) async fn splice(
         to_leader.shutdown().await?;
         std::future::pending().await
     };
-    CALLERS.with_borrow_mut(|callers| callers.insert(listed.0, address));
     tokio::select! {
         ended = asks => ended,
         answered = copy(&mut from_leader, &mut to_caller) => answered.map(drop),

@@ -15,7 +15,7 @@ use super::Membership;
 use crate::clients::agents::Agents;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::{Endpoint, first_of};
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
 use crate::registry::{Blocking as _, Leave, Leaving, Node, Role, may_run};
 
@@ -40,7 +40,7 @@ impl Membership {
         }
         let statuses = join_all(nodes.iter().map(|other| status::agent(agents, other, PATIENCE))).await;
         let (settings, workers) = self
-            .store(|this| Ok((this.registry.settings().unwrap_or_default(), this.registry.workers()?)))
+            .store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?)))
             .await?;
         let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {

@@ -36,7 +36,10 @@ impl Membership {
                 _ if authority.may_remove_unsigned(&node) => Ok(()),
                 Some(signature) => {
                     authority.dismiss(&node, &signature)?;
-                    Ok(registry.dismiss(&node, &signature, now())?)
+                    if registry.dismissal(&node.public_key)?.as_ref() != Some(&signature) {
+                        registry.dismiss(&node, &signature, now())?;
+                    }
+                    Ok(())
                 }
                 None if registry.dismissal(&node.public_key)?.is_some() => Ok(()),
                 None => Err(Refusal::Unsigned.into()),

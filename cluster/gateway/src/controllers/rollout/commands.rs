@@ -49,7 +49,7 @@ impl Rollouts {
         force: bool,
         release: Option<Release>,
     ) -> Result<Result<Reply, AskError>, BudgetError> {
-        let budget = self.budget.take(agents, node, Disruption::Reboot, force).await?;
+        let mut budget = self.budget.take(agents, node, Disruption::Reboot, force).await?;
         let (node_id, at) = (node.node_id.clone(), now());
         // False for a node that is on its way already.
         let is_taken = match release.filter(|_| self.is_enabled()) {
@@ -58,6 +58,16 @@ impl Rollouts {
             }
             None => false,
         };
+        if budget.is_stale() {
+            self.budget.release(budget.clone()).await;
+            match self.budget.take(agents, node, Disruption::Reboot, force).await {
+                Ok(fresh) => budget = fresh,
+                Err(error) => {
+                    self.stays(node, budget, is_taken.then_some(at)).await?;
+                    return Err(error);
+                }
+            }
+        }
         let reply = agents.ask(node, ask, None).await;
         if stays_up(&reply) {
             self.stays(node, budget, is_taken.then_some(at)).await?;
