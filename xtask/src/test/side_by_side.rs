@@ -17,6 +17,8 @@ const SLOWEST: f64 = 1.6;
 const LIGHT_LOAD: u32 = 35;
 /// Such rows may run beside any one other row up to this load in all.
 const BACKGROUND_LOAD: u32 = 50;
+/// Of the processors, so much may be in use while a sensitive row runs.
+const SENSITIVE_PERCENT: u32 = 60;
 
 /// One row that is still to be run.
 pub struct Job<'a> {
@@ -108,7 +110,11 @@ fn fit(rows: &[&Expected], room: u32) -> bool {
     let (light, others): (Vec<&Expected>, Vec<_>) =
         rows.iter().partition(|row| !row.sensitive && row.load() <= LIGHT_LOAD);
     let in_background = others.len() <= 1 && load(&light) <= BACKGROUND_LOAD;
-    let have_room = load(rows) <= room && rows.iter().all(|row| !row.sensitive);
+    let have_room = match rows.iter().filter(|row| row.sensitive).count() {
+        0 => load(rows) <= room,
+        1 => load(rows) <= room * SENSITIVE_PERCENT / 100,
+        _ => false,
+    };
     rows.iter().all(|row| !row.alone) && (in_background || have_room)
 }
 
@@ -154,11 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn only_rows_that_mostly_wait_run_beside_a_sensitive_or_oversized_one() {
+    fn little_runs_beside_a_sensitive_or_oversized_row() {
         let (sensitive, waits) = (Expected { sensitive: true, ..row(100, 10) }, row(100, 20));
         assert!(fit(&[&sensitive, &waits, &waits], 200));
-        assert!(!fit(&[&sensitive, &waits, &waits, &waits], 200));
-        assert!(!fit(&[&sensitive, &row(100, 80)], 200));
+        assert!(fit(&[&sensitive, &row(100, 80), &waits], 200));
+        assert!(!fit(&[&sensitive, &row(100, 80), &waits, &waits], 200));
         assert!(!fit(&[&sensitive, &sensitive], 200));
         assert!(fit(&[&row(100, 130), &waits], 125));
         assert!(!fit(&[&Expected { alone: true, ..row(1, 0) }, &waits], 200));
