@@ -353,12 +353,13 @@ impl EnrollActor {
         let (outgoing, mut frames) = mpsc::channel(OUTGOING);
         self.outgoing = Some(outgoing);
         let address = context.address();
+        let credential = socket::credential(self.own_key.get_or_insert_with(PrivateKey::generate));
         let conversation = async move {
             let client = match socket::client(&pin) {
                 Ok(client) => client,
                 Err(error) => return describe(&error),
             };
-            socket::converse(&client, &url, &mut frames, |heard| {
+            socket::converse(&client, (&url, &credential), &mut frames, |heard| {
                 // The mailbox bounds what a gateway can queue up here; a message beyond it is lost, and with it the
                 // enrollment, which the operator repeats.
                 let told = match heard {

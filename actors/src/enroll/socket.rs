@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 use actix_web::http::header::{DATE, HttpDate};
 use awc::ws::{CloseCode, Frame, Message};
 use futures_util::{SinkExt, StreamExt};
+use orama_mesh::PrivateKey;
 use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, ENROLL_SOCKET_PATH, GatewayMessage, NodeMessage};
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use zeroize::Zeroizing;
@@ -41,15 +43,21 @@ pub fn client(pin: &Pin) -> Result<awc::Client, PinError> {
     Ok(awc::Client::builder().connector(connector).timeout(CONNECT_TIMEOUT).disable_redirects().finish())
 }
 
+/// Shows a later leader that this is the machine on which an invite was spent.
+pub fn credential(key: &PrivateKey) -> Zeroizing<String> {
+    let hash = Sha256::new_with_prefix("orama enrollment socket 1").chain_update(key.expose());
+    Zeroizing::new(orama_protocol::hex(&hash.finalize()))
+}
+
 /// Runs one socket to its end and says why it ended. `outgoing` closed is our own hang-up.
 pub async fn converse(
     client: &awc::Client,
-    gateway_url: &str,
+    (gateway_url, credential): (&str, &str),
     outgoing: &mut mpsc::Receiver<NodeMessage>,
     mut heard: impl FnMut(Heard),
 ) -> String {
     let url = format!("{}{ENROLL_SOCKET_PATH}", gateway_url.trim_end_matches('/'));
-    let connect = client.ws(&url).max_frame_size(ENROLL_FRAME_LIMIT_BYTES).connect();
+    let connect = client.ws(&url).bearer_auth(credential).max_frame_size(ENROLL_FRAME_LIMIT_BYTES).connect();
     let (response, mut socket) = match connect.await {
         Ok(connected) => connected,
         Err(error) => return format!("gateway {gateway_url}: {}", describe(&error)),

@@ -12,7 +12,9 @@ use crate::statement::{Body, OwnerStatement};
 
 pub const BACKUP_PATH: &str = "/v1/cluster/backup";
 pub const RESTORE_PATH: &str = "/v1/cluster/restore";
-/// Ends the error of its 409 if the request is the second run of a restore that has finished.
+/// The challenges of restores share this many first characters until the leader changes.
+pub const CHALLENGE_TERM_CHARS: usize = 8;
+/// Ends the error of a 409 at [`RESTORE_PATH`] if the request is the second run of a restore that has finished.
 pub const RESTORED_BEFORE: &str = "this backup was restored within the last hour";
 pub const RESUME_PATH: &str = "/v1/cluster/resume";
 pub const BACKUP_STATUS_PATH: &str = "/v1/backup";

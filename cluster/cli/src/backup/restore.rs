@@ -9,8 +9,9 @@ use clap::Args;
 use orama_backup::age::Identity;
 use orama_backup::{Digest, context, pins};
 use orama_protocol::backup::{
-    Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH, RESTORE_PART_PATH, RESTORE_PATH,
-    RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest, node_part, split_part,
+    CHALLENGE_TERM_CHARS, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH,
+    RESTORE_PART_PATH, RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
+    node_part, split_part,
 };
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
@@ -126,10 +127,13 @@ fn carry_out(
         };
         let now = status(&gateway.for_diagnosis()).ok();
         let is_running = now.as_ref().is_some_and(|now| now.running.as_deref() == Some("restore"));
+        // Not if another restore has replaced this one: starting over would undo all writes since that one.
+        let term = |challenge: &str| String::from_iter(challenge.chars().take(CHALLENGE_TERM_CHARS));
+        let has_new_leader = now.as_ref().is_some_and(|now| term(&now.challenge) != term(&order.challenge));
         let is_replaced = now.is_some_and(|now| now.challenge != next_challenge);
         let is_interrupted = match &stop {
-            Stop::Gateway(CallError::Status { status: 409, .. }) => !is_running && is_replaced,
-            Stop::Gateway(error) => error.is_transient(),
+            Stop::Gateway(CallError::Status { status: 409, .. }) => !is_running && has_new_leader,
+            Stop::Gateway(error) => error.is_transient() && (has_new_leader || !is_replaced),
             Stop::Backup(_) => false,
         };
         let doing = if has_begun {

@@ -90,6 +90,15 @@ pub fn all<'a>(
             if let Some(environment) = environment.as_ref().filter(|_| gateway.is_of_nodes()) {
                 super::enroll::remember(environment, file.node_ip, output);
             }
+            // A node that began its enrollment again while the wallet was asked has another file by now.
+            let current = gateway
+                .for_diagnosis()
+                .read::<SealedRecoveries>(RECOVERY_FILES_PATH, "cannot check the file")?;
+            if current.files.iter().any(|it| it.public_key == sealed.public_key && it.answer != sealed.answer)
+            {
+                let what = format!("the recovery file of {} changed during the export", file.node_id);
+                return Err(Failure::new(Exit::Unfinished, what).next("run the command again"));
+            }
             let public_key = sealed.public_key;
             if let Err(error) =
                 gateway.for_diagnosis().post(RECOVERY_EXPORTED_PATH, &ExportedRecovery { public_key })

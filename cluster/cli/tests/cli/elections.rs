@@ -89,7 +89,7 @@ fn a_node_that_has_left_is_told_from_one_that_never_existed() {
 }
 
 #[test]
-fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_cancelled() {
+fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_replaced() {
     let (orama, owner) = (Orama::new(), SecretKey::from_bytes(&[0x11; 32]).unwrap().public_key());
     let dump = String::from(r#"{"schema":1,"certificate":"","tables":{}}"#);
     orama.file("backup", &archive::seal(&owner, &[(DUMP_FILE.into(), dump.into())].into()).unwrap());
@@ -97,7 +97,7 @@ fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_cancelled() {
         let is_lost = Cell::new(false);
         let gateway = FakeGateway::start(move |request, _| match request.line.split_once(' ').unwrap() {
             ("GET", _) => {
-                let challenge = has_new_leader && is_lost.get();
+                let challenge = format!("{:8}{}", has_new_leader && is_lost.get(), is_lost.get());
                 ok(&format!(
                     r#"{{"challenge":"{challenge}","statement_cluster":"id","cluster_id":"","signer":""}}"#
                 ))

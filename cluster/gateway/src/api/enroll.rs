@@ -255,6 +255,12 @@ pub async fn socket(
     let peer = request.peer_addr().ok_or_else(|| ApiError::bad_request("this connection has no address"))?;
     let (response, session, messages) = actix_ws::handle(&request, payload)
         .map_err(|error| ApiError::bad_request(format!("this path takes a WebSocket: {error}")))?;
-    actix_web::rt::spawn(enrollment_socket::serve(enrollment.into_inner(), peer, session, messages));
+    let credential = access::bearer(&request).as_ref().map(token::digest).unwrap_or_default();
+    actix_web::rt::spawn(enrollment_socket::serve_machine(
+        enrollment.into_inner(),
+        (peer, credential),
+        session,
+        messages,
+    ));
     Ok(response)
 }

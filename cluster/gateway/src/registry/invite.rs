@@ -15,19 +15,26 @@ pub(crate) struct Holder {
     pub code: String,
     /// Empty without an escrow.
     pub receipt_digest: String,
+    /// Digest of the bearer token of the machine's socket, which only that machine has. Empty for an older agent.
+    pub credential: String,
 }
 
 impl Holder {
     /// None for the random word that earlier releases stored.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ').map(str::to_owned);
-        Some(Self { public_key: words.next()?, code: words.next()?, receipt_digest: words.next()? })
+        Some(Self {
+            public_key: words.next()?,
+            code: words.next()?,
+            receipt_digest: words.next()?,
+            credential: words.next()?,
+        })
     }
 }
 
 impl std::fmt::Display for Holder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {} {}", self.public_key, self.code, self.receipt_digest)
+        write!(f, "{} {} {} {}", self.public_key, self.code, self.receipt_digest, self.credential)
     }
 }
 

@@ -64,6 +64,12 @@ async fn a_spent_invite_resumes_its_own_machine_and_no_other() {
     let _other = FakeNode::waiting(&gateway, CODE, 2).await;
     assert_eq!(gateway.enroll(CODE, &invite, IP).await.0, 401);
     assert_eq!(gateway.enroll(NEXT_CODE, &invite, "203.0.113.8").await.0, 401);
+    for (code, credential) in [("CCCC2345", "another machine's"), ("DDDD2345", "")] {
+        let mut impostor = FakeNode::connect_with(&gateway, credential).await.unwrap();
+        impostor.say(crate::harness::node::hello(code, 1)).await;
+        assert!(matches!(impostor.hear().await, Some(GatewayMessage::Waiting)));
+        assert_eq!(gateway.enroll(code, &invite, IP).await.0, 401, "it only names the key");
+    }
 
     let agent_token = "cd".repeat(32);
     let accept = async {

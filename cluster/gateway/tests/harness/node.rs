@@ -46,8 +46,12 @@ impl FakeNode {
     }
 
     pub async fn try_connect(gateway: &Gateway) -> Result<Self, String> {
+        Self::connect_with(gateway, "the machine's own").await
+    }
+
+    pub async fn connect_with(gateway: &Gateway, credential: &str) -> Result<Self, String> {
         let url = gateway.url(ENROLL_SOCKET_PATH).replace("https:", "wss:");
-        let request = gateway.client.ws(url).max_frame_size(1 << 20);
+        let request = gateway.client.ws(url).bearer_auth(credential).max_frame_size(1 << 20);
         let (_, framed) = request.connect().await.map_err(|error| error.to_string())?;
         let (sink, stream) = framed.split();
         Ok(Self { sink: Box::pin(sink), stream: stream.boxed_local(), config: None, recovery: None })

@@ -38,6 +38,8 @@ use crate::{suggest, text};
 /// How often the node's progress is polled, and how many polls may fail before port 9999 counts as closed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const MISSES_MAX: u32 = 3;
+/// As long as the node waits for the receipt.
+const RECEIPT_LIMIT: Duration = Duration::from_secs(60);
 
 /// What the node offers on port 9999.
 struct Offer {
@@ -200,7 +202,8 @@ fn configure(
     file.agent_token = Some(opened(file, &sealed)?);
     files.write(file)?;
     output.progress(&format!("the keys to reach the node are in {}", path.display()));
-    node.follow(file, output).map_err(undo)?;
+    node.follow(file, false, output)
+        .map_err(|failure| if failure.exit == Exit::Unfinished { failure } else { undo(failure) })?;
     Ok(path)
 }
 
@@ -309,8 +312,9 @@ impl PublicPort {
         gateway::decode(GENESIS_PROGRESS_PATH, &self.client.get(GENESIS_PROGRESS_PATH)?)
     }
 
-    /// Reports progress until the port closes. The file must be on disk with its token.
-    pub fn follow(&self, file: &NodeFile, output: &Output) -> Result<(), Failure> {
+    /// Reports progress until the port closes. The file must be on disk with its token: each request is the receipt for
+    /// that, without which the node formats nothing.
+    pub fn follow(&self, file: &NodeFile, mut has_receipt: bool, output: &Output) -> Result<(), Failure> {
         let mut said = BTreeSet::new();
         let mut misses = 0;
         let wait = Wait::up_to(Duration::MAX).every(LOOK_EVERY);
@@ -318,7 +322,7 @@ impl PublicPort {
         loop {
             match self.client.get(&path).and_then(|body| gateway::decode::<GenesisProgress>(&path, &body)) {
                 Ok(progress) => {
-                    misses = 0;
+                    (misses, has_receipt) = (0, true);
                     let awaits_handshake = progress.steps.last().is_some_and(|step| step == HANDSHAKE_STEP);
                     for step in progress.steps {
                         let step = text::printable(&step, 200);
@@ -334,6 +338,12 @@ impl PublicPort {
                     if awaits_handshake {
                         // The agent's API is not open yet. The node judges the handshake that this attempt makes.
                         let _ = NodeAgent::of(file, TunnelMode::Always)?.status();
+                    }
+                }
+                Err(error) if !has_receipt && error.is_transient() => {
+                    if wait.elapsed() > RECEIPT_LIMIT {
+                        let doing = "cannot follow the enrollment";
+                        return Err(error.with_next(doing, Exit::Unfinished, "run the same command again"));
                     }
                 }
                 Err(_) => misses += 1,

@@ -48,12 +48,13 @@ pub(super) fn earlier_run(
         // Another machine has the address of a cluster that was once running.
         _ if !path.with_extension(UNCOMMITTED).exists() => return Ok(Earlier::None),
         progress => {
+            let has_receipt = progress.as_ref().is_ok_and(|progress| !progress.steps.is_empty());
             let sealed = progress.ok().and_then(|progress| progress.agent_token_sealed);
             file.agent_token = sealed.and_then(|sealed| opened(&file, &sealed).ok());
             if file.agent_token.is_some() {
                 file.write_back(&path)?;
                 output.progress(&format!("{} is being enrolled; resuming", file.node_id));
-                match port.follow(&file, output) {
+                match port.follow(&file, has_receipt, output) {
                     Ok(()) => return Ok(Earlier::Enrolled(environment, path)),
                     Err(failure) if port.progress().is_ok_and(|now| now.why.is_some()) => {
                         output.progress(failure.what())

@@ -3,13 +3,15 @@
 
 use std::io::{Error, ErrorKind, Read, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use orama_backup::context;
 use orama_backup::frames::Frame;
 use orama_backup::pins::Pin;
-use orama_protocol::backup::{BackupList, BackupStatus, CreateRequest, REGISTRY_PART, Restore};
+use orama_protocol::backup::{
+    BackupList, BackupStatus, CHALLENGE_TERM_CHARS, CreateRequest, REGISTRY_PART, Restore,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::Receiver;
 
@@ -73,6 +75,8 @@ pub struct BackupJobs {
     /// Until its switch begins.
     restoring: Mutex<Option<Arc<Restoring>>>,
     challenge: Mutex<Option<String>>,
+    /// The start of every challenge of this leader.
+    term: OnceLock<String>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -99,8 +103,8 @@ impl BackupJobs {
         backups: Arc<Backups>,
         alarms: Arc<NamedAlarms>,
     ) -> Self {
-        let (running, restoring, challenge) = Default::default();
-        Self { registry, config, backups, alarms, running, restoring, challenge }
+        let (running, restoring, challenge, term) = Default::default();
+        Self { registry, config, backups, alarms, running, restoring, challenge, term }
     }
 
     fn take_slot(&self, what: &'static str) -> Result<Slot> {
@@ -152,8 +156,9 @@ impl BackupJobs {
         let mut challenge = lock(&self.challenge).clone();
         if challenge.is_none() {
             let fresh = crate::token::generate().map_err(|error| SqlError::Failed(error.to_string()))?;
-            challenge =
-                Some(lock(&self.challenge).get_or_insert_with(|| fresh.expose()[..32].into()).clone());
+            let (term, own) = fresh.expose()[..CHALLENGE_TERM_CHARS + 32].split_at(CHALLENGE_TERM_CHARS);
+            let fresh = self.term.get_or_init(|| term.into()).clone() + own;
+            challenge = Some(lock(&self.challenge).get_or_insert(fresh).clone());
         }
         let settings = default_if_damaged(self.registry.settings())?.backup;
         let history =

@@ -72,7 +72,9 @@ impl Enrollment {
             NoClaim::Busy => AttemptError::Busy,
         })?;
         let mut expected = request.wireguard_public_key.iter().chain([&hold.holder.public_key]);
-        if expected.any(|key| *key != claim.introduction.wireguard_public_key) {
+        if expected.any(|key| *key != claim.introduction.wireguard_public_key)
+            || claim.credential != hold.holder.credential
+        {
             return Err(AttemptError::OtherKey);
         }
         let wanted = request.has_recovery();

@@ -1,5 +1,5 @@
 //! Decides what a request to enroll means: a first attempt, one that has already succeeded, or a second attempt at the
-//! machine that the invite was spent on. A spent invite admits no other WireGuard key, and offers nothing to a node that
+//! machine that the invite was spent on. A spent invite admits no other machine, and offers nothing to a node that
 //! is confirmed or still connected.
 
 use std::collections::BTreeMap;
@@ -59,10 +59,14 @@ impl Enrollment {
         let _lock = self.lock_invite(&request.invite).await;
         let invite = request.invite.clone();
         let spent = self.store(move |this| this.registry.resumable_invite(&invite, now())).await??;
-        let waiting_key = self.waiting.key_of(&request.code);
+        let (waiting_key, credential) = self.waiting.machine_of(&request.code).unzip();
         if let Some((holder, node)) = &spent {
             let mut keys = waiting_key.iter().chain(&request.wireguard_public_key);
-            let is_same = node.public_ip == request.node_ip && keys.all(|key| *key == node.public_key);
+            // Anybody can name a WireGuard key.
+            let is_proven =
+                credential.iter().all(|it| !it.is_empty() && token::same_digest(it, &holder.credential));
+            let is_same =
+                is_proven && node.public_ip == request.node_ip && keys.all(|key| *key == node.public_key);
             let (is_confirmed, is_connected) =
                 (node.confirmed_at.is_some(), self.connected.contains(&node.public_key));
             if is_same && holder.code == request.code && (is_confirmed || is_connected) {
@@ -86,6 +90,7 @@ impl Enrollment {
             public_key: waiting_key.ok_or(AttemptError::UnknownCode)?,
             code: request.code.clone(),
             receipt_digest: receipt_digest.unwrap_or_default(),
+            credential: credential.unwrap_or_default(),
         };
         let resumed = spent.map(|(_, node)| node.node_id);
         let hold = Hold { invite: request.invite.clone(), holder, resumed, sealed_operator_key, deadline };

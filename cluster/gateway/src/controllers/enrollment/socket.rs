@@ -66,10 +66,22 @@ struct Registered {
 }
 
 pub async fn serve(enrollment: Arc<Enrollment>, peer: SocketAddr, session: Session, messages: MessageStream) {
+    serve_machine(enrollment, (peer, String::new()), session, messages).await;
+}
+
+/// `credential` is the digest of the socket's bearer token.
+pub(crate) async fn serve_machine(
+    enrollment: Arc<Enrollment>,
+    (peer, credential): (SocketAddr, String),
+    session: Session,
+    messages: MessageStream,
+) {
+    let mut seat = enrollment.waiting.seat();
+    seat.credential = credential;
     // One attempt at a time talks to a node, and it waits after each call.
     let (calls, incoming) = mpsc::channel(4);
     let conversation = Conversation {
-        seat: enrollment.waiting.seat(),
+        seat,
         enrollment,
         peer,
         session: session.clone(),

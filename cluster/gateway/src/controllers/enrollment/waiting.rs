@@ -58,6 +58,7 @@ struct Inner {
 
 struct Entry {
     seat: u64,
+    credential: String,
     introduction: Introduction,
     calls: mpsc::Sender<Call>,
     claimed: bool,
@@ -72,7 +73,7 @@ impl WaitingNodes {
     pub fn seat(self: &Arc<Self>) -> Seat {
         let mut inner = self.lock();
         inner.next_seat += 1;
-        Seat { nodes: Arc::clone(self), number: inner.next_seat, code: None }
+        Seat { nodes: Arc::clone(self), number: inner.next_seat, code: None, credential: String::new() }
     }
 
     /// Takes the node out of reach of other operators until the claim is dropped.
@@ -86,6 +87,7 @@ impl WaitingNodes {
         Ok(Claim {
             nodes: Arc::clone(self),
             seat: entry.seat,
+            credential: entry.credential.clone(),
             introduction: entry.introduction.clone(),
             calls: entry.calls.clone(),
         })
@@ -96,9 +98,12 @@ impl WaitingNodes {
         self.lock().codes.contains_key(code)
     }
 
-    /// The WireGuard key of the node that waits with this code.
-    pub(super) fn key_of(&self, code: &str) -> Option<String> {
-        self.lock().codes.get(code).map(|entry| entry.introduction.wireguard_public_key.clone())
+    /// The WireGuard key and the credential of the node that waits with this code.
+    pub(super) fn machine_of(&self, code: &str) -> Option<(String, String)> {
+        self.lock()
+            .codes
+            .get(code)
+            .map(|entry| (entry.introduction.wireguard_public_key.clone(), entry.credential.clone()))
     }
 
     /// Chooses an address that no other attempt holds, and holds it until the answer is dropped.
@@ -118,6 +123,8 @@ pub struct Seat {
     nodes: Arc<WaitingNodes>,
     number: u64,
     code: Option<String>,
+    /// As in an invite's holder.
+    pub(super) credential: String,
 }
 
 impl Seat {
@@ -133,7 +140,13 @@ impl Seat {
         if inner.codes.contains_key(&code) {
             return Err("this code is already waiting on another connection: make a new one".into());
         }
-        let entry = Entry { seat: self.number, introduction, calls, claimed: false };
+        let entry = Entry {
+            seat: self.number,
+            credential: self.credential.clone(),
+            introduction,
+            calls,
+            claimed: false,
+        };
         inner.codes.insert(code.clone(), entry);
         self.code = Some(code);
         Ok(())
@@ -161,6 +174,7 @@ impl Drop for Seat {
 pub struct Claim {
     nodes: Arc<WaitingNodes>,
     seat: u64,
+    pub(super) credential: String,
     pub introduction: Introduction,
     pub calls: mpsc::Sender<Call>,
 }
