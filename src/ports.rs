@@ -125,9 +125,12 @@ impl Mesh for Wireguard {
         let port = config.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
         self.firewall.open_wireguard(port).map_err(|error| MeshFailure(describe(&error)))?;
         let mut interface = self.interface.lock().unwrap_or_else(PoisonError::into_inner);
-        let up = Interface::up(INTERFACE, config, self.backend);
-        let up = up.map_err(|error| MeshFailure(describe(&error)))?;
-        *interface = Some(up);
+        // After a failed provisioning. A kernel interface is adopted instead.
+        let up = match interface.as_mut().filter(|_| self.backend == Backend::Userspace) {
+            Some(earlier) => earlier.apply(config),
+            None => Interface::up(INTERFACE, config, self.backend).map(|up| *interface = Some(up)),
+        };
+        up.map_err(|error| MeshFailure(describe(&error)))?;
         self.fit(None)
     }
 

@@ -84,22 +84,27 @@ pub struct Interface {
     api: Api,
 }
 
+/// The key of a configuration that can be applied.
+fn checked_key<'a>(name: &str, config: &'a WgConfig) -> Result<&'a PrivateKey, UpError> {
+    let key = config.private_key.as_ref().ok_or_else(|| UpError::NoPrivateKey(name.to_owned()))?;
+    match config.peers.iter().find(|peer| takes_everything(peer)) {
+        Some(peer) => Err(PeerError::DefaultRoute(name.to_owned(), peer.public_key).into()),
+        None => Ok(key),
+    }
+}
+
+fn failed(name: &str, action: &str) -> impl FnOnce(io::Error) -> UpError {
+    move |source| UpError::Link { name: name.to_owned(), action: action.to_owned(), source }
+}
+
 impl Interface {
     /// Creates the interface, or adopts a kernel one that is there, and makes it match `config`: key, port,
     /// addresses, MTU, peers, routes. Sessions of adopted peers survive. When this fails half way, a kernel
     /// interface stays for the next attempt to adopt.
     pub fn up(name: &str, config: &WgConfig, backend: Backend) -> Result<Self, UpError> {
         check_name(name)?;
-        let key = config.private_key.as_ref().ok_or_else(|| UpError::NoPrivateKey(name.to_owned()))?;
-        if let Some(peer) = config.peers.iter().find(|peer| takes_everything(peer)) {
-            return Err(PeerError::DefaultRoute(name.to_owned(), peer.public_key).into());
-        }
-        let failed = |action: &str| {
-            let action = action.to_owned();
-            let name = name.to_owned();
-            move |source| UpError::Link { name, action, source }
-        };
-        let existing = link::find(name).map_err(failed("look for"))?;
+        checked_key(name, config)?;
+        let existing = link::find(name).map_err(failed(name, "look for"))?;
         let adopted = existing.is_some();
         let api = match (backend, existing) {
             (Backend::Kernel, Some(link)) if link.wireguard => Api::Kernel(new_api(name)?),
@@ -110,17 +115,11 @@ impl Interface {
             }
             (Backend::Userspace, None) => Api::Userspace(create_userspace(name)?),
         };
-        let link = link::find(name).map_err(failed("look for"))?;
+        let link = link::find(name).map_err(failed(name, "look for"))?;
         let index = link.ok_or_else(|| UpError::NameTaken(name.to_owned()))?.index;
         let mut interface = Self { name: name.to_owned(), index, api };
 
-        let port = config.listen_port.unwrap_or(0);
-        if !(adopted && interface.has(key, port)) {
-            interface.configure(key, port)?;
-        }
-        link::set_up(index, MTU_BYTES).map_err(failed("set the MTU of and bring up"))?;
-        interface.set_addresses(&config.addresses).map_err(failed("set the addresses of"))?;
-        interface.set_peers(&config.peers)?;
+        interface.apply(config)?;
         tracing::info!(
             interface = name,
             adopted,
@@ -129,6 +128,17 @@ impl Interface {
             "wireguard interface is up"
         );
         Ok(interface)
+    }
+
+    /// Makes an interface that is up match another configuration.
+    pub fn apply(&mut self, config: &WgConfig) -> Result<(), UpError> {
+        let (key, port) = (checked_key(&self.name, config)?, config.listen_port.unwrap_or(0));
+        if !self.has(key, port) {
+            self.configure(key, port)?;
+        }
+        link::set_up(self.index, MTU_BYTES).map_err(failed(&self.name, "set the MTU of and bring up"))?;
+        self.set_addresses(&config.addresses).map_err(failed(&self.name, "set the addresses of"))?;
+        Ok(self.set_peers(&config.peers)?)
     }
 
     pub fn name(&self) -> &str {

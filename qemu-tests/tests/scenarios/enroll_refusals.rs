@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use qemu_tests::artifacts::Image;
-use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, exchange, send};
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
@@ -74,12 +73,6 @@ fn blocked_udp_formats_nothing(scenario: &mut Scenario) {
     let lines = scenario.machine.console().lines_from(0).or_fail();
     assert!(!lines.iter().any(|line| line.contains("volume formatted")), "{lines:#?}");
     block_wireguard(scenario.network(), false).or_fail();
-    // Userspace WireGuard comes up only once in a boot; the kernel's lets the operator try again at once.
-    if Backend::current() == Backend::Process {
-        scenario.machine.power_cut().or_fail();
-        scenario.machine.power_on().or_fail();
-        scenario.wait_enrollment_mode().or_fail();
-    }
 }
 
 fn post_enroll(scenario: &Scenario, token: &str, code: &str) -> u16 {

@@ -9,7 +9,6 @@ use base64::engine::general_purpose::STANDARD;
 use orama_protocol::genesis::{GENESIS_ENROLL_PATH, GenesisKey};
 use orama_wallet::statement::{Admission, Dismissal, Unlock, UnlockKind};
 use orama_wallet::{SecretKey, open, opened_key, sealed_from_text};
-use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, send};
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
@@ -69,12 +68,6 @@ fn blocked_udp_formats_nothing(genesis: &mut Genesis) {
     let lines = genesis.machine.console().lines_from(0).or_fail();
     assert!(!lines.iter().any(|line| line.contains("volume formatted")), "{lines:#?}");
     block_wireguard(genesis.network(), false).or_fail();
-    // Userspace WireGuard comes up only once in a boot; the kernel's lets the operator try again at once.
-    if Backend::current() == Backend::Process {
-        genesis.machine.power_cut().or_fail();
-        genesis.machine.power_on().or_fail();
-        genesis.machine.wait_for("orama: or, without a gateway", BOOT_LIMIT).or_fail();
-    }
 }
 
 fn enrollment(genesis: &mut Genesis) {
