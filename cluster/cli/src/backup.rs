@@ -26,7 +26,7 @@ pub use self::commands::{BackupCommand, run, status};
 pub use self::key::{owner, replace_key};
 pub use self::read::read_whole;
 pub use self::source::SourceArgs;
-use crate::connection::Connection;
+use crate::connection::{Connection, config_folder};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
@@ -212,21 +212,34 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
             if args.replace || args.new_cluster {
                 let text = files[DUMP_FILE].as_bytes();
                 how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);
-            } else {
-                match gateway.post(RESTORE_PATH, &dump) {
-                    Err(CallError::Status { status: 409, error, .. }) if error.ends_with(RESTORED_BEFORE) => {
-                        how = format!(
-                            " ({RESTORED_BEFORE}, so nothing changed now; `--replace` restores it again)"
-                        );
-                    }
-                    sent => drop(sent.map_err(|error| error.into_failure("cannot restore the registry"))?),
-                }
+            } else if !fill_registry(&gateway, &dump)? {
+                how = " (by the run that was interrupted)".into();
             }
             format!("the registry is restored{how}; see `{}`", suggest::command(&["status"]))
         }
     };
     output.answer(&json!({ "status": "restored", "next": said }), &said);
     Ok(())
+}
+
+/// False if an earlier run has restored it without learning so. A file marks each run until it has its answer.
+fn fill_registry(gateway: &Gateway, dump: &Dump) -> Result<bool, Failure> {
+    let mark = config_folder().ok().map(|folder| folder.join("restoring").join(gateway.cluster_name()));
+    let is_second_run = mark.as_ref().is_some_and(|mark| mark.exists());
+    // A full disk must not prevent a restore.
+    let _best_effort = mark.as_ref().map(|mark| write_private(mark, b""));
+    let sent = gateway.post(RESTORE_PATH, dump);
+    if !sent.as_ref().is_err_and(CallError::is_transient) {
+        let _best_effort = mark.map(std::fs::remove_file);
+    }
+    match sent {
+        Err(CallError::Status { status: 409, error, .. })
+            if is_second_run && error.ends_with(RESTORED_BEFORE) =>
+        {
+            Ok(false)
+        }
+        sent => sent.map(|_| true).map_err(|error| error.into_failure("cannot restore the registry")),
+    }
 }
 
 /// The wallet of the flags, or else that of the selected environment.

@@ -88,16 +88,21 @@ fn a_node_that_has_left_is_told_from_one_that_never_existed() {
     assert_eq!(["node-10.0.0.4", "10.0.0.4", "node-10.0.0.5", "10.0.0.5"].map(leave), [0, 0, 5, 5]);
 }
 
-#[test]
-fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_replaced() {
+fn with_registry_backup() -> Orama {
     let (orama, owner) = (Orama::new(), SecretKey::from_bytes(&[0x11; 32]).unwrap().public_key());
     let dump = String::from(r#"{"schema":1,"certificate":"","tables":{}}"#);
     orama.file("backup", &archive::seal(&owner, &[(DUMP_FILE.into(), dump.into())].into()).unwrap());
+    orama
+}
+
+#[test]
+fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_replaced() {
+    let orama = with_registry_backup();
     for (has_new_leader, code_and_begins) in [(true, (0, 2)), (false, (1, 1))] {
         let is_lost = Cell::new(false);
         let gateway = FakeGateway::start(move |request, _| match request.line.split_once(' ').unwrap() {
             ("GET", _) => {
-                let challenge = format!("{:8}{}", has_new_leader && is_lost.get(), is_lost.get());
+                let challenge = format!("{:0<8}{}", has_new_leader && is_lost.get(), is_lost.get());
                 ok(&format!(
                     r#"{{"challenge":"{challenge}","statement_cluster":"id","cluster_id":"","signer":""}}"#
                 ))
@@ -113,6 +118,18 @@ fn a_restore_starts_over_with_a_new_leader_but_not_after_it_was_replaced() {
         let begins = gateway.requests().iter().filter(|it| it.line.ends_with(RESTORE_BEGIN_PATH)).count();
         assert_eq!((ran.code, begins), code_and_begins, "{ran:?}");
     }
+}
+
+#[test]
+fn only_the_second_run_of_an_unanswered_restore_accepts_that_it_is_done() {
+    let orama = with_registry_backup();
+    let has_failed = Cell::new(false);
+    let gateway = FakeGateway::start(move |_, _| match has_failed.replace(true) {
+        false => error(503, "the leader did not answer"),
+        true => error(409, orama_protocol::backup::RESTORED_BEFORE),
+    });
+    let run = |()| orama.at(&gateway, &["cluster", "restore", "backup", "--yes", "--rw", fake_rw()]).code;
+    assert_eq!([(); 3].map(run), [1, 0, 1]);
 }
 
 /// The tunnel's sleep stands in for the read timeout of a UDP socket that returns at once.

@@ -124,6 +124,7 @@ fn genesis_fetches_the_token_that_it_missed_or_starts_over_in_the_same_environme
     const POST: &str = "POST /v1/agent/enroll/genesis";
     for has_given_up in [false, true] {
         let (key, token) = (PrivateKey::generate().public().to_string(), RefCell::new(None));
+        let polls = std::cell::Cell::new(0);
         let node = FakeGateway::start(move |request, _| {
             let body = match request.line.as_str() {
                 "GET /" => json!({
@@ -139,7 +140,11 @@ fn genesis_fetches_the_token_that_it_missed_or_starts_over_in_the_same_environme
                     let sealed = token.replace(Some(sealed.clone())).map_or(String::new(), |_| sealed);
                     json!({ "status": "", "wg_public_key": key, "agent_token_sealed": sealed })
                 }
-                line if line.contains('?') => return Answer::Raw(Vec::new()),
+                // The first receipts are lost, and the port closes after the one that arrives.
+                line if line.contains('?') => match polls.replace(polls.get() + 1) {
+                    3 => json!({ "state": "enrolling", "steps": ["formatting"] }),
+                    _ => return Answer::Raw(Vec::new()),
+                },
                 _ if has_given_up => json!({ "state": "failed", "steps": [], "why": "no receipt" }),
                 _ => json!({ "state": "enrolling", "steps": [], "agent_token_sealed": *token.borrow() }),
             };
@@ -153,6 +158,7 @@ fn genesis_fetches_the_token_that_it_missed_or_starts_over_in_the_same_environme
         assert!(node.requests().iter().all(|request| !request.line.contains('?')), "a false receipt");
         let ran = run();
         assert_eq!((ran.code, sent(&node, POST).len()), (0, 1 + usize::from(has_given_up)), "{ran:?}");
+        assert!(ran.err.contains("formatting"), "{ran:?}");
         assert!(text(&orama, ".config/orama/env/a/nodes/node-10.0.0.1.toml").contains(&"a".repeat(64)));
     }
 }
