@@ -61,6 +61,8 @@ pub enum Image {
     Generic,
     /// What comes after that.
     GenericNext,
+    /// The small one with longer Raft timeouts, for several emulated machines on few processors.
+    Patient,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +80,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 22] = [
+    pub const ALL: [Image; 23] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -101,6 +103,7 @@ impl Image {
         Image::Previous,
         Image::Generic,
         Image::GenericNext,
+        Image::Patient,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -110,6 +113,7 @@ impl Image {
             Image::Node | Image::Twins | Image::Storage => 1536,
             Image::Small
             | Image::Shipped
+            | Image::Patient
             | Image::Keeper
             | Image::BadPolicy
             | Image::Previous
@@ -155,6 +159,7 @@ impl Artifacts {
             Image::Twins => "twins.img",
             Image::Small => "small.img",
             Image::Shipped => "shipped.img",
+            Image::Patient => "patient.img",
             Image::Keeper => "keeper.img",
             Image::Storage => "storage.img",
             Image::Cluster => "cluster.img",

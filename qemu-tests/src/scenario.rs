@@ -17,7 +17,7 @@ use crate::outcome::OrFail;
 use crate::segment::SegmentError;
 use crate::vm::{Machine, MachineError};
 
-/// Firmware to enrollment mode: 10 s on an idle machine. Beside the rest of the gate, a VM can take ten times as long.
+/// Firmware to enrollment mode: 10 s on an idle machine. Beside the other tests, a VM can take ten times as long.
 pub const BOOT_LIMIT: Duration = Duration::from_secs(360);
 /// Formatting, splitting, storing, services: 20 s on an idle machine.
 pub const PROVISION_LIMIT: Duration = Duration::from_secs(360);

@@ -227,6 +227,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => Some(&CLUSTER[..]),
         Kind::Database | Kind::DatabaseNext => Some(&DATABASE[..]),
         Kind::Small
+        | Kind::Patient
         | Kind::Previous
         | Kind::Shipped
         | Kind::BadPolicy
@@ -243,6 +244,10 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         }
         Kind::Database | Kind::DatabaseNext => {
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?
+        }
+        Kind::Patient => {
+            edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
+            edit(&policies.join("rqlite.toml"), "arguments = [", PATIENT_RAFT)?;
         }
         Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
         Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
@@ -263,9 +268,13 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let parts: &[&str] = match kind {
         Kind::Generic | Kind::GenericNext => &[],
         Kind::Previous => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
-        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::UnsignedNext | Kind::SignedNext => {
-            &[AGENT_TOML, TEST_OWNER]
-        }
+        Kind::Small
+        | Kind::Patient
+        | Kind::Shipped
+        | Kind::Keeper
+        | Kind::Metal
+        | Kind::UnsignedNext
+        | Kind::SignedNext => &[AGENT_TOML, TEST_OWNER],
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
         Kind::Cluster
         | Kind::ClusterNext

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use super::narrator::Narrator;
 use super::story::{Failure, Reason};
 
-/// The same small image as the tests boot: two processors emulate several machines.
-pub const IMAGE: Image = Image::Small;
+/// Two processors may have to emulate all the machines.
+pub const IMAGE: Image = Image::Patient;
 /// Enough to keep the programs cached: dm-verity hashes every page that is read again.
 const MEMORY_MIB: u32 = 512;
 /// Rows that are written one by one: before the leader fails, after it, and after the snapshot.
