@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use orama_mesh::PrivateKey;
@@ -88,6 +89,7 @@ fn gateway_tls(secret: &str) -> Arc<rustls::ServerConfig> {
 /// Returns the log of the node's gateway. An old one has no route for the cluster's name.
 fn start_node(ip: &str, token: String, is_old: bool) -> Log {
     let (tls, key) = (gateway_tls(&token), PrivateKey::generate().public().to_string());
+    let has_receipt = AtomicBool::new(false);
     listen((ip, 9999), None, move |request, _| match request.line.as_str() {
         "GET /" => ok(&json!({
             "code": "7K3M9QXZ", "expires": "", "wireguard_public_key": key,
@@ -104,6 +106,10 @@ fn start_node(ip: &str, token: String, is_old: bool) -> Log {
             let sealed = seal(&configuration.token_key.parse().unwrap(), token.as_bytes()).unwrap();
             ok(&json!({ "status": "", "wg_public_key": key, "agent_token_sealed": sealed_to_text(&sealed) })
                 .to_string())
+        }
+        // The port closes once the CLI has stored the token.
+        "GET /v1/agent/enroll/progress?token=stored" if !has_receipt.swap(true, Ordering::Relaxed) => {
+            ok(r#"{"state":"enrolling","steps":[],"why":null}"#)
         }
         _ => Answer::Raw(Vec::new()),
     });
