@@ -16,6 +16,11 @@ pub fn built(module: &Path, package: &str, (cgo, tags): (bool, &str), program: P
     if let Some(found) = std::env::split_paths(&compiled).find(is_it) {
         return found;
     }
+    self::compiled(module, package, (cgo, tags), program)
+}
+
+/// Always from this module, which may be of another release.
+pub fn compiled(module: &Path, package: &str, (cgo, tags): (bool, &str), program: PathBuf) -> PathBuf {
     let path = std::env::var("PATH").unwrap_or_default();
     // Test programs may run side by side.
     let lock = std::fs::File::create(program.with_extension("lock")).unwrap();

@@ -39,5 +39,9 @@ mod rqlite;
 mod sql;
 #[path = "host_one_service/staged_load.rs"]
 mod staged_load;
+#[path = "host_one_service/statements.rs"]
+mod statements;
+#[path = "host_one_service/transcript.rs"]
+mod transcript;
 #[path = "host_one_service/write_rate.rs"]
 mod write_rate;

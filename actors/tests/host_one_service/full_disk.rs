@@ -129,7 +129,7 @@ async fn a_request_that_fails_on_every_node_stops_none() {
         ("CREATE INDEX sorted ON kept (content)", "is full"),
         ("INSERT INTO counted VALUES (NULL)", "is full"),
         (&format!("PRAGMA max_page_count = 1; {}", insert(1, 100_000)), "is full"),
-        ("ATTACH 'missing/file' AS other", "unable to open"),
+        ("ATTACH 'missing/file' AS other", "not supported"),
         (&copy, "unable to open"),
     ] {
         let answer = node.send("/db/execute", statement).await.expect(statement);

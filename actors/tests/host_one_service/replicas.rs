@@ -44,11 +44,7 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
     leader.start(&[]).await;
     replica.start(&[]).await;
     leader.execute("PRAGMA foreign_keys = ON").await;
-    leader
-        .execute(
-            "SELECT 1; PRAGMA case_sensitive_like(1); PRAGMA journal_mode(DELETE); PRAGMA wal_checkpoint",
-        )
-        .await;
+    leader.execute("SELECT 1; PRAGMA journal_mode(DELETE); PRAGMA wal_checkpoint").await;
     leader.execute("CREATE TABLE parent (id INTEGER PRIMARY KEY, name)").await;
     leader.execute("CREATE TABLE child (id REFERENCES parent ON DELETE CASCADE)").await;
     leader
@@ -63,7 +59,7 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
     replica.snapshot().await.unwrap();
     cluster.cut(2);
 
-    leader.execute("DELETE FROM parent WHERE name LIKE 'a'").await;
+    leader.execute("PRAGMA case_sensitive_like(1); DELETE FROM parent WHERE name LIKE 'a'").await;
     leader
         .execute("INSERT INTO made (exact) VALUES (datetime('now')); INSERT INTO made (exact) VALUES (2)")
         .await;
