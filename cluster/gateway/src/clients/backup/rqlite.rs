@@ -35,6 +35,18 @@ fn patiently<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
+/// An older rqlited can hold acknowledged writes in an open transaction, and leaves them out of its backup.
+fn check_committed(leader: &Endpoint) -> Result<()> {
+    let response =
+        leader.post("/db/execute?transaction", "application/json", &mut &br#"["SELECT 1"]"#[..])?;
+    match rows(response.json()?) {
+        Err(error) if error.to_string().contains("within a transaction") => Err(Error::other(
+            "a client has left a transaction open; send COMMIT to /db/execute, and update all nodes",
+        )),
+        other => other.map(drop),
+    }
+}
+
 impl Database {
     /// The read goes through the log, so the leader has applied every acknowledged write when it answers.
     fn leader(&self) -> Result<&Endpoint> {
@@ -51,8 +63,11 @@ impl Database {
     }
 
     pub fn export(&self) -> Result<impl Read + Send + use<>> {
-        let export =
-            || self.leader()?.with_patience(LONG_PATIENCE).call("GET", "/db/backup?redirect")?.body();
+        let export = || {
+            let leader = self.leader()?.with_patience(LONG_PATIENCE);
+            check_committed(&leader)?;
+            leader.call("GET", "/db/backup?redirect")?.body()
+        };
         whole(patiently(export)?)
     }
 
@@ -88,7 +103,7 @@ impl Database {
     }
 }
 
-/// rqlite appends an error to the file that it is sending, and ends the response normally.
+/// An older rqlited appends an error to the file that it is sending, and ends the response normally.
 struct Whole<R> {
     input: R,
     page_bytes: u64,
@@ -125,7 +140,27 @@ impl<R: Read> Read for Whole<R> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+
     use super::*;
+
+    /// `host_rqlite_upgrade` gets this error from the real program.
+    #[test]
+    fn an_open_transaction_fails_the_export() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let body = r#"{"results":[],"error":"cannot start a transaction within a transaction"}"#;
+            let request = BufReader::new(&stream).lines().map(Result::unwrap);
+            assert_eq!(request.skip_while(|line| line != "0").nth(1).unwrap(), "");
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        });
+        let error = check_committed(&Endpoint::new(Ipv4Addr::LOCALHOST, address)).unwrap_err();
+        assert!(error.to_string().contains("send COMMIT"), "{error}");
+        server.join().unwrap();
+    }
 
     #[test]
     fn a_file_that_ends_in_an_error_message_is_not_a_backup() {
