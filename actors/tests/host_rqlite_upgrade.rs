@@ -1,0 +1,245 @@
+//! Today's rqlited beside the released ones, which are built from git: updates, mixed clusters and rollbacks.
+
+#[expect(dead_code, reason = "shared with host_one_service")]
+#[path = "host_one_service/cluster.rs"]
+mod cluster;
+#[expect(dead_code, reason = "shared with host_sql")]
+#[path = "host_sql/grammar.rs"]
+mod grammar;
+#[expect(dead_code, reason = "shared with host_one_service")]
+#[path = "host_one_service/links.rs"]
+mod links;
+#[path = "../../services/program.rs"]
+mod program;
+#[expect(dead_code, reason = "shared with host_sql")]
+#[path = "host_sql/request.rs"]
+mod request;
+#[path = "host_one_service/transcript.rs"]
+mod transcript;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{LazyLock, Mutex};
+
+use cluster::{Cluster, TEMPORARY};
+use orama_policy::JoinAs;
+use transcript::{call, check, common_digest, differences, sections};
+
+const PACKAGE: &str = "github.com/rqlite/rqlite/v8/cmd/rqlited";
+const OPTIONS: (bool, &str) = (true, "osusergo,netgo,sqlite_omit_load_extension");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+static NEW: LazyLock<PathBuf> = LazyLock::new(|| {
+    let module = Path::new(ROOT).join("services/rqlite");
+    program::built(&module, PACKAGE, OPTIONS, Path::new(TEMPORARY).join("rqlited"))
+});
+static OLD: LazyLock<PathBuf> = LazyLock::new(|| released("5761bc7"));
+/// Uses its own clock and random numbers.
+static OLDEST: LazyLock<PathBuf> = LazyLock::new(|| released("9ed1074"));
+
+fn released(commit: &str) -> PathBuf {
+    // All are built in one folder, so that Go compiles SQLite once.
+    static FOLDER: Mutex<()> = Mutex::new(());
+    let (_held, kept) = (FOLDER.lock().unwrap(), Path::new(TEMPORARY).join(format!("rqlited-{commit}")));
+    if !kept.exists() {
+        let source = tempfile::tempdir().unwrap();
+        let archive = source.path().join("source.tar");
+        let mut git = Command::new("git");
+        git.current_dir(ROOT).args(["archive", commit, "services/rqlite", "--output"]).arg(&archive);
+        assert!(git.status().unwrap().success(), "cannot export {commit}; run `git fetch --unshallow`");
+        assert!(Command::new("tar").current_dir(&source).arg("-xf").arg(archive).status().unwrap().success());
+        let (module, draft) =
+            (source.path().join("services/rqlite"), kept.with_file_name("rqlited-released"));
+        fs::rename(program::compiled(&module, PACKAGE, OPTIONS, draft), &kept).unwrap();
+    }
+    kept
+}
+
+/// Node 1 is the only voter.
+async fn started(network: u8, programs: &[&Path]) -> Cluster {
+    let cluster =
+        Cluster::new("rqlite", Path::new(TEMPORARY).join(format!("rqlited-link-{network}")), network);
+    start_empty(&cluster, programs).await;
+    cluster
+}
+
+async fn start_empty(cluster: &Cluster, programs: &[&Path]) {
+    for node in (1..=3).filter(|node| cluster.is_started(*node)) {
+        cluster.cut(node);
+        fs::remove_dir_all(cluster.volume(node)).unwrap();
+    }
+    cluster.set_members(&[1, 2, 3][..programs.len()]);
+    for (node, program) in (1..).zip(programs) {
+        run(cluster, node, program).await;
+    }
+}
+
+/// Kills the node if it runs, so that the next program replays its log.
+async fn run(cluster: &Cluster, node: u8, program: &Path) {
+    if cluster.is_started(node) {
+        cluster.cut(node);
+    }
+    let _absent = fs::remove_file(cluster.program());
+    std::os::unix::fs::symlink(program, cluster.program()).unwrap();
+    cluster.start(node, (node != 1).then_some(JoinAs::Replica), &[]);
+    let ready = async || {
+        call(cluster, node, "/readyz?sync&timeout=1s", None).await.filter(|text| text.contains("sync ok"))
+    };
+    cluster.wait("a database that is ready", ready).await;
+}
+
+fn is_strict(section: &str) -> bool {
+    section.starts_with("# Strict")
+}
+
+#[actix_rt::test]
+async fn each_example_fails_on_the_released_program_and_its_log_replays_to_the_same_data() {
+    let cluster = started(160, &[]).await;
+    for section in sections() {
+        start_empty(&cluster, &[&OLD]).await;
+        // That limit would keep the released program from doing anything more.
+        let section = section.replace("hard_heap_limit = 1", "hard_heap_limit");
+        assert!(!differences(&cluster, 1, &section).await.is_empty(), "{section}");
+        for sql in [r#"["COMMIT"]"#, r#"["PRAGMA foreign_keys = OFF"]"#] {
+            call(&cluster, 1, "/db/execute", Some(sql)).await.unwrap();
+        }
+        let digest = common_digest(&cluster, &[1]).await;
+        run(&cluster, 1, &NEW).await;
+        assert_eq!(common_digest(&cluster, &[1]).await, digest, "{section}");
+    }
+}
+
+#[actix_rt::test]
+async fn a_mixed_cluster_agrees_whichever_release_leads() {
+    let cluster = started(161, &[&NEW, &OLD, &NEW]).await;
+    for section in sections() {
+        let found = differences(&cluster, 3, section).await;
+        assert_eq!(found.is_empty(), !is_strict(section), "{section}\n{found:#?}");
+        common_digest(&cluster, &[1, 2, 3]).await;
+    }
+    let digest = common_digest(&cluster, &[1]).await;
+    run(&cluster, 1, &OLD).await;
+    assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
+
+    start_empty(&cluster, &[&OLD, &NEW]).await;
+    let returning =
+        r#"execute ["CREATE TABLE t (id)", "INSERT INTO t VALUES (1) RETURNING id; -- note"] => ok | [[1]]"#;
+    check(&cluster, 2, returning).await;
+    for section in sections().filter(|section| !section.contains("hard_heap_limit")) {
+        differences(&cluster, 2, section).await;
+        call(&cluster, 1, "/db/execute", Some(r#"["COMMIT", "PRAGMA query_only = 0"]"#)).await.unwrap();
+        common_digest(&cluster, &[1, 2]).await;
+    }
+}
+
+#[actix_rt::test]
+async fn both_releases_get_the_same_data_from_generated_requests() {
+    let cluster = started(162, &[]).await;
+    for (seed, programs) in [(1, [&**NEW, &**OLD]), (2, [&**OLD, &**NEW])] {
+        start_empty(&cluster, &programs).await;
+        let mut grammar = grammar::Grammar::new(seed);
+        for step in 0..=1500 {
+            let requests = grammar.expand(if step == 0 { "schema" } else { "request" });
+            // The released program draws its own rowids, and as a leader can block its queue.
+            let is_usable = |text: &&str| !text.contains("random_rowid (token)") && !text.contains("?queue");
+            for request in requests.split(" >> ").filter(is_usable).map(request::Request::parse) {
+                if !request.has("query") {
+                    call(&cluster, 1, &request.path, Some(&request.body())).await.expect(&requests);
+                }
+            }
+            if step % 50 == 0 {
+                println!("seed {seed}, step {step}");
+                let reset = r#"["COMMIT", "ROLLBACK", "PRAGMA query_only = 0"]"#;
+                call(&cluster, 1, "/db/execute", Some(reset)).await.unwrap();
+                common_digest(&cluster, &[1, 2]).await;
+            }
+        }
+    }
+}
+
+#[actix_rt::test]
+async fn a_node_that_rolls_back_has_the_same_data() {
+    let cluster = started(163, &[&NEW, &NEW, &NEW]).await;
+    // It misses the entries, and gets a snapshot in their place.
+    cluster.cut(3);
+    for section in sections() {
+        check(&cluster, 1, section).await;
+    }
+    let digest = common_digest(&cluster, &[1, 2]).await;
+    cluster.stop(2);
+    run(&cluster, 2, &OLD).await;
+    run(&cluster, 3, &OLD).await;
+    assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
+}
+
+#[actix_rt::test]
+async fn a_leader_that_crashes_into_the_previous_release_has_the_same_data() {
+    let cluster = started(164, &[&NEW]).await;
+    for section in sections().filter(|section| !is_strict(section)) {
+        check(&cluster, 1, section).await;
+    }
+    let digest = common_digest(&cluster, &[1]).await;
+    run(&cluster, 1, &OLD).await;
+    assert_eq!(common_digest(&cluster, &[1]).await, digest);
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"execute ["DELETE FROM s RETURNING zeroblob(17000000)"] => !exceeds"#).await;
+    run(&cluster, 1, &OLD).await;
+    assert_eq!(common_digest(&cluster, &[1]).await, digest);
+}
+
+const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
+    execute ["CREATE TABLE a (id INTEGER PRIMARY KEY, parent REFERENCES a DEFERRABLE INITIALLY DEFERRED)"] => ok
+    load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists
+    execute ["INSERT INTO a VALUES (1, 1)"] => ok
+    query ["SELECT count(*) FROM a"] => [[0]]"#;
+
+#[actix_rt::test]
+async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_leads() {
+    let cluster = started(165, &[&OLD, &OLD, &OLD]).await;
+    check(&cluster, 1, STUCK).await;
+    // How the gateway finds that a backup would be incomplete.
+    check(&cluster, 1, r#"execute?transaction ["SELECT 1"] => !within a transaction"#).await;
+    run(&cluster, 2, &NEW).await;
+    for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
+        assert!(call(&cluster, 2, path, body).await.unwrap().contains("transaction open"), "{path}");
+    }
+    run(&cluster, 1, &NEW).await;
+    let repaired = r#"query ["SELECT count(*) FROM a"] => [[1]]
+        execute ["INSERT INTO a VALUES (2, 9)"] => !FOREIGN KEY"#;
+    check(&cluster, 1, repaired).await;
+    common_digest(&cluster, &[1, 2, 3]).await;
+    cluster.stop(1);
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, repaired).await;
+}
+
+#[actix_rt::test]
+async fn a_recovery_keeps_acknowledged_rows_even_if_they_violate_a_deferred_key() {
+    let cluster = started(166, &[&OLD]).await;
+    check(&cluster, 1, STUCK).await;
+    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (2, 9)"] => ok"#).await;
+    let peers = serde_json::json!([{ "id": cluster.id(1), "address": format!("{}:4002", cluster.ip(1)) }]);
+    fs::write(cluster.volume(1).join("rqlite/raft/peers.json"), peers.to_string()).unwrap();
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+}
+
+#[actix_rt::test]
+async fn a_member_without_stamps_gets_time_and_random_numbers_as_literals() {
+    let cluster = started(167, &[]).await;
+    for (programs, updated) in [([&**NEW, &**OLDEST], 1), ([&**OLDEST, &**NEW], 2)] {
+        start_empty(&cluster, &programs).await;
+        let rows = async |node: u8, wanted: &str| {
+            let read =
+                async || call(&cluster, node, "/db/query?level=none", Some(r#"["SELECT * FROM t"]"#)).await;
+            cluster.wait(wanted, async || read().await.filter(|text| text.contains(wanted))).await
+        };
+        check(&cluster, 1, r#"execute ["CREATE TABLE t (a, b, c, d)"] => ok"#).await;
+        rows(2, "columns").await;
+        let writes = r#"execute ["INSERT INTO t VALUES (-random(), hex(randomblob(4)), julianday('now'), 'now')"] => ok
+            execute ["UPDATE t SET a = random()"] => !update all nodes"#;
+        check(&cluster, updated, writes).await;
+        assert_eq!(rows(1, "now").await, rows(2, "now").await);
+    }
+}
