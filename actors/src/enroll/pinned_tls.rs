@@ -1,16 +1,8 @@
 //! TLS to the one gateway that the image names: its certificate authority or the fingerprint of its certificate is
 //! part of the verified root file system. No public authority is trusted. Opens no connection.
 
-use std::sync::Arc;
-
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    WantsVerifier,
-};
+use orama_config::trust;
+use rustls::{CertificateError, ClientConfig};
 use sha2::{Digest, Sha256};
 
 /// Most certificates that an authority file may hold.
@@ -53,13 +45,20 @@ impl Pin {
 
     /// A client configuration that trusts what is pinned and nothing else.
     pub fn client_config(&self) -> Result<ClientConfig, PinError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = match self {
             Self::Authority(pem) => {
-                let authorities = authorities(pem)?;
-                builder(&provider)?.with_root_certificates(authorities).with_no_client_auth()
+                let listed = trust::certificates(pem).map_err(PinError::Pem)?;
+                if !(1..=AUTHORITIES_MAX).contains(&listed.len()) {
+                    return Err(PinError::Count(listed.len()));
+                }
+                trust::only(listed).map_err(PinError::Authority)?
             }
-            Self::Fingerprint(digest) => one_certificate(Some(*digest), provider)?,
+            &Self::Fingerprint(digest) => trust::checked_by(Box::new(move |own, _, _, _| {
+                // Both sides are public, so a plain comparison leaks nothing.
+                let is_pinned = <[u8; 32]>::from(Sha256::digest(own)) == digest;
+                is_pinned.then_some(()).ok_or(CertificateError::ApplicationVerificationFailure.into())
+            }))
+            .map_err(PinError::Tls)?,
         };
         // A WebSocket upgrade exists in HTTP/1.1 only.
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -69,82 +68,7 @@ impl Pin {
 
 /// For servers that hand on what others signed, and are told no secret: whoever answers will do.
 pub(crate) fn any_certificate() -> Result<ClientConfig, PinError> {
-    one_certificate(None, Arc::new(rustls::crypto::ring::default_provider()))
-}
-
-fn one_certificate(
-    digest: Option<[u8; 32]>,
-    provider: Arc<CryptoProvider>,
-) -> Result<ClientConfig, PinError> {
-    let verifier = Arc::new(OneCertificate { digest, provider: Arc::clone(&provider) });
-    let builder = builder(&provider)?.dangerous().with_custom_certificate_verifier(verifier);
-    Ok(builder.with_no_client_auth())
-}
-
-fn builder(provider: &Arc<CryptoProvider>) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, PinError> {
-    let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
-    builder.with_safe_default_protocol_versions().map_err(PinError::Tls)
-}
-
-fn authorities(pem: &[u8]) -> Result<RootCertStore, PinError> {
-    let certificates =
-        CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(PinError::Pem)?;
-    if certificates.is_empty() || certificates.len() > AUTHORITIES_MAX {
-        return Err(PinError::Count(certificates.len()));
-    }
-    let mut store = RootCertStore::empty();
-    for certificate in certificates {
-        store.add(certificate).map_err(PinError::Authority)?;
-    }
-    Ok(store)
-}
-
-/// Accepts exactly one certificate, whoever signed it, or any. The handshake still proves possession of its key.
-#[derive(Debug)]
-struct OneCertificate {
-    /// SHA-256 of the certificate (DER); none: any.
-    digest: Option<[u8; 32]>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for OneCertificate {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        // Both sides are public, so a plain comparison leaks nothing.
-        if self.digest.is_none_or(|digest| <[u8; 32]>::from(Sha256::digest(end_entity)) == digest) {
-            Ok(ServerCertVerified::assertion())
-        } else {
-            Err(rustls::Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure))
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
+    trust::checked_by(Box::new(|_, _, _, _| Ok(()))).map_err(PinError::Tls)
 }
 
 #[cfg(test)]

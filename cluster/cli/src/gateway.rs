@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 use ureq::config::ConfigBuilder;
 use ureq::http::{HeaderValue, Response};
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::{AgentScope, WithBody};
 use ureq::{Agent, Body, RequestBuilder};
 
@@ -321,16 +321,10 @@ pub fn fingerprint(pem: &[u8]) -> Result<[u8; 32], Failure> {
 }
 
 pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate<'static>>, Failure> {
-    let mut found = Vec::new();
-    for item in parse_pem(pem) {
-        match item {
-            Ok(PemItem::Certificate(certificate)) => found.push(certificate),
-            Ok(_) => {}
-            Err(error) => return Err(Failure::new(Exit::Usage, format!("the CA file is not PEM: {error}"))),
-        }
-    }
+    let found = orama_config::trust::certificates(pem)
+        .map_err(|error| Failure::new(Exit::Usage, format!("the CA file is not PEM: {error}")))?;
     if found.is_empty() {
         return Err(Failure::new(Exit::Usage, "the CA file has no certificate in it"));
     }
-    Ok(found)
+    Ok(found.iter().map(|der| Certificate::from_der(der).to_owned()).collect())
 }

@@ -11,6 +11,7 @@ pub mod root;
 pub mod seed;
 pub mod settings;
 pub mod statement;
+pub mod trust;
 
 use std::fs;
 use std::path::{Path, PathBuf};

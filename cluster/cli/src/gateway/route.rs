@@ -10,13 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use orama_config::trust::connector::Tls;
 use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{
-    ConnectionDetails, Connector, NextTimeout, RustlsConnector, Transport, time,
-};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout, Transport, time};
 
 use super::proxy::Proxy;
 use super::{tcp, url};
@@ -44,7 +43,7 @@ pub struct Route {
     endpoints: Arc<[Endpoint]>,
     /// The one that answered last, which is tried first.
     current: Arc<AtomicUsize>,
-    tls: Arc<RustlsConnector>,
+    tls: Arc<Tls>,
 }
 
 impl Endpoint {
@@ -155,7 +154,7 @@ impl Route {
             }
         };
         limit(&mut details, QUICK_HANDSHAKE);
-        Ok(self.tls.connect(&details, Some(transport))?.ok_or(ureq::Error::ConnectionFailed)?.boxed())
+        self.tls.connect(&details, Some(transport))?.ok_or(ureq::Error::ConnectionFailed)
     }
 }
 

@@ -13,7 +13,7 @@ pub fn client(roots: RootCerts) -> ureq::Agent {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider);
     let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
-    config.timeout_global(Some(LIMIT)).tls_config(tls.build()).build().into()
+    orama_config::trust::connector::agent(config.timeout_global(Some(LIMIT)).tls_config(tls.build()).build())
 }
 
 /// On a thread of its own, so that a slow server takes none of the few that the registry is read on.

@@ -19,7 +19,7 @@ use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 use ureq::http::Request;
-use ureq::tls::{Certificate, RootCerts};
+use ureq::tls::RootCerts;
 
 use super::resolver::{Certificates, PublicCertificateError};
 use crate::clients::internet;
@@ -180,9 +180,9 @@ impl Client {
         {
             return Err(AcmeError::Request("the directory is not an https:// URL"));
         }
-        let roots = match request.directory_ca.as_ref().map(|pem| Certificate::from_pem(pem.as_bytes())) {
-            Some(Ok(only)) => RootCerts::from([only]),
-            Some(Err(_)) => return Err(AcmeError::Request("the directory's CA is not a certificate in PEM")),
+        let roots = match &request.directory_ca {
+            Some(pem) => orama_config::trust::connector::roots(pem.as_bytes())
+                .ok_or(AcmeError::Request("the directory's CA is not a certificate in PEM"))?,
             None => RootCerts::WebPki,
         };
         Ok(Box::new(Self(internet::client(roots))))
