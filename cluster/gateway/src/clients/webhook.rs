@@ -1,5 +1,7 @@
 //! Posts a notification to a webhook, as JSON or in the format of Slack or ntfy.
 
+use std::io::Read as _;
+
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::gateway::{AlarmForm, Need};
 use serde_json::json;
@@ -9,6 +11,8 @@ use super::internet;
 
 /// ntfy treats a longer body as an attachment, which most servers reject.
 const NTFY_LIMIT_BYTES: usize = 4096;
+/// How much of a response is read.
+const RESPONSE_LIMIT_BYTES: u64 = 4096;
 const SHORTENED: &str = "\n[shortened: `orama status` shows everything]";
 
 pub struct Notification {
@@ -30,13 +34,27 @@ pub async fn post(
 
 /// Posts a heartbeat with one line of plain text. No error contains the URL.
 pub async fn ping(url: orama_protocol::Redacted, text: String) -> Result<(), String> {
-    let post = move || accepted(&internet::client(RootCerts::WebPki).post(url.expose()).send(text)?);
-    internet::call(post).await.map_err(without_url)
+    internet::call(move || send_ping(url.expose(), &text)).await.map_err(without_url)
+}
+
+fn send_ping(url: &str, text: &str) -> Result<(), ureq::Error> {
+    let client = internet::client(RootCerts::WebPki);
+    let body = match accepted(client.post(url).send(text)?) {
+        // Uptime Kuma 1.x has a route only for GET.
+        Err(ureq::Error::StatusCode(404 | 405 | 501)) => accepted(client.get(url).call()?),
+        posted => posted,
+    }?;
+    // Login pages and dashboards answer 200 for any path.
+    if body.starts_with("<!doctype html") || body.starts_with("<html") {
+        return Err(std::io::Error::other("the response is a web page; check the URL").into());
+    }
+    Ok(())
 }
 
 fn without_url(error: ureq::Error) -> String {
     match error {
         ureq::Error::BadUri(_) => "the address is malformed".to_owned(),
+        ureq::Error::Io(error) => error.to_string(),
         error => error.to_string(),
     }
 }
@@ -59,11 +77,27 @@ fn deliver(
             post.header("Title", title).header("Priority", priority).send(fit_ntfy(text))?
         }
     };
-    accepted(&answer)
+    accepted(answer).map(drop)
 }
 
-fn accepted(answer: &ureq::http::Response<ureq::Body>) -> Result<(), ureq::Error> {
-    if answer.status().is_success() { Ok(()) } else { Err(ureq::Error::StatusCode(answer.status().as_u16())) }
+/// The start of the body, in lower case. Healthchecks.io and Uptime Kuma report refusals there, with status 200.
+/// Errors do not quote it, as it may repeat the URL.
+fn accepted(answer: ureq::http::Response<ureq::Body>) -> Result<String, ureq::Error> {
+    if !answer.status().is_success() {
+        return Err(ureq::Error::StatusCode(answer.status().as_u16()));
+    }
+    let mut body = Vec::new();
+    answer.into_body().into_reader().take(RESPONSE_LIMIT_BYTES).read_to_end(&mut body)?;
+    let body = String::from_utf8_lossy(&body).trim().to_ascii_lowercase();
+    let why = match &*body {
+        "ok (not found)" => "the service answered \"not found\"; check the URL",
+        "ok (rate limited)" => "the service answered \"rate limited\"; use the URL for this cluster only",
+        _ if serde_json::from_str::<serde_json::Value>(&body).is_ok_and(|json| json["ok"] == false) => {
+            "the service refused it; check the URL, and that its monitor is not paused"
+        }
+        _ => return Ok(body),
+    };
+    Err(std::io::Error::other(why).into())
 }
 
 /// Stays below the limit: ntfy counts a body that reaches it as too long.
@@ -76,27 +110,5 @@ fn fit_ntfy(mut text: String) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-
-    use super::*;
-
-    #[test]
-    fn a_long_message_reaches_ntfy_shortened_and_says_so() {
-        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/topic", server.local_addr().unwrap());
-        let cluster = Some(ClusterInfo { name: "mainnet".into(), id: String::new() });
-        let notification = Notification { cluster, text: "€".repeat(5000), needs: vec![], over: vec![] };
-        let sender = std::thread::spawn(move || deliver(AlarmForm::Ntfy, &url, notification));
-        let mut stream = BufReader::new(server.accept().unwrap().0);
-        let head: Vec<_> =
-            stream.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
-        let mut body = vec![0; length.parse().unwrap()];
-        stream.read_exact(&mut body).unwrap();
-        stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
-        sender.join().unwrap().unwrap();
-        assert!(body.len() < NTFY_LIMIT_BYTES && String::from_utf8(body).unwrap().ends_with(SHORTENED));
-        assert!(head.contains(&"title: OramaOS: mainnet".to_owned()), "{head:?}");
-    }
-}
+#[path = "webhook_tests.rs"]
+mod tests;
