@@ -1,4 +1,4 @@
-//! The age v1 format (c2sp.org/age) for one X25519 recipient, as readers with 64 KiB of state. Tests compare it with
+//! The age v1 format (c2sp.org/age) for X25519 recipients, as readers with 64 KiB of state. Tests compare it with
 //! the `age` program in both directions.
 //! Anyone can encrypt to a recipient, so a file may carry a [`Tag`]: one more stanza, which other programs ignore.
 
@@ -21,8 +21,10 @@ const VERSION: &str = "age-encryption.org/v1\n";
 const TAG_STANZA: &str = "-> orama-tag\n";
 const CHUNK_BYTES: usize = 64 * 1024;
 const SEAL_BYTES: usize = 16;
-/// Ours have about 230 bytes.
-const HEADER_LIMIT_BYTES: u64 = 4096;
+/// Ours have about 230 bytes; each further X25519 recipient adds 98.
+const HEADER_LIMIT_BYTES: u64 = 64 * 1024;
+/// In a full line of a stanza's body. A shorter line ends the body.
+const LINE_BYTES: usize = 48;
 
 pub struct Identity(StaticSecret);
 
@@ -67,16 +69,34 @@ impl Identity {
         Recipient(PublicKey::from(&self.0))
     }
 
-    /// The file key in the first stanza.
+    /// The file key in the first stanza for this identity. None if any stanza is malformed.
     fn file_key(&self, header: &str) -> Option<Zeroizing<Vec<u8>>> {
-        let mut lines = header.strip_prefix(VERSION)?.split('\n');
-        let share = BASE64.decode(lines.next()?.strip_prefix("-> X25519 ")?).ok()?;
-        let share = PublicKey::from(<[u8; 32]>::try_from(share).ok()?);
-        let mut body = Zeroizing::new(BASE64.decode(lines.next()?).ok().filter(|body| body.len() == 32)?);
-        let key = wrapping_key(&self.0, &share, &share, self.recipient())?;
-        key.open_in_place(nonce(0, false), Aad::empty(), &mut body).ok()?;
-        body.truncate(16);
-        Some(body)
+        let (mut lines, mut found) = (header.strip_prefix(VERSION)?.split_terminator('\n'), None);
+        let is_word = |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic());
+        while let Some(line) = lines.next() {
+            let words = line.strip_prefix("-> ")?.split(' ').map(|word| Some(word).filter(is_word));
+            let (words, mut body) = (words.collect::<Option<Vec<_>>>()?, Zeroizing::new(Vec::new()));
+            loop {
+                let line = BASE64.decode(lines.next()?).ok().filter(|line| line.len() <= LINE_BYTES)?;
+                body.extend(&line);
+                if line.len() < LINE_BYTES {
+                    break;
+                }
+            }
+            let share = match words[..] {
+                ["X25519", share] if body.len() == 32 => BASE64.decode(share).ok()?,
+                // A passphrase must be the only recipient.
+                ["X25519" | "scrypt", ..] => return None,
+                _ => continue,
+            };
+            let share = PublicKey::from(<[u8; 32]>::try_from(share).ok()?);
+            let key = wrapping_key(&self.0, &share, &share, self.recipient())?;
+            if found.is_none() && key.open_in_place(nonce(0, false), Aad::empty(), &mut body).is_ok() {
+                body.truncate(16);
+                found = Some(body);
+            }
+        }
+        found
     }
 }
 
@@ -235,55 +255,5 @@ impl<R: Read> Read for Stream<R> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn all(stream: Result<Stream<&[u8]>>) -> Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        stream?.read_to_end(&mut bytes).map(|_| bytes)
-    }
-
-    #[test]
-    fn a_file_opens_whole_or_not_at_all() {
-        let identity = Identity::generate().unwrap();
-        for length in [0, 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 1] {
-            let plaintext = vec![7; length];
-            let file = all(encrypt(identity.recipient(), None, &plaintext[..])).unwrap();
-            assert_eq!(all(decrypt(&identity, None, &file[..])).unwrap(), plaintext);
-            let payload_at = file.len() - length - length.div_ceil(CHUNK_BYTES).max(1) * SEAL_BYTES;
-            let ends = [payload_at + CHUNK_BYTES + SEAL_BYTES, file.len() - 1];
-            for at in
-                (0..=payload_at).step_by(7).chain(ends).chain([payload_at]).filter(|at| *at < file.len())
-            {
-                assert!(all(decrypt(&identity, None, &file[..at])).is_err(), "{length} cut at {at}");
-                let mut changed = file.clone();
-                changed[at] ^= 1;
-                assert!(all(decrypt(&identity, None, &changed[..])).is_err(), "{length} changed at {at}");
-            }
-            assert!(all(decrypt(&identity, None, &[&file[..], b"x"].concat()[..])).is_err());
-            assert!(all(decrypt(&Identity::generate().unwrap(), None, &file[..])).is_err());
-        }
-    }
-
-    #[test]
-    fn a_tag_binds_the_writer_and_the_name() {
-        let identity = Identity::generate().unwrap();
-        let tag = Tag { key: &[1; 32], name: "a" };
-        let opens = |written| {
-            let file = all(encrypt(identity.recipient(), written, &b"text"[..])).unwrap();
-            all(decrypt(&identity, Some(tag), &file[..])).is_ok()
-        };
-        assert!(opens(Some(tag)));
-        assert!(!opens(None) && !opens(Some(Tag { name: "b", ..tag })));
-        assert!(!opens(Some(Tag { key: &[2; 32], ..tag })));
-    }
-
-    #[test]
-    fn a_mistyped_or_weak_recipient_is_refused() {
-        let recipient = Identity::from_bytes(&[0x42; 32]).recipient();
-        let text = recipient.to_string();
-        assert_eq!(Recipient::parse(&text), Some(recipient));
-        assert_eq!(Recipient::parse(&text.replacen("age1z", "age1q", 1)), None);
-        assert!(encrypt(Recipient([0; 32].into()), None, &b""[..]).is_err());
-    }
-}
+#[path = "age_tests.rs"]
+mod tests;
