@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: names the Debian packages that are missing and installs them. Those that would change the
 //! machine (upgrade its systemd, start a service) are unpacked into the target directory instead.
-//! The tests' S3 server is not in Debian, and goes there too. Does not install Rust or Go: it says when they are missing.
+//! The tests' S3 servers are not in Debian, and go there too. Does not install Rust or Go: it says when they are missing.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -63,7 +63,7 @@ struct Options {
     check: bool,
 }
 
-const PACKAGES: [(Need, &[&str]); 6] = [
+const PACKAGES: [(Need, &[&str]); 7] = [
     (
         Need::Image,
         &[
@@ -99,6 +99,7 @@ const PACKAGES: [(Need, &[&str]); 6] = [
         Need::Scenarios,
         &[
             "age",         // opens our backups
+            "redis-tools", // a client of Olric
             "make",        // the kernel's Kconfig, and the recipes for Buildroot
             "swtpm",       // a TPM
             "libfaketime", // slow clocks for six emulated machines
@@ -122,6 +123,7 @@ const PACKAGES: [(Need, &[&str]); 6] = [
             "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),
+    (Need::Linters, &["flake8"]),
     // What ours is measured against: sandboxes, updates, and a Debian.
     (Need::Bench, &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "wrk", "zchunk"]),
 ];
@@ -150,8 +152,11 @@ const INSTALL: [&str; 5] = ["install", "--yes", "--quiet", "--no-install-recomme
 /// Chromium needs a session bus, and apt's first choice for one depends on systemd.
 const SESSION_BUS: &str = "dbus-x11";
 
-/// `rclone serve s3` is the tests' S3 server. Debian 12's rclone is too old to have it.
-const RCLONE_VERSION: &str = "1.73.3";
+/// The tests' S3 servers: conda-forge's package and version, and the Go module. Debian 12's rclone cannot serve S3.
+const S3_SERVERS: [(Need, [&str; 3]); 2] = [
+    (Need::Scenarios, ["rclone", "1.73.3", "github.com/rclone/rclone@v1.73.3"]),
+    (Need::Host, ["minio-server", "2025.01.20.14.49.07", "github.com/minio/minio@827004cd6d3d"]),
+];
 
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
@@ -167,7 +172,7 @@ pub enum SetupError {
     Query(#[source] std::io::Error),
     #[error("missing Debian packages: {0}")]
     Missing(String),
-    #[error("rclone {RCLONE_VERSION} is missing: run `cargo xtask setup`")]
+    #[error("rclone or MinIO is missing: run `cargo xtask setup`")]
     NoRclone,
     #[error("cannot install packages without confirmation: run `sudo apt-get install {0}`, or use --yes")]
     Declined(String),
@@ -218,33 +223,35 @@ pub fn name_missing_unit_packages() {
 fn supply(needs: &[Need], options: &Options) -> Result<bool, SetupError> {
     toolchains(needs)?;
     let folder = unpacked_folder(&Workspace::find()?);
-    Ok(supply_debian(needs, options, &folder)? | supply_rclone(needs, options, &folder)?)
+    let mut was_missing = supply_debian(needs, options, &folder)?;
+    for (_, server) in S3_SERVERS.into_iter().filter(|(by, _)| needs.contains(by)) {
+        was_missing |= supply_server(server, options, &folder)?;
+    }
+    Ok(was_missing)
 }
 
 /// conda-forge's build where micromamba is installed, or else compiled from its Go module, which takes minutes.
-fn supply_rclone(needs: &[Need], options: &Options, folder: &Path) -> Result<bool, SetupError> {
-    let (prefix, mark) = (folder.join("rclone"), mark(folder, &format!("rclone-{RCLONE_VERSION}")));
-    if !needs.contains(&Need::Scenarios) || mark.exists() {
+fn supply_server(server: [&str; 3], options: &Options, folder: &Path) -> Result<bool, SetupError> {
+    let [name, version, module] = server;
+    let (prefix, mark) = (folder.join(name), mark(folder, &format!("{name}-{version}")));
+    if mark.exists() {
         return Ok(false);
     }
     if options.check {
         return Err(SetupError::NoRclone);
     }
-    println!("set-up: installing rclone {RCLONE_VERSION} into {}", prefix.display());
+    println!("set-up: installing {name} {version} into {}", prefix.display());
     let failed = |source| SetupError::Write { path: prefix.clone(), source };
     if prefix.exists() {
         fs::remove_dir_all(&prefix).map_err(failed)?;
     }
     let mut conda = Command::new("micromamba");
     conda.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-    if to_the_end("micromamba create", conda.arg(&prefix).arg(format!("rclone={RCLONE_VERSION}"))).is_err() {
-        println!("set-up: micromamba is missing or has failed, so rclone is compiled");
+    if to_the_end("micromamba create", conda.arg(&prefix).arg(format!("{name}={version}"))).is_err() {
+        println!("set-up: micromamba is missing or has failed, so {name} is compiled");
         let mut go = Command::new("go");
         go.env("GOBIN", prefix.join("bin")).env("CGO_ENABLED", "0").env_remove("GOFLAGS");
-        to_the_end(
-            "go install",
-            go.args(["install", &format!("github.com/rclone/rclone@v{RCLONE_VERSION}")]),
-        )?;
+        to_the_end("go install", go.args(["install", module]))?;
     }
     fs::create_dir_all(mark.with_file_name("")).and_then(|()| fs::write(&mark, "")).map_err(failed)?;
     Ok(true)

@@ -1,14 +1,19 @@
 //! Backups in a real S3 server, and their files with the `age` program.
 
+#[path = "host_bucket/certificates.rs"]
+mod certificates;
+#[path = "host_bucket/faults.rs"]
+mod faults;
+#[path = "host_bucket/minio.rs"]
+mod minio;
+#[path = "support/proxy.rs"]
+mod proxy;
 #[path = "support/s3.rs"]
 mod s3;
 
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::ops::Range;
+use std::io::{ErrorKind, Read as _};
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use orama_backup::age::{self, Identity};
 use orama_backup::testing::Cluster;
@@ -32,34 +37,6 @@ fn data(bytes: usize) -> Vec<u8> {
     let mut data = vec![0; bytes];
     data.chunks_mut(4096).enumerate().for_each(|(index, page)| page.fill((index % 251) as u8));
     data
-}
-
-/// Relays to the server, but breaks each connection while the bytes sent so far are in `broken`.
-fn relay(to: SocketAddr, broken: Range<usize>) -> SocketAddr {
-    let (listener, sent) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicUsize::new(0)));
-    let address = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        for mut client in listener.incoming().map_while(Result::ok) {
-            let (Ok(mut server), sent, broken) = (TcpStream::connect(to), sent.clone(), broken.clone())
-            else {
-                return;
-            };
-            let (mut from, mut back) = (server.try_clone().unwrap(), client.try_clone().unwrap());
-            std::thread::spawn(move || std::io::copy(&mut from, &mut back));
-            std::thread::spawn(move || {
-                let mut buffer = vec![0; 64 * 1024];
-                while let Ok(read @ 1..) = client.read(&mut buffer) {
-                    let before = sent.fetch_add(read, Ordering::Relaxed);
-                    let breaks = before < broken.end && before + read > broken.start;
-                    if breaks || server.write_all(&buffer[..read]).is_err() {
-                        break;
-                    }
-                }
-                let _closed = (client.shutdown(Shutdown::Both), server.shutdown(Shutdown::Both));
-            });
-        }
-    });
-    address
 }
 
 #[test]
@@ -94,6 +71,7 @@ fn age_opens_our_files_and_we_open_its() {
         let (identity, mut opened) = (Identity::generate().unwrap(), Vec::new());
         std::fs::write(path("plain"), data(size)).unwrap();
         let file = run(Command::new("age")
+            .args(["--recipient", &cluster.identity.recipient().to_string()])
             .args(["--recipient", &identity.recipient().to_string()])
             .arg(path("plain")));
         age::decrypt(&identity, None, &file[..]).unwrap().read_to_end(&mut opened).unwrap();
@@ -124,16 +102,16 @@ fn wrong_settings_give_a_clear_error_without_the_credentials() {
 }
 
 #[test]
-fn an_upload_survives_a_broken_connection_and_an_outage_leaves_no_backup() {
+fn an_outage_leaves_no_backup() {
     let (_folder, server) = start();
     let (cluster, direct, database) = (Cluster::new(1, 1), bucket(&server.settings()), data(20 * MIB));
-    let through = |broken| {
-        let relay = relay(server.address, broken).to_string();
-        bucket(&server.settings().replace(&server.address.to_string(), &relay))
-    };
-    let id = cluster.back_up(&through(12 * MIB..12 * MIB + 1), 0, &database, &["a"]).unwrap().id;
+    let id = cluster.back_up(&direct, 0, &database, &["a"]).unwrap().id;
+    let broken = proxy::bucket(server.address, |request| match request.has("partNumber=2") {
+        true => Vec::new(),
+        false => request.forward(),
+    });
     let error =
-        cluster.back_up(&through(12 * MIB..usize::MAX), 1, &database, &["a"]).unwrap_err().to_string();
+        cluster.back_up(&broken.with_patience(Duration::ZERO), 1, &database, &["a"]).unwrap_err().to_string();
     assert!(
         error.contains("rqlite.age: cannot reach the bucket") && !error.contains("backup-test"),
         "{error}"
@@ -167,5 +145,6 @@ fn listings_of_several_pages_are_read_to_the_end() {
     let (of, retention) = ((&cluster.owner(), &*cluster.id), Retention { keep_last: 1, keep_days: 0 });
     let pruned = prune(&bucket, &mut |key| bucket.delete(key), of, retention, 2).unwrap();
     assert_eq!((pruned.backups.len(), pruned.content_objects), (1, 1));
+    assert_eq!(bucket.versions_warning(), None);
     assert_eq!(cluster.read(&bucket, &id).unwrap(), (b"new".into(), vec!["kept".into()]));
 }

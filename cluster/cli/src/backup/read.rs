@@ -178,7 +178,7 @@ pub fn prune(args: &PruneArgs, connection: &Connection, output: &Output) -> Resu
     let retention @ Retention { keep_last, keep_days } =
         Retention { keep_last: settings.keep_last, keep_days: settings.keep_days };
     args.consent.ask_locally(&format!(
-        "backups of cluster {cluster_id} older than {keep_days} days are deleted permanently, except the newest {keep_last}"
+        "backups of cluster {cluster_id} older than {keep_days} days are deleted, except the newest {keep_last}; only a versioned bucket can undo that"
     ))?;
     let (now, mut deleted) = (jiff::Timestamp::now().as_second(), 0);
     let mut delete = |key: &str| {
@@ -191,6 +191,7 @@ pub fn prune(args: &PruneArgs, connection: &Connection, output: &Output) -> Resu
     let owner = lineage.owner(&bucket, &cluster_id);
     let pruned = orama_backup::prune(&bucket, &mut delete, (&owner, &cluster_id), retention, now);
     let pruned = pruned.map_err(unreadable("cannot prune"))?;
+    bucket.versions_warning().iter().for_each(|warning| output.warning(warning));
     let said = format!(
         "deleted {} backups and the content of {} pins",
         pruned.backups.len(),

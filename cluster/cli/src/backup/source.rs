@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use clap::Args;
 use orama_backup::age::Identity;
 use orama_backup::{Backup, Bucket, Source, TarReader, context};
-use orama_config::settings::Settings;
 use orama_config::settings::backup::Backup as BucketSettings;
+use orama_config::settings::{HIDDEN, Settings};
 use orama_protocol::backup::{BackupList, Part, Summary};
 use ureq::tls::RootCerts;
 use zeroize::Zeroizing;
@@ -17,6 +17,7 @@ use super::commands::status;
 use super::lineage::Lineage;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{bounded, config, text};
 
@@ -73,8 +74,13 @@ pub fn bucket(file: Option<&PathBuf>, connection: &Connection) -> Result<(Bucket
         Some(path) => {
             let invalid = |error: &dyn std::error::Error| {
                 let cause = text::printable(&orama_failure::chain(error), 1000);
-                Failure::new(Exit::Usage, format!("cannot read {}: {cause}", path.display()))
-                    .next("correct the file")
+                let next = match cause.contains(HIDDEN) {
+                    true => {
+                        "`orama config get` hides secrets; fill them in, or make a new key for the bucket"
+                    }
+                    false => "correct the file",
+                };
+                Failure::new(Exit::Usage, format!("cannot read {}: {cause}", path.display())).next(next)
             };
             let text =
                 bounded::read_secret_or_stdin(path, SETTINGS_LIMIT_BYTES).map_err(|error| invalid(&error))?;
@@ -85,8 +91,12 @@ pub fn bucket(file: Option<&PathBuf>, connection: &Connection) -> Result<(Bucket
         Failure::new(Exit::Usage, "cannot find the bucket: the settings have no [backup] section")
             .next("name a settings file that has one with --settings FILE, or a backup with --file FILE")
     })?;
+    let report = |notice: Option<String>| {
+        notice.iter().for_each(|notice| Output::new(crate::wants_json()).progress(notice));
+        Ok(())
+    };
     let bucket = Bucket::new(&settings, RootCerts::PlatformVerifier, ureq::Proxy::try_from_env());
-    Ok((bucket.map_err(unreadable("cannot use the bucket"))?, settings))
+    Ok((bucket.map_err(unreadable("cannot use the bucket"))?.on_wait(report), settings))
 }
 
 impl SourceArgs {

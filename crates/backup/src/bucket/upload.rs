@@ -4,13 +4,19 @@ use std::collections::BTreeMap;
 use std::io::{Error, Read, Result};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::{Bucket, PIECE_BYTES, With, not_s3, refusal};
+use rusty_s3::Method;
+
+use super::client::Request;
+use super::reply::{Reply, element};
+use super::{Bucket, PIECE_BYTES};
 use crate::{Sink, Source, context};
 
 /// Each holds one piece. While one reads its next piece, the others send theirs.
 const THREADS: usize = 3;
 /// S3's limit.
 const PARTS_MAX: u16 = 10_000;
+/// Metadata with a random value, which distinguishes this upload from an earlier object of the same key.
+const MARK: &str = "x-amz-meta-upload";
 
 /// What the threads share.
 struct Progress<'a> {
@@ -52,16 +58,17 @@ impl Bucket {
     /// Sends the piece with this number, if any, and then further ones.
     fn send_parts(
         &self,
-        (object, upload): (&str, &str),
+        (key, upload): (&str, &str),
         progress: &Mutex<Progress<'_>>,
         (mut number, mut piece): (Option<u16>, Vec<u8>),
     ) -> Result<()> {
         let mut send = || loop {
             if let Some(number) = number {
-                let action = self.bucket.upload_part(Some(&self.credentials), object, number, upload);
-                let reply = self.call(action, With::Body(&piece))?;
-                let etag = reply.headers.get("etag").and_then(|etag| etag.to_str().ok());
-                lock(progress).etags.insert(number, etag.ok_or_else(|| not_s3(()))?.into());
+                let query = &[("partNumber", &*number.to_string()), ("uploadId", upload)];
+                let request = Request { key: Some(key), query, body: Some(&piece), ..Request::default() };
+                let etag =
+                    self.call(Method::Put, request, |reply| reply.header("etag").map(str::to_owned))?;
+                lock(progress).etags.insert(number, etag);
             }
             number = lock(progress).next(&mut piece)?;
             if number.is_none() {
@@ -71,15 +78,16 @@ impl Bucket {
         send().inspect_err(|_| lock(progress).content = None)
     }
 
+    /// Returns the body of the request that completes the upload.
     fn send_all(
         &self,
-        object: &str,
+        key: &str,
         upload: &str,
         first: Vec<u8>,
         rest: &mut (dyn Read + Send),
-    ) -> Result<()> {
+    ) -> Result<String> {
         let progress = Mutex::new(Progress { content: Some(rest), parts: 1, etags: BTreeMap::new() });
-        let send = |start| self.send_parts((object, upload), &progress, start);
+        let send = |start| self.send_parts((key, upload), &progress, start);
         std::thread::scope(|scope| {
             // With fewer threads it is only slower.
             let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, || send((None, Vec::new()))).ok();
@@ -91,40 +99,45 @@ impl Bucket {
             joined.collect::<Vec<_>>().into_iter().chain([own]).collect::<Result<()>>()
         })?;
         let etags = std::mem::take(&mut lock(&progress).etags);
-        let complete = || {
-            let etags = etags.values().map(String::as_str);
-            self.bucket.complete_multipart_upload(Some(&self.credentials), object, upload, etags)
-        };
-        let reply = self.call(complete(), With::Body(complete().body().as_bytes()))?;
-        // S3 can report a failure after it has sent 200.
-        if String::from_utf8_lossy(&reply.body).contains("</CompleteMultipartUploadResult>") {
-            Ok(())
-        } else {
-            Err(refusal(&reply).0)
-        }
+        Ok(self
+            .bucket
+            .complete_multipart_upload(None, key, upload, etags.values().map(String::as_str))
+            .body())
     }
 
-    fn upload(&self, object: &str, content: &mut (dyn Read + Send)) -> Result<()> {
-        let (credentials, mut first) = (Some(&self.credentials), Vec::new());
+    fn upload(&self, key: &str, content: &mut (dyn Read + Send)) -> Result<()> {
+        let (mark, mut first) = (base16ct::lower::encode_string(&*crate::random::<16>()?), Vec::new());
+        let object = Request { key: Some(key), ..Request::default() };
+        let marked = Request { header: Some((MARK, &mark)), ..object };
+        // If the response to the last request is lost, its retry may be refused although the object is stored: the
+        // upload no longer exists, or the bucket forbids overwriting.
+        let unless_stored = |error| {
+            let is_ours = |reply: Reply| Some(reply.headers.values().any(|value| *value == mark));
+            if self.call(Method::Head, object, is_ours).unwrap_or(false) { Ok(()) } else { Err(error) }
+        };
         if read_piece(content, &mut first)? < PIECE_BYTES {
-            return self.call(self.bucket.put_object(credentials, object), With::Body(&first)).map(drop);
+            let put = Request { body: Some(&first), ..marked };
+            return self.call(Method::Put, put, |_| Some(())).or_else(unless_stored);
         }
-        let created = self.call(self.bucket.create_multipart_upload(credentials, object), With::Body(&[]))?;
-        // Servers differ in the name and namespace of the root element, which rusty-s3's parser insists on.
-        let created = String::from_utf8_lossy(&created.body);
-        let upload = created.split_once("<UploadId>").and_then(|(_, rest)| rest.split_once('<'));
-        let upload = upload.ok_or_else(|| not_s3(()))?.0.replace("&#43;", "+").replace("&amp;", "&");
-        self.send_all(object, &upload, first, content).inspect_err(|_| {
-            // If this fails too, the bucket's lifecycle rule removes the parts.
-            let _ =
-                self.call(self.bucket.abort_multipart_upload(credentials, object, &upload), With::Nothing);
-        })
+        let create = Request { query: &[("uploads", "")], body: Some(&[]), ..marked };
+        let id = self.call(Method::Post, create, |reply| {
+            Some(element(&reply.text(), "UploadId")?.replace("&#43;", "+").replace("&amp;", "&"))
+        })?;
+        let upload = Request { query: &[("uploadId", &id)], ..object };
+        let stored = self.send_all(key, &id, first, content).and_then(|parts| {
+            let is_done =
+                |reply: Reply| reply.text().contains("</CompleteMultipartUploadResult>").then_some(());
+            let complete = Request { body: Some(parts.as_bytes()), ..upload };
+            self.call(Method::Post, complete, is_done).or_else(unless_stored)
+        });
+        // If this fails too, the bucket's lifecycle rule removes the parts.
+        stored.inspect_err(|_| drop(self.call(Method::Delete, upload, Some)))
     }
 }
 
 impl Sink for Bucket {
     fn put(&self, key: &str, content: &mut (dyn Read + Send)) -> Result<()> {
-        self.upload(&self.object(key), content).map_err(context(format!("cannot upload {key}")))
+        self.upload(key, content).map_err(context(format!("cannot upload {key}")))
     }
 
     fn stored(&self) -> Option<&dyn Source> {

@@ -17,6 +17,14 @@ pub fn rclone() -> PathBuf {
     packages.map_or_else(|| "rclone".into(), |folder| Path::new(&folder).join("rclone/bin/rclone"))
 }
 
+/// The `[backup]` section without its heading.
+pub fn settings(address: SocketAddr) -> String {
+    format!(
+        "endpoint = \"http://{address}\"\nbucket = \"{BUCKET}\"\nprefix = \"p\"\n\
+         access_key_id = \"{KEY_ID}\"\nsecret_access_key = \"{SECRET}\"\n"
+    )
+}
+
 pub struct S3 {
     process: Child,
     pub address: SocketAddr,
@@ -44,13 +52,8 @@ impl S3 {
         Self { process, address: address.expect("rclone serves"), folder }
     }
 
-    /// The `[backup]` section without its heading.
     pub fn settings(&self) -> String {
-        format!(
-            "endpoint = \"http://{}\"\nbucket = \"{BUCKET}\"\nprefix = \"p\"\n\
-             access_key_id = \"{KEY_ID}\"\nsecret_access_key = \"{SECRET}\"\n",
-            self.address
-        )
+        settings(self.address)
     }
 
     /// The file of the object with this key.

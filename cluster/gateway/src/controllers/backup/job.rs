@@ -19,6 +19,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 pub type Cancel = Arc<AtomicBool>;
 
+#[derive(Clone)]
 pub struct Job {
     cancel: Cancel,
     folder: PathBuf,

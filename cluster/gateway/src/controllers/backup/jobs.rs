@@ -29,8 +29,8 @@ use crate::controllers::named_alarms::NamedAlarms;
 use crate::registry::{Blocking as _, Registry};
 
 const ROUND_EVERY: Duration = Duration::from_secs(20);
-/// A restore whose CLI sends nothing for this long is cancelled. One read from a bucket may take five minutes.
-pub const IDLE_LIMIT: Duration = Duration::from_secs(6 * 60);
+/// A restore whose CLI sends nothing for this long is cancelled. With retries, one read from a bucket may take 15 minutes.
+pub const IDLE_LIMIT: Duration = Duration::from_secs(16 * 60);
 /// For a cancelled job to notice.
 const CANCEL_LIMIT: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(50);

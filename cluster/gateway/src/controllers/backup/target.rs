@@ -2,6 +2,7 @@
 //! the bucket, and prunes it after a backup. All calls block.
 
 use std::io::{Error, ErrorKind, Result};
+use std::time::Duration;
 
 use orama_backup::frames::FrameSink;
 use orama_backup::{Bucket, Catalog, ClusterKeys, Retention, Sink, Writer};
@@ -23,6 +24,9 @@ use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::now;
 use crate::config::Config;
 use crate::registry::Registry;
+
+/// A listing must report a throttled bucket before its client times out.
+const LIST_PATIENCE: Duration = Duration::from_secs(30);
 
 fn missing(what: &str) -> Error {
     Error::new(ErrorKind::ResourceBusy, what)
@@ -89,7 +93,7 @@ pub fn list(registry: &Registry, config: &Config) -> Result<BackupList> {
         Some(owner) => owner,
         None => Key::read(registry, config)?.owner,
     };
-    let bucket = bucket(&settings(registry)?)?;
+    let bucket = bucket(&settings(registry)?)?.with_patience(LIST_PATIENCE);
     Catalog::read(&bucket)?.list(&bucket, &owner)
 }
 
@@ -118,7 +122,13 @@ pub fn back_up(
     let mut history = history(registry, &settings).map_err(Error::other)?;
     history.begin(now());
     registry.set_record(RECORD, &history).map_err(Error::other)?;
-    let made = bucket(&settings).and_then(|bucket| Ok((write(&bucket)?, bucket)));
+    let waiting = job.clone();
+    let on_wait = move |notice: Option<String>| {
+        notice.into_iter().for_each(|notice| waiting.say(notice));
+        waiting.check()
+    };
+    let bucket = bucket(&settings).map(|bucket| bucket.on_wait(on_wait));
+    let made = bucket.and_then(|bucket| Ok((write(&bucket)?, bucket)));
     history.end(made.as_ref().map(|((summary, _), _)| summary).map_err(Error::to_string));
     registry.set_record(RECORD, &history).map_err(Error::other)?;
     let ((summary, key), bucket) = made?;
@@ -127,12 +137,13 @@ pub fn back_up(
     let mut delete = |key: &str| job.check().and_then(|()| bucket.delete(key));
     let pruned =
         orama_backup::prune(&bucket, &mut delete, (&key.owner, &key.body.cluster_id), retention, now());
-    history.not_pruned = pruned.err().map(|error| match error.kind() {
+    let failure = pruned.err().map(|error| match error.kind() {
         ErrorKind::PermissionDenied => {
             "the nodes may not delete; run `orama backup prune` with a key that may".into()
         }
         _ => error.to_string(),
     });
+    history.not_pruned = failure.or_else(|| bucket.versions_warning());
     registry.set_record(RECORD, &history).map_err(Error::other)?;
     Ok(summary)
 }
