@@ -59,7 +59,7 @@ fn budget(text: &str) -> Result<Duration, &'static str> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// rustfmt, clippy, gofmt and go vet.
+    /// rustfmt, clippy, gofmt, go vet and flake8.
     Style,
     /// Unit, property and model tests, layering and the manual.
     Unit,

@@ -31,6 +31,7 @@ pub enum Work {
     Rustfmt,
     Clippy,
     GoVet,
+    Flake8,
     /// All unit tests, or those with this in their name.
     Unit(Option<String>),
     HostTools,
@@ -76,7 +77,7 @@ impl Planned {
     pub fn needs(&self) -> &'static [Need] {
         use Need::{Host, Image, Linters, Network, Qemu, Scenarios};
         match self.work {
-            Work::Rustfmt | Work::Clippy | Work::GoVet => &[Linters],
+            Work::Rustfmt | Work::Clippy | Work::GoVet | Work::Flake8 => &[Linters],
             Work::Unit(_) => &[],
             Work::HostTools | Work::Host(_) => &[Image, Network, Qemu, Scenarios, Host],
             Work::Scenario(_) if self.tier == Tier::Process => &[Image, Network, Scenarios],
@@ -127,6 +128,7 @@ pub fn all(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
         Planned::new(Tier::Style, "rustfmt", Work::Rustfmt),
         Planned::new(Tier::Style, "clippy", Work::Clippy),
         Planned::new(Tier::Style, "go_vet", Work::GoVet),
+        Planned::new(Tier::Style, "flake8", Work::Flake8),
         Planned::unit(None),
         Planned::new(Tier::Host, HOST_TOOLS, Work::HostTools),
     ];

@@ -27,6 +27,8 @@ const HOST_IMAGE_LIMIT: Duration = Duration::from_secs(60 * 60);
 const SERVICES: &str = "ORAMA_TEST_SERVICES";
 /// The modules that have Go source of ours outside a patch.
 const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
+/// The folders with Python source.
+const PYTHON_FOLDERS: [&str; 4] = ["actors", "cluster", "crates", "docs"];
 /// The tests of this package run programs of others, and cargo builds a package's programs only for its own tests.
 const DEV: (&str, [&str; 3]) = ("orama-dev", ["orama", "orama-gateway", "vault-guardian"]);
 
@@ -126,6 +128,7 @@ impl Prepared<'_> {
             Work::Rustfmt => rustfmt(workspace),
             Work::Clippy => clippy(workspace),
             Work::GoVet => go_vet(workspace),
+            Work::Flake8 => flake8(workspace),
             Work::Unit(name) => {
                 let mut ran = unit_tests(&unit::filter(name.as_deref()));
                 unit::add(&mut ran, "doctests", &self.compiled.doctests);
@@ -198,6 +201,14 @@ fn go_vet(workspace: &Workspace) -> Row {
         [format, vet].map(|mut command| patient(command.current_dir(workspace.root.join(module))))
     });
     step("style", "go_vet", commands, CLIPPY_LIMIT)
+}
+
+fn flake8(workspace: &Workspace) -> Row {
+    let mut command = Command::new("flake8");
+    // E203 rejects the spaces that PEP 8 asks for in slices.
+    command.args(["--max-line-length=160", "--extend-ignore=E203"]);
+    command.current_dir(&workspace.root).args(PYTHON_FOLDERS);
+    step("style", "flake8", [command], SHORTEST_LIMIT)
 }
 
 /// Runs commands that together count as one test.

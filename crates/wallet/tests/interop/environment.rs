@@ -16,16 +16,20 @@ const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 
 /// The folder of programs of the environment, which exists and is complete.
 pub fn programs() -> PathBuf {
+    with_requirements("wallet-interop", REQUIREMENTS)
+}
+
+/// The same for another file of pinned packages.
+pub fn with_requirements(name: &str, file: &str) -> PathBuf {
     // Also tells apart the interpreters that an environment links to.
     let probe = "import ensurepip, sys; print(sys.version, sys.executable)";
     let version = run(Command::new("python3").args(["-c", probe]), "install the Debian package python3-venv");
-    let requirements =
-        fs::read_to_string(REQUIREMENTS).unwrap_or_else(|error| panic!("{REQUIREMENTS}: {error}"));
+    let requirements = fs::read_to_string(file).unwrap_or_else(|error| panic!("{file}: {error}"));
     let pin = Sha256::new().chain_update(&version).chain_update(&requirements).finalize();
     let pin: String = base16ct::lower::encode_string(&pin[..8]);
-    let folder = Path::new(CACHE).join(format!("wallet-interop-{pin}"));
+    let folder = Path::new(CACHE).join(format!("{name}-{pin}"));
     // One test program at a time makes it.
-    let lock = File::create(Path::new(CACHE).join("wallet-interop.lock")).expect("the cache can be written");
+    let lock = File::create(Path::new(CACHE).join(format!("{name}.lock"))).expect("the cache can be written");
     lock.lock().expect("the cache can be locked");
     let ready = folder.join("ready");
     if !ready.exists() {
@@ -38,7 +42,7 @@ pub fn programs() -> PathBuf {
         let mut install = Command::new(folder.join("bin/python"));
         install.args(["-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check"]);
         // Nothing is compiled, and no build script of theirs runs.
-        install.args(["--no-cache-dir", "--only-binary=:all:", "--requirement", REQUIREMENTS]);
+        install.args(["--no-cache-dir", "--only-binary=:all:", "--requirement", file]);
         run(&mut install, "it needs the Python package index");
         fs::write(&ready, "").expect("the environment can be marked");
     }
