@@ -87,21 +87,26 @@ impl Database {
     }
 
     pub fn execute(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-        self.post(address, "/db/execute", statement)
+        self.post(address, "/db/execute", &[statement])
     }
 
-    /// For who asks again: a node that passes it on waits no longer than this for a leader that may just have died.
+    /// For a client that retries: a node that forwards it waits only a second for a leader that may just have died.
     pub fn execute_soon(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-        self.post(address, "/db/execute?timeout=1s", statement)
+        self.post(address, "/db/execute?timeout=1s", &[statement])
+    }
+
+    /// The same for several statements, all or nothing.
+    pub fn transact_soon(&self, address: Ipv4Addr, statements: &[&str]) -> Result<Answer, HttpError> {
+        self.post(address, "/db/execute?transaction&timeout=1s", statements)
     }
 
     pub fn query(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-        self.post(address, "/db/query?level=strong", statement)
+        self.post(address, "/db/query?level=strong", &[statement])
     }
 
     /// What this node's own copy says, without asking the leader.
     pub fn query_replica(&self, address: Ipv4Addr, statement: &str) -> Result<Answer, HttpError> {
-        self.post(address, "/db/query?level=none", statement)
+        self.post(address, "/db/query?level=none", &[statement])
     }
 
     pub fn get(&self, address: Ipv4Addr, path: &str) -> Result<Answer, HttpError> {
@@ -109,8 +114,8 @@ impl Database {
         send(&self.network, SocketAddr::from((address, self.port)), &request, PATIENCE)
     }
 
-    fn post(&self, address: Ipv4Addr, path: &str, statement: &str) -> Result<Answer, HttpError> {
-        let body = serde_json::json!([statement]).to_string();
+    pub fn post(&self, address: Ipv4Addr, path: &str, statements: &[&str]) -> Result<Answer, HttpError> {
+        let body = serde_json::json!(statements).to_string();
         let headers = [("Content-Type", "application/json"), ("Authorization", &self.authorization)];
         let request = Request { method: "POST", path, headers: &headers, body: body.as_bytes() };
         send(&self.network, SocketAddr::from((address, self.port)), &request, PATIENCE)

@@ -9,6 +9,7 @@ use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 use qemu_tests::vm::Start;
+use serde_json::json;
 
 #[test]
 fn a_node_enrolls_serves_reboots_unlocks_and_still_has_its_data() {
@@ -23,6 +24,7 @@ pub fn run(name: &str, image: Image, inspect: &dyn Fn(&Status)) {
     let enrolled = enrollment(&mut scenario);
     inspect(&running(&scenario, &enrolled));
     through_the_gateway(&mut scenario, &enrolled);
+    sql_has_the_results_of_sqlite(&scenario, &enrolled);
     write_a_row(&scenario, &enrolled);
     reboot(&mut scenario, &enrolled);
     inspect(&row_is_still_there(&scenario, &enrolled));
@@ -92,6 +94,46 @@ fn through_the_gateway(scenario: &mut Scenario, enrolled: &Enrolled) {
     let row =
         report.nodes.iter().find(|node| node.node_id == enrolled.node_id).expect("the node in the report");
     assert!(row.reachable && row.healthy, "{row:?}");
+}
+
+/// A date function, a transfer that fails, and a script that fails inside its transaction.
+fn sql_has_the_results_of_sqlite(scenario: &Scenario, enrolled: &Enrolled) {
+    let database = scenario.operator.database().or_fail();
+    let execute = |options: &str, statements: &[&str], error: Option<&str>| {
+        let answer = database.post(enrolled.address, &format!("/db/execute{options}"), statements).or_fail();
+        let text = answer.text();
+        assert_eq!(answer.status, 200, "{text}");
+        assert!(
+            error.map_or(!text.contains("\"error\""), |error| text.contains(error)),
+            "{statements:?}: {text}"
+        );
+    };
+    let select =
+        |query: &str| database.query(enrolled.address, query).or_fail().json()["results"][0]["values"].take();
+    let statements = [
+        "CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER CHECK (balance >= 0))",
+        "INSERT INTO accounts VALUES (1, 10), (2, 10)",
+        "CREATE TABLE sessions (id INTEGER PRIMARY KEY, expires TEXT)",
+        "INSERT INTO sessions VALUES (1, '2001-01-01'), (2, '2998-01-01'), (3, '2999-01-01')",
+        "DELETE FROM sessions WHERE datetime(expires) < CURRENT_TIMESTAMP",
+    ];
+    execute("", &statements, None);
+    assert_eq!(select("SELECT id FROM sessions"), json!([[2], [3]]));
+
+    let transfer = [
+        "UPDATE accounts SET balance = balance - 50 WHERE id = 1 RETURNING balance",
+        "UPDATE accounts SET balance = balance + 50 WHERE id = 2",
+    ];
+    execute("?transaction", &transfer, Some("CHECK constraint failed"));
+    assert_eq!(select("SELECT balance FROM accounts"), json!([[10], [10]]));
+
+    execute(
+        "",
+        &["BEGIN; DELETE FROM accounts; CREATE TABLE sessions (id); COMMIT;"],
+        Some("already exists"),
+    );
+    execute("", &["INSERT INTO accounts VALUES (3, 30)"], None);
+    assert_eq!(select("SELECT balance FROM accounts"), json!([[10], [10], [30]]));
 }
 
 fn write_a_row(scenario: &Scenario, enrolled: &Enrolled) {

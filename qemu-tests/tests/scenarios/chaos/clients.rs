@@ -1,5 +1,5 @@
 //! A client on every node, which writes rows to that node's rqlite for as long as the node is a member, and the record of
-//! the rows that were acknowledged.
+//! the rows that were acknowledged. Each row is written in one transaction with a transfer between two accounts.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,7 +15,10 @@ use serde_json::Value;
 
 /// With the ballast, six clients fill the 4 MiB that cause a snapshot in about 15 s. It is a ring, or it would fill the volumes
 /// in ten minutes.
-pub const CREATE: [&str; 3] = [
+pub const CREATE: [&str; 5] = [
+    // The clients run already, and must fail until the accounts exist.
+    "CREATE TABLE IF NOT EXISTS accounts (id INTEGER PRIMARY KEY, balance INTEGER CHECK (balance >= 0))",
+    "INSERT OR IGNORE INTO accounts VALUES (0, 0), (1, 500000000), (2, 500000000)",
     "CREATE TABLE IF NOT EXISTS rows (id INTEGER PRIMARY KEY, body TEXT)",
     "CREATE TABLE IF NOT EXISTS ballast (id INTEGER PRIMARY KEY, body TEXT)",
     "CREATE TRIGGER IF NOT EXISTS weigh AFTER INSERT ON rows
@@ -23,6 +26,10 @@ pub const CREATE: [&str; 3] = [
 ];
 /// A row's content follows from its id.
 const BODY: &str = "printf('%016d', id)";
+/// The sum of all balances.
+const TOTAL: u64 = 1_000_000_000;
+/// One write in this many is followed by a transfer that must fail as a whole.
+const OVERDRAFT_EVERY: u64 = 16;
 const PACE: Duration = Duration::from_millis(150);
 
 #[derive(Default)]
@@ -80,17 +87,37 @@ impl Replica {
         let answer = request(&database, self.address);
         let answer = answer.map_err(|error| error.to_string())?;
         let json = answer.json();
-        let failed = answer.status != 200 || json.get("error").or(json["results"][0].get("error")).is_some();
+        let results = json["results"].as_array().into_iter().flatten();
+        let failed = answer.status != 200 || results.chain([&json]).any(|part| part.get("error").is_some());
         if failed { Err(format!("{}: {}", answer.status, answer.text())) } else { Ok(json) }
     }
 
-    /// The rows of this copy; an error if one has the wrong content.
+    /// Inserts a row and moves the amount to account 0. True if that was acknowledged.
+    fn transfer(&self, id: u64, amount: u64) -> bool {
+        let payer = 1 + id % 2;
+        let insert = format!("INSERT INTO rows SELECT id, {BODY} FROM (SELECT {id} AS id)");
+        let debit =
+            format!("UPDATE accounts SET balance = balance - {amount} WHERE id = {payer} RETURNING id");
+        let credit = format!("UPDATE accounts SET balance = balance + {amount} WHERE id = 0");
+        let answer =
+            self.ask(|database, address| database.transact_soon(address, &[&insert, &debit, &credit]));
+        answer.is_ok_and(|answer| answer["results"][2]["rows_affected"] == 1)
+    }
+
+    /// The rows of this copy; an error if one has the wrong content, or if a transfer was applied in part or twice.
     pub fn rows(&self) -> Result<BTreeSet<u64>, String> {
-        let query = format!("SELECT group_concat(id), min(id) FILTER (WHERE body IS NOT {BODY}) FROM rows");
+        let query = format!(
+            "SELECT group_concat(id), min(id) FILTER (WHERE body IS NOT {BODY}), count(*), \
+             (SELECT balance FROM accounts WHERE id = 0), (SELECT sum(balance) FROM accounts) FROM rows"
+        );
         let answer = self.ask(|database, address| database.query_replica(address, &query))?;
         let row = &answer["results"][0]["values"][0];
         if !row[1].is_null() {
             return Err(format!("row {} is damaged on {}", row[1], self.address));
+        }
+        let (rows, credited, sum) = (&row[2], &row[3], &row[4]);
+        if credited != rows || *sum != TOTAL {
+            return Err(format!("{} has {rows} rows, {credited} credited and a sum of {sum}", self.address));
         }
         Ok(row[0].as_str().unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect())
     }
@@ -132,11 +159,16 @@ impl Client {
                     continue;
                 }
                 let (sent, id) = (Instant::now(), ledger.next.fetch_add(1, Ordering::SeqCst));
-                let insert = format!("INSERT INTO rows SELECT id, {BODY} FROM (SELECT {id} AS id)");
-                let answer = replica.ask(|database, address| database.execute_soon(address, &insert));
-                if answer.is_ok_and(|answer| answer["results"][0]["rows_affected"] == 1) {
+                if replica.transfer(id, 1) {
                     ledger.acknowledge(id);
                     *last.lock().expect("no client panics") = Some(sent);
+                    if id.is_multiple_of(OVERDRAFT_EVERY) {
+                        let overdraft = ledger.next.fetch_add(1, Ordering::SeqCst);
+                        if replica.transfer(overdraft, TOTAL) {
+                            // The next check then fails.
+                            ledger.acknowledge(overdraft);
+                        }
+                    }
                 }
                 std::thread::sleep(PACE.saturating_sub(sent.elapsed()));
             }
