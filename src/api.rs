@@ -50,6 +50,7 @@ use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
+use orama_protocol::signing::AGENT_SIGNING_PATH;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
@@ -170,6 +171,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
             resource(AGENT_STATEMENT_PATH, Method::POST, statements::accept).app_data(statements::body()),
         )
         .service(resource(AGENT_STATEMENTS_PATH, Method::GET, statements::list))
+        .service(resource(AGENT_SIGNING_PATH, Method::GET, statements::list))
         .service(resource(AGENT_FINALIZE_PATH, Method::POST, statements::finalize))
         .service(resource(AGENT_GRANT_PATH, Method::POST, rotation::accept).get(rotation::request))
         .service(resource(AGENT_COMMIT_PATH, Method::POST, rotation::commit))

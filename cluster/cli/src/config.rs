@@ -25,7 +25,7 @@ use crate::gateway::{Gateway, PATIENCE};
 use crate::node::Node;
 use crate::output::Output;
 use crate::wait::Wait;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{Verifiers, Wallet, WalletArgs};
 use crate::{bounded, fleet, monitor, statement, text};
 
 /// With its comments, which are not sent.
@@ -324,9 +324,13 @@ impl Proposal {
         }
         args.consent.ask("the settings of every node are replaced")?;
         let statement = match statement::position(&state, Document::KIND)?.1 {
-            Some(owner) => {
-                statement::signed(draft, Wallet::find_once(&args.wallet, wallet)?, &owner, output)?
-            }
+            Some(owner) => statement::signed(
+                draft,
+                Wallet::find_once(&args.wallet, wallet)?,
+                &owner,
+                Verifiers::Cluster(&gateway),
+                output,
+            )?,
             None => draft,
         };
         deliver(&statement)

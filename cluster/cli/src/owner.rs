@@ -65,6 +65,9 @@ pub struct SignArgs {
     /// The text in hex, as the waiting command prints it; `-` reads it from stdin.
     #[arg(value_name = "HEX")]
     hex: String,
+    /// Sign the summary of a text of over 1,024 bytes; use it if the waiting command does.
+    #[arg(long)]
+    summary: bool,
     #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
@@ -206,6 +209,7 @@ fn sign(args: &SignArgs, output: &Output) -> Result<(), Failure> {
         format!("{}\n", text::printable_lines(&text))
     });
     args.consent.ask_locally("your wallet approves the text above")?;
+    let text = orama_wallet::summary(&text).filter(|_| args.summary).unwrap_or(text);
     let signature = Wallet::find(&args.wallet)?.sign(&text)?;
     output.answer(&json!({ "signature": signature }), &signature.to_string());
     Ok(())

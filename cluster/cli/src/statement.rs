@@ -14,7 +14,7 @@ use crate::gateway::{self, CallError, Gateway};
 use crate::node::agent::{NodeAgent, failure};
 use crate::output::Output;
 use crate::text;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{Verifiers, Wallet, WalletArgs};
 
 /// The latest statements without their secrets, and which nodes have them.
 pub fn state(gateway: &Gateway) -> Result<ClusterStatements, Failure> {
@@ -82,7 +82,7 @@ pub fn sign<B: Body>(
 ) -> Result<OwnerStatement, Failure> {
     let (statement, owner) = next(gateway, body)?;
     match owner {
-        Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, output),
+        Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, Verifiers::Cluster(gateway), output),
         None => Ok(statement),
     }
 }
@@ -148,18 +148,8 @@ pub fn sign_for<B: Body>(
         }
     }
     let sequence = Authority::of(Some(owner.clone()), Some(&cluster)).next_sequence(earlier, []);
-    sign_as(wallet, &owner, &cluster, sequence, body, output)
-}
-
-pub fn sign_as<B: Body>(
-    wallet: &Wallet,
-    owner: &Owner,
-    cluster: &str,
-    sequence: u64,
-    body: &B,
-    output: &Output,
-) -> Result<OwnerStatement, Failure> {
-    signed(draft(cluster, sequence, body).map_err(unwritable)?, wallet, owner, output)
+    let unsigned = draft(&cluster, sequence, body).map_err(unwritable)?;
+    signed(unsigned, wallet, &owner, Verifiers::Nodes(agents), output)
 }
 
 pub fn deliver(agent: &NodeAgent, statement: &OwnerStatement) -> Result<(), CallError> {
@@ -185,11 +175,12 @@ pub fn signed(
     mut statement: OwnerStatement,
     wallet: &Wallet,
     owner: &Owner,
+    verifiers: Verifiers,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     let OwnerStatement { kind, sequence, cluster, .. } = &statement;
     output.progress(&format!("signing {kind} statement {sequence} for the cluster with id {cluster}"));
-    let signatures = wallet.signatures_for(owner, &statement.text())?;
+    let signatures = wallet.signatures_for(owner, &statement.text(), verifiers)?;
     statement.signatures.extend(signatures.iter().map(ToString::to_string));
     Ok(statement)
 }

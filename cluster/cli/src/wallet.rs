@@ -9,6 +9,7 @@ mod password;
 mod rw;
 mod sealing;
 mod socket;
+mod summary;
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use self::cosign::{CosignerArgs, Cosigners};
 use self::desktop::Desktop;
 use self::keyring::Keyring;
 pub use self::sealing::SealingKey;
+pub use self::summary::Verifiers;
 use crate::bounded;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -154,6 +156,17 @@ impl Wallet {
         }
     }
 
+    /// Signs the text or its summary. A keystore has no limit, and every release verifies the whole text.
+    fn approve(&self, text: &str, verifiers: Verifiers) -> Result<Signature, Failure> {
+        if !matches!(self.signer, Signer::Keystore(_))
+            && let Some(summary) = verifiers.summary(text)?
+        {
+            external::show_whole(text);
+            return self.sign(&summary).map(Signature::over_summary);
+        }
+        self.sign(text)
+    }
+
     /// Only `rw` has to sign for this.
     pub fn address(&self) -> Result<Address, Failure> {
         match &self.signer {
@@ -186,8 +199,12 @@ impl Wallet {
 
     /// Signs, and fails unless this is that wallet. For an owner who may have several, see [`Self::sign_for`].
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
+        self.approve_as(owner, text, Verifiers::Any)
+    }
+
+    fn approve_as(&self, owner: &Address, text: &str, verifiers: Verifiers) -> Result<Signature, Failure> {
         self.expect_owner(owner)?;
-        let signature = self.sign(text)?;
+        let signature = self.approve(text, verifiers)?;
         signature.verify(text, owner).map_err(|error| not_the_owner(&orama_failure::chain(&error)))?;
         Ok(signature)
     }

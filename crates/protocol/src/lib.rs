@@ -35,6 +35,7 @@ pub mod role_change;
 pub mod roles;
 pub mod rotate;
 pub mod rotation;
+pub mod signing;
 pub mod sites;
 pub mod statement;
 pub mod states;

@@ -20,6 +20,7 @@ mod secret_key;
 mod sign_in;
 mod signature;
 pub mod statement;
+mod summary;
 
 pub use address::{Address, AddressError};
 pub use between::{NotSealed, open_between, seal_between};
@@ -33,3 +34,4 @@ pub use sealed_key::{Derived, KEY_BYTES, OpenedKeyError, opened_key, seal_key};
 pub use secret_key::{RandomError, SecretKey, SecretKeyError};
 pub use sign_in::{SignIn, SignInError};
 pub use signature::{RecoverError, Signature, SignatureError, VerifyError, digest};
+pub use summary::summary;

@@ -15,6 +15,8 @@ use crate::{Address, PublicKey, hex};
 const SIGNATURE_BYTES: usize = 65;
 /// What EVM wallets add to the parity of the point.
 const V_OFFSET: u8 = 27;
+/// Precedes the digits of a signature over a summary.
+const SUMMARY_MARK: &str = "s";
 
 /// Why bytes or a text are no signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +74,7 @@ pub struct Signature {
     scalars: k256::ecdsa::Signature,
     /// Whether y of the signature's point is odd.
     odd: bool,
+    over_summary: bool,
 }
 
 impl Signature {
@@ -90,13 +93,20 @@ impl Signature {
         if scalars.s().is_high().into() {
             return Err(SignatureError::HighS);
         }
-        Ok(Self { scalars, odd })
+        Ok(Self { scalars, odd, over_summary: false })
     }
 
     /// What signing gave; k256 signs with low s. None for the signature that no wallet can express: x of its
     /// point is beyond the order, which happens once in 2¹²⁸ signatures.
     pub(crate) fn from_signing(scalars: k256::ecdsa::Signature, id: RecoveryId) -> Option<Self> {
-        (!id.is_x_reduced()).then(|| Self { scalars, odd: id.is_y_odd() })
+        (!id.is_x_reduced()).then(|| Self { scalars, odd: id.is_y_odd(), over_summary: false })
+    }
+
+    /// Turns a signature over the [`summary`](crate::summary) of a text into one of that text. Only the text form
+    /// of a signature keeps this mark.
+    #[must_use]
+    pub fn over_summary(self) -> Self {
+        Self { over_summary: true, ..self }
     }
 
     /// r, s and v, with v 27 or 28.
@@ -111,7 +121,8 @@ impl Signature {
     /// address, is compared with the expected one: any signature gives some key for any text.
     pub fn recover(&self, text: &str) -> Result<PublicKey, RecoverError> {
         let id = RecoveryId::new(self.odd, false);
-        let key = VerifyingKey::recover_from_prehash(&digest(text), &self.scalars, id);
+        let signed = if self.over_summary { &crate::summary(text).ok_or(RecoverError)? } else { text };
+        let key = VerifyingKey::recover_from_prehash(&digest(signed), &self.scalars, id);
         key.map(|key| PublicKey(key.into())).map_err(|_| RecoverError)
     }
 
@@ -125,19 +136,22 @@ impl Signature {
 impl FromStr for Signature {
     type Err = SignatureError;
 
-    /// 130 hex digits, with or without `0x`.
+    /// 130 hex digits, with or without `0x`; after `s` if it is over a summary.
     fn from_str(text: &str) -> Result<Self, SignatureError> {
-        let digits = hex::digits(text);
+        let marked = text.strip_prefix(SUMMARY_MARK);
+        let digits = marked.unwrap_or_else(|| hex::digits(text));
         if digits.len() != 2 * SIGNATURE_BYTES {
             return Err(SignatureError::Length(digits.len() / 2));
         }
-        Self::from_bytes(&hex::decode(digits).ok_or(SignatureError::Digit)?)
+        let signature = Self::from_bytes(&hex::decode(digits).ok_or(SignatureError::Digit)?)?;
+        Ok(Self { over_summary: marked.is_some(), ..signature })
     }
 }
 
 impl fmt::Display for Signature {
-    /// Lowercase hex without a prefix.
+    /// Lowercase hex without `0x`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.over_summary { SUMMARY_MARK } else { "" })?;
         f.write_str(&hex::encode(&self.to_bytes()))
     }
 }

@@ -26,7 +26,7 @@ use crate::gateway::{CallError, Gateway};
 use crate::node::several;
 use crate::output::Output;
 use crate::wait::Wait;
-use crate::wallet::Wallet;
+use crate::wallet::{Verifiers, Wallet};
 use crate::{statement, suggest, text};
 
 pub const REPLACES_REGISTRY: &str =
@@ -185,9 +185,10 @@ fn sign(
     let found = status(gateway)?;
     let (owner, cluster) = (super::key::owner(&found)?, found.statement_cluster);
     order.challenge = found.challenge;
+    let draft = orama_config::statement::draft(&cluster, 1, order).map_err(statement::unwritable)?;
     match owner {
-        Some(owner) => statement::sign_as(wallet, &owner, &cluster, 1, order, output),
-        None => orama_config::statement::draft(&cluster, 1, order).map_err(statement::unwritable),
+        Some(owner) => statement::signed(draft, wallet, &owner, Verifiers::Gateway(gateway), output),
+        None => Ok(draft),
     }
 }
 

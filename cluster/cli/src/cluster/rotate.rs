@@ -26,7 +26,7 @@ use crate::output::Output;
 use crate::suggest;
 use crate::text::{self, printable};
 use crate::wait::Wait;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{Verifiers, Wallet, WalletArgs};
 
 /// For a confirmation.
 pub const CONSEQUENCE: &str = "the cluster secret is replaced: services restart with new passwords, Olric is emptied, \
@@ -237,7 +237,8 @@ impl Cluster {
 
     /// The new credentials are on this machine's disk before the cluster hears of them.
     fn begin(&self, plan: &Plan, wallet: &WalletArgs, output: &Output) -> Result<Access, Failure> {
-        let (request, mut access) = plan.sign(&Wallet::find(wallet)?, output)?;
+        let (request, mut access) =
+            plan.sign(&Wallet::find(wallet)?, Verifiers::Cluster(&self.gateway), output)?;
         access.cause.clone_from(&self.cause);
         access.keep(&self.environment)?;
         // A refusal may be that of a repeated request whose first attempt has succeeded.

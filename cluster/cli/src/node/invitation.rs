@@ -18,7 +18,7 @@ use crate::environment::{Environment, session};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway, Trust, url};
 use crate::output::Output;
-use crate::wallet::{SealingKey, Wallet};
+use crate::wallet::{SealingKey, Verifiers, Wallet};
 
 const PREFIX: &str = "orama-invite-1.";
 /// Older CLIs send any token of up to 1024 characters to the gateway, which must not see the key. The part with the
@@ -107,7 +107,8 @@ impl Invitation {
             invite.node,
             orama_protocol::roles::NodeRole::worker_if(invite.worker).as_str()
         ));
-        let signatures = wallet.signatures_for(&owner, &invite.to_string()).map_err(NotSigned::Unable)?;
+        let signatures =
+            wallet.signatures_for(&owner, &invite.to_string(), Verifiers::Any).map_err(NotSigned::Unable)?;
         let signed = SignedInvite::cosigned(invite, &signatures).map_err(|error| invalid(&error))?;
         let request = SignedInviteRequest {
             invite: signed.to_string(),

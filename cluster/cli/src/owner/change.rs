@@ -12,7 +12,7 @@ use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::{Verifiers, Wallet, WalletArgs};
 use crate::{statement, suggest};
 
 const DOING: &str = "cannot change the owner";
@@ -107,7 +107,8 @@ pub fn run(
         owner.number() + 1,
         state.cluster
     ));
-    let signatures = wallet.collect(&next.text(), &|signers| next.missing(signers))?;
+    let signatures =
+        wallet.collect(&next.text(), Verifiers::Cluster(gateway), &|signers| next.missing(signers))?;
     let successor = next.signed(&signatures).map_err(unusable)?;
     let spread = of_successions(&successor).ok_or(OwnerError::Format).map_err(unusable)?;
     let delivery =

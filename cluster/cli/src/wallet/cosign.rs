@@ -7,7 +7,7 @@ use clap::Args;
 use orama_wallet::owner::{self, Owner};
 use orama_wallet::{Address, SecretKey, Signature};
 
-use super::{Wallet, external, not_the_owner, open_keystore};
+use super::{Verifiers, Wallet, external, not_the_owner, open_keystore};
 use crate::failure::{Exit, Failure};
 
 #[derive(Args)]
@@ -35,17 +35,24 @@ impl Cosigners {
 impl Wallet {
     /// The owner's signature. If the owner has several wallets, this one must be among them, and signs first.
     pub fn sign_for(&self, owner: &Owner, text: &str) -> Result<String, Failure> {
-        Ok(owner::join(&self.signatures_for(owner, text)?))
+        Ok(owner::join(&self.signatures_for(owner, text, Verifiers::Any)?))
     }
 
     /// The same, wallet by wallet.
-    pub fn signatures_for(&self, owner: &Owner, text: &str) -> Result<Vec<Signature>, Failure> {
+    pub fn signatures_for(
+        &self,
+        owner: &Owner,
+        text: &str,
+        verifiers: Verifiers,
+    ) -> Result<Vec<Signature>, Failure> {
         if let [only] = owner.wallets() {
             // After a succession, this wallet may be the former owner's, which only decrypts.
             let cosigner = self.cosigners.0.iter().find(|key| key.public_key().address() == *only);
-            return Ok(vec![cosigner.map_or_else(|| self.sign_as(only, text), |key| Ok(key.sign(text)))?]);
+            return Ok(vec![
+                cosigner.map_or_else(|| self.approve_as(only, text, verifiers), |key| Ok(key.sign(text)))?,
+            ]);
         }
-        self.collect(text, &|signers| {
+        self.collect(text, verifiers, &|signers| {
             let absent = owner.wallets().iter().copied().filter(|wallet| !signers.contains(wallet));
             absent.filter(|_| signers.len() < owner.threshold()).collect()
         })
@@ -55,9 +62,10 @@ impl Wallet {
     pub fn collect(
         &self,
         text: &str,
+        verifiers: Verifiers,
         missing: &dyn Fn(&[Address]) -> Vec<Address>,
     ) -> Result<Vec<Signature>, Failure> {
-        let first = self.sign(text)?;
+        let first = self.approve(text, verifiers)?;
         let own = first.recover(text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
         if !missing(&[]).contains(&own) {
             return Err(
@@ -73,7 +81,7 @@ impl Wallet {
             let mut local = self.cosigners.0.iter().map(|key| (key, key.public_key().address()));
             let (signature, signer) = match local.find(|(_, address)| wanted.contains(address)) {
                 Some((key, address)) => (key.sign(text), address),
-                None => external::cosign(&wanted, text)?,
+                None => external::cosign(&wanted, text, verifiers.summary(text)?.as_deref())?,
             };
             signatures.push(signature);
             signers.push(signer);
@@ -93,7 +101,9 @@ mod tests {
         for (first, second) in [(1, 2), (2, 1)] {
             let wallet = Wallet { cosigners: Cosigners(vec![key(second)]), ..Wallet::from(key(first)) };
             assert_eq!(*wallet.open_key_of(&former, &sealed).unwrap(), [7; 32]);
-            wallet.signatures_for(&current.into(), "unlock").unwrap()[0].verify("unlock", &current).unwrap();
+            wallet.signatures_for(&current.into(), "unlock", Verifiers::Any).unwrap()[0]
+                .verify("unlock", &current)
+                .unwrap();
         }
         assert!(Wallet::from(key(2)).open_key_of(&former, &sealed).is_err());
     }

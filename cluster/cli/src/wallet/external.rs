@@ -26,19 +26,36 @@ pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
     paste(|line| verified(line, address, text))
 }
 
-/// The signature of one of these wallets, and whose it is.
-pub fn cosign(wallets: &[Address], text: &str) -> Result<(Signature, Address), Failure> {
-    let (hex, names) = (in_hex(text), Vec::from_iter(wallets.iter().map(Address::to_string)));
+/// Shows the text whose summary is about to be signed.
+pub fn show_whole(text: &str) {
     stderr_line(&if crate::wants_json() {
-        json!({ "sign": { "address": names.first(), "any_of": names, "text": text, "hex": hex } }).to_string()
+        json!({ "summarized": text }).to_string()
+    } else {
+        format!("The wallet signs a summary of this text:\n\n{}\n", printable_lines(text))
+    });
+}
+
+/// The signature of one of these wallets, and whose it is. `orama owner sign` is given the whole text to show.
+pub fn cosign(
+    wallets: &[Address],
+    text: &str,
+    summary: Option<&str>,
+) -> Result<(Signature, Address), Failure> {
+    let names = Vec::from_iter(wallets.iter().map(Address::to_string));
+    stderr_line(&if crate::wants_json() {
+        let text = summary.inspect(|_| show_whole(text)).unwrap_or(text);
+        json!({ "sign": { "address": names.first(), "any_of": names, "text": text, "hex": in_hex(text) } })
+            .to_string()
     } else {
         let (shown, names) = (printable_lines(text), names.join(" or "));
+        let (hex, flag) = (in_hex(text), summary.map_or("", |_| " --summary"));
         format!(
-            "This text also needs the signature of {names}:\n\n{shown}\n\nOn a machine with that wallet, run:\n\norama owner sign {hex}\n\nPaste the signature:"
+            "This text also needs the signature of {names}:\n\n{shown}\n\nOn a machine with that wallet, run:\n\norama owner sign {hex}{flag}\n\nPaste the signature:"
         )
     });
     paste(|line| {
-        let signature = parse(line).map_err(|error| unusable(Exit::Usage, &error))?;
+        let pasted = parse(line).map_err(|error| unusable(Exit::Usage, &error))?;
+        let signature = if summary.is_some() { marked(pasted, text, wallets) } else { pasted };
         let signer = signature.recover(text).map_err(|error| unusable(Exit::Usage, &error))?.address();
         if wallets.contains(&signer) {
             return Ok((signature, signer));
@@ -50,6 +67,12 @@ pub fn cosign(wallets: &[Address], text: &str) -> Result<(Signature, Address), F
         Exit::Usage => failure.next("give another wallet of the owner with --cosigner FILE, or paste its signature from `orama owner sign`"),
         _ => failure,
     })
+}
+
+/// A cosigner who was asked for the summary may have signed the whole text, as an older CLI does.
+fn marked(pasted: Signature, text: &str, wallets: &[Address]) -> Signature {
+    let is_whole = pasted.recover(text).is_ok_and(|key| wallets.contains(&key.address()));
+    if is_whole { pasted } else { pasted.over_summary() }
 }
 
 /// Hex survives copying, unlike line ends, and is what `personal_sign` takes.
@@ -93,7 +116,9 @@ fn read_line(input: impl BufRead) -> io::Result<String> {
 /// The signature is the longest word, as programs print labels and quotes around it.
 fn parse(line: &str) -> Result<Signature, SignatureError> {
     let word = line.split(|c: char| !c.is_ascii_alphanumeric()).max_by_key(|word| word.len());
-    word.unwrap_or_default().to_ascii_lowercase().parse()
+    let pasted: Signature = word.unwrap_or_default().to_ascii_lowercase().parse()?;
+    // Drops a summary's mark, which only the CLI may set.
+    Signature::from_bytes(&pasted.to_bytes())
 }
 
 fn unusable(exit: Exit, error: &dyn std::error::Error) -> Failure {
@@ -132,6 +157,16 @@ mod tests {
                 let line = read_line(bytes).unwrap();
                 assert_eq!(verified(&line, &address, "text").unwrap(), signature, "{written:?}");
             }
+        }
+    }
+
+    #[test]
+    fn a_cosigner_signs_a_long_text_or_its_summary() {
+        let (key, text) = (SecretKey::from_bytes(&[0x11; 32]).unwrap(), "long ".repeat(300));
+        let address = key.public_key().address();
+        for signature in [key.sign(&text), key.sign(&orama_wallet::summary(&text).unwrap())] {
+            assert_eq!(marked(signature, &text, &[address]).verify(&text, &address), Ok(()));
+            assert_eq!(parse(&signature.over_summary().to_string()), Ok(signature));
         }
     }
 

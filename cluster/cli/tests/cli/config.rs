@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use orama_config::statement::Authority;
+use orama_protocol::signing::SIGNING_PATH;
 use orama_protocol::statement::{OwnerStatement, SETTINGS_HISTORY_PATH};
 use orama_wallet::SecretKey;
 use serde_json::{Value, json};
@@ -28,6 +29,15 @@ fn cluster(silent: Value) -> FakeGateway {
         let (mut held, mut history) = (held.lock().unwrap(), history.lock().unwrap());
         if request.line.ends_with(SETTINGS_HISTORY_PATH) {
             return ok(&json!({ "revisions": *history }).to_string());
+        }
+        if request.line.ends_with(SIGNING_PATH) {
+            // The gateway is updated after the first statement.
+            let obstacle = (!held.contains_key("finalize")).then_some("a node may still roll back");
+            return if held.is_empty() {
+                error(404, "no such route")
+            } else {
+                ok(&json!({ "obstacle": obstacle }).to_string())
+            };
         }
         if request.line.ends_with("/v1/fleet/report") {
             return ok(REPORT);
@@ -203,4 +213,23 @@ fn the_owner_finalizes_the_release_that_the_nodes_run() {
     }
     let texts: Vec<String> = submitted(&gateway).iter().map(OwnerStatement::text).collect();
     assert_eq!(texts, ["OramaOS statement 1\ncluster id\nkind finalize\nsequence 1\n\nrelease = \"2\""]);
+}
+
+#[test]
+fn long_settings_are_signed_whole_until_every_node_verifies_a_summary() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    let is_summarized = |channel: &str, said: &str| {
+        let labels = (0..40).map(|it| format!("[label.rack-{it}.update]\nchannel = '{channel}'\n"));
+        let ran = apply(&orama, &gateway, &Vec::from_iter(labels).concat(), "--yes");
+        assert!(ran.code == 0 && ran.err.contains(said), "{ran:?}");
+        submitted(&gateway).last().unwrap().signatures[0].starts_with('s')
+    };
+    assert!(!is_summarized("one", "too old") && !is_summarized("two", "may still roll back"));
+    assert_eq!(orama.at(&gateway, &["release", "finalize", "--yes", "--rw", fake_rw()]).code, 0);
+    assert!(is_summarized("three", "[label.rack-9.update]"));
+
+    let statement = submitted(&gateway).pop().unwrap();
+    let hex = base16ct::lower::encode_string(statement.text().as_bytes());
+    let ran = orama.run(&["owner", "sign", &hex, "--summary", "--yes", "--rw", fake_rw()], "");
+    assert!(ran.err.contains(&statement.body) && ran.out.trim() == &statement.signatures[0][1..], "{ran:?}");
 }

@@ -23,6 +23,7 @@ use crate::{Installed, NOBODY};
 
 /// The signature as eth-account's users pass it on, and the signer's address.
 fn sign(secret: &str, message: &str) -> (String, String) {
+    assert!(message.len() <= 1024, "too long for a Trezor Model One: {message}");
     let answer = other().ask(&json!({ "do": "sign", "secret": secret, "text": message }));
     (format!("0x{}", text(&answer, "signature")), text(&answer, "address").into())
 }
@@ -81,8 +82,10 @@ fn eth_account_owns_a_cluster_through_the_socket_and_as_an_external_signer() {
     fs::write(home.join("orama-dev/password"), "wrong").unwrap();
     fs::write(home.join("passphrase"), "correct horse battery staple").unwrap();
 
+    let labels =
+        Vec::from_iter((0..40).map(|it| format!("[label.rack-{it}.update]\nchannel = 'beta'\n"))).concat();
     for channel in ["one", "two"] {
-        fs::write(home.join(channel), format!("[update]\nchannel = \"{channel}\"\n")).unwrap();
+        fs::write(home.join(channel), format!("[update]\nchannel = \"{channel}\"\n{labels}")).unwrap();
     }
     installed.sh("orama config apply one --yes --desktop-wallet");
     sign_elsewhere(&installed, &secret, "orama config apply two --yes");
@@ -95,6 +98,10 @@ fn eth_account_owns_a_cluster_through_the_socket_and_as_an_external_signer() {
          orama dev up --detach --without-guardians");
     let unlock = "orama node unlock --node-ip 127.78.0.3 --recovery node.recovery --tunnel never --passphrase-file passphrase";
     assert_eq!(sign_elsewhere(&installed, &secret, unlock)["phase"], "running");
+
+    sign_elsewhere(&installed, &secret, "orama backup init --passphrase-file passphrase");
+    installed.sh("orama backup create --output all.tar
+         orama backup verify --file all.tar --desktop-wallet --passphrase-file passphrase");
 
     installed.sh("orama login --env dev --desktop-wallet");
     assert_eq!(sign_elsewhere(&installed, &secret, "orama login --env dev")["status"], "signed in");

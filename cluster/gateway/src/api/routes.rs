@@ -28,6 +28,7 @@ use orama_protocol::refusals::Refusals;
 use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
 use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
+use orama_protocol::signing::{SIGNING_PATH, Signing};
 use orama_protocol::statement::{
     ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,
@@ -210,6 +211,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET STATEMENTS_PATH, READ, statements::list() -> [ClusterStatements];
     /// Get the latest revisions of the settings, without secrets
     GET SETTINGS_HISTORY_PATH, READ, statements::history() -> [SettingsHistory];
+    /// Get whether a wallet may sign the summary of a long text
+    GET SIGNING_PATH, READ, statements::signing() -> [Signing];
     /// Get the owner's latest statements with their secrets
     POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
     /// Get what a rotation of the cluster secret would change, or how far it is

@@ -56,6 +56,14 @@ pub async fn list_with_secrets(
     Ok(HttpResponse::Ok().json(statements.state(&agents).await?))
 }
 
+pub async fn signing(
+    _: request::NoQuery,
+    statements: web::Data<Statements>,
+    agents: web::Data<Agents>,
+) -> Result<HttpResponse, ApiError> {
+    Ok(HttpResponse::Ok().json(statements.signing(&agents).await?))
+}
+
 pub async fn history(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
     Ok(HttpResponse::Ok().json(SettingsHistory { revisions: registry.store(Registry::revisions).await? }))
 }

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, Refusal, Taken};
 use orama_protocol::ErrorBody;
+use orama_protocol::signing::{AGENT_SIGNING_PATH, Signing};
 use orama_protocol::statement::{
     AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, Delivery, NodeStatements,
     OwnerStatement, Receipt,
@@ -120,6 +121,22 @@ impl Statements {
     /// With secrets.
     pub async fn state(self: &Arc<Self>, agents: &Agents) -> Result<ClusterStatements, SqlError> {
         Ok(self.survey(agents).await?.1)
+    }
+
+    /// An unreachable node is no obstacle once the cluster has finalized a release that verifies summaries.
+    pub(crate) async fn signing(&self, agents: &Agents) -> Result<Signing, SqlError> {
+        let mut nodes = self.registry.store(Registry::nodes).await?;
+        nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        let answers = join_all(nodes.iter().map(|node| report(agents, node, AGENT_SIGNING_PATH))).await;
+        let finalization = self.registry.store(Registry::finalization).await?;
+        let version = finalization.filter(|it| it.finalized).and_then(|it| it.version);
+        let mut releases = answers.iter().flatten().filter_map(|node| node.release.as_ref());
+        let is_final = releases.any(|release| Some(&release.version) == version.as_ref());
+        Ok(Signing::new(nodes.iter().zip(&answers).find_map(|(Node { node_id, .. }, answer)| match answer {
+            Ok(node) if node.release.as_ref().is_some_and(|release| !release.can_roll_back) => None,
+            Ok(_) => Some(format!("{node_id} may still roll back; run `orama release finalize`")),
+            Err(why) => (!is_final || why == TOO_OLD).then(|| format!("{node_id}: {why}")),
+        })))
     }
 
     pub async fn run(self: Arc<Self>, agents: Agents) {

@@ -6,9 +6,12 @@ use std::sync::{Arc, Mutex};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
-use orama_protocol::finalize::{AGENT_FINALIZE_PATH, Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
+use orama_protocol::finalize::{
+    AGENT_FINALIZE_PATH, Finalization, Finalize, FinalizeCommand, FinalizeStep, NodeRelease,
+};
 use orama_protocol::recovery::SEALING_KEY_PATH;
 use orama_protocol::roles::{NodeRole, Roles};
+use orama_protocol::signing::{AGENT_SIGNING_PATH, SIGNING_PATH};
 use orama_protocol::statement::*;
 use orama_wallet::SecretKey;
 use orama_wallet::keystore::Cost;
@@ -40,7 +43,8 @@ fn settings(text: &str, cluster: &str, sequence: u64) -> OwnerStatement {
 fn answer(held: &Held, authority: &Authority, request: &HttpRequest, body: &[u8]) -> HttpResponse {
     let (held, release) = &mut *held.lock().unwrap();
     match request.path() {
-        AGENT_STATEMENTS_PATH => {
+        AGENT_SIGNING_PATH if release.version == "old" => return HttpResponse::NotFound().finish(),
+        AGENT_STATEMENTS_PATH | AGENT_SIGNING_PATH => {
             let head = |it: &OwnerStatement| StatementHead {
                 sequence: it.sequence,
                 sha256: it.sha256(),
@@ -90,6 +94,26 @@ pub fn start_agent(gateway: &Gateway, last: u8, owner: Option<u8>) -> Held {
 
 async fn state(gateway: &Gateway) -> ClusterStatements {
     serde_json::from_value(gateway.get(STATEMENTS_PATH).await.1).unwrap()
+}
+
+#[actix_web::test]
+async fn summaries_wait_until_no_node_can_run_a_release_that_rejects_them() {
+    let gateway = Gateway::start().await;
+    let obstacle = async || gateway.get(SIGNING_PATH).await.1["obstacle"].to_string();
+    for last in [5, 6] {
+        gateway.add_node(last, AGENT_TOKEN);
+    }
+    let first = start_agent(&gateway, 5, Some(1));
+    assert!(obstacle().await.contains("may still roll back"));
+    first.lock().unwrap().1.can_roll_back = false;
+    for (version, expected) in [("old", "unreachable"), ("2", "null")] {
+        let finalization = Finalization { version: Some(version.into()), finalized: true, waiting: None };
+        gateway.registry().set_finalization(&finalization).unwrap();
+        assert!(obstacle().await.contains(expected), "{version}");
+    }
+    let old = NodeRelease { version: "old".into(), finalized: true, ..NodeRelease::default() };
+    start_agent(&gateway, 6, Some(1)).lock().unwrap().1 = old;
+    assert!(obstacle().await.contains("too old"));
 }
 
 #[actix_web::test]

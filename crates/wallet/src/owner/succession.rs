@@ -254,7 +254,7 @@ impl Succession {
         };
         let next = Self { owner: owner.clone(), earlier, link };
         // Before anyone is asked to sign.
-        let longest = "0".repeat(131 * (owner.wallets().len() + next.link.holders.len()));
+        let longest = "0".repeat(132 * (owner.wallets().len() + next.link.holders.len()));
         if next.form(longest).to_text().len() > SUCCESSIONS_LIMIT_BYTES {
             return Err(OwnerError::TooLong);
         }

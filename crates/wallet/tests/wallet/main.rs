@@ -5,4 +5,5 @@ mod compatibility;
 mod previous;
 mod signatures;
 mod statements;
+mod summaries;
 mod vectors;

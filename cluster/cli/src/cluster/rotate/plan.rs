@@ -25,7 +25,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::output::Output;
 use crate::text::printable;
-use crate::wallet::Wallet;
+use crate::wallet::{Verifiers, Wallet};
 use crate::{statement, suggest};
 
 pub struct Plan {
@@ -172,7 +172,12 @@ impl Plan {
     }
 
     /// Makes the secret. It leaves this function only sealed.
-    pub fn sign(&self, wallet: &Wallet, output: &Output) -> Result<(RotationRequest, Access), Failure> {
+    pub fn sign(
+        &self,
+        wallet: &Wallet,
+        verifiers: Verifiers,
+        output: &Output,
+    ) -> Result<(RotationRequest, Access), Failure> {
         let secret = grant::fresh_secret(self.epoch()).map_err(refused)?;
         let access = Access::of(&secret)?;
         let issue = |member: &Member| {
@@ -185,11 +190,11 @@ impl Plan {
         let grants = self.members.iter().filter_map(issue).collect::<Result<_, _>>()?;
         let backup_key = self.backup_key(&secret)?;
 
-        let statement = self.signed(&self.rotation(&secret, &access), wallet, output)?;
+        let statement = self.signed(&self.rotation(&secret, &access), wallet, verifiers, output)?;
         output.progress("signing the new certificate of the gateways");
         let certificate_signature =
             wallet.sign_for(&self.owner, &Certificate(access.sha256()?).to_string())?;
-        let backup_key = backup_key.map(|key| self.signed(&key, wallet, output)).transpose()?;
+        let backup_key = backup_key.map(|key| self.signed(&key, wallet, verifiers, output)).transpose()?;
         Ok((RotationRequest { statement, grants, certificate_signature, backup_key }, access))
     }
 
@@ -217,10 +222,16 @@ impl Plan {
         Ok(decided(&self.statements, &self.owner)?.map(|old| BackupKey { signer, ..old }))
     }
 
-    fn signed<B: Body>(&self, body: &B, wallet: &Wallet, output: &Output) -> Result<OwnerStatement, Failure> {
+    fn signed<B: Body>(
+        &self,
+        body: &B,
+        wallet: &Wallet,
+        verifiers: Verifiers,
+        output: &Output,
+    ) -> Result<OwnerStatement, Failure> {
         let (sequence, _) = statement::position(&self.statements, B::KIND)?;
         let unsigned = draft(&self.statements.cluster, sequence, body).map_err(statement::unwritable)?;
-        statement::signed(unsigned, wallet, &self.owner, output)
+        statement::signed(unsigned, wallet, &self.owner, verifiers, output)
     }
 }
 
