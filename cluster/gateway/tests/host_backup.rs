@@ -1,16 +1,22 @@
 //! `orama backup` from end to end: CLI, gateway, rqlited, kubo, ipfs-cluster and an S3 server, all real and on loopback.
 
+#[path = "host_backup/garbage.rs"]
+mod garbage;
 mod harness;
 #[path = "host_backup/leave.rs"]
 mod leave;
 #[path = "../../../services/program.rs"]
 mod program;
+#[path = "../../../crates/backup/tests/support/proxy.rs"]
+mod proxy;
 #[path = "host_backup/rig.rs"]
 mod rig;
 #[path = "../../../crates/backup/tests/support/s3.rs"]
 mod s3;
 #[path = "host_backup/speed.rs"]
 mod speed;
+#[path = "host_backup/throttling.rs"]
+mod throttling;
 
 use std::fs;
 use std::path::Path;
@@ -367,6 +373,10 @@ async fn backups_are_scheduled_and_pruned_and_their_absence_is_an_alarm() {
     cluster.orama("backup create");
     fs::write(cluster.path("strict.toml"), format!("\u{feff}[backup]\r\n{settings}")).unwrap();
     assert_eq!(cluster.orama("backup prune --settings strict.toml --yes")["backups"], json!([newest["id"]]));
+
+    fs::write(cluster.path("hidden.toml"), format!("[backup]\n{}", settings.replace(s3::SECRET, "<secret>")))
+        .unwrap();
+    cluster.fails("backup list --settings hidden.toml", "hides secrets");
 
     let shown = ["backup status", "config get", "audit log", "monitor report"]
         .map(|line| cluster.run(line).stdout)

@@ -1,5 +1,6 @@
 //! Export and import of the data of services, in the formats that profiles can declare. All calls block.
 
+mod anchor;
 pub mod files;
 mod http;
 pub mod ipfs;

@@ -109,7 +109,7 @@ impl Endpoint {
             socket.set_tcp_nodelay(true)?;
             socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
             socket.set_read_timeout(Some(self.patience))?;
-            socket.set_write_timeout(Some(PATIENCE))?;
+            socket.set_write_timeout(Some(self.patience.max(PATIENCE)))?;
             let mut stream = TcpStream::from(socket);
             stream.write_all(head.as_bytes()).map(|()| stream)
         };
@@ -143,7 +143,7 @@ impl Response {
             return Ok(self.body);
         }
         let mut text = Vec::new();
-        let _partly = self.body.take(300).read_to_end(&mut text);
+        let _partly = self.body.take(500).read_to_end(&mut text);
         let text = String::from_utf8_lossy(&text).replace(char::is_control, " ");
         let kind = if self.status == 404 { ErrorKind::NotFound } else { ErrorKind::Other };
         Err(Error::new(kind, format!("{} answered {}: {}", self.from, self.status, text.trim())))

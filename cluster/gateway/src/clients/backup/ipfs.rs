@@ -7,10 +7,15 @@ use orama_backup::pins::{Lines, Pin};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::anchor::{self, Anchor};
 use super::{Body, Endpoint, LONG_PATIENCE};
 
 /// The name of a kubo pin that keeps staged content from garbage collection until the cluster pins it.
 pub const STAGED: &str = "orama-restore";
+/// `StorageGCWatermark` in kubo's profile.
+const WATERMARK_PERCENT: u64 = 65;
+/// A direct pin's block is buffered up to this size. kubo makes blocks of over 2 MiB only when forced to.
+const BLOCK_LIMIT_BYTES: u64 = 4 << 20;
 
 pub struct Peer {
     pub cluster: Endpoint,
@@ -90,14 +95,35 @@ impl Peer {
 
     /// What this node's kubo has pinned, for the cluster or for a client of its own.
     pub fn local_pins(&self, each: &mut dyn FnMut(Pin) -> Result<()>) -> Result<()> {
-        for (mode, direct) in [("recursive", false), ("direct", true)] {
+        // In this order, as a direct pin can become recursive in between.
+        for (mode, direct) in [("direct", true), ("recursive", false)] {
             let path = format!("/api/v0/pin/ls?stream=true&names=true&type={mode}");
             let mut lines = Lines::new(self.kubo.call("POST", &path)?.body()?);
             while let Some(LocalPin { cid, name }) = lines.read()? {
+                let name = if cid.starts_with(anchor::PREFIX) { STAGED.into() } else { name };
                 each(Pin { cid, direct, name, ..Pin::default() })?;
             }
         }
         Ok(())
+    }
+
+    /// The bytes that kubo uses, and those that it may use.
+    pub(crate) fn usage(&self) -> Result<(u64, u64)> {
+        let stat: Value = self.kubo.call("POST", "/api/v0/repo/stat?size-only=true")?.json()?;
+        stat["RepoSize"]
+            .as_u64()
+            .zip(stat["StorageMax"].as_u64())
+            .ok_or_else(|| Error::other("kubo reports no size"))
+    }
+
+    /// Collects garbage now if kubo would at its next round, and returns whether it did.
+    pub(crate) fn collect_if_due(&self) -> Result<bool> {
+        let (used, limit) = self.usage()?;
+        if used <= limit / 100 * WATERMARK_PERCENT { Ok(false) } else { self.collect().map(|()| true) }
+    }
+
+    fn collect(&self) -> Result<()> {
+        self.kubo.with_patience(LONG_PATIENCE).call("POST", "/api/v0/repo/gc?silent=true")?.text().map(drop)
     }
 
     /// A CAR file, or the block of a direct pin. kubo checks the hash of each block of a CAR file as it sends it.
@@ -126,16 +152,39 @@ impl Peer {
         }
     }
 
-    /// Imports the content, pins it on this node, and reads it back.
-    pub fn stage(&self, pin: &Pin, content: &mut dyn Read) -> Result<()> {
-        let path = if pin.direct {
-            let format: Value = serde_json::from_str(&self.rpc_text("cid/format", pin, "&f=%25h+%25L")?)?;
-            let (hash, length) =
-                format["Formatted"].as_str().and_then(|it| it.split_once(' ')).unwrap_or_default();
-            url("/api/v0/block/put", [("mhtype", hash.into()), ("mhlen", length.into())])
+    fn format_cid(&self, pin: &Pin, options: &str) -> Result<String> {
+        let answer: Value = serde_json::from_str(&self.rpc_text("cid/format", pin, options)?)?;
+        let formatted = answer["Formatted"].as_str().filter(|text| !text.is_empty());
+        formatted.map(str::to_owned).ok_or_else(|| Error::other("a CID is malformed"))
+    }
+
+    /// Returns the pinned anchor that keeps the content from garbage collection. An oversized block gets none.
+    fn import(&self, pin: &Pin, content: &mut dyn Read) -> Result<Option<Pin>> {
+        // kubo stores blocks by their hash alone, and does not follow the links of a raw one.
+        let codec = if pin.direct { "&mc=raw" } else { "" };
+        let target = self.format_cid(pin, &format!("&f=%25S&v=1&b=base16{codec}"))?;
+        let target = base16ct::lower::decode_vec(target).map_err(|_| Error::other("a CID is malformed"))?;
+        let Anchor { cid, mut car } = Anchor::new(&target)?;
+        if pin.direct {
+            let mut block = Vec::new();
+            if content.take(BLOCK_LIMIT_BYTES).read_to_end(&mut block)? as u64 == BLOCK_LIMIT_BYTES {
+                let format = self.format_cid(pin, "&f=%25h+%25L")?;
+                let (hash, length) = format.split_once(' ').unwrap_or_default();
+                let path = url("/api/v0/block/put", [("mhtype", hash.into()), ("mhlen", length.into())]);
+                return self.upload(&path, &mut block.chain(content)).map(|_| None);
+            }
+            car.extend(anchor::section(&[&target, &block]));
         } else {
-            "/api/v0/dag/import?pin-roots=false&silent=true".into()
-        };
+            anchor::skip_header(content)?;
+        }
+        let answer = self.upload("/api/v0/dag/import?pin-roots=true", &mut car.chain(content))?;
+        match serde_json::from_str::<Value>(&answer)?["Root"]["PinErrorMsg"].as_str() {
+            Some("") => Ok(Some(Pin { cid, ..Pin::default() })),
+            _ => Err(Error::other(format!("cannot pin it: {:.500}", answer.replace(char::is_control, " ")))),
+        }
+    }
+
+    fn upload(&self, path: &str, content: &mut dyn Read) -> Result<String> {
         let boundary = crate::token::generate().map_err(Error::other)?.expose()[..48].to_owned();
         let head = format!(
             "--{boundary}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"content\"\r\n\
@@ -144,13 +193,29 @@ impl Peer {
         let tail = format!("\r\n--{boundary}--\r\n");
         let (path, kind) =
             (format!("{path}&allow-big-block=true"), format!("multipart/form-data; boundary={boundary}"));
-        self.kubo.post(&path, &kind, &mut head.as_bytes().chain(content).chain(tail.as_bytes()))?.text()?;
+        // kubo reads nothing until a running collection has ended.
+        let kubo = self.kubo.with_patience(LONG_PATIENCE);
+        kubo.post(&path, &kind, &mut head.as_bytes().chain(content).chain(tail.as_bytes()))?.text()
+    }
 
+    /// Imports the content, pins it on this node, and reads it back.
+    pub fn stage(&self, pin: &Pin, content: &mut dyn Read) -> Result<()> {
+        let anchor = self.import(pin, content).map_err(|error| {
+let is_full = ["no space left", "quota exceeded"].iter().any(|cause| error.to_string().contains(cause));
+if !is_full || self.collect().is_err() {
+return error;
+}
+let node = self.kubo.address.ip();
+Error::other(format!("ipfs on {node} ran out of space and has collected its garbage; repeat the restore, or raise the quota"))
+})?;
         let (recursive, direct) = (self.has_local_pin(pin, "recursive")?, self.has_local_pin(pin, "direct")?);
         if !(recursive || direct && pin.direct) {
             // A pin that replaces a client's must not be removed as staged.
             let name = if direct { "" } else { STAGED };
             self.rpc_text("pin/add", pin, &format!("&recursive={}&name={name}", !pin.direct))?;
+        }
+        if let Some(anchor) = anchor {
+            self.rpc_text("pin/rm", &anchor, "")?;
         }
         std::io::copy(&mut self.export(pin)?, &mut std::io::sink()).map(drop)
     }

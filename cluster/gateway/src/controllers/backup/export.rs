@@ -15,8 +15,6 @@ use crate::clients::backup::files::Folder;
 use crate::clients::backup::ipfs::{Peer, STAGED};
 use crate::clients::backup::{LONG_PATIENCE, first_of};
 
-/// The cluster's pins are read from this many peers, as one that has just joined may not know them all.
-const PINSETS: usize = 3;
 /// A node whose connections fail this often in a row is skipped, as each may take a minute.
 const FAILURES_MAX: usize = 20;
 /// Parts of a backup, so that its manifest and the statement of its restore stay within their limits.
@@ -115,8 +113,9 @@ impl Export<'_> {
 
     fn pins(&mut self, name: &str, peers: &[Peer]) -> Put {
         let mut content = self.writer.begin_pins();
-        let (mut list, failed) = self.gather(peers, &mut content).map_err(PutError::Source)?;
-        // Any kubo may have pins that no other knows of.
+        let mut held = Spool::new(self.job).map_err(PutError::Source)?;
+        let (mut list, failed) = self.gather(peers, &mut content, &mut held).map_err(PutError::Source)?;
+        // Any node may have pins that no other knows of.
         let unlisted = failed + self.services.unreachable + self.services.by_name[name].differing;
         if unlisted > 0 {
             self.writer.gap(format!("{name}: the local pins of {unlisted} nodes that could not be asked"));
@@ -124,11 +123,14 @@ impl Export<'_> {
         self.writer.claim(name, &mut content, !self.full).map_err(PutError::Sink)?;
         // Content that every node was asked for and none has is not in the cluster either, so that is no gap.
         let mut in_doubt = self.services.nodes > peers.len();
-        for peer in peers {
+        // The second round finds content that is stored, but not pinned yet or any more.
+        for (peer, is_second) in
+            [false, true].into_iter().flat_map(|round| peers.iter().map(move |peer| (peer, round)))
+        {
             if content.missing() == 0 {
                 break;
             }
-            match self.copy_from(name, peer, &mut content) {
+            match self.copy_from(name, peer, &mut content, is_second.then_some(&mut list)) {
                 Ok(()) => {}
                 Err(PutError::Source(error)) => {
                     self.job.check().map_err(PutError::Sink)?;
@@ -138,6 +140,9 @@ impl Export<'_> {
                 Err(error) => return Err(error),
             }
         }
+        // Unpinned and collected since the backup began.
+        in_doubt |=
+            held.pins().map_err(PutError::Source)?.any(|pin| !pin.is_ok_and(|pin| !content.lacks(&pin)));
         if in_doubt && content.missing() > 0 {
             self.writer.gap(format!("{name}: the content of {} pins", content.missing()));
         }
@@ -145,39 +150,42 @@ impl Export<'_> {
     }
 
     /// The cluster's pins first, as they have the options, then those that clients made on single nodes.
-    /// Also returns how many nodes did not list theirs.
-    fn gather(&mut self, peers: &[Peer], content: &mut Content) -> Result<(Spool, usize)> {
+    /// Also returns how many nodes did not list theirs. `held` receives the pins whose content a node has.
+    fn gather(&mut self, peers: &[Peer], content: &mut Content, held: &mut Spool) -> Result<(Spool, usize)> {
         let (job, mut list, mut fatal) = (self.job, Spool::new(self.job)?, None);
         let mut add = |pin: Pin| {
             let added = job.check().and_then(|()| if content.add(&pin)? { list.push(&pin) } else { Ok(()) });
             added.map_err(|error| Error::from(fatal.insert(error).kind()))
         };
-        let (mut pinsets, mut last, mut failed) = (0, Ok(()), 0);
-        for peer in peers {
-            if pinsets < PINSETS {
-                last = peer.cluster_pins(&mut add);
-                pinsets += usize::from(last.is_ok());
-            }
-        }
-        for peer in peers {
-            if let Err(error) = peer.local_pins(&mut |pin| if pin.name == STAGED { Ok(()) } else { add(pin) })
-            {
+        // A new pin may be known only to the peer that acknowledged it.
+        let pinsets = Vec::from_iter(peers.iter().map(|peer| peer.cluster_pins(&mut add)));
+        let mut add_local =
+            |pin: Pin| if pin.name == STAGED { Ok(()) } else { held.push(&pin).and_then(|()| add(pin)) };
+        let mut failed = 0;
+        for (peer, pinset) in peers.iter().zip(pinsets) {
+            if let Err(error) = peer.local_pins(&mut add_local).and(pinset) {
                 self.report(&format!("cannot list the pins that only {} has: {error}", peer.kubo.address));
                 failed += 1;
             }
         }
-        fatal.or(last.err().filter(|_| pinsets == 0)).map_or(Ok((list, failed)), Err)
+        fatal.map_or(Ok((list, failed)), Err)
     }
 
-    /// Stores what this node has pinned and the backup lacks. Goes on after a pin that fails.
-    fn copy_from(&self, name: &str, peer: &Peer, content: &mut Content) -> Put {
-        let mut wanted = Spool::new(self.job).map_err(PutError::Source)?;
-        let listed = peer.local_pins(&mut |pin| if content.lacks(&pin) { wanted.push(&pin) } else { Ok(()) });
+    /// Stores what the backup lacks of `wanted`, or else of this node's pins. Goes on after a pin that fails.
+    fn copy_from(&self, name: &str, peer: &Peer, content: &mut Content, wanted: Option<&mut Spool>) -> Put {
+        let (mut pinned, may_lack) = (Spool::new(self.job).map_err(PutError::Source)?, wanted.is_some());
+        let listed = if may_lack { Ok(()) } else { peer.local_pins(&mut |pin| pinned.push(&pin)) };
         let (mut said, mut failed, mut in_a_row) = (Instant::now(), listed.err(), 0);
-        for pin in wanted.pins().map_err(PutError::Source)? {
+        for pin in wanted.unwrap_or(&mut pinned).pins().map_err(PutError::Source)? {
             let pin = self.job.check().and(pin).map_err(PutError::Source)?;
+            if !content.lacks(&pin) {
+                continue;
+            }
             self.job.say_sometimes(&mut said, || format!("{name}: {} pins left", content.missing()));
-            let data = peer.export(&pin).map_err(PutError::Source);
+            let data = match peer.export(&pin) {
+                Err(error) if may_lack && error.to_string().contains("not found locally") => continue,
+                data => data.map_err(PutError::Source),
+            };
             match data.and_then(|data| self.writer.content(content, &pin, self.job.watch(&pin.cid, data))) {
                 Ok(()) => in_a_row = 0,
                 Err(PutError::Source(error)) => {

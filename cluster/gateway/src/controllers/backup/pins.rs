@@ -1,6 +1,7 @@
 //! Restores pins. Content is staged on one node each, under a local pin; the switch adds it to the cluster's pins.
 //! Pins that were made after the backup stay.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{Error, Read, Result};
 use std::time::{Duration, Instant};
@@ -19,7 +20,9 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 struct Holder {
     peer: Peer,
     id: String,
-    staged_bytes: u64,
+    free_bytes: u64,
+    /// Garbage collection has run during this restore.
+    collected: bool,
 }
 
 pub struct StagedPins {
@@ -38,7 +41,15 @@ fn digest(pin: &Pin) -> [u8; 16] {
 
 impl StagedPins {
     pub fn new(job: &Job, peers: Vec<Peer>, list: impl Read) -> Result<Self> {
-        let holder = |peer: Peer| Some(Holder { id: peer.id().ok()?, peer, staged_bytes: 0 });
+        let holder = |peer: Peer| {
+            let (used, limit) = peer.usage().ok()?;
+            Some(Holder {
+                id: peer.id().ok()?,
+                peer,
+                free_bytes: limit.saturating_sub(used),
+                collected: false,
+            })
+        };
         let holders: Vec<_> = peers.into_iter().filter_map(holder).collect();
         if holders.is_empty() {
             return Err(Error::other("it does not answer on any node"));
@@ -59,7 +70,7 @@ impl StagedPins {
         Ok(staged)
     }
 
-    /// On a node that should have it already, or else on the one that has received least.
+    /// On a node that should have it already, or else on the one with most room.
     pub fn stage(&mut self, pin: &Pin, content: &mut dyn Read) -> Result<()> {
         let Some(place) = self.places.get_mut(&digest(pin)) else {
             // It has expired, or the owner did not sign it.
@@ -67,11 +78,14 @@ impl StagedPins {
         };
         let allocated = self.holders[0].peer.allocations(pin)?.unwrap_or_default();
         let holders = self.holders.iter_mut().enumerate();
-        let chosen = holders.min_by_key(|(_, holder)| (!allocated.contains(&holder.id), holder.staged_bytes));
+        let chosen =
+            holders.min_by_key(|(_, holder)| (!allocated.contains(&holder.id), Reverse(holder.free_bytes)));
         let (index, holder) = chosen.expect("there is a holder");
+        // No collection can make room during an import. One that fails may need the blocks that this restore brings.
+        holder.collected = holder.collected || holder.peer.collect_if_due().unwrap_or(true);
         let mut content = Digest::new(content);
         holder.peer.stage(pin, &mut content).map_err(context(&pin.cid))?;
-        holder.staged_bytes += content.size();
+        holder.free_bytes = holder.free_bytes.saturating_sub(content.size());
         *place = Some(index as u16);
         Ok(())
     }
