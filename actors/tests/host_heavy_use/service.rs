@@ -53,7 +53,7 @@ fn variables() -> Variables {
     Variables { node_id: orama_protocol::node_id(ADDRESS), wg_ip: ADDRESS.into(), joins: None }
 }
 
-fn built(service: &str) -> PathBuf {
+pub fn built(service: &str) -> PathBuf {
     let (module, package, tags, name) = match service {
         "rqlite" | "registry" => {
             ("rqlite", "github.com/rqlite/rqlite/v8/cmd/rqlited", ",sqlite_omit_load_extension", "rqlited")

@@ -1,5 +1,8 @@
 //! One cache: what is put at one node is got at all, and outlives any of them.
 
+#[path = "../host_clients/session.rs"]
+mod session;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -132,4 +135,54 @@ async fn the_memory_bound_is_for_all_dmaps_together() {
     let kept = keys().filter(|key| ask(&format!("DM.GET {key}")) == value).count() * value.len();
     assert!((8 << 20..18 << 20).contains(&kept), "{kept} bytes");
     assert_eq!(ask("DM.GET first key"), "value");
+}
+
+fn redis_cli(cluster: &Cluster, node: u8, line: &str) -> Vec<String> {
+    let output = session::redis_cli(cluster.ip(node)).args(line.split(' ')).output().unwrap();
+    String::from_utf8(output.stdout).unwrap().split_whitespace().map(str::to_owned).collect()
+}
+
+#[actix_rt::test]
+async fn commands_have_the_same_result_at_every_member() {
+    let cluster = cluster(178);
+    begin(&cluster, 3).await;
+    let is_settled = |node: u8| {
+        let stats =
+            ask(&cluster, node, "STATS").and_then(|it| serde_json::from_str::<serde_json::Value>(&it).ok());
+        stats.and_then(|it| Some(it["partitions"].as_object()?.len())).filter(|owned| *owned > 0)
+    };
+    cluster
+        .wait("one owner for each partition", async || {
+            (1..=3).map(is_settled).sum::<Option<usize>>().filter(|all| *all == 71)
+        })
+        .await;
+    session::olric(&[1, 2, 3].map(|node| cluster.ip(node)));
+
+    let mut subscriber = session::redis_cli(cluster.ip(1));
+    let mut subscriber =
+        subscriber.args(["SUBSCRIBE", "news"]).stdout(std::process::Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(subscriber.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.nth(2).unwrap(), "1");
+    assert_eq!(redis_cli(&cluster, 2, "PUBLISH news hello"), ["1"]);
+    assert_eq!(lines.nth(2).unwrap(), "hello");
+    subscriber.kill().unwrap();
+    subscriber.wait().unwrap();
+}
+
+#[actix_rt::test]
+async fn a_scan_misses_no_key_when_its_partition_is_compacted() {
+    let cluster = alone(179, &[]).await;
+    let ask = |command: &str| ask(&cluster, 1, command).expect("an answer");
+    let scan =
+        |cursor: &str, count: usize| redis_cli(&cluster, 1, &format!("DM.SCAN 0 m {cursor} COUNT {count}"));
+    (0..500).for_each(|key| assert_eq!(ask(&format!("DM.PUT m {key} value")), "+OK"));
+    let keys = scan("0", 500).split_off(1);
+    for (key, bytes) in keys.iter().zip([100_000].into_iter().chain([1; 500])) {
+        assert_eq!(ask(&format!("DM.PUT m {key} {}", "v".repeat(bytes))), "+OK");
+    }
+    let cursor = scan("0", 2).remove(0);
+    assert_eq!(ask(&format!("DM.DEL m {}", keys[0])), ":1");
+    cluster.wait("a compaction", async || (scan("0", 1)[0] != cursor).then_some(())).await;
+    let rest = scan(&cursor, 500).split_off(1);
+    assert!(keys.len() > 3 && keys[2..].iter().all(|key| rest.contains(key)), "{rest:?} of {keys:?}");
 }
