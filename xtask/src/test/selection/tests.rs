@@ -88,8 +88,8 @@ fn every_row_that_boots_something_names_its_images() {
 
 #[test]
 fn only_what_the_rows_need_is_installed_and_built() {
-    let small = Wanted { images: ["Small".to_owned()].into(), ..Wanted::default() };
-    assert_eq!(wanted(&rows("--only demo_cluster"), false).unwrap(), small);
+    let image = Wanted { images: ["Patient".to_owned()].into(), ..Wanted::default() };
+    assert_eq!(wanted(&rows("--only demo_cluster"), false).unwrap(), image);
     assert_eq!(wanted(&rows("unit"), true).unwrap(), Wanted::default());
     assert_eq!(rows("unit")[0].needs(), []);
     assert!(rows("process").iter().all(|row| !row.needs().contains(&Need::Qemu)));
