@@ -201,13 +201,15 @@ impl Peer {
     /// Imports the content, pins it on this node, and reads it back.
     pub fn stage(&self, pin: &Pin, content: &mut dyn Read) -> Result<()> {
         let anchor = self.import(pin, content).map_err(|error| {
-let is_full = ["no space left", "quota exceeded"].iter().any(|cause| error.to_string().contains(cause));
-if !is_full || self.collect().is_err() {
-return error;
-}
-let node = self.kubo.address.ip();
-Error::other(format!("ipfs on {node} ran out of space and has collected its garbage; repeat the restore, or raise the quota"))
-})?;
+            let is_full =
+                ["no space left", "quota exceeded"].iter().any(|cause| error.to_string().contains(cause));
+            if !is_full || self.collect().is_err() {
+                return error;
+            }
+            let node = self.kubo.address.ip();
+            let next = "repeat the restore, or raise the quota";
+            Error::other(format!("ipfs on {node} ran out of space and has collected its garbage; {next}"))
+        })?;
         let (recursive, direct) = (self.has_local_pin(pin, "recursive")?, self.has_local_pin(pin, "direct")?);
         if !(recursive || direct && pin.direct) {
             // A pin that replaces a client's must not be removed as staged.
