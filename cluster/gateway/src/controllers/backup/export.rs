@@ -160,7 +160,7 @@ impl Export<'_> {
         // A new pin may be known only to the peer that acknowledged it.
         let pinsets = Vec::from_iter(peers.iter().map(|peer| peer.cluster_pins(&mut add)));
         let mut add_local =
-            |pin: Pin| if pin.name == STAGED { Ok(()) } else { held.push(&pin).and_then(|()| add(pin)) };
+            |pin: Pin| held.push(&pin).and_then(|()| if pin.name == STAGED { Ok(()) } else { add(pin) });
         let mut failed = 0;
         for (peer, pinset) in peers.iter().zip(pinsets) {
             if let Err(error) = peer.local_pins(&mut add_local).and(pinset) {
