@@ -214,6 +214,23 @@ async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_lead
     check(&cluster, 1, repaired).await;
 }
 
+/// The steps in upgrading.md. With an empty WAL, the released program takes a snapshot that lacks the open transaction.
+#[actix_rt::test]
+async fn rows_that_a_released_snapshot_lacks_are_kept_by_a_commit_and_another_snapshot() {
+    let cluster = started(168, &[&OLD]).await;
+    for step in [
+        r#"execute ["CREATE TABLE a (id)"] => ok"#,
+        r#"load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists
+            execute ["INSERT INTO a VALUES (1)"] => ok"#,
+        r#"execute ["COMMIT"] => ok"#,
+    ] {
+        check(&cluster, 1, step).await;
+        assert_eq!(call(&cluster, 1, "/snapshot", Some("")).await.unwrap(), "");
+    }
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[1]]"#).await;
+}
+
 #[actix_rt::test]
 async fn a_recovery_keeps_acknowledged_rows_even_if_they_violate_a_deferred_key() {
     let cluster = started(166, &[&OLD]).await;
