@@ -41,7 +41,8 @@ fn check_committed(leader: &Endpoint) -> Result<()> {
         leader.post("/db/execute?transaction", "application/json", &mut &br#"["SELECT 1"]"#[..])?;
     match rows(response.json()?) {
         Err(error) if error.to_string().contains("within a transaction") => Err(Error::other(
-            "a client has left a transaction open; send COMMIT to /db/execute, and update all nodes",
+            "a client has left a transaction open; send COMMIT to /db/execute, then POST /snapshot to \
+             every replica, and only then update all nodes",
         )),
         other => other.map(drop),
     }
