@@ -44,9 +44,11 @@ impl Reply {
         const ROOT: &str = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
         let text = self.text();
         let rest = text.split_once("<ListBucketResult")?.1.split_once('>')?.1.trim_end();
-        ListObjectsV2::parse_response(&[ROOT, rest].concat())
-            .ok()
-            .filter(|_| rest.ends_with("</ListBucketResult>"))
+        let page = ListObjectsV2::parse_response(&[ROOT, rest].concat()).ok()?;
+        // Pruning from a partial list would delete content that an unlisted backup needs.
+        let is_partial =
+            element(rest, "IsTruncated") == Some("true") && page.next_continuation_token.is_none();
+        (rest.ends_with("</ListBucketResult>") && !is_partial).then_some(page)
     }
 
     /// The bytes at this offset, and the size of their object.

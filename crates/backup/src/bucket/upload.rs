@@ -117,7 +117,9 @@ impl Bucket {
         };
         if read_piece(content, &mut first)? < PIECE_BYTES {
             let put = Request { body: Some(&first), ..marked };
-            return self.call(Method::Put, put, |_| Some(())).or_else(unless_stored);
+            return self
+                .call(Method::Put, put, |reply| reply.header("etag").map(drop))
+                .or_else(unless_stored);
         }
         let create = Request { query: &[("uploads", "")], body: Some(&[]), ..marked };
         let id = self.call(Method::Post, create, |reply| {

@@ -103,6 +103,22 @@ fn a_refused_retry_succeeds_only_if_this_upload_is_stored() {
 }
 
 #[test]
+fn neither_a_web_page_nor_a_partial_listing_counts_as_success() {
+    let (_folder, server) = start();
+    let bucket = proxy::bucket(server.address, |request| {
+        if request.has("PUT") {
+            return response(200, "", "<html>Sign in</html>");
+        }
+        let reply = String::from_utf8(request.forward()).unwrap();
+        reply.replace(">false</IsTruncated>", ">true</IsTruncated> ").into()
+    });
+    let bucket = bucket.with_patience(Duration::ZERO);
+    for result in [bucket.put("a", &mut &b"a"[..]), bucket.list("", &mut |_| Ok(()))] {
+        assert!(result.unwrap_err().to_string().contains("not that of an S3 server"));
+    }
+}
+
+#[test]
 fn throttling_is_waited_out_for_as_long_as_the_server_asks() {
     let (_folder, server) = start();
     let (times, first) = (Arc::new(Mutex::new(Vec::new())), OnceLock::new());
