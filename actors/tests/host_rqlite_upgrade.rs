@@ -80,9 +80,17 @@ async fn run(cluster: &Cluster, node: u8, program: &Path) {
     if cluster.is_started(node) {
         cluster.cut(node);
     }
+    start(cluster, node, program, (node != 1).then_some(JoinAs::Replica)).await;
+}
+
+async fn start(cluster: &Cluster, node: u8, program: &Path, joins: Option<JoinAs>) {
     let _absent = fs::remove_file(cluster.program());
     std::os::unix::fs::symlink(program, cluster.program()).unwrap();
-    cluster.start(node, (node != 1).then_some(JoinAs::Replica), &[]);
+    cluster.start(node, joins, &[]);
+    until_ready(cluster, node).await;
+}
+
+async fn until_ready(cluster: &Cluster, node: u8) {
     let ready = async || {
         call(cluster, node, "/readyz?sync&timeout=1s", None).await.filter(|text| text.contains("sync ok"))
     };
@@ -139,23 +147,53 @@ async fn both_releases_get_the_same_data_from_generated_requests() {
     for (seed, programs) in [(1, [&**NEW, &**OLD]), (2, [&**OLD, &**NEW])] {
         start_empty(&cluster, &programs).await;
         let mut grammar = grammar::Grammar::new(seed);
-        for step in 0..=1500 {
-            let requests = grammar.expand(if step == 0 { "schema" } else { "request" });
-            // The released program draws its own rowids, and as a leader can block its queue.
-            let is_usable = |text: &&str| !text.contains("random_rowid (token)") && !text.contains("?queue");
-            for request in requests.split(" >> ").filter(is_usable).map(request::Request::parse) {
-                if !request.has("query") {
-                    call(&cluster, 1, &request.path, Some(&request.body())).await.expect(&requests);
-                }
-            }
-            if step % 50 == 0 {
-                println!("seed {seed}, step {step}");
-                let reset = r#"["COMMIT", "ROLLBACK", "PRAGMA query_only = 0"]"#;
-                call(&cluster, 1, "/db/execute", Some(reset)).await.unwrap();
-                common_digest(&cluster, &[1, 2]).await;
+        send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
+        for round in 0..30 {
+            println!("seed {seed}, round {round}");
+            send_generated(&cluster, 1, &mut grammar, &["request"; 50]).await;
+            common_digest(&cluster, &[1, 2]).await;
+        }
+    }
+}
+
+/// Ends with no transaction open, whichever release leads.
+async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Grammar, rules: &[&'static str]) {
+    for rule in rules {
+        let requests = grammar.expand(rule);
+        // The released program draws its own rowids, and as a leader can block its queue.
+        let is_usable = |text: &&str| !text.contains("random_rowid (token)") && !text.contains("?queue");
+        for request in requests.split(" >> ").filter(is_usable).map(request::Request::parse) {
+            if !request.has("query") {
+                call(cluster, node, &request.path, Some(&request.body())).await.expect(&requests);
             }
         }
     }
+    let reset = r#"["COMMIT", "ROLLBACK", "PRAGMA query_only = 0"]"#;
+    call(cluster, node, "/db/execute", Some(reset)).await.unwrap();
+}
+
+#[actix_rt::test]
+async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
+    let (cluster, mut grammar) = (started(169, &[&OLD]).await, grammar::Grammar::new(3));
+    cluster.set_members(&[1, 2, 3]);
+    for node in [2, 3] {
+        start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
+    }
+    send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
+    check(&cluster, 1, r#"execute ["CREATE TABLE restarts (id)"] => ok"#).await;
+    for program in [&**NEW, &**OLD] {
+        for (node, other) in [(1, 2), (2, 3), (3, 1)] {
+            println!("node {node} restarts with {}", program.display());
+            cluster.stop(node);
+            until_ready(&cluster, other).await;
+            send_generated(&cluster, other, &mut grammar, &["request"; 50]).await;
+            check(&cluster, other, r#"execute ["INSERT INTO restarts VALUES (random())"] => ok"#).await;
+            start(&cluster, node, program, Some(JoinAs::Voter)).await;
+            send_generated(&cluster, node, &mut grammar, &["request"; 50]).await;
+            common_digest(&cluster, &[1, 2, 3]).await;
+        }
+    }
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM restarts"] => [[6]]"#).await;
 }
 
 #[actix_rt::test]

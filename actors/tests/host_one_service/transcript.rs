@@ -63,7 +63,7 @@ pub async fn check(cluster: &Cluster, node: u8, transcript: &str) {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Compares these replicas, of which node 1 leads, and returns their digest.
+/// Compares these replicas, which include node 1 and the leader, and returns their digest.
 pub async fn common_digest(cluster: &Cluster, nodes: &[u8]) -> String {
     let latest = async |node: u8| {
         let replica: Value = serde_json::from_str(&call(cluster, node, "/replica", None).await?).ok()?;
@@ -73,7 +73,10 @@ pub async fn common_digest(cluster: &Cluster, nodes: &[u8]) -> String {
     let before = latest(1).await;
     // A snapshot cancels a comparison, so one that has no result is requested again.
     let compared = async || {
-        call(cluster, 1, "/replica/check", Some("")).await?;
+        for node in nodes {
+            // Only the leader accepts it.
+            call(cluster, *node, "/replica/check", Some("")).await?;
+        }
         for _ in 0..30 {
             let checks = futures_util::future::join_all(nodes.iter().map(|node| latest(*node))).await;
             let index = |check: &Option<(u64, String)>| check.as_ref().map(|check| check.0);
