@@ -46,11 +46,12 @@ pub async fn find_agent(
 
 /// The same, or one that has left.
 pub async fn find_former(registry: &web::Data<Registry>, node_id: String) -> Result<Node, ApiError> {
-    let id = node_id.clone();
-    let former = registry.store(move |registry| registry.former_node(&id)).await?;
-    match former {
-        Some(former) => Ok(former),
-        None => find_agent(registry, Some(node_id), None).await,
+    // In the other order, both reads would miss a node that is removed between them.
+    match find_agent(registry, Some(node_id.clone()), None).await {
+        Err(error) if error.status == StatusCode::NOT_FOUND => {
+            registry.store(move |registry| registry.former_node(&node_id)).await?.ok_or(error)
+        }
+        found => found,
     }
 }
 
@@ -81,3 +82,7 @@ pub async fn find_any(
     let found = registry.store(move |registry| registry.node(&key)).await?;
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no node {name}")))
 }
+
+#[cfg(test)]
+#[path = "lookup_tests.rs"]
+mod tests;

@@ -1,0 +1,32 @@
+//! Lookups while the registry changes.
+
+use super::*;
+use crate::clients::sql::sqlite::Sqlite;
+use crate::clients::sql::{Row, Sql, SqlError, Statement};
+
+/// Removes every node once a read is done.
+struct Removing(std::sync::Arc<dyn Sql>);
+
+impl Sql for Removing {
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.0.execute(statements)
+    }
+
+    fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        let rows = self.0.query(statement)?;
+        self.execute(&[Statement { sql: "DELETE FROM wireguard_peers", values: vec![] }]).map(|_| rows)
+    }
+}
+
+#[actix_web::test]
+async fn a_node_is_found_during_and_after_its_removal() {
+    let store = Removing(std::sync::Arc::new(Sqlite::in_memory()));
+    Registry::new(Box::new(store.0.clone())).unwrap();
+    let sql = "INSERT INTO wireguard_peers (node_id, wg_ip, public_key, public_ip, wg_port, confirmed_at, role, phase)
+               VALUES ('node-10.0.0.2', '10.0.0.2', 'key', '192.0.2.1', 1, 1, 'agent', 'running')";
+    store.execute(&[Statement { sql, values: vec![] }]).unwrap();
+    let registry = web::Data::new(Registry::migrated(Box::new(store)));
+    for phase in ["running", "left"] {
+        assert_eq!(find_former(&registry, "node-10.0.0.2".into()).await.unwrap().phase, phase);
+    }
+}
