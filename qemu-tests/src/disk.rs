@@ -15,6 +15,8 @@ use crate::process::search_path;
 const SECTOR_BYTES: u64 = 512;
 /// Header, metadata and key slots all end before this; cryptsetup wants some payload behind them.
 const HEADER_BYTES: u64 = 64 << 20;
+/// Both copies of a node's LUKS2 metadata.
+const METADATA_BYTES: u64 = 2 << 20;
 /// Type of the token with the early state.
 const TOKEN_TYPE: &str = "orama-node";
 
@@ -97,6 +99,21 @@ pub fn flip_bit(disk: &Path, offset: u64) -> Result<(), DiskError> {
         .map_err(|source| DiskError::File { what: "flipping a bit of", path: disk.to_owned(), source })
 }
 
+/// A running node rewrites one copy after the other, so a single read can find both half written. Two equal reads show a
+/// state that the disk really had.
+fn metadata_at_one_instant(disk: &File, header: Extent) -> std::io::Result<Vec<u8>> {
+    let mut previous = Vec::new();
+    for _ in 0..1000 {
+        let mut bytes = vec![0; header.length.min(METADATA_BYTES) as usize];
+        disk.read_exact_at(&mut bytes, header.offset)?;
+        if bytes == previous {
+            return Ok(bytes);
+        }
+        previous = bytes;
+    }
+    Err(std::io::Error::other("it keeps changing"))
+}
+
 /// A LUKS2 header in a file of its own, cut out of a disk.
 pub struct Header {
     path: PathBuf,
@@ -109,6 +126,14 @@ impl Header {
         let whole = partition(disk, "orama-data")?;
         let extent = Extent { offset: whole.offset, length: whole.length.min(HEADER_BYTES) };
         copy(disk, extent.offset, to, 0, extent.length)?;
+        let (from, header) = (open(disk)?, open(to)?);
+        metadata_at_one_instant(&from, extent)
+            .and_then(|metadata| header.write_all_at(&metadata, 0))
+            .map_err(|source| DiskError::File {
+                what: "copying the header of",
+                path: disk.to_owned(),
+                source,
+            })?;
         Ok(Self { path: to.to_owned(), extent })
     }
 
