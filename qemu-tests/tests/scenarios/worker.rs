@@ -245,14 +245,22 @@ fn the_members_remove_a_worker_that_is_off(owned: &mut OwnedCluster) {
     let unfinished = disabled.expect_err("one node is off");
     assert!(unfinished.message().contains("not every node has them yet"), "{unfinished}");
     let database = database(owned, FIRST);
-    owned.wait("its removal from rqlite", || {
-        match database.get(address(FIRST), "/nodes?nonvoters&timeout=1s").map(|answer| answer.text()) {
+    let is_removed =
+        || match database.get(address(FIRST), "/nodes?nonvoters&timeout=1s").map(|answer| answer.text()) {
             Ok(members) if members.contains(&id(FIRST)) && !members.contains(&node_id) => Ok(()),
             other => Err(other),
-        }
-    });
+        };
+    owned.wait("its removal from rqlite", is_removed);
     owned.fleet.machine(worker).power_on().or_fail();
     runs_no_service(owned, worker);
+    // It may have rejoined before it got the settings. The disruption budget counts it until every agent has seen it go.
+    owned.wait("its final removal from rqlite", is_removed);
+    for machine in [FIRST].into_iter().chain(PROMOTED) {
+        owned.wait("three voters in the agent's status", || match owned.status(&id(machine)) {
+            Ok(status) if status.services.get("rqlite").is_some_and(|it| it.voters.len() == 3) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    }
     has_workers(owned, [1, 4, 5]);
     owned.told("a worker that was off lost its vote, and stopped rqlite when it came back");
 }
