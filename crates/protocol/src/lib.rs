@@ -26,6 +26,7 @@ pub mod node_key;
 pub mod owner;
 pub mod peers;
 pub mod profiles;
+pub mod quorum;
 pub mod recovery;
 mod redacted;
 pub mod refusals;
