@@ -1,4 +1,4 @@
-//! Which module of a crate may import which: the gateway's layers, and the actors around the key shares.
+//! Which module of a crate may import which: the layers of the gateway and the CLI, and the actors around the key shares.
 //! Paths are read from the source text. Test code is exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +9,20 @@ type Path = Vec<String>;
 /// Importer and imported module.
 type Imports = BTreeSet<(Path, Path)>;
 
-/// From the top. Every other module is a leaf, below them all.
-const GATEWAY_LAYERS: [&str; 6] = ["server", "wiring", "api", "controllers", "registry", "clients"];
+/// The top-level modules of each layer, separated by spaces, from the top. Every other module is a leaf, below them all.
+type Layers = &'static [&'static str];
+
+const GATEWAY_LAYERS: Layers = &["server", "wiring", "api", "controllers", "registry", "clients"];
+
+/// `cluster/cli/src/main.rs` says what each layer is for.
+const CLI_LAYERS: Layers = &[
+    "alarms audit backup bundle certificate cluster config dev env finalize image login mesh monitor node operator \
+     owner policy reference release secret service status",
+    "archive backup_client cluster_name recover replicas rotate",
+    "ownership statement wallet",
+    "connection consent environment fleet selection",
+    "agent gateway node_file tunnel",
+];
 
 /// An actor module, and the modules that it must not import.
 const ACTOR_RULES: [(&str, &[&str]); 4] = [
@@ -122,19 +134,34 @@ fn cycles(imports: &Imports) -> Vec<String> {
     }
 }
 
+/// Fails if a module in `folder` imports one of a higher layer, or if imports form a cycle.
+fn check_layers(folder: &str, layers: Layers) {
+    let imports = imports(&modules(folder));
+    for name in layers.iter().flat_map(|layer| layer.split(' ')) {
+        let found = imports.iter().any(|(from, to)| (from[0] == name) != (to[0] == name));
+        assert!(
+            found,
+            "{folder}{name} neither imports nor is imported: it is gone, or this test misreads the sources"
+        );
+    }
+    let depth = |module: &Path| {
+        layers.iter().position(|layer| layer.split(' ').any(|name| name == module[0])).unwrap_or(usize::MAX)
+    };
+    let upward = imports.iter().filter(|(from, to)| depth(from) > depth(to));
+    let upward: Vec<_> =
+        upward.map(|(from, to)| format!("{} -> {}", from.join("::"), to.join("::"))).collect();
+    assert_eq!(upward, [""; 0], "these imports in {folder} point to a higher layer");
+    assert_eq!(cycles(&imports), [""; 0], "these imports in {folder} form a cycle");
+}
+
 #[test]
 fn the_gateways_imports_point_down_and_form_no_cycle() {
-    let imports = imports(&modules("cluster/gateway/src/"));
-    let depth =
-        |module: &Path| GATEWAY_LAYERS.iter().position(|layer| *layer == module[0]).unwrap_or(usize::MAX);
-    for pair in GATEWAY_LAYERS.windows(2).filter(|pair| pair[0] != "wiring") {
-        let found = imports.iter().any(|(from, to)| from[0] == pair[0] && to[0] == pair[1]);
-        assert!(found, "no import from {} to {} was found: this test misreads the sources", pair[0], pair[1]);
-    }
-    for (from, to) in &imports {
-        assert!(depth(from) <= depth(to), "{} must not import {}", from.join("::"), to.join("::"));
-    }
-    assert_eq!(cycles(&imports), [""; 0], "these imports form a cycle");
+    check_layers("cluster/gateway/src/", GATEWAY_LAYERS);
+}
+
+#[test]
+fn the_clis_imports_point_down_and_form_no_cycle() {
+    check_layers("cluster/cli/src/", CLI_LAYERS);
 }
 
 #[test]

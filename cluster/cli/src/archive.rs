@@ -7,7 +7,7 @@ use orama_wallet::archive::{self, Files};
 use orama_wallet::sealing::Recipient;
 
 use crate::failure::{Exit, Failure};
-use crate::node::file::write_private;
+use crate::local::write_private;
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
 

@@ -22,19 +22,19 @@ use orama_wallet::archive::{Files, seal_for};
 use orama_wallet::owner::Owner;
 use serde_json::json;
 
-pub use self::commands::{BackupCommand, run, status};
-pub use self::key::{owner, replace_key};
+pub use self::commands::{BackupCommand, run};
+pub use self::key::replace_key;
 pub use self::read::read_whole;
 pub use self::source::SourceArgs;
-use crate::connection::{Connection, config_folder};
+use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
+use crate::local::{self, config_folder, write_private};
 use crate::node::export;
-use crate::node::file::{self, write_private};
 use crate::output::Output;
 use crate::wallet::{SealingKey, Wallet, WalletArgs};
-use crate::{archive, audit, environment, suggest, text};
+use crate::{archive, audit, backup_client, environment, node_file, suggest, text};
 
 /// Extensions of the certificate and the API key that genesis writes beside a node file.
 const BESIDE: [&str; 2] = ["crt", "key"];
@@ -121,7 +121,7 @@ pub fn back_up(args: &BackupArgs, gateway: &Gateway, output: &Output) -> Result<
             files.insert(name, content.into());
         }
         // Only successions that this wallet is part of, so that a gateway cannot add a reader.
-        let successions = status(gateway).ok().and_then(|status| status.successions);
+        let successions = backup_client::status(gateway).ok().and_then(|status| status.successions);
         let owner =
             Owner::of(key.owner(), successions.as_deref()).ok().filter(|owner| owner.has(&key.owner()));
         sealed = seal_for(owner.as_ref(), key.recipient(), &files)
@@ -152,8 +152,8 @@ fn files_of_cluster(dump: &Dump, output: &Output) -> Vec<(&'static str, PathBuf)
     let (mut own, mut others) = (Vec::new(), 0);
     for (kind, folder) in folders {
         // `--recovery` accepts any file name.
-        for path in file::list_where(&folder, |extension| !BESIDE.iter().any(|known| extension == *known)) {
-            match file::parse(&path) {
+        for path in local::list_where(&folder, |extension| !BESIDE.iter().any(|known| extension == *known)) {
+            match node_file::parse(&path) {
                 Ok(node) if is_member(node.wireguard_public_key.to_string()) => {
                     let beside = BESIDE.map(|extension| path.with_extension(extension));
                     let paths = beside.into_iter().filter(|path| path.is_file()).chain([path]);

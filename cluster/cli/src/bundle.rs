@@ -10,7 +10,7 @@ use orama_wallet::sealing::Recipient;
 
 use crate::failure::Failure;
 use crate::gateway::Gateway;
-use crate::node::file::write_private;
+use crate::local::write_private;
 use crate::node::logs::Logs;
 use crate::node::several::Nodes;
 use crate::output::Output;

@@ -2,21 +2,19 @@
 
 mod check;
 mod checkpoint;
-pub mod recover;
-mod replicas;
-pub mod rotate;
 
 use clap::Subcommand;
 use orama_protocol::backup::RESUME_PATH;
-use orama_protocol::cluster::{CLUSTER_NAME_PATH, CLUSTER_NAME_RULE, ClusterName, is_cluster_name};
+use orama_protocol::cluster::{CLUSTER_NAME_RULE, is_cluster_name};
 
 pub use self::check::follow_owner;
 use crate::backup::{self, BackupArgs, RestoreArgs};
+use crate::cluster_name::{is_unsupported, rename};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::Failure;
-use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
+use crate::{recover, replicas, rotate};
 
 #[derive(Subcommand)]
 pub enum ClusterCommand {
@@ -97,25 +95,4 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
 
 fn parse_name(text: &str) -> Result<String, &'static str> {
     is_cluster_name(text).then(|| text.to_owned()).ok_or(CLUSTER_NAME_RULE)
-}
-
-fn rename(gateway: &Gateway, name: &str) -> Result<Vec<u8>, CallError> {
-    gateway.post(CLUSTER_NAME_PATH, &ClusterName { name: name.to_owned() })
-}
-
-fn is_unsupported(error: &CallError) -> bool {
-    matches!(error, CallError::Status { status: 404 | 405, .. })
-}
-
-/// Names a new cluster after its environment. The cluster works without a name, so a failure is only a warning.
-pub fn name_new(gateway: &Gateway, name: &str, output: &Output) {
-    if let Err(error) = rename(gateway, name)
-        && !is_unsupported(&error)
-    {
-        let retry = crate::suggest::command(&["cluster", "rename", name]);
-        output.warning(&format!(
-            "{}; retry with `{retry}`",
-            error.into_failure("cannot name the cluster").what()
-        ));
-    }
 }

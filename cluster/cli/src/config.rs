@@ -22,11 +22,11 @@ use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{Gateway, PATIENCE};
-use crate::node::Node;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::{Verifiers, Wallet, WalletArgs};
-use crate::{bounded, fleet, monitor, statement, text};
+use crate::{bounded, fleet, statement, text};
 
 /// With its comments, which are not sent.
 const FILE_LIMIT_BYTES: u64 = 256 * 1024;
@@ -180,7 +180,7 @@ pub fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {
     let mut wait = Wait::up_to(PATIENCE);
     loop {
         let (_, report) =
-            monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+            fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
         // A degraded report may lack a node or a label.
         let Some(why) = &report.degraded else { return Ok(report) };
         if !wait.again("waiting for the cluster to elect a leader") {

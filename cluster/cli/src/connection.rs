@@ -1,23 +1,18 @@
-//! The flags and variables that select a cluster, and the files that they name. `target` holds the rules.
+//! The flags that select a cluster, and its gateway with a credential. `target` holds the rules.
 //! An API key is read only from a file, never from an argument or a variable.
 
 mod target;
 
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
-use orama_protocol::Redacted;
 
 pub use self::target::Target;
-use crate::environment::Environment;
+use crate::environment::{Environment, Exported};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::suggest;
-
-const KEY_LIMIT_BYTES: u64 = 4 * 1024;
-const CA_LIMIT_BYTES: u64 = 256 * 1024;
 
 /// The help heading of these flags.
 pub const HEADING: &str = "Gateway";
@@ -49,6 +44,7 @@ pub struct Connection {
 impl Connection {
     /// Makes these flags known to confirmations and suggested commands.
     pub fn install(self) -> &'static Self {
+        suggest::set_cluster_flags(self.flags());
         THIS_RUN.get_or_init(|| self)
     }
 
@@ -59,6 +55,9 @@ impl Connection {
     /// From now on suggested commands name this environment, as the active one may change before they are run.
     pub fn choose(&self, environment: &Environment) {
         self.chosen.get_or_init(|| environment.name.clone());
+        if let Some(installed) = Self::of_this_run() {
+            suggest::set_cluster_flags(installed.flags());
+        }
     }
 
     pub fn use_wallet_of(&self, environment: &Environment) {
@@ -68,7 +67,7 @@ impl Connection {
     }
 
     /// The arguments that select the same cluster again.
-    pub fn flags(&self) -> Vec<String> {
+    fn flags(&self) -> Vec<String> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let flags = [
             ("--env", self.env.clone().or_else(|| self.chosen.get().cloned())),
@@ -91,7 +90,7 @@ impl Connection {
         }
         // The request is still made, as `--gateway` has always won over the environment's URL.
         if target.is_withheld {
-            crate::warn(&format!(
+            crate::output::warn(&format!(
                 "no credential is sent to {}: this URL is not known to be that cluster's; if it is, give --api-key-file FILE",
                 target.label()
             ));
@@ -116,65 +115,8 @@ pub fn saved_wallet() -> Option<(PathBuf, Option<PathBuf>)> {
     connection.wallet.get().cloned()
 }
 
-/// The variables. They describe one cluster, so they are used together or not at all.
-#[derive(Default)]
-pub struct Exported {
-    pub gateway: Option<String>,
-    pub ca: Option<PathBuf>,
-    pub api_key_file: Option<PathBuf>,
-}
-
-impl Exported {
-    pub fn read() -> Self {
-        Self {
-            gateway: variable("ORAMA_GATEWAY").map(|value| value.to_string_lossy().into_owned()),
-            ca: variable("ORAMA_CA").map(PathBuf::from),
-            api_key_file: variable("ORAMA_API_KEY_FILE").map(PathBuf::from),
-        }
-    }
-
-    pub fn certificate(&self) -> Option<String> {
-        read_ca(self.ca.as_ref()?).ok()
-    }
-}
-
-/// An empty variable counts as unset.
-pub fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty())
-}
-
 pub fn no_gateway() -> Failure {
     Failure::new(Exit::Usage, "no gateway is given").next(
         "choose an environment with `orama env use NAME`, sign in with `orama login --gateway URL`, or give --gateway URL",
     )
-}
-
-/// `orama` in the user's configuration folder.
-pub fn config_folder() -> Result<PathBuf, Failure> {
-    let config = variable("XDG_CONFIG_HOME").map(PathBuf::from);
-    let config = config.or_else(|| Some(Path::new(&variable("HOME")?).join(".config")));
-    config.map(|config| config.join("orama")).ok_or_else(|| {
-        Failure::new(Exit::Usage, "cannot find the configuration folder").next("set HOME or XDG_CONFIG_HOME")
-    })
-}
-
-pub fn read_ca(path: &Path) -> Result<String, Failure> {
-    orama_files::read_text(path, CA_LIMIT_BYTES).map_err(|error| {
-        Failure::new(Exit::Usage, format!("cannot read the CA file {}: {error}", path.display()))
-    })
-}
-
-pub fn read_key(path: &Path) -> Result<Redacted, Failure> {
-    let unreadable = |why: &dyn std::fmt::Display| {
-        Failure::new(Exit::Usage, format!("cannot read the API key file {}: {why}", path.display()))
-    };
-    let text = orama_files::read_secret(path, KEY_LIMIT_BYTES).map_err(|error| unreadable(&error))?;
-    bearer(&text).ok_or_else(|| unreadable(&"it does not hold one line of printable characters"))
-}
-
-/// A credential that is safe to put in an HTTP header.
-pub fn bearer(text: &str) -> Option<Redacted> {
-    let text = text.trim();
-    let fits = (1..=1024).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-    fits.then(|| Redacted::new(text.to_owned()))
 }

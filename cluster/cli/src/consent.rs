@@ -26,7 +26,7 @@ impl Consent {
             return self.ask(consequence);
         }
         let consequence = in_cluster(consequence);
-        crate::warn(&format!(
+        crate::output::warn(&format!(
             "no terminal, so proceeding without confirmation (--yes silences this): {consequence}"
         ));
         Ok(())

@@ -4,28 +4,31 @@
 //! earlier releases look. Commands on different environments never write the same settings file.
 
 pub mod active;
-pub mod commands;
+mod exported;
 mod profiles;
 pub mod session;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use orama_protocol::cluster::{CLUSTER_NAME_RULE, is_cluster_name};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::exported::Exported;
 use self::session::Session;
-use crate::connection::{config_folder, read_ca};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, url};
-use crate::node::file::{NodeFiles, write_private};
+use crate::local::{config_folder, read_ca, write_private};
+use crate::node_file::NodeFiles;
+use crate::output::Output;
 use crate::suggest;
 
 /// The name of the first environment that is created without `--env`.
 pub const DEFAULT: &str = "default";
-const SETTINGS_FILE: &str = "environment.toml";
+pub const SETTINGS_FILE: &str = "environment.toml";
 /// Enough for 250 URLs and a certificate.
 const LIMIT_BYTES: u64 = 64 * 1024;
 
@@ -45,7 +48,7 @@ pub struct Settings {
 
 impl Settings {
     /// Fills what is absent here from `other`.
-    fn or(self, other: Self) -> Self {
+    pub fn or(self, other: Self) -> Self {
         Self {
             gateway: self.gateway.or(other.gateway),
             ca: self.ca.or(other.ca),
@@ -146,8 +149,7 @@ impl Environment {
         let numbered = (2..1000).map(|number| format!("{hint}-{number}"));
         for name in [DEFAULT.to_owned(), hint.clone()].into_iter().chain(numbered) {
             let blank = Self::blank(&name)?;
-            if matches!(Self::find(&name), Ok(None)) && !NodeFiles::of(&blank).has_other_cluster(certificate)
-            {
+            if matches!(Self::find(&name), Ok(None)) && !blank.node_files().has_other_cluster(certificate) {
                 return Ok(blank);
             }
         }
@@ -170,7 +172,7 @@ impl Environment {
     }
 
     /// Every environment, or why it cannot be read.
-    fn each() -> Vec<Result<Self, Failure>> {
+    pub fn each() -> Vec<Result<Self, Failure>> {
         let (mut profiles, mut all) = match profiles::handwritten() {
             Ok(profiles) => (profiles, Vec::new()),
             Err(failure) => (Default::default(), vec![Err(failure)]),
@@ -192,6 +194,21 @@ impl Environment {
     /// Many clusters would share the name `default`, so theirs stays the unique one that the gateway derives.
     pub fn has_distinct_name(&self) -> bool {
         self.name != DEFAULT
+    }
+
+    pub fn node_files(&self) -> NodeFiles {
+        NodeFiles::at(&self.folder.join("nodes"))
+    }
+
+    /// Adds a new node's gateway, so that the environment survives the loss of the genesis node.
+    pub fn add_gateway(&self, ip: Ipv4Addr, output: &Output) {
+        let saved = self.save(|saved| {
+            saved.gateway = saved.gateway.take().or(self.urls().map(String::from));
+            saved.gateway.iter_mut().for_each(|urls| url::add_node(urls, ip));
+        });
+        if let Err(failure) = saved {
+            output.warning(failure.what());
+        }
     }
 
     pub fn urls(&self) -> Option<&str> {
@@ -296,7 +313,7 @@ pub fn write_toml(path: &Path, content: &impl Serialize) -> Result<(), Failure> 
 }
 
 /// Returns whether the file existed.
-fn remove_file(path: &Path) -> Result<bool, Failure> {
+pub fn remove_file(path: &Path) -> Result<bool, Failure> {
     match std::fs::remove_file(path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

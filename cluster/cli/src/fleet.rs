@@ -1,11 +1,21 @@
-//! Summarizes a fleet report for the terminal: which cluster it describes, and what needs an operator.
+//! Fetches the fleet report and summarizes it: which cluster it describes, and what needs an operator.
 
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
 use orama_protocol::gateway::{FleetReport, Need};
 use orama_protocol::troubles;
 
+use crate::gateway::{self, CallError, Gateway};
 use crate::output::on_this_cluster;
 use crate::text::printable;
+
+const REPORT_PATH: &str = "/v1/fleet/report";
+
+/// The report as received, and parsed. The gateway waits for each unreachable node to time out.
+pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
+    let body = gateway.get(REPORT_PATH)?;
+    let report = gateway::decode(REPORT_PATH, &body)?;
+    Ok((body, report))
+}
 
 /// The cluster's own name, which older gateways do not report, and how this machine reaches it.
 pub fn title(report: &FleetReport, route: &str) -> String {

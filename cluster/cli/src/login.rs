@@ -14,13 +14,14 @@ use orama_wallet::owner::Owner;
 use orama_wallet::statement::Certificate;
 use orama_wallet::{Address, SignIn, Signature};
 
-use crate::cluster::rotate::access;
-use crate::connection::{Connection, Target, no_gateway, read_ca};
+use crate::connection::{Connection, Target, no_gateway};
 use crate::environment::session::{self, Session};
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway, Trust, url};
+use crate::local::read_ca;
 use crate::output::Output;
+use crate::rotate::access;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{fleet, statement, suggest};
 
@@ -118,7 +119,7 @@ fn follow_rotation(
 
 fn operator(expected_owner: Option<Address>, owner: &Owner, wallet: &Wallet) -> Result<Address, Failure> {
     match expected_owner {
-        None => match crate::owner::sole(owner) {
+        None => match crate::ownership::sole(owner) {
             Some(only) => Ok(*only),
             // The certificate is trusted only because this wallet signed one of the successions.
             None => Some(wallet.address()?).filter(|own| owner.has(own)).ok_or_else(|| {
@@ -164,12 +165,12 @@ fn verify(session: &mut Session, vouched: Option<String>, wallet: &Wallet) -> Re
         let mut posted = post(signature);
         // One of several wallets cannot sign alone, and need not if the owner has signed before.
         if matches!(posted, Err(CallError::Status { status: 400, .. }))
-            && let Some(successions) = crate::owner::successions_at(&gateway)?
+            && let Some(successions) = crate::ownership::successions_at(&gateway)?
         {
             let text = Certificate(gateway::fingerprint(session.certificate.as_bytes())?).to_string();
             posted = match gateway.get(CLUSTER_PATH) {
                 Ok(_) => Ok(()),
-                Err(_) => post(crate::owner::sign_under(Some(&successions), wallet, &text)?),
+                Err(_) => post(crate::ownership::sign_under(Some(&successions), wallet, &text)?),
             };
         }
         posted.map_err(|error| error.into_failure("cannot sign in"))?;

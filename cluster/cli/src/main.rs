@@ -1,47 +1,69 @@
 //! The `orama` CLI. This file is the composition root: it parses the command line, runs one command and turns its
-//! failure into an exit code.
+//! failure into an exit code. The modules are listed in layers, and imports point down that list.
 
 #![forbid(unsafe_code)]
 
+// Commands: flags, dispatch and what is printed.
 mod alarms;
-mod archive;
 mod audit;
 mod backup;
-mod bounded;
 mod bundle;
 mod certificate;
 mod cluster;
 mod config;
-mod connection;
-mod consent;
 mod dev;
-mod environment;
-mod failure;
+mod env;
 mod finalize;
-mod fleet;
-mod gateway;
 mod image;
 mod login;
 mod mesh;
 mod monitor;
 mod node;
 mod operator;
-mod output;
 mod owner;
-mod platform;
 mod policy;
 #[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
 mod reference;
 mod release;
 mod secret;
 mod service;
-mod statement;
 mod status;
+
+// Operations that several commands share.
+mod archive;
+mod backup_client;
+mod cluster_name;
+mod recover;
+mod replicas;
+mod rotate;
+
+// Signing: the wallet, the cluster's owner and the owner's statements.
+mod ownership;
+mod statement;
+mod wallet;
+
+// Targets: which cluster and which nodes a command acts on.
+mod connection;
+mod consent;
+mod environment;
+mod fleet;
+mod selection;
+
+// Clients of gateways and agents.
+mod agent;
+mod gateway;
+mod node_file;
+mod tunnel;
+
+// The terminal and the operator's files.
+mod bounded;
+mod failure;
+mod local;
+mod output;
+mod platform;
 mod suggest;
 mod text;
-mod tunnel;
 mod wait;
-mod wallet;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -78,7 +100,7 @@ enum Command {
     ///
     /// A command uses the cluster selected by the first of: --gateway, --env, ORAMA_GATEWAY, the active environment.
     #[command(subcommand)]
-    Env(environment::commands::EnvCommand),
+    Env(env::EnvCommand),
     /// Configures where alarms go: email, Slack, ntfy or any webhook.
     #[command(subcommand)]
     Alarms(alarms::AlarmsCommand),
@@ -164,7 +186,7 @@ fn main() -> ExitCode {
                 (output, result)
             }
             Err(error) => {
-                let output = Output::new(wants_json());
+                let output = Output::new(output::wants_json());
                 let result = usage(&error, &output);
                 (output, result)
             }
@@ -173,17 +195,6 @@ fn main() -> ExitCode {
         output.failure(&failure);
         ExitCode::from(failure.exit as u8)
     })
-}
-
-/// Also works when the command line does not parse.
-fn wants_json() -> bool {
-    let mut flags = std::env::args_os().take_while(|argument| argument != "--");
-    flags.any(|argument| argument == "--json" || argument == "--json-lines")
-}
-
-/// A warning from code that has no `Output` at hand.
-fn warn(text: &str) {
-    Output::new(wants_json()).warning(text);
 }
 
 /// Prints help, or reports what is wrong with the command line.
@@ -227,7 +238,7 @@ fn command() -> clap::Command {
 fn run(chosen: Command, connection: &connection::Connection, output: &Output) -> Result<ExitCode, Failure> {
     match chosen {
         Command::Node(command) => node::run(command, connection, output)?,
-        Command::Env(command) => environment::commands::run(command, connection, output)?,
+        Command::Env(command) => env::run(command, connection, output)?,
         Command::Monitor(monitor::MonitorCommand::Report) => {
             monitor::report(&connection.with_key()?.for_diagnosis(), output)?
         }

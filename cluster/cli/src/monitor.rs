@@ -6,13 +6,11 @@ use orama_protocol::states::Keeper;
 
 use crate::failure::{Exit, Failure};
 use crate::fleet::{self, is_node, is_well, needs};
-use crate::gateway::{self, CallError, Gateway};
+use crate::gateway::Gateway;
 use crate::node::update::words;
 use crate::output::Output;
 use crate::suggest;
 use crate::text::{printable, span, table};
-
-const REPORT_PATH: &str = "/v1/fleet/report";
 
 #[derive(Subcommand)]
 pub enum MonitorCommand {
@@ -20,15 +18,9 @@ pub enum MonitorCommand {
     Report,
 }
 
-/// The report as received, and parsed. The gateway waits for each unreachable node to time out.
-pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
-    let body = gateway.get(REPORT_PATH)?;
-    let report = gateway::decode(REPORT_PATH, &body)?;
-    Ok((body, report))
-}
-
 pub fn report(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let (body, report) = fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
+    let (body, report) =
+        fleet::fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
     output.pass_as::<FleetReport>(&body, || render(&report, &fleet::title(&report, gateway.cluster())));
     match needs(&report).into_iter().next() {
         Some(need) => Err(Failure::new(Exit::Failed, need.what).next(need.next)),

@@ -12,19 +12,19 @@ use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::selection::{Node, node_id};
 use crate::text;
 use crate::wallet::WalletArgs;
 
 mod admission;
 mod adopt;
-pub mod agent;
+mod adoption;
 mod claim;
 mod decide;
 pub mod dismissal;
 pub mod doctor;
 mod enroll;
 pub mod export;
-pub mod file;
 mod follow;
 mod genesis;
 mod inspect;
@@ -40,16 +40,12 @@ mod recovery;
 mod refusals;
 pub mod renewed;
 mod role;
-mod selection;
 pub mod several;
 mod signed;
 mod status;
 #[cfg(target_os = "linux")]
 mod unseal;
 pub mod update;
-
-pub use selection::Node;
-pub(crate) use selection::node_id;
 
 #[derive(Subcommand)]
 pub enum NodeCommand {

@@ -35,7 +35,7 @@ pub enum KeyCommand {
         #[arg(long, value_enum)]
         role: Role,
         /// Limit the key to this node, which it can then only see and, with `operate`, restart. Repeat for more nodes.
-        #[arg(long = "node", value_name = "NODE", value_parser = crate::node::node_id)]
+        #[arg(long = "node", value_name = "NODE", value_parser = crate::selection::node_id)]
         nodes: Vec<String>,
     },
     /// Lists the API keys.

@@ -231,3 +231,14 @@ fn print_line(text: &str) {
         stdout::write(Zeroizing::new([text, "\n"].concat()).as_bytes());
     }
 }
+
+/// Whether this run prints JSON. Also works when the command line does not parse.
+pub fn wants_json() -> bool {
+    let mut flags = std::env::args_os().take_while(|argument| argument != "--");
+    flags.any(|argument| argument == "--json" || argument == "--json-lines")
+}
+
+/// A warning from code that has no `Output` at hand.
+pub fn warn(text: &str) {
+    Output::new(wants_json()).warning(text);
+}

@@ -84,12 +84,6 @@ impl SetsFrom {
     }
 }
 
-/// A path as an argument of a suggested command, where a leading `-` would make it a flag.
-pub fn operand(path: &Path) -> String {
-    let text = path.display().to_string();
-    if text.starts_with('-') { format!("./{text}") } else { text }
-}
-
 fn beside(file: &Path) -> Option<PathBuf> {
     Some(file.parent().unwrap_or(Path::new("")).join("sets")).filter(|folder| folder.is_dir())
 }
@@ -100,8 +94,8 @@ pub fn read(file: &Path, sets: &SetsFrom) -> Result<Policy, Failure> {
     let text = orama_policy::read_bounded(file)
         .map_err(|reason| Failure::new(Exit::Usage, format!("cannot read {shown}: {reason}")))?;
     Policy::parse(&shown.to_string(), &text, &sets.for_file(file)?).map_err(|error| {
-        let folder = sets.folder.as_deref().map(operand);
-        let file = operand(file);
+        let folder = sets.folder.as_deref().map(suggest::operand);
+        let file = suggest::operand(file);
         let mut check = vec!["policy", "check", &file];
         check.extend(folder.iter().flat_map(|folder| ["--sets", folder]));
         Failure::new(Exit::Usage, error.to_string())

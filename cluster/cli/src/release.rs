@@ -11,8 +11,7 @@ use orama_wallet::Address;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::policy::operand;
-use crate::suggest;
+use crate::suggest::{self, operand};
 
 mod build;
 mod changes;

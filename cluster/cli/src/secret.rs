@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::text::printable;
-use crate::{fleet, monitor, suggest};
+use crate::{fleet, suggest};
 
 #[derive(Args)]
 pub struct SecretArgs {
@@ -52,7 +52,7 @@ pub fn run(args: &SecretArgs, gateway: &Gateway, output: &Output) -> Result<(), 
 /// Profiles ship with the image, so one response per version is enough.
 fn services(gateway: &Gateway) -> BTreeSet<String> {
     let (mut services, mut versions) = (BTreeSet::new(), BTreeSet::new());
-    let Ok((_, report)) = monitor::fetch(gateway) else { return services };
+    let Ok((_, report)) = fleet::fetch(gateway) else { return services };
     for node in fleet::nodes(&report).filter(|node| node.reachable && !node.worker) {
         let path = format!("/v1/node/status?node_id={}", node.node_id);
         if !versions.contains(&node.version)

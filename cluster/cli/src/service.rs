@@ -212,7 +212,7 @@ impl<'a> ProfileFile<'a> {
             sets.insert(name, &format!("sets/{name}.toml"), text);
         }
         Policy::parse(&self.path.display().to_string(), &self.text, &sets).map_err(|error| {
-            let check = suggest::local_command(&["policy", "check", &crate::policy::operand(self.path)]);
+            let check = suggest::local_command(&["policy", "check", &crate::suggest::operand(self.path)]);
             Failure::new(Exit::Usage, printable(&error.to_string(), 1000))
                 .next(format!("run `{check}` to list all errors; only the sets of the nodes' release count"))
         })

@@ -9,9 +9,9 @@ use orama_protocol::statement::{
 use orama_wallet::Address;
 use orama_wallet::owner::{KIND, Owner};
 
+use crate::agent::{NodeAgent, failure};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::node::agent::{NodeAgent, failure};
 use crate::output::Output;
 use crate::text;
 use crate::wallet::{Verifiers, Wallet, WalletArgs};
@@ -40,7 +40,7 @@ fn read_state(answer: Result<Vec<u8>, CallError>) -> Result<ClusterStatements, F
 pub fn owner_of(state: &ClusterStatements) -> Result<Option<Owner>, Failure> {
     let successions = state.latest(KIND).map(|latest| latest.body.as_str());
     let found = owner(state.owner.as_deref())?
-        .map(|founder| crate::owner::following(founder, successions))
+        .map(|founder| crate::ownership::following(founder, successions))
         .transpose()?;
     if found.as_ref().and_then(Owner::cluster).is_some_and(|cluster| cluster != state.cluster) {
         return Err(Failure::new(
@@ -138,7 +138,7 @@ pub fn sign_for<B: Body>(
     let earlier = reports.iter().flat_map(|report| &report.statements).filter(|held| held.kind == B::KIND);
     let held = reports.iter().flat_map(|report| &report.statements).filter(|held| held.kind == KIND);
     let latest = held.max_by_key(|held| held.sequence);
-    let owner = crate::owner::following(owner, latest.map(|latest| latest.body.as_str()))?;
+    let owner = crate::ownership::following(owner, latest.map(|latest| latest.body.as_str()))?;
     for (agent, report) in agents.iter().zip(&reports) {
         // A node that missed a succession would refuse the new owner's statement.
         if let Some(latest) =

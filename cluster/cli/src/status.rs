@@ -9,9 +9,8 @@ use orama_protocol::fleet::COLUMNS;
 use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use crate::failure::Failure;
-use crate::fleet::{alarms, finalization, may_fail, needs, nodes, title, verdict};
+use crate::fleet::{self, alarms, finalization, may_fail, needs, nodes, title, verdict};
 use crate::gateway::Gateway;
-use crate::monitor;
 use crate::node::update::words;
 use crate::output::{Output, on_this_cluster};
 use crate::text::{printable, table};
@@ -28,7 +27,7 @@ pub fn run(args: &StatusArgs, gateway: Gateway, output: &Output) -> Result<(), F
         return live::run(gateway);
     }
     let failed = "cannot get the status of the cluster";
-    let (_, report) = monitor::fetch(&gateway).map_err(|error| error.into_failure(failed))?;
+    let (_, report) = fleet::fetch(&gateway).map_err(|error| error.into_failure(failed))?;
     let needs: Vec<_> = needs(&report)
         .iter()
         .map(|need| serde_json::json!({ "what": need.what, "next": need.next }))

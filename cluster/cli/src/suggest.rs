@@ -1,10 +1,18 @@
 //! Commands that the CLI suggests: quoted for a POSIX shell, with the flags that select the same cluster as this run.
 
-use crate::connection::Connection;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+static CLUSTER_FLAGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Sets the flags with which [`command`] selects this run's cluster.
+pub fn set_cluster_flags(flags: Vec<String>) {
+    *CLUSTER_FLAGS.lock().unwrap_or_else(PoisonError::into_inner) = flags;
+}
 
 /// `orama FLAGS... WORDS...`, ready to paste.
 pub fn command(words: &[&str]) -> String {
-    let flags = Connection::of_this_run().map(Connection::flags).unwrap_or_default();
+    let flags = CLUSTER_FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     local_command(&[&flags, words].concat())
 }
@@ -22,6 +30,12 @@ pub fn quote(word: &str) -> String {
         return word.to_owned();
     }
     format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// A path as an argument of a suggested command, where a leading `-` would make it a flag.
+pub fn operand(path: &Path) -> String {
+    let text = path.display().to_string();
+    if text.starts_with('-') { format!("./{text}") } else { text }
 }
 
 #[cfg(test)]

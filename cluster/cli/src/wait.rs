@@ -71,7 +71,7 @@ impl Wait {
     /// Shows a new step at once, and an unchanged one now and then, with the time elapsed.
     pub fn show(&mut self, step: &str) {
         if let Some(line) = self.line(step, self.elapsed()) {
-            Output::new(crate::wants_json()).progress(&line);
+            Output::new(crate::output::wants_json()).progress(&line);
         }
     }
 

@@ -16,10 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::archive;
-use crate::connection::config_folder;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
-use crate::node::file::write_private;
+use crate::local::{config_folder, write_private};
 use crate::output::Output;
 use crate::text::printable;
 
@@ -66,7 +65,7 @@ pub fn run(args: &VerifyArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let due = entries.last().map_or(0, |entry| entry.number);
     let Witnesses { nodes } = gateway.read(&path, "cannot ask the nodes")?;
     entries = super::behind(entries, gateway, output)?;
-    let owner = args.owner.map(|wallet| crate::owner::at_gateway(gateway, &wallet)).transpose()?;
+    let owner = args.owner.map(|wallet| crate::ownership::at_gateway(gateway, &wallet)).transpose()?;
     let mut words = Words::new();
     for node in &nodes {
         let id = printable(&node.node_id, 64);

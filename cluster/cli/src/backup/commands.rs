@@ -1,19 +1,16 @@
-//! `orama backup`: its subcommands, the key, the status, and what they share in talking to the gateway.
+//! `orama backup`: its subcommands, and the status.
 
 use clap::Subcommand;
-use orama_backup::frames::Frame;
-use orama_protocol::backup::{BACKUP_STATUS_PATH, BackupStatus, RESTORE_CANCEL_PATH, Summary};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use orama_protocol::backup::{BackupStatus, RESTORE_CANCEL_PATH};
 use serde_json::json;
 
 use super::{create, key, read, restore};
+use crate::backup_client::{contents, refused, status};
 use crate::connection::Connection;
-use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway};
+use crate::failure::Failure;
 use crate::output::Output;
+use crate::text;
 use crate::wallet::WalletArgs;
-use crate::{suggest, text};
 
 #[derive(Subcommand)]
 pub enum BackupCommand {
@@ -61,79 +58,6 @@ pub fn run(command: BackupCommand, connection: &Connection, output: &Output) -> 
             Ok(())
         }
     }
-}
-
-pub(super) fn refused(doing: &str) -> impl Fn(CallError) -> Failure {
-    move |error| match error {
-        CallError::Status { status: 404 | 405, .. } => error.with_next(
-            doing,
-            Exit::Failed,
-            "update the gateway: this version backs up only the registry",
-        ),
-        CallError::Status { status: 400 | 409, .. } => error.with_next(doing, Exit::Failed, &see_status()),
-        error => error.into_failure(doing),
-    }
-}
-
-fn see_status() -> String {
-    format!("see `{}`", suggest::command(&["backup", "status"]))
-}
-
-pub fn status(gateway: &Gateway) -> Result<BackupStatus, Failure> {
-    let answer = gateway.get(BACKUP_STATUS_PATH).and_then(|body| gateway::decode(BACKUP_STATUS_PATH, &body));
-    answer.map_err(refused("cannot read the state of backups"))
-}
-
-/// Starts long work on the gateway, and shows its progress until the result. `data` gets the frames of objects.
-pub(super) fn follow<T: DeserializeOwned>(
-    gateway: &Gateway,
-    (path, body): (&str, &impl Serialize),
-    doing: &str,
-    output: &Output,
-    mut data: impl FnMut(Frame) -> Result<(), Failure>,
-) -> Result<T, Failure> {
-    let mut frames = gateway.post_for_frames(path, body).map_err(refused(doing))?;
-    let lost = |error: CallError| {
-        error.with_next(
-            doing,
-            Exit::Unreachable,
-            &format!("the gateway may still be working; {}", see_status()),
-        )
-    };
-    loop {
-        match frames.receive().map_err(lost)? {
-            Frame::Progress(step) if step.is_empty() => {}
-            Frame::Progress(step) => output.progress(&text::printable(&step, 500)),
-            Frame::Done(json) => return gateway::decode(path, &json).map_err(refused(doing)),
-            Frame::Failed(why) => {
-                let what = format!("{doing}: {}", text::printable(&why, 1000));
-                return Err(
-                    Failure::new(Exit::Failed, what).next("remove the cause, then run the command again")
-                );
-            }
-            frame @ (Frame::Begin(_) | Frame::Data(_) | Frame::End | Frame::Abort) => data(frame)?,
-        }
-    }
-}
-
-/// Its parts and their sizes, on one line.
-pub(super) fn contents(summary: &Summary) -> String {
-    let parts = summary.parts.iter().map(|(name, bytes)| format!("{name} {}", text::size(*bytes)));
-    let pins = (summary.pins > 0).then(|| format!("{} pins", summary.pins));
-    text::printable(&Vec::from_iter(parts.chain(pins)).join(", "), 500)
-}
-
-/// Warns of pins without content, and fails if a backup has gaps.
-pub(super) fn check_complete(summary: &Summary, output: &Output) -> Result<(), Failure> {
-    if !summary.gaps.is_empty() {
-        let what = format!("backup {} is incomplete: it lacks {}", summary.id, summary.gaps.join("; "));
-        return Err(Failure::new(Exit::Failed, text::printable(&what, 1000))
-            .next(format!("check `{}`, then make another backup", suggest::command(&["status"]))));
-    }
-    if summary.pins_without_content > 0 {
-        output.warning(&format!("no node had the content of {} pins", summary.pins_without_content));
-    }
-    Ok(())
 }
 
 fn show(status: &BackupStatus, output: &Output) -> Result<(), Failure> {

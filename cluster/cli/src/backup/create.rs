@@ -11,7 +11,7 @@ use orama_backup::TarWriter;
 use orama_protocol::backup::{BACKUP_CREATE_PATH, CreateRequest, Summary};
 use serde_json::json;
 
-use super::commands::{check_complete, contents, follow};
+use crate::backup_client::{check_complete, contents, follow};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;

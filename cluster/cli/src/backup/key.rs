@@ -8,7 +8,7 @@ use orama_wallet::owner::Owner;
 use orama_wallet::sealing::seal_to_owner;
 use serde_json::json;
 
-use super::commands::status;
+use crate::backup_client::{owner, status};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
@@ -23,13 +23,6 @@ pub fn init(rotate: bool, wallet: &WalletArgs, gateway: &Gateway, output: &Outpu
     };
     output.answer(&json!({ "recipient": recipient }), &format!("backups are encrypted to {recipient}"));
     Ok(())
-}
-
-/// As the gateway reports it.
-pub fn owner(status: &BackupStatus) -> Result<Option<Owner>, Failure> {
-    let founder = status.owner.as_deref().and_then(|owner| owner.parse().ok());
-    let owner = founder.map(|founder| Owner::of(founder, status.successions.as_deref())).transpose();
-    owner.map_err(|error| Failure::new(Exit::Failed, format!("cannot read the cluster's owner: {error}")))
 }
 
 /// The cluster's latest key, whether the gateway uses it or not.

@@ -11,8 +11,8 @@ use orama_protocol::backup::{BackupKey, BackupList};
 use orama_wallet::Address;
 use orama_wallet::owner::Owner;
 
-use super::commands::status;
 use super::key;
+use crate::backup_client::status;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::wallet::Wallet;

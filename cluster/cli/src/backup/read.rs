@@ -10,9 +10,9 @@ use orama_protocol::backup::{BACKUP_LIST_PATH, BackupList, Summary};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::commands::{check_complete, contents, refused, status};
 use super::lineage::Lineage;
 use super::source::{self, ChoiceArgs, Chosen, SourceArgs, unreadable};
+use crate::backup_client::{check_complete, contents, refused, status};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};

@@ -16,9 +16,9 @@ use orama_protocol::backup::{
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
-use super::commands::{follow, refused, status};
 use super::read::Meter;
 use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
+use crate::backup_client::{follow, refused, status};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -183,7 +183,7 @@ fn sign(
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     let found = status(gateway)?;
-    let (owner, cluster) = (super::key::owner(&found)?, found.statement_cluster);
+    let (owner, cluster) = (crate::backup_client::owner(&found)?, found.statement_cluster);
     order.challenge = found.challenge;
     let draft = orama_config::statement::draft(&cluster, 1, order).map_err(statement::unwritable)?;
     match owner {

@@ -13,8 +13,8 @@ use orama_protocol::backup::{BackupList, Part, Summary};
 use ureq::tls::RootCerts;
 use zeroize::Zeroizing;
 
-use super::commands::status;
 use super::lineage::Lineage;
+use crate::backup_client::status;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -92,7 +92,7 @@ pub fn bucket(file: Option<&PathBuf>, connection: &Connection) -> Result<(Bucket
             .next("name a settings file that has one with --settings FILE, or a backup with --file FILE")
     })?;
     let report = |notice: Option<String>| {
-        notice.iter().for_each(|notice| Output::new(crate::wants_json()).progress(notice));
+        notice.iter().for_each(|notice| Output::new(crate::output::wants_json()).progress(notice));
         Ok(())
     };
     let bucket = Bucket::new(&settings, RootCerts::PlatformVerifier, ureq::Proxy::try_from_env());

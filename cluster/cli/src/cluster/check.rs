@@ -10,16 +10,17 @@ use orama_protocol::keys::{KeyCheck, NODE_KEY_CHECK_PATH};
 use orama_wallet::Derived;
 use serde_json::json;
 
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::backup::{self, SourceArgs};
-use crate::connection::{Connection, config_folder};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
-use crate::node::agent::{NodeAgent, TunnelMode, failure};
-use crate::node::file::{self, NodeFile};
+use crate::local::config_folder;
 use crate::node::{doctor, renewed};
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{fleet, monitor};
+use crate::{backup_client, fleet};
 
 const SHARES: &str = "shares";
 const RECOVERY: &str = "recovery-key";
@@ -48,11 +49,10 @@ fn check(name: &str, target: &str, result: CheckResult, detail: impl Into<String
 
 pub fn run(args: &CheckArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let gateway = connection.with_key()?;
-    let read = |path: &PathBuf| Ok((path.display().to_string(), file::read_path(path)?));
+    let read = |path: &PathBuf| Ok((path.display().to_string(), node_file::read_path(path)?));
     let mut given = args.recovery.iter().map(read).collect::<Result<Vec<_>, Failure>>()?;
     let files = files(connection, output)?;
-    let (_, report) =
-        monitor::fetch(&gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+    let (_, report) = fleet::fetch(&gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let wallet = backup::wallet(&args.wallet, connection)?;
     let mut checks = Vec::new();
     for node in fleet::nodes(&report).filter(|node| !node.leaving) {
@@ -103,8 +103,8 @@ fn is_of(file: &NodeFile, node: &KeyCheck) -> bool {
 fn files(connection: &Connection, output: &Output) -> Result<Vec<NodeFile>, Failure> {
     let mut files = Vec::new();
     let folder = connection.target()?.environment.map_or_else(config_folder, |found| Ok(found.folder))?;
-    for path in ["recovery", "nodes"].iter().flat_map(|kind| file::list(&folder.join(kind))) {
-        files.extend(file::read_path(&path).map_err(|failure| output.warning(failure.what())).ok());
+    for path in ["recovery", "nodes"].iter().flat_map(|kind| node_file::list(&folder.join(kind))) {
+        files.extend(node_file::read_path(&path).map_err(|failure| output.warning(failure.what())).ok());
     }
     Ok(files)
 }
@@ -164,7 +164,7 @@ fn latest_backup(
     output: &Output,
 ) -> Check {
     const ANOTHER: &str = "make another with `orama backup create`";
-    let checked = backup::status(gateway).and_then(|status| {
+    let checked = backup_client::status(gateway).and_then(|status| {
         if args.source.is_the_clusters() && status.target.is_none() {
             let fix = "add [backup] to the settings, or name a backup with --file FILE";
             return Ok(check(
@@ -199,7 +199,7 @@ pub fn follow_owner(gateway: &Gateway, wallet: &Wallet, output: &Output) {
         output
             .warning(&format!("{}; run `orama node export-recovery` with a current wallet", failure.what()));
     }
-    if backup::status(gateway).is_ok_and(|status| status.key_outdated) {
+    if backup_client::status(gateway).is_ok_and(|status| status.key_outdated) {
         match backup::replace_key(gateway, wallet, output) {
             Ok(recipient) => output.progress(&format!("backups are now encrypted to {recipient}")),
             Err(failure) => output.warning(&format!("{}; run `orama backup init`", failure.what())),

@@ -5,12 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Connection, Exported, no_gateway, read_ca, read_key};
+use super::{Connection, no_gateway};
 use crate::environment::active::{self, Conflict};
 use crate::environment::session::Session;
-use crate::environment::{Environment, Settings};
+use crate::environment::{Environment, Exported, Settings};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway, Trust, url};
+use crate::local::{read_ca, read_key};
 use crate::{suggest, text};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -261,7 +262,7 @@ impl Target {
         };
         let conflict = self.conflict();
         if let Some(conflict) = &conflict {
-            crate::warn(&conflict.text);
+            crate::output::warn(&conflict.text);
         }
         let ambiguity = conflict.filter(|conflict| conflict.blocks_changes).map(|conflict| conflict.text);
         Ok(gateway.selected_as(self.label(), ambiguity))

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DEFAULT, Environment, read_toml, remove_file, write_toml};
-use crate::connection::{Exported, config_folder};
+use super::{DEFAULT, Environment, Exported, read_toml, remove_file, write_toml};
 use crate::failure::Failure;
 use crate::gateway::url;
+use crate::local::config_folder;
 use crate::suggest;
 
 #[derive(Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub fn environment() -> Result<Option<Environment>, Failure> {
 pub fn set(name: &str) -> Result<(), Failure> {
     write_toml(&path()?, &Active { name: name.to_owned(), overridden_in: Shell::this() })?;
     if let Some(conflict) = conflict() {
-        crate::warn(&conflict.text);
+        crate::output::warn(&conflict.text);
     }
     Ok(())
 }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::{LIMIT_BYTES, Settings, read_toml};
-use crate::connection::{config_folder, variable};
 use crate::failure::Failure;
+use crate::local::{config_folder, variable};
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]

@@ -94,7 +94,7 @@ impl Client {
             if let Some(why) = degraded {
                 let text =
                     format!("the cluster is degraded: {why}; only status, logs and starting services work");
-                WARNED.call_once(|| crate::warn(&text));
+                WARNED.call_once(|| crate::output::warn(&text));
             }
             return answer;
         }

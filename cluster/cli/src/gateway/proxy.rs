@@ -11,8 +11,8 @@ use orama_protocol::Redacted;
 use ureq::http::Uri;
 
 use super::url;
-use crate::connection::variable;
 use crate::failure::{Exit, Failure};
+use crate::local::variable;
 
 /// curl's default for every kind of proxy but https.
 const DEFAULT_PORT: u16 = 1080;

@@ -14,7 +14,7 @@ use orama_config::trust::connector::Tls;
 use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::Uri;
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{ConnectionDetails, Connector, NextTimeout, Transport, time};
 
 use super::proxy::Proxy;
@@ -135,7 +135,7 @@ impl Route {
         details: &ConnectionDetails,
         is_quick: bool,
     ) -> Result<Box<dyn Transport>, ureq::Error> {
-        let mut details = restarted(details);
+        let mut details = tcp::restarted(details);
         let limit = |details: &mut ConnectionDetails, limit| {
             if is_quick {
                 details.timeout.after = time::Duration::Exact(limit);
@@ -149,29 +149,13 @@ impl Route {
                 tcp::connect(&details)?
             }
             (None, None) => {
-                details.addrs = resolve(&endpoint.uri, &details)?;
+                details.addrs = tcp::resolve(&endpoint.uri, &details)?;
                 tcp::connect(&details)?
             }
         };
         limit(&mut details, QUICK_HANDSHAKE);
         self.tls.connect(&details, Some(transport))?.ok_or(ureq::Error::ConnectionFailed)
     }
-}
-
-/// A copy without addresses, whose timeout starts now.
-pub fn restarted<'a>(details: &ConnectionDetails<'a>) -> ConnectionDetails<'a> {
-    ConnectionDetails {
-        addrs: details.resolver.empty(),
-        now: (details.current_time)(),
-        current_time: Arc::clone(&details.current_time),
-        run_connector: Arc::clone(&details.run_connector),
-        register_shutdown: Arc::clone(&details.register_shutdown),
-        ..*details
-    }
-}
-
-pub fn resolve(uri: &Uri, details: &ConnectionDetails) -> Result<ResolvedSocketAddrs, ureq::Error> {
-    DefaultResolver::default().resolve(uri, details.config, details.timeout)
 }
 
 thread_local! {

@@ -3,8 +3,11 @@
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::sync::Arc;
 
 use nix::sys::socket::{setsockopt, sockopt};
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver as _};
 use ureq::unversioned::transport::{Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport};
 
 /// Before the first probe, and between two.
@@ -98,4 +101,20 @@ impl Transport for Tcp {
         peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
             && self.stream.set_nonblocking(false).is_ok()
     }
+}
+
+/// A copy without addresses, whose timeout starts now.
+pub fn restarted<'a>(details: &ConnectionDetails<'a>) -> ConnectionDetails<'a> {
+    ConnectionDetails {
+        addrs: details.resolver.empty(),
+        now: (details.current_time)(),
+        current_time: Arc::clone(&details.current_time),
+        run_connector: Arc::clone(&details.run_connector),
+        register_shutdown: Arc::clone(&details.register_shutdown),
+        ..*details
+    }
+}
+
+pub fn resolve(uri: &Uri, details: &ConnectionDetails) -> Result<ResolvedSocketAddrs, ureq::Error> {
+    DefaultResolver::default().resolve(uri, details.config, details.timeout)
 }

@@ -27,7 +27,7 @@ fn load(path: &Path, mode: u32) -> Result<PrivateKey, Failure> {
         let what =
             format!("cannot use {}: it may be read by others (mode {:04o})", path.display(), mode & 0o7777);
         return Err(Failure::new(Exit::Usage, what)
-            .next(format!("chmod 600 {}", crate::suggest::quote(&crate::policy::operand(path)))));
+            .next(format!("chmod 600 {}", crate::suggest::quote(&crate::suggest::operand(path)))));
     }
     let text = orama_files::read_secret(path, FILE_LIMIT_BYTES).map_err(|error| unreadable(path, &error))?;
     PrivateKey::from_base64(text.trim()).map_err(|error| {

@@ -2,36 +2,27 @@
 //! supplies the node's peer list. Every step is idempotent.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use orama_mesh::PublicKey;
-use orama_protocol::Redacted;
-use orama_protocol::agent::ClusterSecret;
-use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
-use orama_protocol::peers::PeersAccepted;
-use orama_protocol::recovery::CLUSTER_SECRET_PATH;
 use orama_protocol::states::NodePhase;
 
-use super::admission;
-use super::agent::{NodeAgent, TunnelMode, failure};
-use super::file::{self, NodeFile};
+use super::adoption::{Owner, cluster_secret, register, register_at_gateway, request};
 use super::genesis;
 use super::recovery::{keep_genesis_key, own_path};
 use super::signed::Direct;
-use crate::connection::{Connection, Exported, Target};
-use crate::environment::{Environment, active};
+use crate::agent::{NodeAgent, TunnelMode, failure};
+use crate::connection::{Connection, Target};
+use crate::environment::{Environment, Exported, active};
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway};
+use crate::gateway::{CallError, Gateway};
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet, WalletArgs};
-use crate::{cluster, suggest, text};
+use crate::{cluster_name, suggest, text};
 
-const ADOPT_PATH: &str = "/v1/node/adopt";
-const PEERS_PATH: &str = "/v1/agent/peers";
 /// How often to check whether the gateway reaches the node; WireGuard retries a handshake every 5 s.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -53,29 +44,6 @@ pub struct AdoptArgs {
     /// The owner must sign, unless an external gateway adopts the node within an hour of genesis.
     #[command(flatten)]
     wallet: WalletArgs,
-}
-
-/// Who admits machines to the node's cluster.
-pub struct Owner<'a> {
-    wallet: &'a Wallet,
-    /// WireGuard key of its first node.
-    cluster: String,
-    /// Over the admission of the node itself.
-    signature: String,
-}
-
-impl<'a> Owner<'a> {
-    /// The wallet signs once, however often the gateway must be asked.
-    pub fn new(
-        file: &NodeFile,
-        wallet: &'a Wallet,
-        cluster: String,
-        output: &Output,
-    ) -> Result<Self, Failure> {
-        let node = (file.node_id.as_str(), file.wireguard_public_key);
-        let signature = admission::signed(wallet, file.owner, node, &cluster, output)?;
-        Ok(Self { wallet, cluster, signature })
-    }
 }
 
 /// The active environment is never the adopter: it is usually another cluster.
@@ -126,7 +94,7 @@ fn by_itself(
 
 /// The last value is the revision of the node's peer list, 0 before its adoption.
 fn running(args: &AdoptArgs, output: &Output) -> Result<(NodeFile, NodeAgent, u64), Failure> {
-    let file = file::read_path(&args.file)?;
+    let file = node_file::read_path(&args.file)?;
     let node_id = &file.node_id;
     let agent = NodeAgent::of(&file, args.tunnel)?;
     output.progress(&format!("asking {node_id} for its status"));
@@ -161,7 +129,7 @@ fn by_gateway(
     {
         // The gateway has the cluster secret already, and sends the list itself.
         output.progress("updating the node at the gateway");
-        tell_gateway(&request(&file, None, args.force)?, gateway)?.list.revision
+        register_at_gateway(&request(&file, None, args.force)?, gateway)?.list.revision
     } else {
         introduce(args, (&file, &agent), gateway, output)?
     };
@@ -194,13 +162,13 @@ fn introduce(
     let opened = OnceCell::new();
     let wallet = || Wallet::find_once(&args.wallet, &opened);
     let node = Direct { agent, file, wallet: &wallet };
-    let common = common_of(&node, output)?;
+    let common = cluster_secret(&node, output)?;
     let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
     // A self-hosted cluster is identified by the key of its genesis node.
     let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
     let owner = cluster.flatten().or_else(begins).map(|cluster| Owner::new(file, wallet()?, cluster, output));
     let owner = owner.transpose()?;
-    take_in(&node, secret, (args.force, owner.as_ref()), gateway, output)
+    register(&node, secret, (args.force, owner.as_ref()), gateway, output)
 }
 
 /// Gives the environment that genesis created its gateway, if it has none yet.
@@ -219,87 +187,9 @@ fn complete(
         (saved.ca, saved.api_key_file) = (target.ca.clone(), target.api_key_file.clone());
     })?;
     if environment.has_distinct_name() {
-        cluster::name_new(gateway, &environment.name, output);
+        cluster_name::name_new(gateway, &environment.name, output);
     }
     active::set(&environment.name)
-}
-
-/// Registers the node with the gateway and sends it the peer list. Returns the list's revision.
-pub fn take_in(
-    node: &Direct,
-    cluster_secret: Option<Redacted>,
-    (force, owner): (bool, Option<&Owner>),
-    gateway: &Gateway,
-    output: &Output,
-) -> Result<u64, Failure> {
-    let (file, node_id) = (node.file, &node.file.node_id);
-    let mut request = request(file, cluster_secret, force)?;
-    if let Some(Owner { cluster, signature, .. }) = owner {
-        request.cluster = Some(cluster.clone());
-        request.admissions.insert(file.wireguard_public_key.to_string(), signature.clone());
-    }
-    output.progress("registering the node with the gateway");
-    let mut adopted = tell_gateway(&request, gateway)?;
-    if let Some(Owner { wallet, cluster, .. }) = owner {
-        // The node accepts the gateway's host and standalone guardians only with the owner's signature.
-        let hosts = adopted.list.peers.iter().filter(|peer| !peer.node && peer.admission.is_none());
-        let signed = request.admissions.len();
-        for host in hosts {
-            let key: PublicKey =
-                host.public_key.parse().map_err(|error| Failure::because(Exit::Failed, &error))?;
-            let signature = admission::signed(wallet, file.owner, (&host.node_id, key), cluster, output)?;
-            request.admissions.insert(key.to_string(), signature);
-        }
-        if request.admissions.len() > signed {
-            adopted = tell_gateway(&request, gateway)?;
-        }
-    }
-    output.progress("sending the node its list of peers");
-    let refused = |error: CallError| {
-        failure(error, &format!("cannot send the peer list to {node_id}, which the gateway has registered"))
-            .next("run the same command again")
-    };
-    let answer =
-        node.as_owner(PEERS_PATH, output, |path| node.agent.put(path, &adopted.list))?.map_err(refused)?;
-    let taken: PeersAccepted = gateway::decode(PEERS_PATH, &answer).map_err(refused)?;
-    Ok(taken.revision)
-}
-
-/// The cluster secret, which later nodes share. None: an older agent does not serve it.
-pub fn common_of(node: &Direct, output: &Output) -> Result<Option<ClusterSecret>, Failure> {
-    let node_id = &node.file.node_id;
-    let answer = match node.as_owner(CLUSTER_SECRET_PATH, output, |path| node.agent.get(path))? {
-        Err(CallError::Status { status: 404, .. }) => return Ok(None),
-        other => other.map_err(|error| failure(error, &format!("cannot adopt {node_id}")))?,
-    };
-    let answer: Result<ClusterSecret, CallError> = gateway::decode(CLUSTER_SECRET_PATH, &answer);
-    answer.map(Some).map_err(|error| failure(error, &format!("cannot adopt {node_id}")))
-}
-
-fn tell_gateway(request: &AdoptRequest, gateway: &Gateway) -> Result<AdoptResponse, Failure> {
-    let failed = |error: CallError| error.into_failure(&format!("cannot adopt {}", request.node_id));
-    gateway::decode(ADOPT_PATH, &gateway.post(ADOPT_PATH, request).map_err(failed)?).map_err(failed)
-}
-
-fn request(file: &NodeFile, cluster_secret: Option<Redacted>, force: bool) -> Result<AdoptRequest, Failure> {
-    let owner_public_key = file.owner_public_key.clone().ok_or_else(|| {
-        Failure::new(Exit::Usage, format!("cannot adopt {}: its file has no owner_public_key", file.node_id))
-            .next("give the node file that genesis wrote")
-    })?;
-    Ok(AdoptRequest {
-        node_id: file.node_id.clone(),
-        wg_ip: file.wg_ip.to_string(),
-        network: file.operator_address()?.trunc().to_string(),
-        public_key: file.wireguard_public_key.to_string(),
-        endpoint: file.endpoint().to_string(),
-        agent_token: file.token()?.clone(),
-        owner_public_key,
-        operator_address: file.operator_address()?.addr().to_string(),
-        cluster_secret,
-        cluster: None,
-        admissions: BTreeMap::new(),
-        force,
-    })
 }
 
 /// Waits until the agent answers through the gateway.

@@ -4,13 +4,14 @@ use std::net::IpAddr;
 
 use orama_protocol::gateway::{Decision, DecisionRequest};
 
-use super::{Node, dismissal, leave};
-use crate::cluster::rotate::{self, Cause};
+use super::{dismissal, leave};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::rotate::{self, Cause};
+use crate::selection::Node;
 use crate::text::printable;
 use crate::wallet::WalletArgs;
 

@@ -9,13 +9,13 @@ use orama_protocol::recovery::CLUSTER_SECRET_PATH;
 use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_wallet::statement::{Admission, Dismissal};
 
-use super::agent::{NodeAgent, TunnelMode, failure};
-use super::{Node, file};
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
-use crate::owner;
+use crate::selection::Node;
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{node_file, ownership};
 
 /// Sends a request that removes the node, with the `known` signature. If the gateway asks for one, signs and sends it again.
 pub fn order(
@@ -40,7 +40,7 @@ pub fn order(
 
 /// Notifies a node directly that another one is removed, and returns the signature. The surviving nodes then recover quorum.
 pub fn tell(path: &Path, gone: &str, wallet: &Wallet, output: &Output) -> Result<Option<String>, Failure> {
-    let file = file::read_path(path)?;
+    let file = node_file::read_path(path)?;
     let agent = NodeAgent::of(&file, TunnelMode::Auto)?;
     let Some(machine) = sign_at(&agent, &file.node_id, gone, wallet, output)? else {
         output.progress(&format!("{} has already dropped {gone}", file.node_id));
@@ -76,7 +76,7 @@ fn sign_at(
         wireguard: public_key.parse().map_err(malformed)?,
         cluster,
     };
-    let signature = sign(&Dismissal(machine), owner::successions_at_node(agent)?, wallet, output)?;
+    let signature = sign(&Dismissal(machine), ownership::successions_at_node(agent)?, wallet, output)?;
     Ok(Some(peers::Dismissal { node_id: gone.to_owned(), public_key, signature }))
 }
 
@@ -102,7 +102,7 @@ fn sign(
         "signing the removal of {1} (WireGuard key {0}) from the cluster with genesis key {2}",
         machine.wireguard, machine.node, machine.cluster
     ));
-    owner::sign_under(successions.as_deref(), wallet, &dismissal.to_string())
+    ownership::sign_under(successions.as_deref(), wallet, &dismissal.to_string())
 }
 
 /// `None` if the gateway needs no signature, and refused for another reason.
@@ -132,5 +132,5 @@ fn signed(
         )
         .next("check that this is the gateway of your cluster"));
     };
-    Ok(Some(sign(&dismissal, owner::successions_at(gateway)?, &Wallet::find(wallet)?, output)?))
+    Ok(Some(sign(&dismissal, ownership::successions_at(gateway)?, &Wallet::find(wallet)?, output)?))
 }

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use clap::Args;
 use orama_protocol::diagnosis::{Check, CheckResult, Diagnosis, Topic};
 
-use super::Node;
 use super::inspect::{self, TEXT_CHARS};
 use super::several::Nodes;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::text;
 
 #[derive(Args)]

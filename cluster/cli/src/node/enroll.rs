@@ -13,14 +13,13 @@ use orama_protocol::enroll::EnrollResponse;
 
 use super::invitation::Invitation;
 use super::{EnrollArgs, follow, invite};
-use crate::bounded;
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{Gateway, url};
+use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::wallet::Wallet;
-use crate::{suggest, text};
+use crate::{bounded, suggest, text};
 
 /// Longest token file, in bytes.
 const TOKEN_LIMIT_BYTES: u64 = 16 * 1024;
@@ -77,7 +76,7 @@ pub fn run(args: EnrollArgs, connection: &Connection, output: &Output) -> Result
         Enrollment { args: &args, gateway, environment, token: &token, invitation, wallet: &wallet, output }
             .join()?;
     if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
-        remember(environment, args.node_ip, output);
+        environment.add_gateway(args.node_ip, output);
     }
     await_running(&args, &enrolled, recovery.as_deref(), gateway, output)
 }
@@ -90,21 +89,10 @@ fn is_owner<'a>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
 ) -> bool {
     let signs_alone = || -> Result<bool, Failure> {
-        let owner = crate::owner::at_gateway(gateway, &invitation.signed.owner())?;
+        let owner = crate::ownership::at_gateway(gateway, &invitation.signed.owner())?;
         Ok(owner.threshold() == 1 && owner.has(&wallet()?.address()?))
     };
     gateway.has_key() && Wallet::is_there(args.genesis.wallet()) && signs_alone().unwrap_or(false)
-}
-
-/// Adds the new node's gateway to the environment, which then survives the loss of the genesis node.
-pub fn remember(environment: &Environment, ip: Ipv4Addr, output: &Output) {
-    let saved = environment.save(|saved| {
-        saved.gateway = saved.gateway.take().or(environment.urls().map(String::from));
-        saved.gateway.iter_mut().for_each(|urls| url::add_node(urls, ip));
-    });
-    if let Err(failure) = saved {
-        output.warning(failure.what());
-    }
 }
 
 fn await_running(

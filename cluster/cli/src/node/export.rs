@@ -17,11 +17,11 @@ use orama_wallet::sealing::{Recipient, detach, named_in};
 use orama_wallet::statement::{Admission, Recovery};
 use serde_json::json;
 
-use super::file::NodeFile;
 use super::recovery::{self, own_path};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
+use crate::node_file::NodeFile;
 use crate::output::Output;
 use crate::text;
 use crate::wallet::{Wallet, WalletArgs};
@@ -88,7 +88,7 @@ pub fn all<'a>(
             ));
             exported.push((node_id, path));
             if let Some(environment) = environment.as_ref().filter(|_| gateway.is_of_nodes()) {
-                super::enroll::remember(environment, file.node_ip, output);
+                environment.add_gateway(file.node_ip, output);
             }
             // A node that began its enrollment again while the wallet was asked has another file by now.
             let current = gateway

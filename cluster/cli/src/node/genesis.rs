@@ -3,12 +3,13 @@
 use clap::Args;
 use ipnet::Ipv4Net;
 
-use super::agent::TunnelMode;
+use crate::agent::TunnelMode;
 use crate::failure::{Exit, Failure};
 use crate::wallet::WalletArgs;
 
 mod enroll;
 mod gateway;
+mod port;
 mod resume;
 mod unlock;
 

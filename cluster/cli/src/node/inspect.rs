@@ -3,11 +3,11 @@
 use clap::{Args, ValueEnum};
 use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH, Topic};
 
-use super::Node;
 use super::several::Nodes;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::selection::Node;
 use crate::text;
 
 /// Longest text of the node's that is shown, characters.

@@ -13,10 +13,11 @@ use orama_wallet::sealing::Recipient;
 use orama_wallet::statement::{UtcSeconds, WireguardKey};
 use zeroize::Zeroizing;
 
-use crate::connection::{Connection, bearer, read_ca};
+use crate::connection::Connection;
 use crate::environment::{Environment, session};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway, Trust, url};
+use crate::local::{bearer, read_ca};
 use crate::output::Output;
 use crate::wallet::{SealingKey, Verifiers, Wallet};
 
@@ -81,9 +82,9 @@ impl Invitation {
         terms.gateways.iter().take(GATEWAYS_MAX - 1).for_each(|ip| url::add_node(&mut urls, *ip));
 
         let owner =
-            crate::owner::at_gateway(gateway, &terms.owner.parse().map_err(|error| invalid(&error))?)?;
+            crate::ownership::at_gateway(gateway, &terms.owner.parse().map_err(|error| invalid(&error))?)?;
         let sealing_key =
-            SealingKey::prove(wallet, crate::owner::sole(&owner), output).map_err(NotSigned::Unable)?;
+            SealingKey::prove(wallet, crate::ownership::sole(&owner), output).map_err(NotSigned::Unable)?;
         let (key, operator) =
             (SecretKey::generate().map_err(|error| invalid(&error))?, PrivateKey::generate());
         let valid_until = UtcSeconds::from_unix_seconds(session::now()?.unix_seconds() + expiry_seconds);

@@ -5,9 +5,9 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 
 use super::invitation::{Invitation, NotSigned};
-use crate::connection::bearer;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
+use crate::local::bearer;
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{suggest, text};

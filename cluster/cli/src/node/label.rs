@@ -6,11 +6,12 @@ use clap::Args;
 use orama_protocol::cluster::{LABEL_CHANGE_PATH, LabelChange};
 use orama_protocol::gateway::{LABEL_PATH, NAME_PATH, NodeLabels, NodeName};
 
+use super::leave;
 use super::several::Nodes;
-use super::{Node, leave};
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::selection::Node;
 use crate::text::{printable, table};
 
 #[derive(Args)]

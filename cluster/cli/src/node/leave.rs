@@ -6,14 +6,14 @@ use orama_protocol::gateway::{LeaveProgress, LeaveRequest, LeaveResponse};
 use orama_protocol::states::NodeRole;
 use serde_json::Value;
 
-use super::{LeaveArgs, Node, dismissal};
+use super::{LeaveArgs, dismissal};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::monitor;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::Wallet;
-use crate::{suggest, text};
+use crate::{fleet, suggest, text};
 
 const PATH: &str = "/v1/node/leave";
 /// Between two polls: a reshare takes seconds.
@@ -53,7 +53,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
             );
             return Ok(());
         }
-        crate::cluster::recover::after_dismissals(&args.at, &args.wallet, output)?;
+        crate::recover::after_dismissals(&args.at, &args.wallet, output)?;
         until_led(&node_id, &mut wait, gateway)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));
@@ -219,7 +219,7 @@ pub(super) fn id(node: &Node, gateway: &Gateway) -> Result<String, Failure> {
     let Some(address) = node.address() else { return Err(Failure::new(Exit::Usage, "no node is selected")) };
     let wg_ip = address.to_string();
     let failed = |error: CallError| error.into_failure(&format!("cannot find the node at {wg_ip}"));
-    let (_, report) = monitor::fetch(gateway).map_err(failed)?;
+    let (_, report) = fleet::fetch(gateway).map_err(failed)?;
     let found = report.nodes.into_iter().find(|node| node.wg_ip == wg_ip && node.role == NodeRole::Agent);
     found.map(|node| node.node_id).ok_or_else(|| {
         Failure::new(

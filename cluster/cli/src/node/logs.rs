@@ -14,11 +14,12 @@ use serde_json::json;
 
 use self::reader::{Batch, Reader};
 use super::manage::no_such_service;
+use super::service_name;
 use super::several::Nodes;
-use super::{Node, service_name};
 use crate::failure::Failure;
 use crate::gateway::Gateway;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::text;
 use crate::wait::Wait;
 

@@ -7,15 +7,15 @@ use orama_wallet::statement::Deed;
 
 use super::several::{self, Nodes};
 use super::signed::Signer;
-use super::{Node, leave, status};
+use super::{leave, status};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::monitor;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::WalletArgs;
-use crate::{suggest, text};
+use crate::{fleet, suggest, text};
 
 /// How long a restart of several nodes waits for the disruption budget without `--wait`.
 const BUDGET_WAIT_SECONDS: u64 = 300;
@@ -36,7 +36,7 @@ pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) ->
 
 /// From the fleet report, as a node does not know which of its guardians are reachable now.
 fn key(status: &Status, gateway: &Gateway) -> String {
-    match monitor::fetch(gateway) {
+    match fleet::fetch(gateway) {
         Ok((_, report)) => {
             let mut nodes = report.nodes.into_iter();
             let found = nodes.find(|node| Some(&node.node_id) == status.node_id.as_ref());

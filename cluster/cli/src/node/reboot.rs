@@ -8,14 +8,14 @@ use orama_protocol::gateway::FleetReport;
 use orama_protocol::states::Keeper;
 use serde_json::json;
 
-use super::Node;
 use super::several::{self, Nodes};
 use crate::failure::{Exit, Failure};
 use crate::fleet::{self, is_well};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
+use crate::selection::Node;
 use crate::wait::Wait;
-use crate::{monitor, suggest, text};
+use crate::{suggest, text};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -127,7 +127,7 @@ impl Watch<'_> {
     ) -> Result<(), Failure> {
         let mut wait = Wait::up_to(self.limit);
         loop {
-            let why = match monitor::fetch(&self.gateway.with_patience(Duration::ZERO)) {
+            let why = match fleet::fetch(&self.gateway.with_patience(Duration::ZERO)) {
                 Ok((_, report)) => obstacle(&report)?,
                 Err(error) if error.is_transient() => Some("no gateway is reachable".into()),
                 Err(error) => return Err(error.into_failure("cannot get the fleet report")),

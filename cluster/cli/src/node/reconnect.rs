@@ -15,10 +15,10 @@ use orama_protocol::peers::{ENDPOINTS_PATH, Endpoints, PeerEndpoint, is_heard};
 use orama_protocol::states::NodePhase;
 use orama_protocol::{WIREGUARD_PORT, node_id};
 
-use super::agent::{NodeAgent, TunnelMode, failure};
-use super::file::NodeFile;
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
+use crate::node_file::NodeFile;
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::{suggest, text};

@@ -20,12 +20,12 @@ use orama_wallet::{Address, open_between, sealed_from_text};
 use sha2::{Digest as _, Sha256};
 
 use super::EnrollArgs;
-use super::agent::{NodeAgent, failure};
-use super::file::{NodeFile, SealedKey, list, parse};
-use crate::connection::{bearer, config_folder};
+use crate::agent::{NodeAgent, failure};
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
+use crate::local::{bearer, config_folder};
+use crate::node_file::{NodeFile, SealedKey, list, parse};
 use crate::output::Output;
 use crate::wallet::{SealingKey, Wallet};
 
@@ -137,7 +137,7 @@ pub fn request(
         }
         error => error.into_failure("the node is not enrolled"),
     })?;
-    let sealing_key = SealingKey::prove(wallet, crate::owner::sole(owner), output)?;
+    let sealing_key = SealingKey::prove(wallet, crate::ownership::sole(owner), output)?;
     let operator = PrivateKey::generate();
     let statement = Recovery {
         wireguard: WireguardKey::from_bytes(*node.as_bytes()),

@@ -2,11 +2,11 @@
 
 use orama_protocol::refusals::{Refusal, Refusals};
 
-use super::Node;
 use super::manage::no_such_service;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::selection::Node;
 use crate::text::{printable, printable_lines, table};
 
 /// Longest call or rule that is shown, characters; `--json` has all of it.

@@ -13,16 +13,16 @@ use orama_wallet::{Derived, open_between};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::file::{self, NodeFile};
 use super::recovery::{from_answer, own_path};
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::wallet::Wallet;
-use crate::{backup, fleet, monitor, text};
+use crate::{backup_client, fleet, text};
 
 /// How long a node may answer that it is not ready, and the pause between requests.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ pub fn ask<T: DeserializeOwned>(
     body: &impl Serialize,
 ) -> Result<T, Failure> {
     let failed = |why: String| Failure::new(Exit::Failed, why);
-    let node_id = super::node_id(&node.node_id).map_err(failed)?;
+    let node_id = crate::selection::node_id(&node.node_id).map_err(failed)?;
     if !node.reachable || node.phase != NodePhase::Running {
         return Err(failed(format!("{node_id} is not running")).next("try again when it is"));
     }
@@ -64,11 +64,12 @@ pub fn export<'a>(
     let unknown = |failure: Failure| {
         output.warning(&format!("cannot tell whether the owner has changed: {}", failure.what()))
     };
-    let owner = backup::status(gateway).and_then(|status| backup::owner(&status)).map_err(unknown);
+    let owner =
+        backup_client::status(gateway).and_then(|status| backup_client::owner(&status)).map_err(unknown);
     let Some(owner) = owner.ok().flatten().map(|owner| owner.number()).filter(|number| *number > 0) else {
         return Ok(Vec::new());
     };
-    let (_, report) = monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+    let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let environment = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
     let (mut exported, mut failed) = (Vec::new(), Vec::new());
     for node in fleet::nodes(&report).filter(|node| !node.leaving) {
@@ -126,7 +127,7 @@ fn export_one<'a>(
         let file = file.map_err(|why| invalid(&why))?;
         // An interrupted export finds its own file.
         let operator_of = |file: &NodeFile| file.operator_key().ok().map(|key| key.public());
-        if !file::parse(&path).is_ok_and(|stored| operator_of(&stored) == Some(operator.public())) {
+        if !node_file::parse(&path).is_ok_and(|stored| operator_of(&stored) == Some(operator.public())) {
             file.write_to(&path)?;
         }
         renew(Some(Derived::Receipt.text_of(&key)))?;
@@ -139,7 +140,7 @@ fn export_one<'a>(
 
 /// Other commands would try the node's former files, which it no longer admits.
 fn set_aside_former(current: &Path, environment: Option<&Environment>) -> Result<(), Failure> {
-    let mut new = file::parse(current)?;
+    let mut new = node_file::parse(current)?;
     let is_former = |path: &PathBuf, new: &NodeFile| {
         let access = |file: &NodeFile| {
             (
@@ -147,19 +148,19 @@ fn set_aside_former(current: &Path, environment: Option<&Environment>) -> Result
                 file.token().ok().map(|it| it.expose().to_owned()),
             )
         };
-        let former = file::parse(path).ok();
+        let former = node_file::parse(path).ok();
         former
             .filter(|old| old.wireguard_public_key == new.wireguard_public_key && access(old) != access(new))
     };
     let suffix = format!("before-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    for path in current.parent().map(file::list).unwrap_or_default() {
+    for path in current.parent().map(node_file::list).unwrap_or_default() {
         if is_former(&path, &new).is_some() {
-            file::set_aside(&path)?;
+            node_file::set_aside(&path)?;
         }
     }
     // The genesis node's file stays under its name, as its certificate is found beside it.
     new.recovery = None;
-    for path in environment.map(|found| file::list(&found.folder.join("nodes"))).unwrap_or_default() {
+    for path in environment.map(|found| node_file::list(&found.folder.join("nodes"))).unwrap_or_default() {
         if let Some(former) = is_former(&path, &new) {
             former.write_back(&path.with_extension(&suffix))?;
             new.write_back(&path)?;

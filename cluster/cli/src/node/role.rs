@@ -11,13 +11,14 @@ use orama_protocol::statement::Body as _;
 use orama_protocol::states::NodePhase;
 use serde_json::json;
 
-use super::{Node, leave};
-use crate::cluster::rotate::{self, Cause, Rotated};
+use super::leave;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{Gateway, PATIENCE};
 use crate::output::Output;
+use crate::rotate::{self, Cause, Rotated};
+use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{statement, suggest, text};

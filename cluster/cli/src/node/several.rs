@@ -7,12 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::gateway::{FleetReport, NodeReport};
 
-use super::{Node, node_id};
 use crate::failure::{Exit, Failure};
-use crate::fleet;
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
-use crate::{monitor, suggest, text};
+use crate::selection::{Node, node_id};
+use crate::{fleet, suggest, text};
 
 /// Which nodes.
 #[derive(Args)]
@@ -136,11 +135,11 @@ pub fn resume(failure: Failure, words: &[&str], remaining: &[&str]) -> Failure {
 
 /// For following a change: a degraded report may lack a node or the rollout, so it counts as a failure that passes.
 pub fn current_report(gateway: &Gateway) -> Result<FleetReport, CallError> {
-    let (_, report) = monitor::fetch(&gateway.with_patience(Duration::ZERO))?;
+    let (_, report) = fleet::fetch(&gateway.with_patience(Duration::ZERO))?;
     let Some(why) = &report.degraded else { return Ok(report) };
     Err(CallError::Status { url: gateway.cluster().into(), status: 503, error: text::printable(why, 200) })
 }
 
 fn list(gateway: &Gateway) -> Result<FleetReport, Failure> {
-    Ok(monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?.1)
+    Ok(fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?.1)
 }

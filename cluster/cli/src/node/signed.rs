@@ -5,13 +5,13 @@ use orama_protocol::recovery::OWNER_PARAMETER;
 use orama_wallet::owner::OF_THE_WALLETS;
 use orama_wallet::statement::{Deed, Order};
 
-use super::agent::{NodeAgent, failure};
-use super::file::NodeFile;
-use super::{Node, node_id};
+use crate::agent::{NodeAgent, failure};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
+use crate::node_file::NodeFile;
 use crate::output::Output;
-use crate::owner;
+use crate::ownership;
+use crate::selection::{Node, node_id};
 use crate::wallet::{Wallet, WalletArgs};
 
 /// A node that is reached with its file instead of a gateway. The file alone may only read.
@@ -32,7 +32,7 @@ impl Direct<'_> {
         let owner = match call(path) {
             Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {
                 match error.contains(OF_THE_WALLETS) {
-                    true => owner::at_node(self.agent, &self.file.owner)?,
+                    true => ownership::at_node(self.agent, &self.file.owner)?,
                     false => self.file.owner.into(),
                 }
             }
@@ -90,8 +90,8 @@ impl<'a> Signer<'a> {
         output.progress(&format!("signing the command for {id}: {deed}"));
         let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
         let (wallet, order) = (self.opened.insert(wallet), Order { node: &id, boot: &status.boot_id, deed });
-        Ok(give(Some(owner::sign_under(
-            owner::successions_at(gateway)?.as_deref(),
+        Ok(give(Some(ownership::sign_under(
+            ownership::successions_at(gateway)?.as_deref(),
             wallet,
             &order.to_string(),
         )?)))

@@ -25,7 +25,7 @@ pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
     let volume = LuksVolume::new(&args.header, PathBuf::new());
     let sealed = volume.state_key_for_owner().map_err(failed)?;
     let wallet = Wallet::find(&args.wallet)?;
-    let file = args.recovery.as_deref().map(super::file::read_path).transpose()?;
+    let file = args.recovery.as_deref().map(crate::node_file::read_path).transpose()?;
     if let Some(kept) = file.and_then(|file| file.recovery) {
         // Opening it stores the attached sealing key on this machine.
         wallet.open_key(&kept.sealed_key)?;

@@ -12,15 +12,14 @@ use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 use serde_json::{Value, json};
 
-use super::Node;
 use super::several::Nodes;
 use super::signed::Signer;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::monitor;
 use crate::output::Output;
-use crate::text;
+use crate::selection::Node;
 use crate::wallet::WalletArgs;
+use crate::{fleet, text};
 use follow::Follow;
 
 mod direct;
@@ -220,7 +219,7 @@ impl Fleet {
     /// `names`: ids or addresses; none: all.
     fn look(names: &[String], gateway: &Gateway) -> Result<Self, Failure> {
         let (_, report) =
-            monitor::fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
+            fleet::fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
         Self::of(names, report)
     }
 

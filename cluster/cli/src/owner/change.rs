@@ -46,7 +46,7 @@ pub fn run(
     let state = match statement::state(gateway) {
         // The sign-in of a removed wallet has ended, but the successions are public.
         Err(failure) if failure.exit == Exit::Unauthorized => {
-            let owner = removed.and_then(|wallet| super::at_gateway(gateway, &wallet).ok());
+            let owner = removed.and_then(|wallet| crate::ownership::at_gateway(gateway, &wallet).ok());
             let owner = owner.filter(is_done).ok_or(failure)?;
             output.warning("cannot list the nodes that have yet to learn of the new owner: not signed in");
             finish((&owner, removed), None, None, gateway, output);

@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text::{printable, printable_lines};
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{bounded, policy, suggest};
+use crate::{bounded, suggest};
 
 const VERSION: u32 = 1;
 const FILE_LIMIT_BYTES: u64 = 4 << 20;
@@ -105,7 +105,7 @@ pub fn collect(
     let next = match &args.approvals {
         Some(path) => {
             open.write(path)?;
-            let sign = suggest::local_command(&["service", "sign", &policy::operand(path)]);
+            let sign = suggest::local_command(&["service", "sign", &suggest::operand(path)]);
             format!("have release signers run `{sign}`, then repeat this command")
         }
         None => "add --approve if your wallet signs releases, and --approvals FILE for other signers".into(),

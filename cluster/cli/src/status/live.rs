@@ -13,9 +13,8 @@ use ratatui::{DefaultTerminal, Frame};
 
 use super::{COLUMNS, row};
 use crate::failure::{Exit, Failure};
-use crate::fleet::{alarms, is_well, needs, nodes, title, verdict};
+use crate::fleet::{self, alarms, is_well, needs, nodes, title, verdict};
 use crate::gateway::Gateway;
-use crate::monitor;
 use crate::output::on_this_cluster;
 use crate::text::{printable_lines, span};
 
@@ -71,7 +70,7 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
 /// Asks the gateway, which may take seconds, so that the terminal never waits.
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
-        let report = monitor::fetch(gateway).map(|(_, report)| report);
+        let report = fleet::fetch(gateway).map(|(_, report)| report);
         let report = report.map_err(|error| error.into_failure("cannot refresh").what().to_owned());
         if tells.send(News::Report(report.map(Box::new))).is_err() {
             return;

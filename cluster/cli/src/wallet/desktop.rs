@@ -54,7 +54,7 @@ impl Desktop {
         if let Some(address) = self.address.get() {
             return Ok(*address);
         }
-        Output::new(crate::wants_json())
+        Output::new(crate::output::wants_json())
             .progress("asking the desktop wallet; approve the request there if it prompts");
         let address = self.ask("/v1/wallet/address?chain=evm", None, "address")?;
         Ok(*self.address.get_or_init(|| address))

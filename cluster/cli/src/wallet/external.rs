@@ -15,7 +15,7 @@ const INPUT_LIMIT_BYTES: u64 = 4096;
 
 pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
     let hex = in_hex(text);
-    stderr_line(&if crate::wants_json() {
+    stderr_line(&if crate::output::wants_json() {
         json!({ "sign": { "address": address.to_string(), "text": text, "hex": hex } }).to_string()
     } else {
         let shown = printable_lines(text);
@@ -28,7 +28,7 @@ pub fn sign(address: &Address, text: &str) -> Result<Signature, Failure> {
 
 /// Shows the text whose summary is about to be signed.
 pub fn show_whole(text: &str) {
-    stderr_line(&if crate::wants_json() {
+    stderr_line(&if crate::output::wants_json() {
         json!({ "summarized": text }).to_string()
     } else {
         format!("The wallet signs a summary of this text:\n\n{}\n", printable_lines(text))
@@ -42,7 +42,7 @@ pub fn cosign(
     summary: Option<&str>,
 ) -> Result<(Signature, Address), Failure> {
     let names = Vec::from_iter(wallets.iter().map(Address::to_string));
-    stderr_line(&if crate::wants_json() {
+    stderr_line(&if crate::output::wants_json() {
         let text = summary.inspect(|_| show_whole(text)).unwrap_or(text);
         json!({ "sign": { "address": names.first(), "any_of": names, "text": text, "hex": in_hex(text) } })
             .to_string()
@@ -90,7 +90,10 @@ fn paste<T>(check: impl Fn(&str) -> Result<T, Failure>) -> Result<T, Failure> {
         match check(&line) {
             // A bad paste must not end a command that is halfway done.
             Err(failure) if stdin.is_terminal() => {
-                crate::warn(&format!("{}; paste it again, or press Ctrl-D to give up", failure.what()));
+                crate::output::warn(&format!(
+                    "{}; paste it again, or press Ctrl-D to give up",
+                    failure.what()
+                ));
             }
             result => return result,
         }

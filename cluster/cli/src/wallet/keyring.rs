@@ -12,9 +12,8 @@ use orama_wallet::{Address, SecretKey};
 use zeroize::Zeroizing;
 
 use super::password;
-use crate::connection::config_folder;
 use crate::failure::{Exit, Failure};
-use crate::node::file::list_where;
+use crate::local::{config_folder, list_where};
 
 /// Shortest new passphrase, characters: whoever gets a backup or a recovery file can guess it offline.
 const PASSPHRASE_MIN_CHARS: usize = 16;
@@ -80,7 +79,7 @@ impl Keyring {
 /// In order of name. A damaged file is reported and skipped, as another key may be the one that is needed.
 pub fn keys() -> Vec<PassphraseKey> {
     let paths = folder().map(|folder| list_where(&folder, |extension| extension == "json"));
-    let read = |path: &PathBuf| read(path).map_err(|failure| crate::warn(failure.what())).ok();
+    let read = |path: &PathBuf| read(path).map_err(|failure| crate::output::warn(failure.what())).ok();
     paths.unwrap_or_default().iter().filter_map(read).collect()
 }
 

@@ -128,7 +128,7 @@ pub(super) fn open(wallet: &Wallet, owner: Option<&Address>, text: &str) -> Resu
         let secret = wallet.keyring.unlock(&key)?;
         // For this machine's next genesis unlock or unseal.
         if let Err(failure) = keyring::keep(&key) {
-            crate::warn(failure.what());
+            crate::output::warn(failure.what());
         }
         if let Ok(opened) = decrypt(&secret, &sealed) {
             return Ok(opened);

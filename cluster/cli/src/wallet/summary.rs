@@ -3,9 +3,9 @@
 use orama_protocol::signing::{AGENT_SIGNING_PATH, SIGNING_PATH, Signing};
 use orama_protocol::statement::NodeStatements;
 
+use crate::agent::NodeAgent;
 use crate::failure::Failure;
 use crate::gateway::{CallError, Gateway, decode};
-use crate::node::agent::NodeAgent;
 use crate::text::printable;
 
 #[derive(Clone, Copy)]
@@ -32,7 +32,10 @@ impl Verifiers<'_> {
             }
             Err(error) => return Err(error.into_failure("cannot ask which signatures the cluster verifies")),
         };
-        crate::warn(&format!("the wallet must sign all {} bytes instead of a summary: {why}", text.len()));
+        crate::output::warn(&format!(
+            "the wallet must sign all {} bytes instead of a summary: {why}",
+            text.len()
+        ));
         Ok(None)
     }
 

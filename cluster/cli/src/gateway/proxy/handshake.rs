@@ -15,7 +15,7 @@ use ureq::unversioned::transport::{
 };
 use zeroize::Zeroizing;
 
-use super::super::{route, url};
+use super::super::{tcp, url};
 use super::{Kind, Proxy, ProxyError};
 use crate::text;
 
@@ -34,7 +34,7 @@ impl Proxy {
         let authority = format!("{}:{port}", target.host().unwrap_or_default());
         let host = match self.kind {
             Kind::Socks4 { remote_dns: false } | Kind::Socks5 { remote_dns: false } => {
-                let found = route::resolve(target, details)?;
+                let found = tcp::resolve(target, details)?;
                 let address = found.iter().min_by_key(|address| address.is_ipv6());
                 address.ok_or(ureq::Error::HostNotFound)?.ip().to_string()
             }
@@ -63,9 +63,8 @@ impl Proxy {
         // An https proxy is verified against the system's CAs, never against the gateway's.
         let tls = TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build();
         let config = Agent::config_builder().proxy(None).tls_config(tls).build();
-        let addrs = route::resolve(&self.uri, details)?;
-        let details =
-            ConnectionDetails { uri: &self.uri, addrs, config: &config, ..route::restarted(details) };
+        let addrs = tcp::resolve(&self.uri, details)?;
+        let details = ConnectionDetails { uri: &self.uri, addrs, config: &config, ..tcp::restarted(details) };
         let transport =
             RustlsConnector::default().connect(&details, Some(crate::gateway::tcp::connect(&details)?))?;
         Ok(transport.ok_or(ureq::Error::ConnectionFailed)?.boxed())

@@ -112,7 +112,7 @@ impl Enrollment<'_> {
     /// The invite's key signs the introduction and the admission. The invite itself asks for the recovery key.
     fn by_invite(&self, shown: &Shown, invitation: &Invitation) -> Result<Signed, Failure> {
         let (owner, invite) = (invitation.signed.owner(), invitation.signed.invite());
-        let current = crate::owner::at_gateway(self.gateway, &owner)?;
+        let current = crate::ownership::at_gateway(self.gateway, &owner)?;
         let (Some(node), true) = (shown.wireguard, shown.owner.is_some_and(|it| current.ever_had(&it)))
         else {
             let (ip, found) = (self.args.node_ip, shown.owner.map_or("nobody".into(), |it| it.to_string()));
@@ -145,7 +145,7 @@ impl Enrollment<'_> {
     /// With a plain token, the owner's wallet signs whatever the node and the cluster require.
     fn by_wallet(&self, shown: &Shown) -> Result<Signed, Failure> {
         let Self { args, gateway, token, wallet, output, .. } = *self;
-        let owner = shown.owner.map(|wallet| crate::owner::at_gateway(gateway, &wallet)).transpose()?;
+        let owner = shown.owner.map(|wallet| crate::ownership::at_gateway(gateway, &wallet)).transpose()?;
         self.introduce(shown, owner.as_ref())?;
         let is_wanted =
             args.recovery.is_some() || (owner.is_some() && recovery::is_default(args, gateway, token));

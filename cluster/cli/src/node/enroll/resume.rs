@@ -15,12 +15,12 @@ use super::Enrollment;
 use super::request::Signed;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
-use crate::node::file::{self, NodeFile};
 use crate::node::recovery::{self, PendingRecovery};
 use crate::node::{export, follow};
+use crate::node_file::{self, NodeFile};
 use crate::wait::Wait;
 use crate::wallet::Wallet;
-use crate::{fleet, monitor, text};
+use crate::{fleet, text};
 
 const PAUSE: Duration = Duration::from_secs(1);
 /// A node pauses for up to 36 s between calls to its gateway.
@@ -162,7 +162,7 @@ impl Enrollment<'_> {
     /// The running member at the node's address. With another port, several machines may share that address.
     fn member(&self) -> Option<EnrollResponse> {
         let may_ask = self.gateway.has_key() && self.args.node_port == ENROLL_PORT;
-        let (_, report) = may_ask.then(|| monitor::fetch(self.gateway))?.ok()?;
+        let (_, report) = may_ask.then(|| fleet::fetch(self.gateway))?.ok()?;
         let ip = self.args.node_ip.to_string();
         let node =
             fleet::nodes(&report).find(|node| node.public_ip == ip && node.reachable && !node.leaving)?;
@@ -231,7 +231,7 @@ impl Enrollment<'_> {
         let is_its = |file: &NodeFile| Some(file.wireguard_public_key.to_string()) == key;
         let found = exported.or_else(|| recovery::find(wanted, self.environment, is_its));
         match (&found, wanted) {
-            (Some(found), Some(wanted)) => file::parse(found)?.keep(wanted)?,
+            (Some(found), Some(wanted)) => node_file::parse(found)?.keep(wanted)?,
             (None, Some(_)) => return Err(no_file(&node, "it was saved elsewhere, or never requested")),
             (None, None) if self.invitation.is_some() => {
                 self.output.warning(

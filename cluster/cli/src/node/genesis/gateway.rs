@@ -9,17 +9,17 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::{CERTIFICATE_PATH, CertificateSignature};
 use orama_protocol::roles::OPERATOR;
 
-use super::super::adopt::{self, Owner};
-use super::super::agent::NodeAgent;
-use super::super::file::{NodeFile, NodeFiles};
+use super::super::adoption::{self, Owner};
 use super::super::signed::Direct;
+use crate::agent::NodeAgent;
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway, Trust};
+use crate::node_file::NodeFile;
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet};
-use crate::{cluster, login, suggest};
+use crate::{cluster_name, login, suggest};
 
 /// The services of a self-hosted control plane.
 const SERVICES: [&str; 2] = ["gateway", "registry"];
@@ -48,13 +48,13 @@ pub fn begin(
     }
     let opened = || Ok(wallet);
     let node = Direct { agent, file, wallet: &opened };
-    let Some(common) = adopt::common_of(&node, output)? else { return Ok(None) };
+    let Some(common) = adoption::cluster_secret(&node, output)? else { return Ok(None) };
     let secret = common.cluster_secret;
     let common = Common::new(secret.expose(), Vec::new());
     let (certificate, key) = (common.tls_certificate("gateway"), common.secret_of(OPERATOR));
     let url = format!("https://{}", file.node_ip);
     environment.check_serves(&url, Some(&certificate))?;
-    let files = NodeFiles::of(environment);
+    let files = environment.node_files();
     let access = Access {
         environment: environment.name.clone(),
         certificate: files.write_beside(&file.node_id, "crt", certificate.as_bytes())?,
@@ -84,7 +84,7 @@ pub fn begin(
         }
     };
     until_ready(&|| {
-        adopt::take_in(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output).map(drop)
+        adoption::register(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output).map(drop)
     })?;
     // With this signature, `login` needs only the wallet.
     let signature = CertificateSignature { signature };
@@ -96,7 +96,7 @@ pub fn begin(
     }
     active::set(&environment.name)?;
     if environment.has_distinct_name() {
-        cluster::name_new(&gateway, &environment.name, output);
+        cluster_name::name_new(&gateway, &environment.name, output);
     }
     // Last, as a second run of genesis takes this for the end of the first.
     environment.save(|saved| {

@@ -6,16 +6,16 @@ use std::time::Duration;
 use orama_protocol::claim::UNCLAIMED_STATUS;
 use orama_protocol::states::NodePhase;
 
-use super::enroll::{PublicPort, opened};
+use super::port::{PublicPort, open_token};
+use crate::agent::{NodeAgent, failure};
 use crate::connection::Connection;
 use crate::environment::{self, Environment};
 use crate::failure::{Exit, Failure};
 use crate::gateway::CallError;
-use crate::node::agent::{NodeAgent, failure};
-use crate::node::{EnrollArgs, file};
+use crate::node::EnrollArgs;
 use crate::output::Output;
-use crate::suggest;
 use crate::wait::Wait;
+use crate::{node_file, suggest};
 
 /// Extension of an empty file beside a node file whose node has never been seen running.
 pub const UNCOMMITTED: &str = "pending";
@@ -42,7 +42,7 @@ pub(super) fn earlier_run(
     output: &Output,
 ) -> Result<Earlier, Failure> {
     let Some((environment, path)) = newest_file(args, connection)? else { return Ok(Earlier::None) };
-    let mut file = file::parse(&path)?;
+    let mut file = node_file::parse(&path)?;
     match port.progress() {
         Err(error) if !matches!(error, CallError::Status { status: UNCLAIMED_STATUS, .. }) => {}
         // Another machine has the address of a cluster that was once running.
@@ -50,7 +50,7 @@ pub(super) fn earlier_run(
         progress => {
             let has_receipt = progress.as_ref().is_ok_and(|progress| !progress.steps.is_empty());
             let sealed = progress.ok().and_then(|progress| progress.agent_token_sealed);
-            file.agent_token = sealed.and_then(|sealed| opened(&file, &sealed).ok());
+            file.agent_token = sealed.and_then(|sealed| open_token(&file, &sealed).ok());
             if file.agent_token.is_some() {
                 file.write_back(&path)?;
                 output.progress(&format!("{} is being enrolled; resuming", file.node_id));
@@ -62,7 +62,7 @@ pub(super) fn earlier_run(
                     Err(failure) => return Err(failure),
                 }
             }
-            file::set_aside(&path)?;
+            node_file::set_aside(&path)?;
             return Ok(Earlier::Failed(environment));
         }
     }
@@ -97,8 +97,8 @@ fn newest_file(
     let folders = environment::folders().into_iter().map(|(_, folder)| folder);
     let newest = folders
         .filter(|folder| named.as_ref().is_none_or(|named| named.folder == *folder))
-        .flat_map(|folder| file::list(&folder.join("nodes")))
-        .filter(|path| file::parse(path).is_ok_and(|file| file.node_ip == args.node_ip))
+        .flat_map(|folder| node_file::list(&folder.join("nodes")))
+        .filter(|path| node_file::parse(path).is_ok_and(|file| file.node_ip == args.node_ip))
         .max_by_key(|path| path.metadata().and_then(|found| found.modified()).ok());
     Ok(newest.and_then(|path| Some((named.or_else(|| Environment::holding(&path))?, path))))
 }

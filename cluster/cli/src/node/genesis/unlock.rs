@@ -16,16 +16,15 @@ use orama_protocol::recovery::UnlockChallenge;
 use orama_wallet::Keystore;
 use orama_wallet::statement::{Unlock, UnlockKind};
 
-use super::super::agent::{NodeAgent, TunnelMode, failure};
-use super::super::file::{self, NodeFile, read_path};
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::connection::Connection;
 use crate::environment::{self, Environment};
 use crate::failure::{Exit, Failure};
-use crate::gateway;
+use crate::node_file::{self, NodeFile, read_path};
 use crate::output::Output;
-use crate::text;
 use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{gateway, text};
 
 /// How long a node may take to answer the first request, and the pause between attempts.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -43,7 +42,7 @@ pub struct UnlockArgs {
     #[arg(long, value_name = "HOST", value_parser = super::super::enroll::parse_host)]
     node_ip: Ipv4Addr,
     /// The node's id, if its address has changed or matches several node files.
-    #[arg(long, value_name = "ID", value_parser = super::super::node_id)]
+    #[arg(long, value_name = "ID", value_parser = crate::selection::node_id)]
     node_id: Option<String>,
     /// How to reach the node's mesh address.
     #[arg(long, value_enum, default_value_t = TunnelMode::Auto)]
@@ -121,8 +120,9 @@ fn find(args: &UnlockArgs, connection: &Connection) -> Result<PathBuf, Failure> 
     let is_own = |path: &Path| own.as_ref().is_none_or(|folder| path.parent() == Some(&folder.join("nodes")));
     let mut matches = Vec::new();
     for (name, folder) in environment::folders() {
-        for path in file::list(&folder.join("nodes")) {
-            let Ok(file) = file::parse(&path).map_err(|failure| crate::warn(failure.what())) else {
+        for path in node_file::list(&folder.join("nodes")) {
+            let Ok(file) = node_file::parse(&path).map_err(|failure| crate::output::warn(failure.what()))
+            else {
                 continue;
             };
             let same_address = file.node_ip == args.node_ip;
@@ -226,7 +226,7 @@ fn sign(
     }
     .to_string();
     if let Some(successions) = &fresh.successions {
-        return wallet.sign_for(&crate::owner::following(file.owner, Some(successions))?, &statement);
+        return wallet.sign_for(&crate::ownership::following(file.owner, Some(successions))?, &statement);
     }
     let signature = wallet.sign(&statement)?;
     signature.verify(&statement, &file.owner).map_err(|error| {

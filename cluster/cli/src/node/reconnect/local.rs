@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use super::super::file::{self, NodeFile};
 use super::{Move, ReconnectArgs};
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::url;
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 
 pub(super) struct Local {
@@ -30,10 +30,12 @@ impl Local {
         let environment = if args.at.is_empty() { connection.target()?.environment } else { None };
         let folders =
             environment.iter().flat_map(|found| ["nodes", "recovery"].map(|kind| found.folder.join(kind)));
-        let read = |path: PathBuf| Ok(Entry::moved(file::read_path(&path)?, path, &args.moves));
+        let read = |path: PathBuf| Ok(Entry::moved(node_file::read_path(&path)?, path, &args.moves));
         let mut files = args.at.iter().cloned().map(read).collect::<Result<Vec<_>, Failure>>()?;
-        let found = folders.flat_map(|folder| file::list(&folder)).map(read);
-        files.extend(found.filter_map(|entry| entry.map_err(|failure| crate::warn(failure.what())).ok()));
+        let found = folders.flat_map(|folder| node_file::list(&folder)).map(read);
+        files.extend(
+            found.filter_map(|entry| entry.map_err(|failure| crate::output::warn(failure.what())).ok()),
+        );
         // A file without a token is left from an enrollment that never completed.
         if files.iter().all(|entry| entry.file.agent_token.is_none()) {
             return Err(Failure::new(

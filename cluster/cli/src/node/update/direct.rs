@@ -8,16 +8,15 @@ use orama_protocol::update::{UpdateOrder, UpdateRequest, UpdateState};
 use serde_json::json;
 
 use super::words;
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::failure::{Exit, Failure};
-use crate::node::agent::{NodeAgent, TunnelMode, failure};
-use crate::node::file;
 use crate::node::signed::Direct;
 use crate::output::Output;
-use crate::text;
 use crate::wallet::{Wallet, WalletArgs};
+use crate::{node_file, text};
 
 pub fn apply(path: &Path, wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
-    let file = file::read_path(path)?;
+    let file = node_file::read_path(path)?;
     let agent = NodeAgent::of(&file, TunnelMode::Auto)?;
     let (id, doing) = (&file.node_id, format!("cannot update {}", file.node_id));
     let update = agent.status().map_err(|error| failure(error, &doing))?.os_update;

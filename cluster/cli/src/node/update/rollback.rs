@@ -11,16 +11,15 @@ use orama_protocol::update::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH, Rollback, Rollb
 use orama_release::version::compare;
 use serde_json::json;
 
+use crate::agent::{self, NodeAgent, TunnelMode};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
-use crate::node::agent::{self, NodeAgent, TunnelMode};
-use crate::node::file;
 use crate::node::several::{self, Nodes};
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{statement, suggest, text};
+use crate::{node_file, statement, suggest, text};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -136,7 +135,7 @@ fn find<'a>(
 ) -> Result<(Vec<Target<'a>>, Vec<Failure>), Failure> {
     let mut routes = vec![];
     for path in &args.at {
-        let file = file::read_path(path)?;
+        let file = node_file::read_path(path)?;
         let agent = NodeAgent::of(&file, TunnelMode::Auto)?;
         routes.push((orama_protocol::node_id(file.wg_ip), Route::Direct(Box::new(agent))));
     }

@@ -68,7 +68,7 @@ pub struct LearnArgs {
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// Merge the system calls that this node refused the service. Needs access to the cluster.
-    #[arg(long, value_name = "ID", value_parser = crate::node::node_id)]
+    #[arg(long, value_name = "ID", value_parser = crate::selection::node_id)]
     from_node: Option<String>,
     #[command(flatten)]
     place: Place,

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::session::Session;
-use super::{Environment, SETTINGS_FILE, Settings, active, remove_file};
-use crate::connection::{Connection, Exported, read_ca, read_key};
+use crate::connection::Connection;
+use crate::environment::session::Session;
+use crate::environment::{Environment, Exported, SETTINGS_FILE, Settings, active, remove_file};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, url};
+use crate::local::{read_ca, read_key};
 use crate::output::Output;
 use crate::{suggest, text};
 
@@ -100,7 +101,7 @@ fn refuse_profile(environment: &Environment, verb: &str) -> Result<(), Failure> 
     if !environment.is_profile {
         return Ok(());
     }
-    let path = crate::connection::config_folder()?.join("config.toml");
+    let path = crate::local::config_folder()?.join("config.toml");
     Err(Failure::new(Exit::Usage, format!("cannot {verb} environment {}: it is a profile", environment.name))
         .next(format!("edit {}", path.display())))
 }
@@ -133,7 +134,7 @@ fn describe(environment: &Environment, active: &str) -> Value {
 
 fn list(output: &Output) -> Result<(), Failure> {
     let active = active::name()?;
-    let warn = |failure: Failure| crate::warn(failure.what());
+    let warn = |failure: Failure| crate::output::warn(failure.what());
     let all: Vec<Environment> =
         Environment::each().into_iter().filter_map(|read| read.map_err(warn).ok()).collect();
     let row = |environment: &Environment| {
@@ -165,7 +166,7 @@ fn list(output: &Output) -> Result<(), Failure> {
 fn current(connection: &Connection, output: &Output) -> Result<(), Failure> {
     let target = connection.target()?;
     if let Some(conflict) = target.conflict() {
-        crate::warn(&conflict.text);
+        crate::output::warn(&conflict.text);
     }
     let name = target.environment.as_ref().map(|environment| &environment.name);
     let json = json!({ "name": name, "gateway_url": target.urls, "selected_by": target.selector.name() });
@@ -178,7 +179,7 @@ fn remove(name: &str, output: &Output) -> Result<(), Failure> {
     match Environment::find(name) {
         Ok(Some(environment)) => refuse_profile(&environment, "remove")?,
         Ok(None) => drop(Environment::named(name)?),
-        Err(failure) => crate::warn(failure.what()),
+        Err(failure) => crate::output::warn(failure.what()),
     }
     let folder = Environment::blank(name)?.folder;
     if !(Session::remove(&folder)? | remove_file(&folder.join(SETTINGS_FILE))?) {

@@ -254,9 +254,9 @@ impl Removal<'_> {
         if let Some(dismissal) = dismissal.filter(|_| !self.signed.contains_key(node_id)) {
             let wallet = self.wallet.take().map_or_else(|| Wallet::find(self.args), Ok)?;
             output.progress(&format!("signing the removal of {node_id} (WireGuard key {key})"));
-            let successions = crate::owner::successions_at(&self.gateway)?;
+            let successions = crate::ownership::successions_at(&self.gateway)?;
             let signature =
-                crate::owner::sign_under(successions.as_deref(), &wallet, &dismissal.to_string())?;
+                crate::ownership::sign_under(successions.as_deref(), &wallet, &dismissal.to_string())?;
             self.signed.insert(node_id.to_owned(), signature);
             self.wallet = Some(wallet);
         }

@@ -1,12 +1,10 @@
 //! Node files: how to reach a node without a gateway, and with which keys. Genesis writes `nodes/<node id>.toml` in
 //! the environment's folder; a recovery file is the same with the sealed volume key. Both have mode 0600.
 
-use std::ffi::OsStr;
-use std::fs::{self, DirBuilder};
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use ipnet::Ipv4Net;
 use orama_mesh::{PrivateKey, PublicKey};
@@ -15,9 +13,8 @@ use orama_wallet::Address;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::connection::read_ca;
-use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
+use crate::local::{io_failure, list_where, read_ca, write_private};
 use crate::suggest;
 
 /// Longest file, bytes; a real one has about 600.
@@ -99,7 +96,7 @@ impl NodeFile {
         let text = self.to_text(path)?;
         orama_files::create(path, text.as_bytes(), 0o600).map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => taken(path),
-            _ => failed(path, "cannot write", &error),
+            _ => io_failure(path, "cannot write", &error),
         })
     }
 
@@ -128,7 +125,7 @@ impl NodeFile {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         tempfile::NamedTempFile::new_in(folder)
             .map(drop)
-            .map_err(|error| failed(path, "cannot write", &error))
+            .map_err(|error| io_failure(path, "cannot write", &error))
     }
 
     fn to_text(&self, path: &Path) -> Result<Zeroizing<String>, Failure> {
@@ -166,7 +163,7 @@ impl NodeFile {
 
 /// Reads a node or recovery file that is about to be used.
 pub fn read_path(path: &Path) -> Result<NodeFile, Failure> {
-    let found = fs::metadata(path).map_err(|error| failed(path, "cannot read", &error))?;
+    let found = fs::metadata(path).map_err(|error| io_failure(path, "cannot read", &error))?;
     if found.permissions().mode() & 0o077 != 0 {
         let mode = found.permissions().mode() & 0o7777;
         let what = format!("cannot use {}: other users can access it (mode {mode:04o})", path.display());
@@ -178,8 +175,8 @@ pub fn read_path(path: &Path) -> Result<NodeFile, Failure> {
 
 /// The same, whatever the file's mode.
 pub fn parse(path: &Path) -> Result<NodeFile, Failure> {
-    let text =
-        orama_files::read_secret(path, LIMIT_BYTES).map_err(|error| failed(path, "cannot read", &error))?;
+    let text = orama_files::read_secret(path, LIMIT_BYTES)
+        .map_err(|error| io_failure(path, "cannot read", &error))?;
     let file: NodeFile = toml::from_str(&text).map_err(|error| {
         // The parser's error quotes the line, which may hold a key.
         let place = error.span().map(|span| text[..span.start].lines().count().max(1)).unwrap_or(1);
@@ -200,21 +197,13 @@ pub fn parse(path: &Path) -> Result<NodeFile, Failure> {
 /// Hides an outdated file from other commands. It is not deleted, in case it is still needed.
 pub fn set_aside(path: &Path) -> Result<(), Failure> {
     let suffix = format!("before-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    fs::rename(path, path.with_extension(suffix)).map_err(|error| failed(path, "cannot set aside", &error))
+    fs::rename(path, path.with_extension(suffix))
+        .map_err(|error| io_failure(path, "cannot set aside", &error))
 }
 
 /// The node files in a folder, in order of name.
 pub fn list(folder: &Path) -> Vec<PathBuf> {
     list_where(folder, |extension| extension == "toml")
-}
-
-pub fn list_where(folder: &Path, wanted: impl Fn(&OsStr) -> bool) -> Vec<PathBuf> {
-    let entries = folder.read_dir().into_iter().flatten().flatten();
-    let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    let mut paths: Vec<PathBuf> = visible.map(|entry| entry.path()).collect();
-    paths.retain(|path| path.is_file() && wanted(path.extension().unwrap_or_default()));
-    paths.sort();
-    paths
 }
 
 /// The `nodes` folder of an environment.
@@ -223,11 +212,7 @@ pub struct NodeFiles {
 }
 
 impl NodeFiles {
-    pub fn of(environment: &Environment) -> Self {
-        Self::at(&environment.folder.join("nodes"))
-    }
-
-    fn at(folder: &Path) -> Self {
+    pub fn at(folder: &Path) -> Self {
         Self { folder: folder.to_owned() }
     }
 
@@ -262,26 +247,14 @@ impl NodeFiles {
     /// After a failed enrollment.
     pub fn remove(&self, node_id: &str) -> Result<(), Failure> {
         let path = self.path(node_id);
-        fs::remove_file(&path).map_err(|error| failed(&path, "cannot remove", &error))
+        fs::remove_file(&path).map_err(|error| io_failure(&path, "cannot remove", &error))
     }
-}
-
-/// Atomically writes a file that only this user can read, creating its folder if necessary.
-pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Failure> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    made.and_then(|()| orama_files::replace(path, content, 0o600))
-        .map_err(|error| failed(path, "cannot write", &error))
 }
 
 fn taken(path: &Path) -> Failure {
     let what =
         format!("cannot write {}: it already exists, and may be the key of another node", path.display());
     Failure::new(Exit::Usage, what).next("choose another file name")
-}
-
-fn failed(path: &Path, doing: &str, error: &io::Error) -> Failure {
-    Failure::new(Exit::Usage, format!("{doing} {}: {error}", path.display()))
 }
 
 #[cfg(test)]

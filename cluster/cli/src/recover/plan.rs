@@ -7,8 +7,8 @@ use orama_protocol::peers::VOTERS;
 use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey, Verdict};
 use serde_json::{Value, json};
 
-use crate::cluster::replicas::{describe, role};
 use crate::failure::{Exit, Failure};
+use crate::replicas::{describe, role};
 use crate::{suggest, text};
 
 pub const OLDER_RELEASE: &str = "remove each lost node with `orama node leave NODE --force --at FILE`";

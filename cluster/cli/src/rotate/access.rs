@@ -12,7 +12,8 @@ use crate::environment::session::Session;
 use crate::environment::{Environment, read_toml, write_toml};
 use crate::failure::Failure;
 use crate::gateway::{self, Gateway, Trust};
-use crate::node::file::{self, write_private};
+use crate::local::write_private;
+use crate::node_file;
 
 const PREFIX: &str = "rotation-";
 
@@ -65,7 +66,7 @@ impl Access {
     pub fn pending(environment: &Environment) -> Vec<Self> {
         let is_ours =
             |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX));
-        let files = file::list(&environment.folder).into_iter().filter(is_ours);
+        let files = node_file::list(&environment.folder).into_iter().filter(is_ours);
         files.filter_map(|path| read_toml(&path).ok().flatten()).collect()
     }
 

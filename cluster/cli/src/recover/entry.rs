@@ -11,15 +11,14 @@ use orama_protocol::statement::{
 };
 use orama_protocol::states::NodePhase;
 
-use crate::cluster::replicas;
+use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
-use crate::node::agent::{NodeAgent, TunnelMode, failure};
-use crate::node::file::{self, NodeFile};
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
-use crate::{statement, text};
+use crate::{replicas, statement, text};
 
 pub struct Entry {
     node_id: String,
@@ -49,10 +48,10 @@ impl Entry {
             if at.is_empty() {
                 paths = ["nodes", "recovery"]
                     .iter()
-                    .flat_map(|name| file::list(&environment.folder.join(name)))
+                    .flat_map(|name| node_file::list(&environment.folder.join(name)))
                     .collect();
                 paths.retain(|path| {
-                    file::read_path(path).inspect_err(|why| output.warning(why.what())).is_ok()
+                    node_file::read_path(path).inspect_err(|why| output.warning(why.what())).is_ok()
                 });
             }
         }
@@ -76,7 +75,7 @@ impl Entry {
         // Two tunnels with the same key would take each other's packets.
         let mut files = BTreeMap::new();
         for path in paths {
-            let file = file::read_path(path)?;
+            let file = node_file::read_path(path)?;
             files.insert((file.wg_ip, file.wireguard_public_key.to_string()), file);
         }
         if !files.is_empty() {

@@ -10,9 +10,9 @@ use orama_protocol::agent::Status;
 use orama_protocol::states::NodePhase;
 use serde::Serialize;
 
-use super::file::NodeFile;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, NodeClient};
+use crate::node_file::NodeFile;
 use crate::text;
 use crate::tunnel::{Tunnel, TunnelConnector, TunnelSettings};
 use crate::wait::Wait;

@@ -14,11 +14,11 @@ use serde_json::json;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
-use crate::node::Node;
 use crate::output::Output;
+use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::WalletArgs;
-use crate::{monitor, statement, suggest, text};
+use crate::{fleet, statement, suggest, text};
 
 /// Between two surveys.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -54,7 +54,7 @@ pub struct RebuildArgs {
     wait: u64,
 }
 
-pub(super) fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure> {
+pub fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure> {
     gateway.read(
         &format!("{NODE_REPLICAS_PATH}?node_id={node_id}"),
         &format!("cannot ask {node_id} for the replicas"),
@@ -62,8 +62,8 @@ pub(super) fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure
 }
 
 /// The survey of the first control-plane node that gives one and is not one of `except`.
-pub(super) fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey, Failure> {
-    let (_, report) = monitor::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+pub fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey, Failure> {
+    let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
     for node in
@@ -78,7 +78,7 @@ pub(super) fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey,
     Err(failure)
 }
 
-pub(super) fn describe(replica: &Replica) -> &'static str {
+pub fn describe(replica: &Replica) -> &'static str {
     match replica {
         Replica::Running(_) => "running",
         Replica::Down => "locked or stopped",
@@ -182,7 +182,7 @@ pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result
     })
 }
 
-pub(super) fn role(group: &Group, node_id: &String) -> &'static str {
+pub fn role(group: &Group, node_id: &String) -> &'static str {
     match (group.leader() == Some(node_id), group.voters().contains(node_id)) {
         (true, _) => "leader",
         (false, true) => "voter",

@@ -1,0 +1,70 @@
+//! Finds a cluster's current owner. A gateway or node supplies the successions, which count only if they contain a
+//! trusted wallet.
+
+use orama_protocol::owner::{OWNER_PATH, Successions};
+use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
+use orama_wallet::Address;
+use orama_wallet::owner::{KIND, Owner};
+
+use crate::agent::{NodeAgent, failure};
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway};
+use crate::wallet::Wallet;
+
+/// The owner of the gateway's cluster, of which `wallet` is or was a part.
+pub fn at_gateway(gateway: &Gateway, wallet: &Address) -> Result<Owner, Failure> {
+    following(*wallet, successions_at(gateway)?.as_deref())
+}
+
+/// Unverified. `None` before the first succession.
+pub fn successions_at(gateway: &Gateway) -> Result<Option<String>, Failure> {
+    // `orama owner` refuses to change the owner through such a gateway.
+    if !gateway.uses_tls() {
+        return Ok(None);
+    }
+    match gateway.get(OWNER_PATH).and_then(|body| gateway::decode::<Successions>(OWNER_PATH, &body)) {
+        Ok(answer) => Ok(answer.successions),
+        // An older gateway, which asks for a key before it looks for the route.
+        Err(CallError::Status { status: 401 | 404 | 405, .. }) => Ok(None),
+        Err(error) => Err(error.into_failure("cannot ask the gateway who owns the cluster")),
+    }
+}
+
+/// The owner as an unlocked node knows it.
+pub fn at_node(agent: &NodeAgent, wallet: &Address) -> Result<Owner, Failure> {
+    following(*wallet, successions_at_node(agent)?.as_deref())
+}
+
+/// Unverified. `None` before the first succession.
+pub fn successions_at_node(agent: &NodeAgent) -> Result<Option<String>, Failure> {
+    let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
+    match agent.get(&path).and_then(|body| gateway::decode::<NodeStatements>(&path, &body)) {
+        Ok(report) => Ok(report.statements.into_iter().find(|held| held.kind == KIND).map(|held| held.body)),
+        Err(CallError::Status { status: 404, .. }) => Ok(None),
+        Err(error) => Err(failure(error, "cannot ask the node who owns it")),
+    }
+}
+
+pub fn following(wallet: Address, successions: Option<&str>) -> Result<Owner, Failure> {
+    Owner::of(wallet, successions).map_err(|error| {
+        Failure::new(Exit::Unauthorized, format!("cannot tell who owns the cluster: {error}"))
+            .next("check that this is your cluster; a new node's image must name a wallet that `orama owner show` lists")
+    })
+}
+
+/// For a command that has no address to expect. Without `successions` the wallet signs alone; whoever receives the
+/// signature judges it.
+pub fn sign_under(successions: Option<&str>, wallet: &Wallet, text: &str) -> Result<String, Failure> {
+    match successions {
+        Some(successions) => wallet.sign_for(
+            &Owner::read(successions).map_err(|error| Failure::because(Exit::Failed, &error))?,
+            text,
+        ),
+        None => Ok(wallet.sign(text)?.to_string()),
+    }
+}
+
+/// The owner's only wallet, if it has no other.
+pub fn sole(owner: &Owner) -> Option<&Address> {
+    owner.wallets().first().filter(|_| owner.wallets().len() == 1)
+}
