@@ -33,6 +33,7 @@ use actix_web::http::Method;
 use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{App, Error, FromRequest, Handler, HttpMessage, HttpRequest, HttpResponse, Responder, web};
+use orama_actors::facts::Scope;
 use orama_actors::registry::Registry;
 use orama_actors::service::departures::CommonServices;
 use orama_actors::supervise::Unavailable;
@@ -50,6 +51,7 @@ use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
+use orama_protocol::routes::{self, Caller, Port};
 use orama_protocol::signing::AGENT_SIGNING_PATH;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
@@ -60,7 +62,7 @@ use orama_wallet::statement::{Deed, Order};
 use crate::agent_log::AgentLog;
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
-use auth::Gate;
+use auth::{Gate, Rejection};
 
 /// Largest request body, bytes. The largest real one is a command of under 100 bytes.
 const BODY_LIMIT_BYTES: usize = 64 * 1024;
@@ -194,8 +196,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_KEY_CHECK_PATH, Method::POST, keys::check))
         .service(resource(AGENT_RENEWAL_PATH, Method::POST, keys::renew))
         .service(resource(RECOVERY_KEY_PATH, Method::GET, genesis::recovery_key))
-        .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key))
-        .default_service(web::to(|| async { refuse(404, "no such path") }));
+        .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key));
 }
 
 /// Names that a request may use: the usual services, and whatever this image has a profile for.
@@ -212,21 +213,31 @@ fn refuse_name(node: &Node) -> HttpResponse {
     refuse(400, format!("service must be one of {}, or all", names.join(", ")))
 }
 
-/// What takes one method only.
 fn resource<F, Args>(path: &str, method: Method, handler: F) -> actix_web::Resource
 where
     F: Handler<Args, Output: Responder + 'static>,
     Args: FromRequest + 'static,
 {
-    let allowed = method.clone();
-    let others = web::to(move |request: HttpRequest| {
-        let mut answer = refuse(405, format!("{} is not a method of {}", request.method(), request.path()));
-        if let Ok(allowed) = HeaderValue::from_str(allowed.as_str()) {
-            answer.headers_mut().insert(ALLOW, allowed);
+    web::resource(path).route(web::method(method).to(handler))
+}
+
+/// Applies the request's row in the table of routes. A request without one is refused.
+fn refusal(request: &HttpRequest, scope: Scope) -> Option<HttpResponse> {
+    match routes::find(Port::Agent, request.method().as_str(), request.match_info().as_str()) {
+        Ok(route) if route.caller == Caller::Token => None,
+        Ok(_) if scope != Scope::Full => Some(Rejection::NotOpen.answer()),
+        Ok(route) if route.caller == Caller::TokenUnlocked => None,
+        Ok(_) => operator::refusal_unless_signed(request),
+        Err(methods) if methods.is_empty() => Some(refuse(404, "no such path")),
+        Err(methods) => {
+            let mut answer =
+                refuse(405, format!("{} is not a method of {}", request.method(), request.path()));
+            if let Ok(allowed) = HeaderValue::from_str(&methods.join(", ")) {
+                answer.headers_mut().insert(ALLOW, allowed);
+            }
+            Some(answer)
         }
-        async { answer }
-    });
-    web::resource(path).route(web::method(method).to(handler)).default_service(others)
+    }
 }
 
 /// Stands before every route, so a stranger cannot tell a path that exists from one that does not.
@@ -239,7 +250,7 @@ async fn check_token(
     };
     match gate.admit(request.request()) {
         Ok(scope) => {
-            if let Some(refusal) = operator::refusal(request.request()) {
+            if let Some(refusal) = refusal(request.request(), scope) {
                 return Ok(request.into_response(refusal));
             }
             if let (Some(connections), Some(peer)) =

@@ -14,6 +14,7 @@ pub mod facts;
 pub mod finalize;
 pub mod health;
 pub mod held;
+mod peers;
 pub mod ports;
 pub mod refusals;
 pub mod registry;

@@ -4,36 +4,16 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::custody::MayLeave;
 use orama_protocol::agent::Action;
-use orama_protocol::genesis::UNLOCK_PATH;
-use orama_protocol::peers::{DISMISSAL_PATH, ENDPOINTS_PATH};
 use orama_protocol::recovery::{CLUSTER_SECRET_PATH, OWNER_PARAMETER};
-use orama_protocol::statement::AGENT_STATEMENT_PATH;
 use orama_wallet::statement::Deed;
 
 use super::Node;
 
-/// Routes that check the owner's signature themselves, or whose effect ends with the next handshake.
-/// A route that is missing here is refused.
-const SIGNED_OR_HARMLESS: &[&str] = &[
-    UNLOCK_PATH,
-    DISMISSAL_PATH,
-    AGENT_STATEMENT_PATH,
-    ENDPOINTS_PATH,
-    orama_protocol::update::AGENT_ROLLBACK_PATH,
-    "/v1/agent/command",
-];
 /// The signature at genesis also covers an adoption that follows within this time, as older CLIs expect.
 const ADOPTION: Duration = Duration::from_secs(3600);
-
-/// Stands before every route.
-pub fn refusal(request: &HttpRequest) -> Option<HttpResponse> {
-    let is_allowed = request.method() == Method::GET || SIGNED_OR_HARMLESS.contains(&path(request));
-    if is_allowed { None } else { refusal_unless_signed(request) }
-}
 
 /// For commands other than `status`. Those that carry their own signature pass.
 pub async fn refusal_of_command(request: &HttpRequest, node: &Node, action: Action) -> Option<HttpResponse> {
@@ -50,7 +30,7 @@ pub fn is_from_file(request: &HttpRequest, node: &Node) -> bool {
     matches!(source, Some(IpAddr::V4(source)) if node.registry.facts.is_operator(source))
 }
 
-fn refusal_unless_signed(request: &HttpRequest) -> Option<HttpResponse> {
+pub fn refusal_unless_signed(request: &HttpRequest) -> Option<HttpResponse> {
     let node = request.app_data::<web::Data<Node>>()?;
     if is_from_file(request, node) { refusal_of_anyone(request, node) } else { None }
 }

@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use actix_web::middleware::from_fn;
 use actix_web::{App, test};
 use orama_actors::facts::{ApiToken, Identity, Scope};
+use orama_protocol::genesis::UNLOCK_PATH;
+use orama_protocol::peers::ENDPOINTS_PATH;
 use orama_wallet::SecretKey;
 use orama_wallet::statement::Order;
 use sha2::{Digest as _, Sha256};

@@ -18,26 +18,9 @@ const TOKEN: &str = "0123456789abcdef";
 /// One character more than a service name may have.
 const NAME_OVER: usize = 65;
 
-const ROUTES: [(&str, &str); 18] = [
-    ("POST", AGENT_STATEMENT_PATH),
-    ("GET", AGENT_STATEMENTS_PATH),
-    ("POST", AGENT_FINALIZE_PATH),
-    ("GET", AGENT_SEARCH_PATH),
-    ("GET", AGENT_DIAGNOSIS_PATH),
-    ("POST", WITNESS_PATH),
-    ("GET", "/v1/agent/status"),
-    ("GET", "/v1/agent/health"),
-    ("POST", "/v1/agent/command"),
-    ("PUT", "/v1/agent/peers"),
-    ("PUT", "/v1/agent/endpoints"),
-    ("GET", "/v1/agent/logs"),
-    ("GET", "/v1/agent/refusals"),
-    ("GET", "/v1/agent/metrics"),
-    ("POST", "/v1/agent/unlock"),
-    ("GET", "/v1/agent/genesis-key"),
-    ("GET", "/v1/agent/unlock/challenge"),
-    ("GET", "/v1/agent/recovery-key"),
-];
+fn rows() -> impl Iterator<Item = &'static routes::Route> {
+    routes::ALL.iter().filter(|route| route.port == Port::Agent)
+}
 
 pub(super) fn node() -> Node {
     let (registry, log, common) = Default::default();
@@ -86,7 +69,9 @@ async fn call(
 #[actix_web::test]
 async fn nothing_is_answered_without_a_token() {
     let node = node();
-    for (method, path) in ROUTES.into_iter().chain([("GET", "/"), ("DELETE", "/v1/agent/status")]) {
+    for (method, path) in
+        rows().map(|route| (route.method, route.path)).chain([("GET", "/"), ("DELETE", "/v1/agent/status")])
+    {
         for token in [None, Some(""), Some("0000")] {
             let (status, body) = call(&node, method, path, token, "{}").await;
             assert_eq!(status, 401, "{method} {path} {token:?}");
@@ -109,13 +94,34 @@ async fn check(node: &Node, method: &str, path: &str, body: &str, expect: u16, s
 }
 
 #[actix_web::test]
+async fn every_row_has_a_handler_and_a_locked_node_serves_only_those_for_the_token() {
+    let (locked, open) = (node_with_token(Scope::ReadOnly), node_with_token(Scope::Full));
+    for route in rows() {
+        for (node, is_served) in [(&locked, route.caller == Caller::Token), (&open, true)] {
+            let (node, sources) = (node.clone(), Sources::with_rqlite(&node.volume_root));
+            let app = App::new().wrap(from_fn(check_token)).configure(|config| routes(config, node, sources));
+            let app = test::init_service(app.default_service(web::to(HttpResponse::ImATeapot))).await;
+            let request = test::TestRequest::with_uri(route.path).method(route.method.parse().unwrap());
+            let request = request.insert_header(("Authorization", format!("Bearer {TOKEN}"))).to_request();
+            let response = test::call_service(&app, request).await;
+            assert!(![405, 418].contains(&response.status().as_u16()), "{route:?}");
+            let body = test::read_body(response).await;
+            assert_eq!(
+                !String::from_utf8_lossy(&body).contains("a locked node only"),
+                is_served,
+                "{route:?}"
+            );
+        }
+    }
+}
+
+#[actix_web::test]
 async fn paths_methods_and_bodies_are_checked() {
     let node = node_with_token(Scope::Full);
     check(&node, "GET", "/v1/agent/nothing", "", 404, "no such path").await;
     check(&node, "POST", "/v1/agent/files?service=../a&step=pack", "", 409, "no such service").await;
-    for (method, path) in ROUTES {
-        let other = if method == "GET" { "POST" } else { "GET" };
-        check(&node, other, path, "", 405, "not a method").await;
+    for route in rows() {
+        check(&node, "DELETE", route.path, "", 405, "not a method").await;
     }
     let command = "/v1/agent/command";
     for (body, says) in [

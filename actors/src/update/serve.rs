@@ -1,19 +1,15 @@
-//! Gives other nodes the release that this one has, on its mesh address only: which it is, which pieces of it are here, and
-//! the pieces and chunks; who belongs to the cluster; and which services are ready. None of it is secret, so nobody needs a
-//! token. Few at a time: services go first.
+//! What the agent serves to other nodes: the pieces and chunks of its release, paced so that services go first, and the
+//! handlers of the other modules.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::{BodySize, MessageBody as _};
 use actix_web::dev::Server;
-use actix_web::middleware::from_fn;
-use actix_web::{App, HttpResponse, web};
-use orama_http::{BLOCKING_THREADS, Connections, Terms};
-use orama_protocol::statement::PROGRESS_PATH;
-use orama_protocol::update::RELEASE_PORT;
+use actix_web::{HttpResponse, web};
+use orama_protocol::routes::{MEMBERS, PROFILE, READINESS, SETTINGS, STATEMENTS};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -23,10 +19,6 @@ use crate::facts::Facts;
 use crate::ports::Slots;
 use crate::revisions;
 
-/// Connections at a time, and of one node, which fetches four pieces at once and asks what there is. Each may have a piece of
-/// 1 MiB in memory, but their pace allows few.
-const CONNECTIONS: usize = 256;
-const CONNECTIONS_EACH: usize = 6;
 /// Bytes a second for all of them together.
 const PACE: f64 = (16 << 20) as f64;
 /// Of the nodes that the cluster's owner admitted.
@@ -52,10 +44,10 @@ pub fn serve_node(
     listen(volume_root, address, move |app| {
         app.app_data(web::Data::new(facts.clone()))
             .app_data(web::Data::from(Arc::clone(&slots)))
-            .route(PROGRESS_PATH, web::get().to(settings))
-            .route(&format!("{}/{{service}}", revisions::PEER_PATH), web::get().to(profile))
+            .route(SETTINGS.path, web::get().to(settings))
+            .route(PROFILE.path, web::get().to(profile))
             .configure(crate::secrets::routes)
-            .route(readiness::PATH, web::get().to(services))
+            .route(READINESS.path, web::get().to(services))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
     })
 }
@@ -67,26 +59,17 @@ fn listen(
 ) -> std::io::Result<Server> {
     let (store, pace) = (Store::at(volume_root), Pace(Arc::new(Mutex::new(Instant::now()))));
     let volume_root = web::Data::new(volume_root.to_owned());
-    let listener = orama_http::listen(SocketAddr::from((address, RELEASE_PORT)))?;
-    let terms = Terms {
-        connections: Connections::with_each(CONNECTIONS, CONNECTIONS_EACH),
-        tls: None,
-        signals: false,
-        blocking_threads: BLOCKING_THREADS,
-    };
-    orama_http::serve(listener, terms, move || {
-        App::new()
-            .wrap(from_fn(orama_http::hold_body))
-            .app_data(web::Data::new(store.clone()))
+    crate::peers::serve(address, move |app| {
+        app.app_data(web::Data::new(store.clone()))
             .app_data(web::Data::new(pace.clone()))
             .app_data(volume_root.clone())
             .route("/v1/latest", web::get().to(latest))
             .route("/v1/{version}", web::get().to(of_version))
-            .route(MEMBERS_PATH, web::get().to(members))
+            .route(MEMBERS.path, web::get().to(members))
             .route("/pieces/", web::get().to(held))
             .route("/pieces/{hash}", web::get().to(piece))
-            .route(crate::statements::PEER_PATH, web::get().to(statements))
-            .configure(more.clone())
+            .route(STATEMENTS.path, web::get().to(statements))
+            .configure(more.clone());
     })
 }
 
@@ -179,6 +162,8 @@ mod tests {
     use std::net::TcpStream;
     use std::time::Instant;
 
+    use orama_protocol::update::RELEASE_PORT;
+
     use super::*;
 
     #[actix::test]
@@ -192,7 +177,7 @@ mod tests {
         let address = Ipv4Addr::new(127, 97, 5, 2);
         actix_rt::spawn(serve(volume.path(), address).unwrap());
         let begun = Instant::now();
-        let fetched = (0..CONNECTIONS_EACH).map(|_| {
+        let fetched = (0..6).map(|_| {
             tokio::task::spawn_blocking(move || {
                 let mut client = TcpStream::connect((address, RELEASE_PORT)).unwrap();
                 write!(client, "GET /pieces/{hash} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();

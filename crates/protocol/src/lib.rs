@@ -36,6 +36,7 @@ pub mod role_change;
 pub mod roles;
 pub mod rotate;
 pub mod rotation;
+pub mod routes;
 pub mod signing;
 pub mod sites;
 pub mod statement;

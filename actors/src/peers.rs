@@ -1,0 +1,114 @@
+//! The one client and server for requests between nodes. Routes and their limits come from `orama_protocol::routes`.
+//! A reply is only a hint: the caller verifies a signature before it changes anything durable.
+
+mod server;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use awc::http::{Method, StatusCode};
+use orama_keyshare::printable;
+use orama_protocol::routes::Route;
+use orama_protocol::update::RELEASE_PORT;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+pub(crate) use server::serve;
+
+use crate::describe;
+
+/// A peer that is off must not use up a route's whole timeout.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("no reply: {0}")]
+    Unreachable(String),
+    /// With the start of the peer's own text.
+    #[error("refused with status {0}: {1}")]
+    Refused(u16, String),
+    #[error("the reply is malformed or too large")]
+    Malformed,
+}
+
+/// Follows no redirect: a peer must not make this node send a request elsewhere.
+pub(crate) fn client(timeout: Duration) -> awc::Client {
+    let connector = awc::Connector::new().timeout(CONNECT_TIMEOUT.min(timeout)).limit(0);
+    awc::Client::builder().connector(connector).timeout(timeout).disable_redirects().finish()
+}
+
+/// One request to another node. Its result is `None` if the node has no such route or nothing to send.
+pub(crate) struct Request {
+    route: Route,
+    address: SocketAddr,
+    path: String,
+}
+
+/// A request to the agent's server for other nodes.
+pub(crate) fn request(node: Ipv4Addr, route: Route) -> Request {
+    Request { route, address: (node, RELEASE_PORT).into(), path: route.path.into() }
+}
+
+impl Request {
+    /// Fills the path's parameter.
+    pub fn of(self, argument: &str) -> Self {
+        Self { path: self.route.path_with(argument), ..self }
+    }
+
+    pub fn on_port(mut self, port: u16) -> Self {
+        self.address.set_port(port);
+        self
+    }
+
+    pub async fn send<T: DeserializeOwned>(self) -> Result<Option<T>, PeerError> {
+        self.exchange(awc::ClientRequest::send).await
+    }
+
+    pub async fn send_json<T: DeserializeOwned>(self, body: &impl Serialize) -> Result<Option<T>, PeerError> {
+        self.exchange(|request| request.send_json(body)).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        self,
+        send: impl FnOnce(awc::ClientRequest) -> awc::SendClientRequest,
+    ) -> Result<Option<T>, PeerError> {
+        let Self { route, address, path } = self;
+        let method = Method::from_bytes(route.method.as_bytes()).unwrap_or_default();
+        let client = client(route.timeout);
+        let exchange = async {
+            let sent = send(client.request(method, format!("http://{address}{path}")).force_close()).await;
+            let mut reply = sent.map_err(|error| PeerError::Unreachable(describe(&error)))?;
+            let body = reply.body().limit(route.reply_limit_bytes).await.map_err(|error| match error {
+                awc::error::PayloadError::Overflow => PeerError::Malformed,
+                error => PeerError::Unreachable(describe(&error)),
+            });
+            match reply.status() {
+                StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => Ok(None),
+                StatusCode::OK => serde_json::from_slice(&body?).map(Some).map_err(|_| PeerError::Malformed),
+                status => {
+                    Err(PeerError::Refused(status.as_u16(), printable(&String::from_utf8_lossy(&body?))))
+                }
+            }
+        };
+        let late = |_| PeerError::Unreachable(format!("timed out after {} s", route.timeout.as_secs()));
+        tokio::time::timeout(route.timeout, exchange).await.map_err(late)?
+    }
+}
+
+/// Chooses which peers to ask. It starts at a random place, so that the nodes do not all ask the same peer at once.
+pub(crate) struct RoundRobin(usize);
+
+impl RoundRobin {
+    pub fn new() -> Self {
+        Self(getrandom::u32().unwrap_or(0) as usize)
+    }
+
+    /// The next `count` of `peers`, each at most once.
+    pub fn next<T: Clone>(&mut self, peers: &[T], count: usize) -> Vec<T> {
+        let first = self.0.checked_rem(peers.len()).unwrap_or(0);
+        self.0 = first + count;
+        peers.iter().cycle().skip(first).take(count.min(peers.len())).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,44 @@
+//! The agent's server for other nodes. It needs no token, so it serves only what any member of the mesh may have.
+//! The modules that own the data supply the handlers.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use actix_web::body::BoxBody;
+use actix_web::dev::{Server, ServiceRequest, ServiceResponse};
+use actix_web::middleware::{Next, from_fn};
+use actix_web::{App, Error, HttpResponse, web};
+use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_protocol::routes::{self, Port};
+use orama_protocol::update::RELEASE_PORT;
+
+/// Each may hold a piece of 1 MiB in memory, but pieces are paced.
+const CONNECTIONS: usize = 256;
+/// Of one node, which fetches four pieces at once and also polls.
+const CONNECTIONS_EACH: usize = 6;
+
+/// `address` must be one of the WireGuard interface.
+pub(crate) fn serve(
+    address: Ipv4Addr,
+    handlers: impl Fn(&mut web::ServiceConfig) + Clone + Send + Sync + 'static,
+) -> std::io::Result<Server> {
+    let listener = orama_http::listen(SocketAddr::from((address, RELEASE_PORT)))?;
+    let terms = Terms {
+        connections: Connections::with_each(CONNECTIONS, CONNECTIONS_EACH),
+        tls: None,
+        signals: false,
+        blocking_threads: BLOCKING_THREADS,
+    };
+    orama_http::serve(listener, terms, move || {
+        App::new().wrap(from_fn(require_row)).wrap(from_fn(orama_http::hold_body)).configure(handlers.clone())
+    })
+}
+
+async fn require_row(
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse<BoxBody>, Error> {
+    match routes::find(Port::Peer, request.method().as_str(), request.match_info().as_str()) {
+        Ok(_) => next.call(request).await,
+        Err(_) => Ok(request.into_response(HttpResponse::NotFound().finish())),
+    }
+}
