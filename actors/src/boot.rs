@@ -1,4 +1,4 @@
-//! BootActor: carries out what `boot/machine.rs` decides, by messages to the other actors, and publishes phase and
+//! BootActor: carries out what `lifecycle/machine.rs` decides, by messages to the other actors, and publishes phase and
 //! reason to console, log and facts. Owns the order of things; does none of them itself but reading the header.
 
 use std::collections::BTreeMap;
@@ -11,30 +11,42 @@ use actix::{
 use orama_protocol::agent::{ServiceStatus, UnlockStatus, WireguardStatus};
 use orama_volume::{DataVolume, EarlyState, Probe, ProbeError, SealedRecord};
 
-use crate::custody::{OPEN_LIMIT, UntilOpen};
-use crate::enroll::OpenEnrollment;
+pub use crate::compat::boot::{event, machine, press_power_button};
+use crate::custody::{CustodyActor, OPEN_LIMIT, UntilOpen};
+use crate::enroll::{EnrollActor, OpenEnrollment};
+use crate::facts::Facts;
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine::{Action, Event, Phase, RETRY, State, Verdict, step};
+pub use crate::lifecycle::{Denied, ShutDown};
 use crate::ports::{Console, Power};
-use crate::registry::Registry;
-use crate::services::{StartAll, StartEarly, StopAll};
-use crate::wg::GetWireguard;
+use crate::services::{ServicesActor, StartAll, StartEarly, StopAll};
+use crate::supervise::{Link, RestartBook};
+use crate::unlock::UnlockActor;
+use crate::wg::{GetWireguard, WgActor};
 
-mod button;
-pub mod event;
-mod execute;
-pub mod machine;
+pub(crate) mod execute;
 pub(crate) mod mesh_state;
 
-pub use button::press_power_button;
-use event::BootEvent;
 use execute::{until_answered, withdraw_shares};
-use machine::{Action, Event, Exit, Phase, RETRY, State, Verdict};
 
 /// How long services and volume get to stop before the node goes down all the same. Services have their own grace
 /// time (10 s by default) in at most a few groups.
 pub const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Links {
+    pub enroll: Link<EnrollActor>,
+    pub wg: Link<WgActor>,
+    pub unlock: Link<UnlockActor>,
+    pub custody: Link<CustodyActor>,
+    pub services: Link<ServicesActor>,
+    pub facts: Facts,
+    pub restarts: RestartBook,
+}
+
 pub struct BootActor {
-    registry: Registry,
+    links: Links,
     volume: Arc<dyn DataVolume>,
     console: Arc<dyn Console>,
     power: Arc<dyn Power>,
@@ -47,15 +59,6 @@ pub struct BootActor {
 pub struct Enrolled {
     pub state: Arc<EarlyState>,
     pub sealed: Arc<SealedRecord>,
-}
-
-/// Shuts down in order: stops services in reverse, unmounts, closes, then reboots or powers off. Answered when the order
-/// is taken.
-#[derive(Clone, Debug, Message)]
-#[rtype(result = "Result<(), Denied>")]
-pub struct ShutDown {
-    pub exit: Exit,
-    pub why: String,
 }
 
 /// Leaves the cluster for good: the header is marked, everything stopped, key slots and header erased, and the node boots
@@ -74,10 +77,6 @@ pub enum LeaveRefused {
     #[error("cannot mark the header: {0}")]
     Mark(String),
 }
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Denied(pub String);
 
 /// Everything that `GET /v1/agent/status` needs and that is not a property of the machine or the image.
 #[derive(Debug, Message)]
@@ -103,16 +102,16 @@ struct Probed(Result<Probe, ProbeError>);
 
 impl BootActor {
     pub fn new(
-        registry: Registry,
+        links: impl Into<Links>,
         volume: Arc<dyn DataVolume>,
         console: Arc<dyn Console>,
         power: Arc<dyn Power>,
     ) -> Self {
-        Self { registry, volume, console, power, state: State::default(), enrolled: None }
+        Self { links: links.into(), volume, console, power, state: State::default(), enrolled: None }
     }
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) -> Verdict {
-        let step = machine::step(&self.state, event.clone());
+        let step = step(&self.state, event.clone());
         if let Verdict::Denied(why) = &step.verdict {
             tracing::info!("boot: {event:?} denied: {why}");
         }
@@ -129,7 +128,7 @@ impl BootActor {
 
     fn publish(&self) {
         let (phase, reason) = (self.state.phase, self.state.reason.as_str());
-        self.registry.facts.set_phase(phase, reason);
+        self.links.facts.set_phase(phase, reason);
         // What the console shows is in the agent's log too.
         self.console.line(&format!("phase {}: {reason}", phase.name()));
     }
@@ -141,32 +140,32 @@ impl BootActor {
                 context.notify_later(BootEvent(Event::RetryDue), RETRY);
             }
             Action::OpenEnrollment => {
-                let enroll = self.registry.enroll.clone();
+                let enroll = self.links.enroll.clone();
                 let open = async move { until_answered(|| enroll.ask(OpenEnrollment)).await };
                 context.spawn(open.into_actor(self));
             }
             Action::BringUpMesh => self.bring_up_mesh(context),
             Action::StartEarly => {
-                let services = self.registry.services.clone();
+                let services = self.links.services.clone();
                 let start = async move { until_answered(|| services.ask(StartEarly)).await };
                 context.spawn(start.into_actor(self));
             }
             Action::StopEarly { why } => {
-                let services = self.registry.services.clone();
+                let services = self.links.services.clone();
                 let stop = async move { until_answered(|| services.ask(StopAll { why: why.clone() })).await };
                 context.spawn(stop.into_actor(self));
             }
             Action::Unlock => self.unlock(context),
             Action::Mount => self.mount(context),
             Action::StartServices => {
-                let services = self.registry.services.clone();
+                let services = self.links.services.clone();
                 let start = async move { until_answered(|| services.ask(StartAll)).await };
                 context.spawn(start.into_actor(self));
             }
             Action::CloseDown => self.close_down(context),
             Action::Erase => self.erase(context),
             Action::Exit { exit, why } => self.exit(exit, &why),
-            Action::Alarm(text) => self.registry.facts.raise_alarm(&text),
+            Action::Alarm(text) => self.links.facts.raise_alarm(&text),
             Action::AnnounceSpawned => self.console.line("all services spawned"),
         }
     }
@@ -219,9 +218,7 @@ impl Handler<Leave> for BootActor {
     fn handle(&mut self, Leave { why }: Leave, _: &mut Self::Context) -> Self::Result {
         match self.state.phase {
             Phase::Leaving => {
-                return Box::pin(
-                    withdraw_shares(self.registry.clone()).into_actor(self).map(|_, _, _| Ok(())),
-                );
+                return Box::pin(withdraw_shares(self.links.clone()).into_actor(self).map(|_, _, _| Ok(())));
             }
             phase if !phase.may_run_services() => {
                 return Box::pin(fut::ready(Err(LeaveRefused::NotNow(phase))));
@@ -229,7 +226,7 @@ impl Handler<Leave> for BootActor {
             _ => {}
         }
         let volume = Arc::clone(&self.volume);
-        let custody = self.registry.custody.clone();
+        let custody = self.links.custody.clone();
         let mark = async move {
             // A node whose record cannot be read leaves all the same, and says what it could not do.
             let _ = tokio::time::timeout(OPEN_LIMIT, until_answered(|| custody.ask(UntilOpen))).await;
@@ -248,10 +245,10 @@ impl Handler<Leave> for BootActor {
             Err(LeaveRefused::Mark(problem))
         });
         Box::pin(marked.then(|marked, actor, _| {
-            let registry = actor.registry.clone();
+            let links = actor.links.clone();
             fut::wrap_future::<_, Self>(async move {
                 if marked.is_ok() {
-                    withdraw_shares(registry).await;
+                    withdraw_shares(links).await;
                 }
                 marked
             })
@@ -263,31 +260,31 @@ impl Handler<GetStatus> for BootActor {
     type Result = ResponseActFuture<Self, NodeStatus>;
 
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
-        let wg = self.registry.wg.clone();
-        let registry = self.registry.clone();
+        let wg = self.links.wg.clone();
+        let links = self.links.clone();
         let read = async move {
-            let identity = registry.facts.node().identity;
+            let identity = links.facts.node().identity;
             let wireguard = match identity {
                 Some(_) => wg.ask(GetWireguard).await.ok().and_then(Result::ok),
                 None => None,
             };
-            status(&registry, wireguard)
+            status(&links, wireguard)
         };
         Box::pin(read.into_actor(self).map(|status, _, _| status))
     }
 }
 
-fn status(registry: &Registry, wireguard: Option<WireguardStatus>) -> NodeStatus {
-    let node = registry.facts.node();
-    let services = registry.facts.services();
-    let panics = registry.restarts.read();
+fn status(links: &Links, wireguard: Option<WireguardStatus>) -> NodeStatus {
+    let node = links.facts.node();
+    let services = links.facts.services();
+    let panics = links.restarts.read();
     NodeStatus {
         node_id: node.identity.map(|identity| identity.node_id),
         healthy: node.phase == Phase::Running && services.values().all(|service| service.healthy),
         phase: node.phase,
         reason: node.reason,
         wireguard,
-        unlock: registry.facts.unlock(),
+        unlock: links.facts.unlock(),
         alarms: node.alarms,
         services,
         actor_restarts: panics.into_iter().map(|(actor, panics)| (actor, panics.count)).collect(),

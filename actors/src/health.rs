@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use orama_protocol::agent::HealthReport;
 
-use crate::boot::machine::Phase;
 use crate::facts::Facts;
+use crate::lifecycle::machine::Phase;
 
 /// PROTOCOL: agents report to their local gateway every 30 s.
 pub const REPORT_EVERY: Duration = Duration::from_secs(30);
@@ -93,7 +93,7 @@ impl Actor for HealthActor {
 }
 
 async fn send(url: &str, report: &HealthReport) -> Result<(), String> {
-    let client = awc::Client::builder().timeout(REPORT_TIMEOUT).disable_redirects().finish();
+    let client = crate::peers::client(REPORT_TIMEOUT);
     let response = client.post(url).send_json(report).await.map_err(|error| error.to_string())?;
     if response.status().is_success() {
         Ok(())

@@ -11,13 +11,19 @@ use orama_policy::{Call, Consequence, Observed, Policy, Verdict, patch};
 use orama_protocol::refusals::{Refusal, Refusals};
 use tokio::sync::mpsc;
 
-use crate::service::log::Logs;
-use crate::service::reasons::Kill;
+use crate::logs::Logs;
 use crate::supervise::lock;
 
 pub mod ledger;
 
 use ledger::{Kind, Ledger, News, Page};
+
+/// A process that was killed for a system call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kill {
+    /// `socket(AF_NETLINK, SOCK_RAW, 0), refused by policies/x.toml:37`
+    pub text: String,
+}
 
 /// A cloneable handle; all clones see the same ledger.
 #[derive(Clone, Default)]

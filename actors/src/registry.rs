@@ -1,7 +1,7 @@
-//! The addresses of all actors and the facts they share. The agent's wiring makes one, the API and the boot actor use
-//! it whole; every other actor gets the links that it uses, and these conversions are the message map. Starts nothing.
+//! The addresses of all actors and the facts they share. The agent's wiring makes one and the API uses
+//! it whole; each actor gets the links that it uses, and these conversions are the message map. Starts nothing.
 
-use crate::boot::BootActor;
+use crate::boot::{self, BootActor};
 use crate::custody::{self, CustodyActor};
 use crate::enroll::{self, EnrollActor};
 use crate::facts::Facts;
@@ -32,6 +32,13 @@ pub struct Registry {
 impl From<Registry> for Facts {
     fn from(all: Registry) -> Self {
         all.facts
+    }
+}
+
+impl From<Registry> for boot::Links {
+    fn from(all: Registry) -> Self {
+        let Registry { enroll, wg, unlock, custody, services, facts, restarts, .. } = all;
+        Self { enroll, wg, unlock, custody, services, facts, restarts }
     }
 }
 

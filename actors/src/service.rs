@@ -13,16 +13,17 @@ use actix::{
 use orama_protocol::agent::{LastRestart, ServiceState};
 use tokio::sync::oneshot;
 
+pub use crate::compat::service::{log, output};
 use crate::facts::Facts;
 use crate::ports::{Child, Console};
+pub use crate::run::Run;
+use crate::run::collect_leftover;
 use crate::supervise::Outlet;
 
 pub mod departures;
 pub mod launch;
-pub mod log;
 pub mod machine;
 pub mod notify;
-pub mod output;
 mod plan;
 pub mod probe;
 mod quota;
@@ -30,20 +31,17 @@ pub mod reasons;
 pub mod replicas;
 mod reporting;
 pub mod retire;
-mod run;
 mod sandboxed;
 pub mod seat;
 mod verdict;
 mod watching;
 
 pub use plan::{Address, LivenessPlan, ProbePlan, ReadinessPlan, ServicePlan};
-pub use run::Run;
 pub use sandboxed::SandboxLauncher;
 
 use launch::LaunchThread;
 use machine::{Action, Event, Phase, State};
 use reasons::Wall;
-use run::collect_leftover;
 
 /// Pause between two readiness probes of a start: short against the second that a service takes to start.
 const PROBE_EVERY: Duration = Duration::from_millis(100);

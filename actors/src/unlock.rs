@@ -12,9 +12,9 @@ use orama_volume::{
 use orama_wallet::Address;
 use tokio::sync::{Mutex, mpsc};
 
-use crate::boot::event::BootEvent;
-use crate::boot::machine::Event;
 use crate::facts::{ApiToken, Facts, Identity, Scope};
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine::Event;
 use crate::ports::Console;
 use crate::supervise::{Link, Outlet};
 use crate::wg::{Limits, WgActor};
@@ -51,7 +51,7 @@ pub struct UnlockActor {
     /// While the node waits for somebody's shares or for its owner, and after.
     owner: Option<owner::OwnerWait>,
     /// A key that the owner brought although guardians have it: for the custody actor, once the volume is mounted.
-    recovered: Option<recovery::Kept>,
+    recovered: Option<owner::Kept>,
     /// One opening at a time: the owner may bring the key while enough guardians answer.
     opening: Arc<Mutex<()>>,
 }
@@ -253,7 +253,7 @@ impl UnlockActor {
 fn mount(
     volume: &dyn DataVolume,
     sealed: &SealedRecord,
-    recovered: Option<&recovery::Kept>,
+    recovered: Option<&owner::Kept>,
 ) -> Result<(AgentToken, Result<(), MountProblem>), MountProblem> {
     volume.mount().map_err(MountProblem::Mount)?;
     let vault = Vault::at(volume.root());

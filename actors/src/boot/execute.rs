@@ -9,12 +9,11 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures_util::future::join;
 use orama_volume::{LeaveError, Probe, ProbeError};
 
-use super::machine::{Event, Exit, Found, Phase};
-use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Probed, mesh_state};
+use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links, Probed, mesh_state};
 use crate::custody::{AnnounceReboot, MAY_BE_LEFT, WITHDRAW_LIMIT, WithdrawShares};
 use crate::describe;
 use crate::facts::{ApiToken, Identity, Scope};
-use crate::registry::Registry;
+use crate::lifecycle::machine::{Event, Exit, Found, Phase};
 use crate::services::StopAll;
 use crate::supervise::Unavailable;
 use crate::unlock::{Close, Mount, MountProblem, Unlock};
@@ -26,7 +25,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// network is lost, and the next comes 5 s later. A network that takes longer than this is found by those.
 const NETWORK_LIMIT: Duration = Duration::from_secs(30);
 /// How long the announcement of a reboot may hold it up.
-pub(super) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl BootActor {
     pub(super) fn probe(&self, context: &mut Context<Self>) {
@@ -64,26 +63,26 @@ impl BootActor {
             Ok(address) => address,
             Err(why) => return Event::Probed(Found::Damaged { why }),
         };
-        if self.registry.facts.node().volume_ready {
+        if self.links.facts.node().volume_ready {
             // This actor was made anew while the node was up; identity and token are known and better than these.
             self.enrolled = Some(enrolled);
             return Event::Probed(Found::StillMounted);
         }
         let node_id = state.node_id.clone();
         let identity = Identity { node_id: node_id.clone(), wg_ip: address, first: state.first };
-        self.registry.facts.set_successions(state.successions.clone());
-        self.registry.facts.set_identity(identity);
+        self.links.facts.set_successions(state.successions.clone());
+        self.links.facts.set_identity(identity);
         let token = ApiToken { digest: state.agent_token_sha256, scope: Scope::ReadOnly };
-        self.registry.facts.set_api_token(token);
-        self.registry.facts.secrets().set_first_token(state.first_token_sha256);
+        self.links.facts.set_api_token(token);
+        self.links.facts.secrets().set_first_token(state.first_token_sha256);
         self.enrolled = Some(enrolled);
         Event::Probed(Found::Enrolled { node_id })
     }
 
     pub(super) fn bring_up_mesh(&self, context: &mut Context<Self>) {
         let Some(enrolled) = self.enrolled.clone() else { return };
-        let wg = self.registry.wg.clone();
-        let mut facts = self.registry.facts.watch();
+        let wg = self.links.wg.clone();
+        let mut facts = self.links.facts.watch();
         let up = async move {
             if tokio::time::timeout(NETWORK_LIMIT, facts.wait_for(|node| node.network_up)).await.is_err() {
                 tracing::warn!("no network after {} s; starting WireGuard anyway", NETWORK_LIMIT.as_secs());
@@ -105,7 +104,7 @@ impl BootActor {
 
     pub(super) fn unlock(&self, context: &mut Context<Self>) {
         let Some(enrolled) = self.enrolled.clone() else { return };
-        let unlock = self.registry.unlock.clone();
+        let unlock = self.links.unlock.clone();
         let opened = async move {
             loop {
                 match unlock.ask(Unlock { state: Arc::clone(&enrolled.state) }).await {
@@ -119,7 +118,7 @@ impl BootActor {
 
     pub(super) fn mount(&self, context: &mut Context<Self>) {
         let Some(enrolled) = self.enrolled.clone() else { return };
-        let unlock = self.registry.unlock.clone();
+        let unlock = self.links.unlock.clone();
         let mounted = async move {
             loop {
                 match unlock.ask(Mount { sealed: Arc::clone(&enrolled.sealed) }).await {
@@ -139,7 +138,7 @@ impl BootActor {
     }
 
     pub(super) fn close_down(&self, context: &mut Context<Self>) {
-        let registry = self.registry.clone();
+        let links = self.links.clone();
         let why = self.state.reason.clone();
         let comes_back = self.state.exit == Some(Exit::Reboot);
         let leaves = self.state.phase == Phase::Leaving;
@@ -147,20 +146,20 @@ impl BootActor {
         let close = async move {
             if comes_back {
                 // So that the holders of the key give it back at once. Without them it takes longer; no more.
-                let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, registry.custody.ask(AnnounceReboot)).await;
+                let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, links.custody.ask(AnnounceReboot)).await;
             }
             let orderly = async {
-                let stopped = until_answered(|| registry.services.ask(StopAll { why: why.clone() }));
+                let stopped = until_answered(|| links.services.ask(StopAll { why: why.clone() }));
                 match leaves {
                     true => {
-                        let (asked, _) = join(withdraw_shares(registry.clone()), stopped).await;
+                        let (asked, _) = join(withdraw_shares(links.clone()), stopped).await;
                         if !asked {
                             console.line(MAY_BE_LEFT);
                         }
                     }
                     false => stopped.await,
                 }
-                until_answered(|| registry.unlock.ask(Close)).await
+                until_answered(|| links.unlock.ask(Close)).await
             };
             match tokio::time::timeout(CLOSE_DOWN_TIMEOUT, orderly).await {
                 Ok(Ok(())) => {}
@@ -204,7 +203,7 @@ impl BootActor {
 
     /// What a restarted boot actor must not forget: a node on its way down stays on its way down.
     pub(super) fn resumed(&self) -> Option<Event> {
-        let node = self.registry.facts.node();
+        let node = self.links.facts.node();
         let exit = match node.phase {
             Phase::Rebooting => Exit::Reboot,
             Phase::PoweringOff => Exit::PowerOff,
@@ -227,13 +226,13 @@ impl BootActor {
 
 /// What the guardians keep for a node that leaves is deleted; without them, and after a limit, it leaves all the same.
 /// False when they were not asked.
-pub(super) async fn withdraw_shares(registry: Registry) -> bool {
+pub(super) async fn withdraw_shares(links: Links) -> bool {
     let limit = WITHDRAW_LIMIT + Duration::from_secs(1);
-    matches!(tokio::time::timeout(limit, registry.custody.ask(WithdrawShares)).await, Ok(Ok(true)))
+    matches!(tokio::time::timeout(limit, links.custody.ask(WithdrawShares)).await, Ok(Ok(true)))
 }
 
 /// Asks until an answer comes. An actor that is gone for good is the supervisor's to report: the node reboots then.
-pub(super) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> T
+pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, Unavailable>>,
 {

@@ -1,5 +1,5 @@
 //! The one thread that makes children. A child with a parent-death signal dies with the thread that made it, so this
-//! thread lives as long as the agent. Where the children's output goes is `service/output.rs`'s matter.
+//! thread lives as long as the agent. Where the children's output goes is `logs/output.rs`'s matter.
 
 use std::os::fd::OwnedFd;
 use std::panic::AssertUnwindSafe;
@@ -12,8 +12,8 @@ use nix::fcntl::OFlag;
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
 
-use super::log::Logs;
-use super::output::{Output, pump};
+use crate::logs::Logs;
+use crate::logs::output::{Output, pump};
 use crate::ports::{Child, LaunchFailure, Launcher};
 
 /// Orders that may wait: every service has at most one spawn under way, and an image has a dozen services.

@@ -4,19 +4,13 @@
 use nix::sys::signal::Signal;
 
 use crate::ports::{Exit, Usage};
+pub use crate::refusals::Kill;
 
 /// The limits of the policy that a service can run into and go on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     pub memory_bytes: Option<u64>,
     pub pids: Option<u64>,
-}
-
-/// A process that was killed for a system call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kill {
-    /// `socket(AF_NETLINK, SOCK_RAW, 0), refused by policies/x.toml:37`
-    pub text: String,
 }
 
 /// What is known of a child that has ended.

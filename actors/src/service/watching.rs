@@ -11,10 +11,10 @@ use super::machine::{Event, Phase};
 use super::notify::{Ear, Said};
 use super::probe::{ProbeError, Target};
 use super::reasons::{self, Ending, Wall};
-use super::run::wait_for_exit;
 use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
 use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
+use crate::run::wait_for_exit;
 
 /// On a slow machine, probes would otherwise take much of the processor from the service that is starting.
 fn pause_after(probe: Duration) -> Duration {

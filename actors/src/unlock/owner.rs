@@ -16,10 +16,15 @@ use tokio::sync::oneshot;
 use super::UnlockActor;
 use super::challenges::{Challenge, ChallengeError, Challenges, LIFETIME, TooSoon};
 use super::gather::{OpenProblem, open_volume};
-use super::recovery::Kept;
 use crate::admission::owner_of;
-use crate::boot::event::BootEvent;
-use crate::boot::machine::Event;
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine::Event;
+
+/// A key that the owner supplied, and the generation of the shares that did not suffice.
+pub(super) struct Kept {
+    pub key: VolumeKey,
+    pub generation: u64,
+}
 
 /// The wait of one boot.
 pub(super) struct OwnerWait {

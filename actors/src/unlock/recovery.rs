@@ -4,18 +4,11 @@
 use std::sync::Arc;
 
 use actix::{ActorFutureExt, Handler, Message, ResponseActFuture, WrapFuture};
-use orama_keyshare::VolumeKey;
 use orama_protocol::recovery::RecoveryKey;
 use orama_volume::{DataVolume, EarlyState, Probe, uuid_text};
 
 use super::UnlockActor;
 use super::owner::{OwnerRejection, OwnerWait};
-
-/// A key that the owner brought, and the generation of the split that was no help.
-pub(super) struct Kept {
-    pub key: VolumeKey,
-    pub generation: u64,
-}
 
 /// What the header keeps for the owner's wallet, also while the volume is open.
 #[derive(Clone, Copy, Debug, Message)]

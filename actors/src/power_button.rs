@@ -1,13 +1,13 @@
 //! What the power button does. Providers press it before they resize, snapshot or restart a machine, so unlike the
 //! command `poweroff` it tells the guardians that the node will be back.
 
-use super::ShutDown;
-use super::execute::{ANNOUNCE_TIMEOUT, until_answered};
-use super::machine::{Exit, Phase};
+use crate::boot::execute::{ANNOUNCE_TIMEOUT, until_answered};
 use crate::custody::AnnounceReboot;
+use crate::lifecycle::ShutDown;
+use crate::lifecycle::machine::{Exit, Phase};
 use crate::registry::Registry;
 
-/// Returns when the boot actor has taken the request. A volume that is being made is finished first.
+/// Returns when the boot actor has taken the request. Provisioning is finished first.
 pub async fn press_power_button(registry: &Registry) {
     loop {
         let _ = registry.facts.watch().wait_for(|node| node.phase != Phase::Provisioning).await;

@@ -1,4 +1,4 @@
-//! A started child as a fact outside of the actor that watches it, and the wait for its end.
+//! A service's running process. It is kept outside its ServiceActor, so that a restarted actor adopts it.
 
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use tokio::io::unix::AsyncFd;
 
-use super::output::Output;
+use crate::logs::output::Output;
 use crate::ports::{Child, Exit, Usage};
 
 /// How long a killed child may take to become collectable before a new one is started all the same: after that
 /// the start fails on its own (port taken) and is backed off.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two questions whether a child has ended, when its descriptor cannot be watched.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+/// The polling interval for an exit, when its descriptor cannot be watched.
+const POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// A running child with what must be known about it to adopt it.
 #[derive(Clone)]
@@ -25,12 +25,12 @@ pub struct Run {
     pub since: Instant,
     pub ready: Arc<AtomicBool>,
     pub output: Arc<Output>,
-    /// What its box had counted before it began.
+    /// The cgroup's counters at its start.
     pub before: Usage,
 }
 
 impl Run {
-    pub(super) fn new(child: Box<dyn Child>, step: Option<usize>, output: Arc<Output>) -> Self {
+    pub(crate) fn new(child: Box<dyn Child>, step: Option<usize>, output: Arc<Output>) -> Self {
         let before = Usage { oom_kills: 0, forks_refused: 0, ..Usage::default() };
         Self {
             child: Arc::from(child),
@@ -42,13 +42,13 @@ impl Run {
         }
     }
 
-    pub(super) fn is(&self, other: &Run) -> bool {
+    pub(crate) fn is(&self, other: &Run) -> bool {
         Arc::ptr_eq(&self.child, &other.child)
     }
 }
 
 /// Waits until the main process has ended, and collects it.
-pub(super) async fn wait_for_exit(child: &dyn Child) -> Exit {
+pub(crate) async fn wait_for_exit(child: &dyn Child) -> Exit {
     // Deprecated because a type may change the descriptor behind the reactor's back; an `OwnedFd` that nobody else
     // sees cannot, and the replacement is an unsafe function, which this crate forbids.
     #[expect(deprecated)]
@@ -73,13 +73,13 @@ async fn poll_for_exit(child: &dyn Child) -> Exit {
     loop {
         match child.try_reap() {
             Ok(Some(exit)) => return exit,
-            Ok(None) => tokio::time::sleep(ASK_EVERY).await,
+            Ok(None) => tokio::time::sleep(POLL_EVERY).await,
             Err(_) => return Exit::Unknown,
         }
     }
 }
 
-pub(super) async fn collect_leftover(run: &Run) {
+pub(crate) async fn collect_leftover(run: &Run) {
     if let Err(error) = run.child.kill_all() {
         tracing::warn!(pid = run.child.pid(), "cannot kill what is left of the service: {error}");
     }

@@ -9,7 +9,7 @@ use orama_protocol::logs::plain;
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
-use super::log::{LogFile, Logs, READ_BYTES};
+use super::{LogFile, Logs, READ_BYTES};
 use crate::supervise::lock;
 
 /// Most of a last line that is kept, characters.
@@ -63,7 +63,7 @@ fn last_line(bytes: &[u8]) -> String {
 
 /// Carries output into the log until every writer has closed it. When the log cannot be written, output is dropped:
 /// a service must not hang because a disk is full. The log says how much is missing once it can be written again.
-pub(super) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, output: Arc<Output>) {
+pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, output: Arc<Output>) {
     let mut log: Option<Arc<Mutex<LogFile>>> = None;
     let (mut told, mut lost_bytes) = (false, 0);
     loop {
@@ -128,7 +128,7 @@ mod tests {
         writer.write_all(b"kept\n").await.unwrap();
         drop(writer);
         pumping.await.unwrap();
-        let text = super::super::log::tail(&working.join("a.log"), 9, false).unwrap();
+        let text = crate::logs::tail(&working.join("a.log"), 9, false).unwrap();
         assert_eq!(text, "[agent] 5 bytes of output were lost: cannot write the log\nkept\n");
     }
 

@@ -1,6 +1,7 @@
 //! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending and rotation; `search` reads.
 //! Names come from the roster, never from a request.
 
+pub mod output;
 pub mod search;
 
 use std::collections::BTreeMap;
@@ -218,5 +219,4 @@ fn last_bytes(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
 }
 
 #[cfg(test)]
-#[path = "log_tests.rs"]
 mod tests;

@@ -1,0 +1,16 @@
+//! Items of earlier releases that have moved or been replaced. The module that had one re-exports it from here, so its
+//! path still works. Nothing else in this crate uses them.
+
+pub(crate) mod boot {
+    pub use crate::lifecycle::machine;
+    pub use crate::power_button::press_power_button;
+
+    pub mod event {
+        pub use crate::lifecycle::BootEvent;
+    }
+}
+
+pub(crate) mod service {
+    pub use crate::logs as log;
+    pub use crate::logs::output;
+}

@@ -1,0 +1,26 @@
+//! The node's phases, and the messages by which other actors change them. They lie below all actors, so that a sender
+//! need not import the BootActor that receives them.
+
+pub mod machine;
+
+use actix::Message;
+
+use self::machine::{Event, Exit, Verdict};
+
+/// An input to the boot machine. The reply says whether it was accepted.
+#[derive(Clone, Debug, Message)]
+#[rtype(result = "Verdict")]
+pub struct BootEvent(pub Event);
+
+/// Stops the services in reverse order, closes the volume, and then reboots or powers off. The reply comes once the
+/// request is accepted.
+#[derive(Clone, Debug, Message)]
+#[rtype(result = "Result<(), Denied>")]
+pub struct ShutDown {
+    pub exit: Exit,
+    pub why: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Denied(pub String);
