@@ -37,7 +37,7 @@ const UNSAFE_FILES: [&str; 25] = [
 ];
 
 /// Workspace crates that programs around the node may use.
-const FOR_CLUSTER: [&str; 15] = [
+const FOR_CLUSTER: [&str; 16] = [
     "orama-backup",
     "orama-config",
     "orama-failure",
@@ -50,6 +50,7 @@ const FOR_CLUSTER: [&str; 15] = [
     "orama-mesh",
     "orama-policy",
     "orama-release",
+    "orama-runtime",
     "orama-sandbox",
     "orama-volume",
     "orama-wallet",

@@ -45,6 +45,7 @@ struct Inner {
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
+    tasks: orama_runtime::Tasks,
 }
 
 /// What a reader may watch for changes.
@@ -144,12 +145,18 @@ impl Default for Facts {
             profiles: watch::Sender::default(),
             services: Mutex::default(),
             runs: Mutex::default(),
+            tasks: orama_runtime::Tasks::default(),
             refusals: RefusalBook::default(),
         }))
     }
 }
 
 impl Facts {
+    /// The agent's supervised loops, other than actors.
+    pub fn tasks(&self) -> &orama_runtime::Tasks {
+        &self.0.tasks
+    }
+
     /// Follows changes: the API starts to listen when identity and token are there.
     pub fn watch(&self) -> watch::Receiver<NodeFacts> {
         self.0.node.subscribe()

@@ -1,31 +1,21 @@
-//! Our own supervision: builds an actor, watches its task, builds the next one when it panics.
-//! actix's `Supervisor` does not restart after a panic, and a restart with the old struct would carry the
-//! broken state on; here every generation is made afresh from facts. Owns the current address of each
-//! actor ([`Link`]) and the count of panics; does not decide what a restarted actor does first.
+//! Actors under the supervisor of `orama_runtime`. actix's `Supervisor` does not restart after a panic, and a restart
+//! with the old struct would keep the broken state; here every generation is built afresh. Owns the current address of
+//! each actor ([`Link`]); does not decide what a restarted actor does first.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, AsyncContext, Context, Handler, Message};
+use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
-
-/// How many restarts in which time are taken for bad luck; one more and the supervisor gives up.
-#[derive(Clone, Copy, Debug)]
-pub struct Intensity {
-    pub restarts: usize,
-    pub within: Duration,
-}
+use orama_runtime::{Ending, Policy, Task, Tasks};
+pub use orama_runtime::{GaveUp, Intensity, RESTART_PAUSE, install_panic_hook};
 
 /// Five in a minute: a panic that a retry cures has been cured by then, and a node that only
 /// panics is rebooted while someone who watches its console still sees why.
 pub const INTENSITY: Intensity = Intensity { restarts: 5, within: Duration::from_secs(60) };
-
-/// Pause before the first restart in a window, doubled for each further one. Zero would let an actor
-/// that panics at start use up its window within a millisecond.
-pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 
 /// Mailbox bound of every actor. Messages come from the HTTP handlers (one worker, at most 64
 /// connections) and from a dozen siblings; 128 takes both without ever waiting.
@@ -145,9 +135,9 @@ where
     }
 }
 
-/// Panics per actor, for status.
+/// The supervised actors, for status.
 #[derive(Clone, Default)]
-pub struct RestartBook(Arc<Mutex<BTreeMap<String, Panics>>>);
+pub struct RestartBook(Tasks);
 
 /// What is known about one actor's panics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -158,28 +148,17 @@ pub struct Panics {
 }
 
 impl RestartBook {
-    fn note(&self, actor: &str, what: String) -> u32 {
-        let mut book = lock(&self.0);
-        let entry = book.entry(actor.to_owned()).or_default();
-        entry.count = entry.count.saturating_add(1);
-        entry.last = what;
-        entry.count
+    pub fn tasks(&self) -> &Tasks {
+        &self.0
     }
 
     /// Every actor that ever panicked.
     pub fn read(&self) -> BTreeMap<String, Panics> {
-        lock(&self.0).clone()
+        let tasks = self.0.report().into_iter();
+        tasks
+            .filter_map(|task| Some((task.name, Panics { count: task.restarts, last: task.last_error? })))
+            .collect()
     }
-}
-
-/// Handed over when an actor panicked more often than its intensity allows.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{actor} panicked {panics} times within {within_seconds} s, last: {last}")]
-pub struct GaveUp {
-    pub actor: String,
-    pub panics: usize,
-    pub within_seconds: u64,
-    pub last: String,
 }
 
 /// Runs `make(generation)` under supervision on the current arbiter, the first generation being 0.
@@ -197,82 +176,32 @@ where
     A: Actor<Context = Context<A>>,
     F: Fn(u32) -> A + 'static,
 {
-    let name = name.into();
-    let link = link.clone();
-    let book = book.clone();
-    // The first generation is made here and not in the task, so that whoever called may send at once.
-    let mut running = spawn_generation(&link, make(0));
-    actix_rt::spawn(async move {
-        let mut recent: Vec<Instant> = Vec::new();
-        for generation in 1u32.. {
-            let ended = running.await;
-            link.set(None);
-            let Err(error) = ended else { return };
-            if !error.is_panic() {
-                return;
-            }
-            let what = panic_text(error.into_panic());
-            let count = book.note(&name, what.clone());
-            let now = Instant::now();
-            recent.retain(|at| now.duration_since(*at) < intensity.within);
-            recent.push(now);
-            tracing::error!(actor = %name, panics = count, "actor panicked: {what}");
-            if recent.len() > intensity.restarts {
-                escalate(GaveUp {
-                    actor: name,
-                    panics: recent.len(),
-                    within_seconds: intensity.within.as_secs(),
-                    last: what,
-                });
-                return;
-            }
-            let pause = orama_failure::pause(RESTART_PAUSE, RESTART_PAUSE * 64, recent.len() as u32 - 1);
-            tokio::time::sleep(pause).await;
-            running = spawn_generation(&link, make(generation));
-            tracing::warn!(actor = %name, generation, "actor restarted");
-        }
-    })
+    let task = book.0.add(Task::new(name, Policy { ending: Ending::Finished, intensity, gives_up: true }));
+    let (link, mut generation) = (link.clone(), 0);
+    // The first generation is built here and not in the task, so that the caller may send at once.
+    let mut first = Some(run(&link, make(0)));
+    let start: Box<dyn FnMut() -> LocalBoxFuture<'static, ()>> = Box::new(move || {
+        first.take().unwrap_or_else(|| {
+            generation += 1;
+            run(&link, make(generation))
+        })
+    });
+    orama_runtime::spawn("actor", task.supervise(start).map(|outcome| outcome.unwrap_or_else(escalate)))
 }
 
-fn spawn_generation<A: Actor<Context = Context<A>>>(link: &Link<A>, actor: A) -> tokio::task::JoinHandle<()> {
+/// `link` leads to the actor from now until the future ends or is dropped.
+fn run<A: Actor<Context = Context<A>>>(link: &Link<A>, actor: A) -> LocalBoxFuture<'static, ()> {
+    struct Unlink<A: Actor<Context = Context<A>>>(Link<A>);
+    impl<A: Actor<Context = Context<A>>> Drop for Unlink<A> {
+        fn drop(&mut self) {
+            self.0.set(None);
+        }
+    }
     let mut context = Context::new();
     context.set_mailbox_capacity(MAILBOX);
     link.set(Some(context.address()));
-    actix_rt::spawn(context.into_future(actor))
-}
-
-thread_local! {
-    /// Message and place of this thread's last panic; the payload that a join handle gives has no place.
-    static LAST_PANIC: RefCell<Option<(String, String)>> = const { RefCell::new(None) };
-}
-
-/// Keeps the place of each panic for [`supervise`] and logs panics outside of actors. Install once, first thing.
-pub fn install_panic_hook() {
-    std::panic::set_hook(Box::new(|info| {
-        let message = payload_text(info.payload());
-        let place = info.location().map_or_else(|| "unknown place".to_owned(), ToString::to_string);
-        tracing::error!("panic at {place}: {message}");
-        LAST_PANIC.with_borrow_mut(|last| *last = Some((message, place)));
-    }));
-}
-
-fn panic_text(payload: Box<dyn std::any::Any + Send>) -> String {
-    let message = payload_text(&*payload);
-    let seen = LAST_PANIC.with_borrow_mut(Option::take);
-    match seen {
-        Some((seen_message, place)) if seen_message == message => format!("{message} ({place})"),
-        Some(_) | None => message,
-    }
-}
-
-fn payload_text(payload: &(dyn std::any::Any + Send)) -> String {
-    if let Some(text) = payload.downcast_ref::<&str>() {
-        (*text).to_owned()
-    } else if let Some(text) = payload.downcast_ref::<String>() {
-        text.clone()
-    } else {
-        "panic without a message".to_owned()
-    }
+    let unlink = Unlink(link.clone());
+    context.into_future(actor).map(move |()| drop(unlink)).boxed_local()
 }
 
 /// A lock whose holder panicked still guards whole data here: every critical section only replaces values.
