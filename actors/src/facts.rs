@@ -132,6 +132,7 @@ impl Default for Facts {
             departed: BTreeMap::new(),
             listed: false,
         };
+        let tasks = orama_runtime::Tasks::default();
         Self(Arc::new(Inner {
             node: watch::Sender::new(node),
             unlock: Mutex::default(),
@@ -145,8 +146,8 @@ impl Default for Facts {
             profiles: watch::Sender::default(),
             services: Mutex::default(),
             runs: Mutex::default(),
-            tasks: orama_runtime::Tasks::default(),
-            refusals: RefusalBook::default(),
+            refusals: RefusalBook::new(tasks.clone()),
+            tasks,
         }))
     }
 }

@@ -34,6 +34,7 @@ struct Inner {
     ledger: Mutex<Ledger>,
     policies: Mutex<BTreeMap<String, Arc<Policy>>>,
     news: OnceLock<mpsc::UnboundedSender<Line>>,
+    tasks: orama_runtime::Tasks,
 }
 
 /// A line for the logs. There is one per kind and one when a page is full, so what waits in the queue is bounded by
@@ -54,12 +55,19 @@ pub struct Counter {
 }
 
 impl RefusalBook {
+    pub(crate) fn new(tasks: orama_runtime::Tasks) -> Self {
+        Self(Arc::new(Inner { tasks, ..Inner::default() }))
+    }
+
     /// Names the profiles by which calls are explained, once, and starts the task that writes the log lines.
     pub fn open(&self, policies: &[Arc<Policy>], logs: Logs) {
         let (sender, news) = mpsc::unbounded_channel();
         if self.0.news.set(sender).is_ok() {
             policies.iter().cloned().for_each(|policy| self.explain_by(policy));
-            actix_rt::spawn(announce(news, logs));
+            let news = tokio::sync::Mutex::new(news);
+            self.0
+                .tasks
+                .until_done("refusal-log", async move || announce(&mut *news.lock().await, &logs).await);
         }
     }
 
@@ -209,7 +217,7 @@ fn action(action: Consequence) -> String {
     }
 }
 
-async fn announce(mut news: mpsc::UnboundedReceiver<Line>, logs: Logs) {
+async fn announce(news: &mut mpsc::UnboundedReceiver<Line>, logs: &Logs) {
     while let Some(Line { service, text, harmless }) = news.recv().await {
         if harmless {
             tracing::info!(service, "{text}");

@@ -6,9 +6,10 @@ use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
+use orama_runtime::{Policy, Task, now};
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
 
@@ -32,11 +33,28 @@ struct Order {
     answer: oneshot::Sender<Launched>,
 }
 
+impl Order {
+    fn carry_out(self, launcher: &dyn Launcher) {
+        let Self { service, step, stdout, stderr, answer } = self;
+        let launch = AssertUnwindSafe(|| match step {
+            Some(step) => launcher.prepare(&service, step, stdout, stderr),
+            None => launcher.spawn(&service, stdout, stderr).map(Some),
+        });
+        let result = std::panic::catch_unwind(launch)
+            .unwrap_or_else(|_| Err(LaunchFailure("the launcher panicked".into())));
+        if let Err(Ok(Some(orphan))) = answer.send(result) {
+            // A child that nobody watches must not run.
+            let _ = orphan.kill_all();
+        }
+    }
+}
+
 /// A cloneable handle to the launch thread.
 #[derive(Clone)]
 pub struct LaunchThread {
     orders: mpsc::SyncSender<Order>,
     logs: Logs,
+    task: Task,
 }
 
 impl LaunchThread {
@@ -48,35 +66,26 @@ impl LaunchThread {
     /// With logs that move.
     pub fn start_with(launcher: Arc<dyn Launcher>, logs: Logs) -> std::io::Result<Self> {
         let (orders, waiting) = mpsc::sync_channel::<Order>(QUEUE);
-        std::thread::Builder::new().name("launch".into()).spawn(move || {
-            let mut next_tending = Instant::now();
-            loop {
-                if Instant::now() >= next_tending {
-                    if std::panic::catch_unwind(AssertUnwindSafe(|| launcher.tend())).is_err() {
-                        tracing::error!("cannot update the services' limits: the launcher panicked");
-                    }
-                    next_tending = Instant::now() + TEND_EVERY;
+        let task = Task::new("launch", Policy::UNTIL_DONE);
+        let (supervisor, mut next_tending) = (task.clone(), now());
+        orama_runtime::thread("launch", move || {
+            supervisor.supervise_rounds(|| {
+                if now() >= next_tending {
+                    supervisor.attempt(|| launcher.tend());
+                    next_tending = now() + TEND_EVERY;
                 }
-                let order = match waiting.recv_timeout(next_tending.saturating_duration_since(Instant::now()))
-                {
-                    Ok(order) => order,
-                    Err(mpsc::RecvTimeoutError::Timeout) => continue,
-                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
-                };
-                let Order { service, step, stdout, stderr, answer } = order;
-                let launch = AssertUnwindSafe(|| match step {
-                    Some(step) => launcher.prepare(&service, step, stdout, stderr),
-                    None => launcher.spawn(&service, stdout, stderr).map(Some),
-                });
-                let result = std::panic::catch_unwind(launch)
-                    .unwrap_or_else(|_| Err(LaunchFailure("the launcher panicked".into())));
-                if let Err(Ok(Some(orphan))) = answer.send(result) {
-                    // Nobody is there to watch it: a child that is not watched must not run.
-                    let _ = orphan.kill_all();
+                match waiting.recv_timeout(next_tending.saturating_duration_since(now())) {
+                    Ok(order) => order.carry_out(&*launcher),
+                    Err(error) => return error == mpsc::RecvTimeoutError::Timeout,
                 }
-            }
+                true
+            });
         })?;
-        Ok(Self { orders, logs })
+        Ok(Self { orders, logs, task })
+    }
+
+    pub fn task(&self) -> Task {
+        self.task.clone()
     }
 
     /// Where service logs go.
@@ -99,7 +108,10 @@ impl LaunchThread {
         let child = answered.await.map_err(|_| "the launch thread has exited".to_owned())?;
         let Some(child) = child.map_err(|failure| failure.to_string())? else { return Ok(None) };
         let output = Arc::new(Output::default());
-        actix_rt::spawn(pump(reader, self.logs.clone(), service.to_owned(), Arc::clone(&output)));
+        orama_runtime::spawn(
+            "service-output",
+            pump(reader, self.logs.clone(), service.to_owned(), Arc::clone(&output)),
+        );
         Ok(Some((child, output)))
     }
 }

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use orama_policy::{Common, Consequence, OtherNode, Policy};
+use orama_runtime::Task;
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Watcher};
 
 use self::limits::Limits;
@@ -42,14 +43,16 @@ impl SandboxLauncher {
         let limits = Mutex::new(Limits::new(policies.clone(), facts.clone(), volume_root.clone()));
         let policies = policies.into_iter().map(|policy| (policy.name.clone(), policy)).collect();
         let refusals = facts.refusals().clone();
-        let watcher = Watcher::start(move |refusal| {
+        let record = move |refusal: orama_sandbox::Refusal| {
             let consequence = match refusal.outcome {
                 Outcome::Killed => Consequence::Killed,
                 Outcome::Errno(number) => Consequence::Errno(number),
                 Outcome::Ran => Consequence::Runs,
             };
             refusals.record(&refusal.service, refusal.call, consequence);
-        })?;
+        };
+        let task = facts.tasks().add(Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE));
+        let watcher = Watcher::start_supervised(record, move |round| task.supervise_rounds(round))?;
         Ok(Self { policies, facts, watcher, limits, volume_root })
     }
 

@@ -53,23 +53,32 @@ impl Watcher {
     /// Starts the thread. `sink` gets each refusal before its call is answered, so whoever sees a service end has
     /// had its refusals; while it runs no service gets an answer.
     pub fn start(sink: impl Fn(Refusal) + Send + 'static) -> io::Result<Watcher> {
-        Watcher::start_tracing(move |seen| match seen {
+        Watcher::start_supervised(sink, |round| while round() {})
+    }
+
+    /// As [`Watcher::start`]. `run` is the thread's body, and must repeat the given round until that returns false.
+    pub fn start_supervised(
+        sink: impl Fn(Refusal) + Send + 'static,
+        run: impl FnOnce(&mut dyn FnMut() -> bool) + Send + 'static,
+    ) -> io::Result<Watcher> {
+        let refusals = move |seen| match seen {
             Seen::Refused(refusal) => sink(refusal),
             Seen::Denied { .. } | Seen::Allowed { .. } => {}
-        })
+        };
+        Watcher::spawn(Box::new(refusals), run)
     }
 
     /// As [`Watcher::start`], for services whose allowed calls are to be seen too ([`crate::Preparation::trace`]).
     pub fn start_tracing(sink: impl Fn(Seen) + Send + 'static) -> io::Result<Watcher> {
+        Watcher::spawn(Box::new(sink), |round| while round() {})
+    }
+
+    fn spawn(sink: Sink, run: impl FnOnce(&mut dyn FnMut() -> bool) + Send + 'static) -> io::Result<Watcher> {
         let wake = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         let shared = Arc::new(Shared { inbox: Mutex::default(), wake });
-        let mut work = Work {
-            shared: Arc::clone(&shared),
-            sink: Box::new(sink),
-            listeners: Vec::new(),
-            dying: Vec::new(),
-        };
-        let thread = std::thread::Builder::new().name("watcher".to_owned()).spawn(move || work.run())?;
+        let mut work = Work { shared: Arc::clone(&shared), sink, listeners: Vec::new(), dying: Vec::new() };
+        let thread =
+            std::thread::Builder::new().name("watcher".to_owned()).spawn(move || run(&mut || work.step()))?;
         Ok(Watcher { shared, thread: Some(thread) })
     }
 
@@ -106,19 +115,19 @@ struct Work {
 }
 
 impl Work {
-    fn run(&mut self) {
-        loop {
-            let ready = self.wait();
-            let _count = self.shared.wake.read();
-            if self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).stop {
-                return;
-            }
-            self.dying.retain_mut(|dying| !dying.settled(Instant::now()));
-            self.round(&ready);
-            let added =
-                std::mem::take(&mut self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).added);
-            self.listeners.extend(added);
+    /// False when the watcher is dropped.
+    fn step(&mut self) -> bool {
+        let ready = self.wait();
+        let _count = self.shared.wake.read();
+        if self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).stop {
+            return false;
         }
+        self.dying.retain_mut(|dying| !dying.settled(Instant::now()));
+        self.round(&ready);
+        let added =
+            std::mem::take(&mut self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).added);
+        self.listeners.extend(added);
+        true
     }
 
     /// Which listeners have something, in their order.

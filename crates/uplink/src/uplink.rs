@@ -81,7 +81,16 @@ impl Uplink {
     ) -> (impl Future<Output = Infallible> + Send + 'static, Self) {
         let uplink =
             Self { config: watch::Sender::new(config), status: watch::Sender::new(UplinkStatus::Starting) };
-        (Task::new(uplink.clone(), resolv_conf, virtual_cards).run(uplink.config.subscribe()), uplink)
+        (uplink.run(resolv_conf, virtual_cards), uplink)
+    }
+
+    /// A new future like that of [`Self::start`], to replace one that panicked. It asks for the leases again.
+    pub fn run(
+        &self,
+        resolv_conf: PathBuf,
+        virtual_cards: &'static [&'static str],
+    ) -> impl Future<Output = Infallible> + Send + 'static + use<> {
+        Task::new(self.clone(), resolv_conf, virtual_cards).run(self.config.subscribe())
     }
 
     /// Switches to another configuration. The status is `Starting` when this returns, and `Up` only when the new
