@@ -215,13 +215,15 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
         minimum_age: Duration::from_secs(3600 * u64::from(config.update.minimum_age_hours)),
         window: config.update.window,
     });
-    let signer = config.owner.as_ref().map(|owner| owner.wallet).filter(|_| config.update.signers.is_empty());
+    let owner = config.owner.as_ref().map(|owner| owner.wallet);
+    let signer = owner.filter(|_| config.update.signers.is_empty());
     let (flavour, channel) = (crate::image::flavour(), config.update.channel.clone());
     actors.start("update", &registry.update, move |it| {
         UpdateActor::new(it.registry, Arc::clone(&settings), it.console)
             .first_check_after(timings.first_update_check)
             .of_flavour(flavour.clone())
             .signed_by_owner(signer)
+            .owned_by(owner)
             .on_channel(channel.clone())
     });
     actix_rt::spawn(serve_releases(registry.clone(), volume_root.into(), system.slots));

@@ -37,6 +37,7 @@ mod redirect;
 mod rollback;
 mod select;
 mod serve;
+mod signers;
 mod source;
 mod status;
 mod store;
@@ -104,8 +105,10 @@ struct Track {
     /// Unless the settings name another.
     channel: String,
     flavour: Option<String>,
-    /// The image's wallet, if the image names no release signers.
+    /// The image's wallet.
     owner: Option<orama_wallet::Address>,
+    /// The image names no release signers.
+    owner_signs: bool,
 }
 
 pub struct UpdateActor {
@@ -181,7 +184,7 @@ impl UpdateActor {
     pub fn new(links: impl Into<Links>, settings: Arc<UpdateSettings>, console: Arc<dyn Console>) -> Self {
         Self {
             links: links.into(),
-            track: Track { channel: DEFAULT_CHANNEL.into(), flavour: None, owner: None },
+            track: Track { channel: DEFAULT_CHANNEL.into(), flavour: None, owner: None, owner_signs: false },
             settings,
             console,
             first_check: FIRST_CHECK,
@@ -207,7 +210,13 @@ impl UpdateActor {
 
     /// Releases are signed by this wallet or its successors, in place of the settings' `trust`.
     pub fn signed_by_owner(mut self, wallet: Option<orama_wallet::Address>) -> Self {
-        self.track.owner = wallet;
+        self.track.owner_signs = wallet.is_some();
+        self.owned_by(wallet)
+    }
+
+    /// A wallet that leaves this owner no longer signs releases, even if the settings' `trust` names it.
+    pub fn owned_by(mut self, wallet: Option<orama_wallet::Address>) -> Self {
+        self.track.owner = wallet.or(self.track.owner);
         self
     }
 

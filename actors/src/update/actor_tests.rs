@@ -267,6 +267,16 @@ struct Node {
 impl Node {
     /// A node that runs `old`, with these others around it.
     fn start(address: Ipv4Addr, others: Vec<Ipv4Addr>, old: &[u8], url: Option<String>) -> Self {
+        Self::start_with(address, others, old, url, false)
+    }
+
+    fn start_with(
+        address: Ipv4Addr,
+        others: Vec<Ipv4Addr>,
+        old: &[u8],
+        url: Option<String>,
+        names_signers: bool,
+    ) -> Self {
         let volume = tempfile::tempdir().unwrap();
         std::fs::create_dir(volume.path().join("agent")).unwrap();
         let (facts, restarts, installed) = (Facts::default(), RestartBook::default(), Arc::default());
@@ -309,7 +319,8 @@ impl Node {
             move |_| {
                 UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen))
                     .of_flavour(Some("mainnet".into()))
-                    .signed_by_owner(Some(wallet().public_key().address()))
+                    .signed_by_owner(Some(wallet().public_key().address()).filter(|_| !names_signers))
+                    .owned_by(Some(wallet().public_key().address()))
             },
         ));
         facts.set_phase(Phase::Running, "");
@@ -564,12 +575,18 @@ async fn after_a_succession_the_new_owner_signs_releases_and_the_founder_does_no
     let cluster = PrivateKey::generate().public().to_string();
     let next = Succession::new((&founder.into(), &cluster), (1, vec![holder]), []).unwrap();
     let owner = next.signed(&[wallet().sign(&next.text()), successor.sign(&next.text())]).unwrap();
-    for (address, (signer, is_taken)) in
-        addresses(19, 2).into_iter().zip([(wallet(), false), (successor, true)])
-    {
+    let cases = [(false, false), (false, true), (true, false), (true, true)];
+    for (address, (names_signers, is_taken)) in addresses(19, 4).into_iter().zip(cases) {
+        let signer = if is_taken { SecretKey::from_bytes(&[0x22; 32]).unwrap() } else { wallet() };
         let folder = tempfile::tempdir().unwrap();
         publish_by(folder.path(), "1.1.0", &[2; 8192], 0, &[signer]);
-        let node = Node::start(address, vec![], &[1; 8192], Some(Server::start(folder.path()).url));
+        let node = Node::start_with(
+            address,
+            vec![],
+            &[1; 8192],
+            Some(Server::start(folder.path()).url),
+            names_signers,
+        );
         node.facts.set_successions(owner.successions().map(str::to_owned));
         node.order(UpdateOrder::Check).await;
         let status = node.wait(|status| status.state == UpdateState::Ready || status.why.is_some()).await;

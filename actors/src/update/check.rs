@@ -11,6 +11,7 @@ use super::install::Job;
 use super::machine::{Found, Look};
 use super::memory::Memory;
 use super::select::{self, Chosen, Here, choose};
+use super::signers;
 use super::source::{self, Offer, Source};
 use super::store::Store;
 use crate::describe;
@@ -50,7 +51,7 @@ impl Job {
         let (settings, live) = (&self.settings, self.links.facts.settings());
         let trust = settings.trust.as_ref().ok_or_else(|| super::NO_SIGNER.to_owned())?;
         let owner = self.track.owner.map(|wallet| self.links.facts.owner(wallet)).map(|owner| {
-            orama_release::Trust { threshold: owner.threshold() as u8, signers: owner.wallets().to_vec() }
+            if self.track.owner_signs { signers::of_owner(&owner) } else { signers::following(trust, &owner) }
         });
         let trust = owner.as_ref().unwrap_or(trust);
         let client = source::client().map_err(|error| describe(&error))?;
