@@ -16,7 +16,7 @@ use orama_config::statement::{self, Authority, Refusal};
 use orama_protocol::statement::{Body, NodeStatements, OwnerStatement, StatementHead};
 use orama_volume::vault::VaultError;
 pub use peers::ask_peers;
-pub(crate) use peers::{PEER_PATH, for_peers};
+pub(crate) use peers::for_peers;
 use tokio::sync::watch;
 
 use crate::describe;

@@ -5,8 +5,10 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use orama_config::statement::body;
 use orama_policy::ClusterSecret;
-use orama_protocol::statement::{KINDS_MAX, OwnerStatement};
+use orama_protocol::rotation::Rotation;
+use orama_protocol::statement::{Body as _, KINDS_MAX, OwnerStatement};
 use orama_protocol::update::RELEASE_PORT;
 use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
 use orama_wallet::{open_between, seal_between};
@@ -18,12 +20,16 @@ use crate::describe;
 use crate::update::get;
 
 /// On the port of releases.
-pub(crate) const PEER_PATH: &str = "/statements";
+const PEER_PATH: &str = "/statements";
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// A JSON list. Blocks.
 pub(crate) fn for_peers(volume_root: &Path) -> Option<Vec<u8>> {
-    let key = key(volume_root);
+    let stored = store::read_all(volume_root);
+    let rotation =
+        stored.get(Rotation::KIND).and_then(|it| body::<Rotation>(&it.as_ref().ok()?.statement).ok());
+    // Revoked and demoted nodes know the secret that a rotation replaces.
+    let key = key(volume_root, rotation.map_or(0, |rotation| rotation.epoch));
     let sealed = |mut statement: OwnerStatement| {
         if let Some(secret) = statement.secret.take() {
             let sealed =
@@ -32,7 +38,7 @@ pub(crate) fn for_peers(volume_root: &Path) -> Option<Vec<u8>> {
         }
         Some(statement)
     };
-    let stored = store::read_all(volume_root).into_values().flatten();
+    let stored = stored.into_values().flatten();
     serde_json::to_vec(&stored.filter_map(|stored| sealed(stored.statement)).collect::<Vec<_>>()).ok()
 }
 
@@ -72,7 +78,7 @@ impl Statements {
                 continue;
             }
             statement.secret = statement.secret.take().and_then(|sealed| {
-                let key = key(&attached.volume_root)?;
+                let key = key(&attached.volume_root, 0)?;
                 let opened = open_between(&key, statement.sha256().as_bytes(), sealed.expose()).ok()?;
                 Some(Redacted::new(std::str::from_utf8(&opened).ok()?.to_owned()))
             });
@@ -83,8 +89,8 @@ impl Statements {
     }
 }
 
-fn key(volume_root: &Path) -> Option<Zeroizing<[u8; 32]>> {
-    let held = crate::secrets::credentials(volume_root).ok()?;
+fn key(volume_root: &Path, lowest_epoch: u64) -> Option<Zeroizing<[u8; 32]>> {
+    let held = crate::secrets::credentials(volume_root).ok().filter(|it| it.epoch() >= lowest_epoch)?;
     let secret = ClusterSecret::of(held.cluster_secret().filter(|secret| !secret.is_empty())?).current();
     let hash = Sha256::new_with_prefix("orama statement secrets 1").chain_update(secret.as_bytes());
     Some(Zeroizing::new(hash.finalize().into()))

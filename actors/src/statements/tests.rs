@@ -162,3 +162,17 @@ async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_clust
     node.accept_from_peer(&answer).await;
     assert_eq!(node.statement(Finalize::KIND).unwrap().secret.unwrap().expose(), "hunter2");
 }
+
+#[tokio::test]
+async fn a_node_that_is_behind_a_rotation_seals_no_secret_with_the_replaced_one() {
+    let (behind, demoted) = (volume("secret"), volume("secret"));
+    let node = boot(behind.path());
+    let rotation = orama_protocol::rotation::Rotation { epoch: 1, ..Default::default() };
+    let mut rotation = statement::draft(CLUSTER, 1, &rotation).unwrap();
+    rotation.signatures.push(owner().sign(&rotation.text()).to_string());
+    node.accept(rotation).await.unwrap();
+    node.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
+    let reader = boot(demoted.path());
+    reader.accept_from_peer(&for_peers(behind.path()).unwrap()).await;
+    assert_eq!((reader.statement("rotation").is_some(), held(&reader)), (true, None));
+}
