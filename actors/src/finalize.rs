@@ -74,6 +74,12 @@ pub(crate) fn has_finalized_any(volume_root: &Path) -> bool {
     Progress::read(&volume_root.join(AGENT_DIRECTORY).join(FILE)).finalized.is_some()
 }
 
+/// Whether every release that this node can roll back to keeps rotated secrets. Those came with finalizing.
+pub(crate) fn keeps_secrets(volume_root: &Path) -> bool {
+    let progress = Progress::read(&volume_root.join(AGENT_DIRECTORY).join(FILE));
+    progress.is_first || progress.finalized.is_some()
+}
+
 /// A handle. Every call blocks.
 #[derive(Clone, Default)]
 pub struct Finalizer(Arc<OnceLock<Node>>);

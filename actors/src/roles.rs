@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use orama_config::grant::{Credentials, Entitlement};
-use orama_mesh::PublicKey;
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_volume::EarlyState;
 use orama_wallet::invite::is_for_worker;
@@ -36,7 +35,19 @@ struct Machine {
     is_leaving: bool,
 }
 
+impl Machines {
+    /// The WireGuard key of another node.
+    pub(crate) fn key_of(&self, node_id: &str) -> Option<String> {
+        self.others.get(node_id).map(|machine| machine.public_key.clone())
+    }
+}
+
 impl Machine {
+    /// A list may replace the admission of a known peer with any text.
+    fn is_admitted(&self, node_id: &str, door: &Door) -> bool {
+        self.public_key.parse().is_ok_and(|key| door.admits(node_id, key, self.admission.as_deref()))
+    }
+
     fn role(&self, node_id: &str, roles: &Roles) -> NodeRole {
         let admitted = NodeRole::worker_if(self.admission.as_deref().is_some_and(is_for_worker));
         roles.of(node_id, &self.public_key).unwrap_or(admitted)
@@ -53,15 +64,18 @@ pub async fn reread(facts: &Facts, record: &Record) -> Result<(), RecordProblem>
     Ok(())
 }
 
-/// Whether the agent may send this service's password to that node. Not to one whose admission it does not have, or
-/// whose demotion it may not have heard of.
-pub(crate) fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
-    let is_known = {
+/// Whether the agent may send this service's password to that node. The member list alone does not decide, as this node
+/// may have missed a revocation or a demotion.
+pub fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
+    if facts.variables().is_some_and(|own| own.node_id == node_id) {
+        return true;
+    }
+    let is_admitted = {
         let machines = facts.machines();
-        machines.door.is_none() || machines.others.get(node_id).is_some_and(|it| it.admission.is_some())
+        let admits = |door| machines.others.get(node_id).is_some_and(|it| it.is_admitted(node_id, door));
+        machines.door.as_ref().is_none_or(admits)
     };
-    is_known && facts.runs_on(node_id, service) && crate::secrets::knows_recipients(facts)
-        || facts.variables().is_some_and(|own| own.node_id == node_id)
+    is_admitted && facts.runs_on(node_id, service) && crate::secrets::is_recipient(facts, node_id)
 }
 
 fn others(volume_root: &Path, state: &EarlyState) -> BTreeMap<String, Machine> {
@@ -119,9 +133,7 @@ pub fn entitlement_of(facts: &Facts, node_id: &str, wireguard: &str) -> Option<E
         let machines = facts.machines();
         let machine =
             machines.others.get(node_id).filter(|it| it.public_key == wireguard && !it.is_leaving)?;
-        let key: PublicKey = wireguard.parse().ok()?;
-        // A list may replace the admission of a known peer with any text.
-        let is_proven = |door: &Door| door.admits(node_id, key, machine.admission.as_deref());
+        let is_proven = |door| machine.is_admitted(node_id, door);
         machines.door.as_ref().is_none_or(is_proven).then(|| machine.role(node_id, &roles))?
     };
     Some(for_role(facts, node_id, role))

@@ -10,7 +10,7 @@ mod peers;
 mod restart;
 pub mod store;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -88,6 +88,8 @@ struct Inner {
     /// Services that may still run with former secrets.
     outdated: watch::Sender<BTreeSet<String>>,
     changes: watch::Sender<()>,
+    /// By WireGuard key, the issuer whose secrets a peer has proven to hold.
+    proofs: Mutex<BTreeMap<String, Address>>,
 }
 
 impl Secrets {
@@ -148,13 +150,26 @@ pub fn of_service(
     }
 }
 
-/// Whether the node has the statements that say who may know its current secrets. One that is enrolled after a rotation
-/// has the secrets first.
-pub(crate) fn knows_recipients(facts: &Facts) -> bool {
+/// Whether that node may know this node's secrets. After a rotation, only if the rotation lists its machine, or the machine
+/// has proven that it holds the new secrets: an admission does not tell a node that joined since from a revoked one.
+pub(crate) fn is_recipient(facts: &Facts, node_id: &str) -> bool {
     let stored = || Some(credentials(&facts.secrets().0.attached.get()?.0).ok()?.epoch());
     let epoch = facts.secrets().status().map(|status| status.epoch).or_else(stored).unwrap_or(0);
-    let is_known = |rotation: Rotation| rotation.epoch >= epoch && awaited(facts, &rotation).is_none();
-    epoch == 0 || facts.statements().latest::<Rotation>().is_some_and(|accepted| is_known(accepted.body))
+    let Some(rotation) = rotation(facts) else { return epoch == 0 };
+    // A node that is enrolled after a rotation has the secrets before the statements.
+    let knows_roles = epoch == 0 || rotation.epoch >= epoch && awaited(facts, &rotation).is_none();
+    knows_roles && stays(facts, &rotation, node_id)
+}
+
+fn stays(facts: &Facts, rotation: &Rotation, node_id: &str) -> bool {
+    let Some(key) = facts.machines().key_of(node_id) else { return false };
+    let proven = lock(&facts.secrets().0.proofs).get(&key).copied();
+    rotation.nodes.get(node_id) == Some(&key)
+        || proven.is_some_and(|it| rotation.issuer.parse().ok() == Some(it))
+}
+
+fn rotation(facts: &Facts) -> Option<Rotation> {
+    facts.statements().latest::<Rotation>().map(|accepted| accepted.body)
 }
 
 /// The kind of a statement that came before this rotation, and has not arrived.
@@ -165,6 +180,17 @@ fn awaited<'a>(facts: &Facts, rotation: &'a Rotation) -> Option<&'a String> {
 
 /// The node's key, vouched for to the holder of this X25519 key.
 pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
+    check_rollback(facts)?;
+    application(facts, reader).await
+}
+
+/// A rollback to a release from before rotations would lose the new secrets.
+fn check_rollback(facts: &Facts) -> Result<(), SecretsError> {
+    let is_safe = facts.finalized() || crate::finalize::keeps_secrets(&facts.secrets().attached()?.0);
+    if is_safe { Ok(()) } else { Err(SecretsError::NotFinalized) }
+}
+
+async fn application(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
     let shared = agree(facts, reader).await?;
     with_keyring(facts, move |keyring, place| {
         let key = store::node_key(place.volume_root)?.public_key();
@@ -190,8 +216,8 @@ pub async fn answer_line(facts: &Facts, line: &[u8]) -> Option<Zeroizing<Vec<u8>
 
 /// Takes a grant that came with the agent token, and invites the other nodes to get theirs here.
 pub async fn accept(facts: &Facts, grant: Grant) -> Result<(), SecretsError> {
-    if grant.epoch > 0 && !facts.finalized() {
-        return Err(SecretsError::NotFinalized);
+    if grant.epoch > 0 {
+        check_rollback(facts)?;
     }
     take(facts, grant).await?;
     actix_rt::spawn(peers::wake_all(facts.clone()));
@@ -229,13 +255,15 @@ pub fn follow(
 async fn reconcile(facts: Facts, pause: Duration) {
     let (mut node, mut profiles) = (facts.watch(), facts.watch_profiles());
     let (mut statements, mut changes) = (facts.statements().changes(), facts.secrets().0.changes.subscribe());
-    let (mut asker, mut rounds) = (peers::Asker::new(), 0);
+    let (mut asker, mut rounds, mut failures) = (peers::Asker::new(), 0_u32, 0);
+    let mut machines = facts.watch_machines();
     while node.wait_for(|node| node.volume_ready).await.is_ok() {
         let outcome = round(&facts, &mut asker).await;
         rounds = if outcome == Ok(true) { 0 } else { rounds + 1 };
         let problem = outcome.err();
+        failures = if problem.is_some() { failures + 1 } else { 0 };
         match &problem {
-            Some(problem) if rounds >= ROUNDS_BEFORE_ALARM => facts.set_alarm(ALARM, problem),
+            Some(problem) if failures >= ROUNDS_BEFORE_ALARM => facts.set_alarm(ALARM, problem),
             Some(_) => {}
             None => facts.clear_alarm(ALARM),
         }
@@ -247,6 +275,7 @@ async fn reconcile(facts: Facts, pause: Duration) {
             () = tokio::time::sleep(rounds.checked_sub(1).map_or(pause, again)) => {}
             _ = statements.changed() => {}
             _ = profiles.changed() => {}
+            _ = machines.changed() => {}
             _ = changes.changed() => rounds = 0,
         }
     }
@@ -256,7 +285,7 @@ async fn reconcile(facts: Facts, pause: Duration) {
 async fn round(facts: &Facts, asker: &mut peers::Asker) -> Result<bool, String> {
     settle(facts).await.map_err(|error| describe(&error))?;
     match need(facts).await.map_err(|error| describe(&error))? {
-        Need::Nothing => Ok(true),
+        Need::Nothing => Ok(peers::seek_proofs(facts).await),
         Need::Commit => {
             asker.ask(facts).await.map_err(|why| format!("cannot follow the switch to the new secret: {why}"))
         }
@@ -347,7 +376,7 @@ async fn with_keyring<T: Send + 'static>(
         let (_alone, (volume_root, _)) = (lock(&secrets.0.working), secrets.attached()?);
         let node = facts.node();
         let node_id = node.identity.filter(|_| node.volume_ready).ok_or(SecretsError::Locked)?.node_id;
-        let rotation = facts.statements().latest::<Rotation>().map(|accepted| accepted.body);
+        let rotation = rotation(facts);
         let (mut keyring, rotation) = (store::load(volume_root)?, rotation.as_ref());
         let before = keyring.current.common(Vec::new());
         let (result, is_changed) =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use orama_config::grant::Keyring;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
-use orama_mesh::PrivateKey;
+use orama_mesh::{PrivateKey, PublicKey};
 use orama_policy::JoinAs;
 use orama_protocol::profiles::ReleaseProfile;
 use orama_protocol::rotation::Rotation;
@@ -129,6 +129,8 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
     for forged in [None, machine(BY_OWNER).admission] {
         node.facts.edit_machines(|it| it.others.get_mut(&id(INVITED)).unwrap().admission = forged);
         assert_eq!(node.grants(INVITED), None);
+        node.reboot();
+        assert!(!is_asked(INVITED), "a list cannot make a worker pass for a control-plane node");
     }
     node.appoints(4, (BY_OWNER, BY_OWNER), NodeRole::ControlPlane).await;
     node.facts.edit_machines(|it| it.others.get_mut(&id(INVITED)).unwrap().admission = None);
@@ -143,11 +145,25 @@ async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the
     node.facts.secrets().publish(&keyring, None);
     let is_asked = || may_ask(&node.facts, &id(BY_OWNER), REGISTRY);
     assert!(!is_asked());
-    let rotation = Rotation { epoch: 1, after: [("roles".into(), 1)].into(), ..Rotation::default() };
+    let nodes = [(id(BY_OWNER), wireguard(BY_OWNER).to_string())].into();
+    let rotation = Rotation { epoch: 1, after: [("roles".into(), 1)].into(), nodes, ..Rotation::default() };
     node.facts.statements().accept(draft("ours", 1, &rotation).unwrap()).await.unwrap();
     assert!(!is_asked());
     node.appoints(1, (INVITED, INVITED), NodeRole::Worker).await;
     assert!(is_asked());
+}
+
+#[actix::test]
+async fn a_machine_that_the_rotation_omits_gets_no_password_though_it_is_still_a_member() {
+    let node = Node::new();
+    for (epoch, (listed, machine), is_asked) in
+        [(1, (BY_OWNER, BY_OWNER), true), (2, (INVITED, INVITED), false), (3, (BY_OWNER, 9), false)]
+    {
+        let nodes = [(id(listed), wireguard(machine).to_string())].into();
+        let rotation = Rotation { epoch, nodes, ..Rotation::default() };
+        node.facts.statements().accept(draft("ours", epoch, &rotation).unwrap()).await.unwrap();
+        assert_eq!(may_ask(&node.facts, &id(BY_OWNER), REGISTRY), is_asked, "epoch {epoch}");
+    }
 }
 
 #[actix::test]

@@ -14,8 +14,9 @@ use orama_mesh::PublicKey;
 use orama_protocol::rotation::{Grant, GrantRequest};
 use orama_protocol::update::RELEASE_PORT;
 
-use super::{Need, SecretsError, agree, need, request, take, with_keyring};
+use super::{Need, SecretsError, agree, application, need, rotation, stays, take, with_keyring};
 use crate::facts::{Facts, Member};
+use crate::supervise::lock;
 use crate::{describe, roles};
 
 const PATH: &str = "/grant";
@@ -48,6 +49,7 @@ async fn issue(facts: &Facts, asked: GrantRequest) -> Result<Grant, SecretsError
     let shared = agree(facts, wireguard).await?;
     with_keyring(facts, move |keyring, place| {
         let applicant = Applicant::open(&asked, &shared)?;
+        lock(&place.facts.secrets().0.proofs).insert(wireguard.to_string(), applicant.issuer);
         // Or a node that missed a demotion would undo the rotation that followed it.
         if let Some(kind) = place.rotation.and_then(|rotation| super::awaited(place.facts, rotation)) {
             return Err(SecretsError::Behind(kind.clone()));
@@ -59,12 +61,16 @@ async fn issue(facts: &Facts, asked: GrantRequest) -> Result<Grant, SecretsError
     .await
 }
 
-/// The named node says that it has new secrets.
+/// The named node has new secrets, or wants proof of this node's. A request for a grant is that proof.
 async fn woken(facts: web::Data<Facts>, node_id: web::Path<String>) -> HttpResponse {
-    let holder = holders(&facts).into_iter().find(|member| member.node_id == *node_id);
-    if let Some(holder) = holder
-        && matches!(need(&facts).await, Ok(Need::Grant(_) | Need::Commit))
-        && let Err(why) = ask(&client(), &facts, &holder).await
+    let member = facts.node().members.into_iter().find(|it| it.is_node && it.node_id == *node_id);
+    let is_unlisted = rotation(&facts)
+        .zip(facts.variables())
+        .is_some_and(|(rotation, own)| rotation.nodes.get(&own.node_id) != facts.machines().own_key.as_ref());
+    if let Some(member) = member
+        && (is_unlisted
+            || !facts.is_worker(&node_id) && matches!(need(&facts).await, Ok(Need::Grant(_) | Need::Commit)))
+        && let Err(why) = ask(&client(), &facts, &member).await
     {
         tracing::debug!("cannot get a grant: {why}");
     }
@@ -73,13 +79,27 @@ async fn woken(facts: web::Data<Facts>, node_id: web::Path<String>) -> HttpRespo
 
 /// A node that misses this asks by itself within seconds.
 pub(super) async fn wake_all(facts: Facts) {
-    let (node, client) = (facts.node(), client());
-    let Some(own) = node.identity else { return };
-    let wake = |member: &Member| {
-        let url = format!("http://{}:{RELEASE_PORT}{PATH}/{}", member.wg_ip, own.node_id);
-        client.post(url).force_close().send()
+    let (members, client) = (facts.node().members, client());
+    join_all(members.iter().filter(|it| it.is_node).map(|it| wake(&client, &facts, it))).await;
+}
+
+async fn wake(client: &awc::Client, facts: &Facts, member: &Member) {
+    let Some(own) = facts.variables() else { return };
+    let url = format!("http://{}:{RELEASE_PORT}{PATH}/{}", member.wg_ip, own.node_id);
+    let _ = client.post(url).force_close().send().await;
+}
+
+/// Has the nodes that the rotation does not list prove that they hold its secrets. Returns whether all have.
+pub(super) async fn seek_proofs(facts: &Facts) -> bool {
+    let (Some(rotation), client) = (rotation(facts), client()) else { return true };
+    let mut members = facts.node().members;
+    members.retain(|it| it.is_node && !stays(facts, &rotation, &it.node_id));
+    let seek = async |member: &Member| match facts.is_worker(&member.node_id) {
+        true => wake(&client, facts, member).await,
+        false => drop(ask(&client, facts, member).await),
     };
-    join_all(node.members.iter().filter(|member| member.is_node).map(wake)).await;
+    join_all(members.iter().map(seek)).await;
+    members.iter().all(|it| stays(facts, &rotation, &it.node_id))
 }
 
 /// Asks the control-plane nodes in turn.
@@ -115,7 +135,7 @@ impl Asker {
 async fn ask(client: &awc::Client, facts: &Facts, holder: &Member) -> Result<bool, String> {
     let asked = async {
         let reader = key_of(facts, &holder.node_id).await.map_err(|error| describe(&error))?;
-        let asked = request(facts, reader).await.map_err(|error| describe(&error))?;
+        let asked = application(facts, reader).await.map_err(|error| describe(&error))?;
         let sent = client.post(format!("http://{}:{RELEASE_PORT}{PATH}", holder.wg_ip)).force_close();
         let answer = sent.send_json(&asked).await.map_err(|error| error.to_string())?;
         let mut answer = answer.timeout(ANSWER_LIMIT);
@@ -124,8 +144,12 @@ async fn ask(client: &awc::Client, facts: &Facts, holder: &Member) -> Result<boo
         if !answer.status().is_success() {
             return Err(printable(&String::from_utf8_lossy(&body)));
         }
-        let grant = serde_json::from_slice(&body).map_err(|_| "its answer is not a grant")?;
-        take(facts, grant).await.map_err(|error| describe(&error))
+        let grant: Grant = serde_json::from_slice(&body).map_err(|_| "its answer is not a grant")?;
+        let issuer =
+            rotation(facts).filter(|it| it.epoch == grant.epoch).and_then(|it| it.issuer.parse().ok());
+        let is_changed = take(facts, grant).await.map_err(|error| describe(&error))?;
+        lock(&facts.secrets().0.proofs).extend(issuer.map(|issuer| (reader.to_string(), issuer)));
+        Ok(is_changed)
     };
     asked.await.map_err(|why: String| format!("{}: {why}", holder.node_id))
 }

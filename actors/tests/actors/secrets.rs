@@ -10,10 +10,10 @@ use orama_actors::custody::Record;
 use orama_actors::facts::{ApiToken, Facts, Member, Scope};
 use orama_actors::secrets::{self, SecretsError};
 use orama_actors::unlock::NodeSetup;
-use orama_config::grant::{self, Applicant, Entitlement};
+use orama_config::grant::{self, Applicant, Credentials, Entitlement};
 use orama_config::statement::{self, Authority};
 use orama_mesh::PrivateKey;
-use orama_protocol::roles::Roles;
+use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotation::{Grant, NodeSecrets, Rotation};
 use orama_protocol::statement::Body;
 use orama_protocol::update::RELEASE_PORT;
@@ -195,4 +195,49 @@ async fn a_power_cut_after_the_grant_and_one_before_the_header_are_resumed() {
     running.facts.set_volume_ready(false);
 
     machine.has_switched(&machine.boot().await, &secret).await;
+}
+
+#[actix::test]
+async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new_secrets() {
+    for (own, peer, is_worker) in [(65, 66, false), (67, 68, true)] {
+        let (one, two) = (Machine::enrolled(own, peer).await, Machine::enrolled(peer, own).await);
+        let (first, second) = (one.boot_and_serve().await, two.boot_and_serve().await);
+        let (secret, mut rotation, granted) = one.rotation(&first, 1).await;
+        let (id, mut roles) = (node_id(ip(peer)), Roles::default());
+        rotation.nodes.remove(&id);
+        roles.set(&id, &key(peer).public().to_string(), NodeRole::worker_if(is_worker));
+        for node in [&first, &second] {
+            node.hears(&roles).await;
+            node.hears(&rotation).await;
+            orama_actors::roles::reread(&node.facts, &Record::new(node.volume.clone(), None)).await.unwrap();
+        }
+        secrets::accept(&first.facts, granted).await.unwrap();
+        secrets::commit(&first.facts, 1).await.unwrap();
+        let is_refused = || second.status().problem.is_some_and(|it| it.contains("does not list"));
+        until("the omitted node has asked with its old secret", is_refused).await;
+        let is_asked = || orama_actors::roles::may_ask(&first.facts, &id, "vault-guardian");
+        assert!(!is_asked());
+
+        // What a node has that is enrolled after the rotation.
+        let credentials = match is_worker {
+            true => Credentials::for_worker(secret.expose(), &id, &Default::default()).unwrap(),
+            false => secrets::credentials(first.volume.root()).unwrap(),
+        };
+        secrets::provision(second.volume.root(), &credentials).unwrap();
+        until("it has proven that", is_asked).await;
+    }
+}
+
+#[actix::test]
+async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
+    let machine = Machine::enrolled(69, 70).await;
+    let running = machine.boot().await;
+    let (_, rotation, granted) = machine.rotation(&running, 1).await;
+    running.hears(&rotation).await;
+    running.facts.set_finalized(false);
+    let request = secrets::request(&running.facts, key(1).public()).await;
+    assert!(matches!(request, Err(SecretsError::NotFinalized)), "before a rotation can begin");
+    let progress = r#"{"version":"2","finalized":"1"}"#;
+    std::fs::write(running.volume.root().join("agent/finalize.json"), progress).unwrap();
+    secrets::accept(&running.facts, granted).await.unwrap();
 }
