@@ -31,7 +31,7 @@ use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::config::ControlPlane;
-use crate::registry::{Blocking as _, Handover, Leave, Node, Registry, Role, Rotated};
+use crate::registry::{Blocking as _, Handover, Node, Registry, Rotated};
 
 /// Between two rounds while a rotation is under way, or a node is behind.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
@@ -89,24 +89,26 @@ impl Rotations {
         let (nodes, mut state) = self.store(Self::read).await?;
         let path = challenge.map(|challenge| format!("{AGENT_GRANT_PATH}?challenge={challenge}"));
         let ask = async |(node, shown): (&Node, &mut RotationNode)| {
-            let Some(path) = path.as_deref().or(shown.behind.then_some(AGENT_STATEMENTS_PATH)) else {
-                return;
-            };
+            let path = path.as_deref().or(shown.behind.then_some(AGENT_STATEMENTS_PATH))?;
             match call(agents, node, Ask::Get(path)).await {
                 Ok(body) => shown.key = serde_json::from_slice(&body).ok(),
-                Err(why) => shown.absent = is_absent(&why),
+                Err(why) if is_absent(&why) => shown.absent = true,
+                Err(why) => return Some(format!("{}: {why}", node.node_id)),
             }
+            None
         };
-        join_all(nodes.iter().zip(&mut state.nodes).map(ask)).await;
+        let refusals = join_all(nodes.iter().zip(&mut state.nodes).map(ask)).await;
         if challenge.is_some() && state.obstacle.is_none() && state.next_certificate.is_none() {
-            state.obstacle = quorum::obstacle(&self.registry, agents, &nodes).await?;
+            state.obstacle = quorum::obstacle(&self.registry, agents, &nodes)
+                .await?
+                .or(refusals.into_iter().flatten().next());
         }
         Ok(state)
     }
 
     fn read(&self) -> Result<(Vec<Node>, RotationState), SqlError> {
         let registry = &self.registry;
-        let (nodes, admissions, rotated) = (self.staying()?, registry.admissions()?, registry.rotated()?);
+        let (nodes, admissions, rotated) = (registry.staying()?, registry.admissions()?, registry.rotated()?);
         let shown = |node: &Node| RotationNode {
             node_id: node.node_id.clone(),
             public_key: node.public_key.clone(),
@@ -134,22 +136,13 @@ impl Rotations {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Enrolled nodes, except those that are being revoked or forced out.
-    fn staying(&self) -> Result<Vec<Node>, SqlError> {
-        let (mut nodes, leaving) = (self.registry.nodes()?, self.registry.leaving()?);
-        let stays =
-            |node: &Node| leaving.get(&node.node_id).is_none_or(|leaving| leaving.how == Leave::Orderly);
-        nodes.retain(|node| node.role == Role::Agent && stays(node));
-        Ok(nodes)
-    }
-
     fn obstacle(&self) -> Result<Option<String>, SqlError> {
         let registry = &self.registry;
         let why = if self.control_plane != ControlPlane::SelfHosted {
             "a cluster with an external gateway cannot rotate its secret"
         } else if registry.handover()?.is_some() {
             UNDER_WAY
-        } else if !registry.finalization()?.is_some_and(|release| release.finalized) {
+        } else if !registry.was_ever_finalized()? {
             "the release is not finalized, and a rollback could lose the new secret; run `orama release finalize`"
         } else if registry.restored()?.is_some() {
             "the restored registry is not in control yet; see `orama status`"
@@ -184,7 +177,7 @@ impl Rotations {
         if rotation.replaces.first() != Some(&self.certificate) {
             return Err(invalid(&"it replaces another certificate than this gateway's"));
         }
-        let staying = self.staying()?.into_iter().map(|node| (node.node_id, node.public_key));
+        let staying = self.registry.staying()?.into_iter().map(|node| (node.node_id, node.public_key));
         if rotation.nodes != staying.collect() {
             return Err(BeginError::Obstacle("a node has joined or left since the plan was made".into()));
         }
@@ -239,7 +232,7 @@ impl Rotations {
         let read = |registry: &Registry| Ok((registry.handover()?, registry.rotated()?, registry.exposed()?));
         let (handover, rotated, exposed) = self.registry.store(read).await?;
         let mut nodes = match handover.is_some() || !rotated.behind.is_empty() {
-            true => self.store(Self::staying).await?,
+            true => self.registry.store(Registry::staying).await?,
             false => Vec::new(),
         };
         let waiting = match &handover {
@@ -253,7 +246,7 @@ impl Rotations {
             (None, None) if !exposed.is_empty() => {
                 let who = exposed.join(", ");
                 let text = format!(
-                    "run `orama cluster rotate`: revoked or demoted nodes still know the cluster's secrets: {who}"
+                    "run `orama cluster rotate`: removed or demoted nodes may still know the cluster's secrets: {who}"
                 );
                 self.named_alarms.set(ALARM, &text);
             }

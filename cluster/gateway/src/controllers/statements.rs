@@ -27,7 +27,7 @@ use crate::authority::Authority as Admitter;
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::config::ControlPlane;
-use crate::registry::{Blocking as _, Node, Registry, Role};
+use crate::registry::{Blocking as _, Node, Registry};
 
 /// Between two rounds: a node that comes back has its settings within this time.
 const AGAIN: Duration = Duration::from_secs(15);
@@ -125,8 +125,8 @@ impl Statements {
 
     /// An unreachable node is no obstacle once the cluster has finalized a release that verifies summaries.
     pub(crate) async fn signing(&self, agents: &Agents) -> Result<Signing, SqlError> {
-        let mut nodes = self.registry.store(Registry::nodes).await?;
-        nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        let mut nodes = self.registry.store(Registry::staying).await?;
+        nodes.retain(|node| node.confirmed_at.is_some());
         let answers = join_all(nodes.iter().map(|node| report(agents, node, AGENT_SIGNING_PATH))).await;
         let finalization = self.registry.store(Registry::finalization).await?;
         let version = finalization.filter(|it| it.finalized).and_then(|it| it.version);
@@ -186,8 +186,8 @@ impl Statements {
 
     /// Asks every node what it has, and fetches what is newer than the registry's.
     async fn survey(self: &Arc<Self>, agents: &Agents) -> Result<(Vec<Node>, ClusterStatements), SqlError> {
-        let mut nodes = self.registry.store(Registry::nodes).await?;
-        nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
+        let mut nodes = self.registry.store(Registry::staying).await?;
+        nodes.retain(|node| node.confirmed_at.is_some());
         let answers = join_all(nodes.iter().map(|node| report(agents, node, AGENT_STATEMENTS_PATH))).await;
         let (mut answered, mut silent) = (BTreeMap::new(), BTreeMap::new());
         for (node, answer) in nodes.iter().zip(answers) {

@@ -149,6 +149,7 @@ impl Registry {
     /// Forgets a node or host that was leaving; false when it is gone already. A node that was enrolled at its place
     /// meanwhile is not touched. One that was forced out or dismissed may not know of it, and is revoked at the guardians.
     pub fn remove_leaving(&self, node_id: &str, now: i64) -> Result<bool, SqlError> {
+        self.note_departure(node_id)?;
         let changed = self.sql.execute(&[
             Statement {
                 sql: "INSERT INTO former_guardians (wg_ip, left_at)

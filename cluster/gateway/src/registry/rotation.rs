@@ -11,13 +11,13 @@ use orama_protocol::rotation::Rotation;
 use orama_protocol::statement::{Body as _, OwnerStatement};
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Registry, Role, beginning, owner};
+use super::{Leave, Node, Registry, Role, beginning, owner};
 use crate::clients::sql::{SqlError, Statement};
 use crate::clock::now;
 
 const HANDOVER: &str = "handover";
 pub(super) const ROTATED: &str = "rotated";
-/// By node id, the latest secret epoch that a revoked or demoted node may know.
+/// By node id, the latest secret epoch that a removed or demoted node may know.
 const EXPOSED: &str = "exposed";
 
 /// Exists from the owner's request until the registry is resealed.
@@ -59,7 +59,7 @@ impl Registry {
         }
     }
 
-    /// Ids of the revoked and demoted nodes that may know the current secret.
+    /// Ids of the removed and demoted nodes that may know the current secret.
     pub fn exposed(&self) -> Result<Vec<String>, SqlError> {
         let mut exposed: BTreeMap<String, u64> = self.record(EXPOSED)?.unwrap_or_default();
         let current = self.rotated()?.epoch;
@@ -78,6 +78,26 @@ impl Registry {
             exposed
         };
         self.update_record(EXPOSED, add).map(drop)
+    }
+
+    /// Before a leaving node's row is deleted: until then a rotation includes it. Nothing proves that it erased its secrets.
+    pub(super) fn note_departure(&self, node_id: &str) -> Result<(), SqlError> {
+        // A revocation has been noted when it began.
+        let leaves = self.leaving()?.get(node_id).is_some_and(|it| it.how != Leave::Revoked);
+        let is_node = self.nodes()?.iter().any(|it| it.node_id == node_id && it.role == Role::Agent);
+        if leaves && is_node && !self.workers()?.contains(node_id) {
+            self.note_exposure(node_id)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Enrolled nodes, except those that are being revoked or forced out.
+    pub(crate) fn staying(&self) -> Result<Vec<Node>, SqlError> {
+        let (mut nodes, leaving) = (self.nodes()?, self.leaving()?);
+        let stays = |node: &Node| leaving.get(&node.node_id).is_none_or(|it| it.how == Leave::Orderly);
+        nodes.retain(|node| node.role == Role::Agent && stays(node));
+        Ok(nodes)
     }
 
     /// Before the statement is stored, so that a crash loses no warning.

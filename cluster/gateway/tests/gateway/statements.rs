@@ -133,6 +133,17 @@ async fn a_worker_is_sent_no_secret() {
 }
 
 #[actix_web::test]
+async fn a_node_that_is_being_revoked_is_sent_no_statement() {
+    let gateway = Gateway::start().await;
+    let ids = [5, 6].map(|last| gateway.add_node(last, AGENT_TOKEN));
+    let agents = [5, 6].map(|last| start_agent(&gateway, last, Some(1)));
+    let statement = settings(SETTINGS, &state(&gateway).await.cluster, 1);
+    gateway.registry().begin_leaving(&ids[1], orama_gateway::registry::Leave::Revoked, 1).unwrap();
+    assert_eq!(gateway.post(STATEMENT_PATH, signed(statement, &[1])).await.0, 200);
+    assert_eq!(agents.map(|held| held.lock().unwrap().0.len()), [1, 0]);
+}
+
+#[actix_web::test]
 async fn settings_need_the_owner_and_reach_a_node_that_was_off() {
     let mut gateway = Gateway::start().await;
     let ids = [5, 6].map(|last| gateway.add_node(last, AGENT_TOKEN));

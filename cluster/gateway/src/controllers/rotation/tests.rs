@@ -20,7 +20,7 @@ use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::clients::sql::{Sql, Statement};
 use crate::controllers::certificates::resolver::Certificates;
-use crate::registry::{AlarmTarget, Operator, Seal};
+use crate::registry::{AlarmTarget, Leave, Operator, Role, Seal};
 use crate::token::digest;
 
 const CLUSTER: &str = "cluster";
@@ -84,7 +84,7 @@ impl Cluster {
         }
         registry.put_peer(&Node { role: Role::Peer, ..Node::example(9) }).unwrap();
         registry.set_guardian_token("node-10.0.0.9", &secret("guardian")).unwrap();
-        cluster.set_finalized(true);
+        registry.note_finalized().unwrap();
         registry.set_first_key(&first_key(&cluster.secret)).unwrap();
         let minted = Operator { name: "minted".into(), role: OperatorRole::Own };
         registry.add_operator_key("digest", &minted, "first", 0).unwrap().unwrap();
@@ -108,10 +108,6 @@ impl Cluster {
             .sealed(Seal::of(&tls_key_of(self.secret.expose()).unwrap()))
     }
 
-    fn set_finalized(&self, finalized: bool) {
-        self.registry().set_finalization(&Finalization { version: None, finalized, waiting: None }).unwrap();
-    }
-
     fn controller(&self) -> Rotations {
         let (registry, plane) = (Arc::new(self.registry()), ControlPlane::SelfHosted);
         let statements = Arc::new(Statements::new(Arc::clone(&registry), plane, None));
@@ -128,7 +124,7 @@ impl Cluster {
     fn request(&self, epoch: u64, change: impl FnOnce(&mut Rotation)) -> (RotationRequest, Redacted) {
         let new =
             secret(&ClusterSecret::of(fresh_secret(epoch).unwrap().expose()).following(self.secret.expose()));
-        let staying = self.controller().staying().unwrap();
+        let staying = self.registry().staying().unwrap();
         let mut rotation = Rotation {
             epoch,
             certificate: certificate_of(new.expose()).unwrap(),
@@ -385,9 +381,12 @@ fn bad_requests_are_refused_and_store_nothing() {
         assert!(found.contains(why), "{found}");
         assert!(cluster.registry().handover().unwrap().is_none(), "{why}");
     }
-    cluster.set_finalized(false);
+    cluster.run("DELETE FROM settings WHERE name LIKE '%finalized'");
     assert!(refusal(&cluster, good.clone()).contains("not finalized"));
-    cluster.set_finalized(true);
+    cluster.registry().note_finalized().unwrap();
+    // A later release is in its soak period.
+    let soaking = Finalization { version: Some("2".into()), finalized: false, waiting: None };
+    cluster.registry().set_finalization(&soaking).unwrap();
 
     for _again in 0..2 {
         cluster.controller().begin(good.clone()).unwrap();
@@ -419,6 +418,22 @@ fn a_rotation_is_due_until_one_has_begun_after_the_node_lost_its_place() {
     let new = cluster.begin(2);
     cluster.finish(new);
     assert!(exposed(&cluster).is_empty());
+}
+
+#[test]
+fn a_control_plane_node_that_leaves_makes_a_rotation_due() {
+    for how in [Leave::Orderly, Leave::Forced] {
+        let mut cluster = Cluster::new();
+        for id in ["node-10.0.0.2", "node-10.0.0.9"] {
+            assert!(cluster.registry().begin_leaving(id, how, 1).unwrap());
+        }
+        let new = cluster.begin(1);
+        cluster.finish(new);
+        for id in ["node-10.0.0.2", "node-10.0.0.9"] {
+            assert!(cluster.registry().remove_leaving(id, 2).unwrap());
+        }
+        assert_eq!(cluster.registry().exposed().unwrap(), ["node-10.0.0.2"], "{how:?}");
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use orama_protocol::finalize::{
     AGENT_FINALIZE_PATH, Finalization, FinalizeCommand, FinalizeStep, NodeRelease,
 };
 use orama_protocol::statement::ClusterStatements;
+use orama_release::version::compare;
 
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
@@ -56,8 +57,21 @@ pub(super) async fn advance(
 
 /// `None` if no node reports its release.
 fn plan(state: &ClusterStatements) -> Option<(Finalization, Option<Step>)> {
-    let releases: Vec<(&String, &NodeRelease)> =
+    let mut releases: Vec<(&String, &NodeRelease)> =
         state.nodes.iter().filter_map(|(id, node)| Some((id, node.release.as_ref()?))).collect();
+    // A node on an older release, such as one that joined with an old image, does not undo a finalization.
+    if let Some(recorded @ Finalization { version: Some(version), finalized: true, .. }) = &state.finalization
+        && (!state.silent.is_empty() || releases.iter().any(|(_, it)| it.version == *version))
+    {
+        let older = Vec::from_iter(releases.extract_if(.., |(_, it)| compare(&it.version, version).is_lt()));
+        // It has no rollback to give up, and may refuse a rotation until its own release is final.
+        if let Some((id, it)) = older.iter().find(|(_, it)| !it.finalized && it.is_due() && !it.can_roll_back)
+            && releases.iter().all(|(_, it)| it.finalized)
+        {
+            let command = FinalizeCommand { version: it.version.clone(), step: FinalizeStep::Commit };
+            return Some((recorded.clone(), Some((command, vec![(*id).clone()]))));
+        }
+    }
     let version = &releases.first()?.1.version;
     if releases.iter().map(|(_, release)| &release.version).collect::<BTreeSet<_>>().len() > 1 {
         let waiting = Some("the nodes run different releases".into());
@@ -187,5 +201,22 @@ mod tests {
             edit(all, "c", |it| (it.needs_no_soak, it.can_roll_back) = (true, false));
         };
         check(joined, "release 2 is finalized; Commit c");
+    }
+
+    #[test]
+    fn only_a_newer_release_undoes_a_finalization() {
+        for (version, can_roll_back, expect) in [
+            ("1", true, "release 2 is finalized"),
+            ("1", false, "release 2 is finalized; Commit c"),
+            ("10", true, "the release is not finalized: the nodes run different releases"),
+        ] {
+            let mixed = |all: &mut ClusterStatements| {
+                all.finalization =
+                    Some(Finalization { version: Some("2".into()), finalized: true, waiting: None });
+                edit(all, "a b", |it| it.finalized = true);
+                edit(all, "c", |it| (it.version, it.can_roll_back) = (version.into(), can_roll_back));
+            };
+            check(mixed, expect);
+        }
     }
 }
