@@ -71,7 +71,7 @@ enum ClockError {
 impl Clock {
     /// Says that the network is up after its first attempt, as WireGuard waits for that.
     pub async fn keep(
-        self,
+        &self,
         mut uplink: watch::Receiver<UplinkStatus>,
         facts: Facts,
         console: Arc<dyn Console>,

@@ -6,9 +6,10 @@
 use std::fs::File;
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use orama_runtime::{Policy, Task};
 use orama_slots::record::Record;
 
 /// Lines that may wait for the terminal: far more than a boot prints, little enough to bound memory.
@@ -27,6 +28,7 @@ enum Order {
 pub struct Terminal {
     queue: SyncSender<Order>,
     dropped: AtomicU64,
+    pub(crate) task: Task,
 }
 
 impl Terminal {
@@ -38,8 +40,11 @@ impl Terminal {
     /// The same on these.
     pub fn on(terminals: Vec<File>) -> std::io::Result<Self> {
         let (queue, orders) = sync_channel(QUEUE_LINES);
-        std::thread::Builder::new().name("console".into()).spawn(move || write_lines(&orders, terminals))?;
-        Ok(Self { queue, dropped: AtomicU64::new(0) })
+        let task = Task::new("console", Policy::UNTIL_DONE);
+        let (supervisor, mut record) = (task.clone(), None);
+        let round = move || orders.recv().map(|order| write(order, &terminals, &mut record)).is_ok();
+        orama_runtime::thread("console", move || supervisor.supervise_rounds(round))?;
+        Ok(Self { queue, dropped: AtomicU64::new(0), task })
     }
 
     /// From now on lines go into the boot record too.
@@ -71,26 +76,18 @@ impl Terminal {
     }
 }
 
-fn write_lines(orders: &Receiver<Order>, mut terminals: Vec<File>) {
-    let mut record = None;
-    while let Ok(order) = orders.recv() {
-        let line = match order {
-            Order::Line(line) => line,
-            Order::Record(begun) => {
-                record = Some(begun);
-                continue;
+fn write(order: Order, terminals: &[File], record: &mut Option<Record>) {
+    match order {
+        Order::Record(begun) => *record = Some(begun),
+        Order::Tell(tell) => _ = tell.try_send(()),
+        Order::Line(line) => {
+            for mut terminal in terminals {
+                // There is nowhere to report a terminal's error.
+                let _ = terminal.write_all(line.as_bytes());
             }
-            Order::Tell(tell) => {
-                let _ = tell.try_send(());
-                continue;
+            if let Some(record) = record {
+                let _ = record.line(line.trim_end());
             }
-        };
-        for terminal in &mut terminals {
-            // A terminal that does not take the line has nobody who could be told.
-            let _ = terminal.write_all(line.as_bytes());
-        }
-        if let Some(record) = &mut record {
-            let _ = record.line(line.trim_end());
         }
     }
 }

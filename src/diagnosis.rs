@@ -9,6 +9,7 @@ pub mod echo;
 mod kernel;
 mod processes;
 mod sockets;
+pub(crate) mod tasks;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,6 +42,9 @@ pub struct Sources {
     mesh_network: Ipv4Net,
     time_servers: Vec<String>,
     update_url: Option<String>,
+    guardian_port: u16,
+    /// Of the loopback listener of this node's gateway.
+    gateway_address: Option<String>,
     threads: Arc<Semaphore>,
 }
 
@@ -69,6 +73,8 @@ impl Sources {
             mesh_network: settings.mesh_network,
             time_servers: settings.config.time.servers.clone(),
             update_url: settings.config.update.url.clone(),
+            guardian_port: settings.config.guardian.port,
+            gateway_address: settings.report_url.and_then(|url| url.split('/').nth(2)).map(str::to_owned),
             threads: Arc::new(Semaphore::new(THREADS)),
         }
     }
@@ -83,6 +89,8 @@ impl Sources {
             mesh_network: orama_mesh::MESH_NETWORK,
             time_servers: Vec::new(),
             update_url: None,
+            guardian_port: orama_protocol::GUARDIAN_PORT,
+            gateway_address: None,
             threads: Arc::new(Semaphore::new(THREADS)),
         }
     }
@@ -122,7 +130,7 @@ impl Sources {
             };
         };
         let failed = |source| DiagnosisError::Read { topic, source };
-        std::thread::Builder::new().name("diagnosis".into()).spawn(work).map_err(failed)?;
+        orama_runtime::thread("diagnosis", work).map_err(failed)?;
         let result = tokio::time::timeout_at(deadline, result).await.map_err(|_| DiagnosisError::Timeout)?;
         result.unwrap_or_else(|_| Err(io::Error::other("the thread panicked"))).map_err(failed)
     }
@@ -131,7 +139,10 @@ impl Sources {
         let mut found = Diagnosis::default();
         let notes = &mut found.notes;
         match topic {
-            Topic::Doctor => found.checks = first(doctor::check(self, node).await, "checks", notes),
+            Topic::Doctor => {
+                let (network, tasks) = tokio::join!(doctor::check(self, node), tasks::check(self, node));
+                found.checks = first([network, tasks].concat(), "checks", notes);
+            }
             Topic::Kernel => found.kernel = kernel::read(notes)?,
             Topic::Processes => {
                 found.processes = first(processes::list(Path::new(PROC), self)?, "smaller processes", notes);

@@ -148,11 +148,14 @@ pub fn bring_up_uplink(
     facts: &Facts,
     console: &Arc<dyn Console>,
 ) -> Uplink {
-    let (task, uplink) = Uplink::start(network, PathBuf::from(RUN).join(RESOLV_CONF), virtual_cards);
-    actix_rt::spawn(task);
-    let (mut told, mesh, facts, console) =
+    let resolv_conf = PathBuf::from(RUN).join(RESOLV_CONF);
+    let (_, uplink) = Uplink::start(network, resolv_conf.clone(), virtual_cards);
+    let (tasks, kept) = (facts.tasks(), uplink.clone());
+    tasks.forever("uplink", async move || match kept.run(resolv_conf.clone(), virtual_cards).await {});
+    let (status, mesh, facts, console) =
         (uplink.status(), Arc::clone(mesh), facts.clone(), Arc::clone(console));
-    actix_rt::spawn(async move {
+    tasks.forever("uplink-status", async move || {
+        let mut told = status.clone();
         while told.changed().await.is_ok() {
             let status = told.borrow_and_update().clone();
             console.line(&format!("network: {status}"));

@@ -96,7 +96,7 @@ pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
     let queue = Arc::new(Mutex::new(Queue { wanted, ..Queue::default() }));
     let tapped = Arc::clone(&queue);
     logs.tap(Box::new(move |service, bytes| lock(&tapped).hear(service, bytes)));
-    actix_rt::spawn(async move {
+    facts.tasks().clone().forever("log-shipping", async move || {
         // The mesh is up by then: nothing for an address in it leaves by the default route.
         let open = facts
             .watch()
@@ -108,7 +108,13 @@ pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
         let receiver = |settings: &Settings| settings.logs.clone().map_or_else(|| image.clone(), |set| set.0);
         let (mut settings, mut shipper) = (
             facts.watch_settings(),
-            Shipper { node_id: identity.node_id, queue, own, known: 0, batch: vec![] },
+            Shipper {
+                node_id: identity.node_id,
+                queue: queue.clone(),
+                own: own.clone(),
+                known: 0,
+                batch: vec![],
+            },
         );
         loop {
             let config = receiver(&facts.settings());

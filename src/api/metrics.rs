@@ -16,6 +16,7 @@ use orama_sandbox::CGROUP_BASE;
 
 use super::{Node, refuse};
 use crate::console::uptime_seconds;
+use crate::diagnosis::{Sources, tasks};
 use crate::facts;
 
 /// What Prometheus asks for (exposition formats, text version).
@@ -34,10 +35,13 @@ struct Snapshot {
     refusals: Vec<Counter>,
 }
 
-pub async fn metrics(node: web::Data<Node>) -> HttpResponse {
+pub async fn metrics(node: web::Data<Node>, sources: web::Data<Sources>) -> HttpResponse {
+    let programs = tasks::gather(&sources, &node).await.into_iter();
+    let known: Vec<_> = programs.filter_map(|(program, tasks)| Some((program, tasks.ok()?))).collect();
+    let tasks = orama_runtime::metrics("orama_task", &known);
     // Reads control files and quotas of every service.
-    match web::block(move || gather(&node)).await {
-        Ok(snapshot) => HttpResponse::Ok().content_type(CONTENT_TYPE).body(render(&snapshot)),
+    match orama_runtime::blocking(move || gather(&node)).await {
+        Ok(snapshot) => HttpResponse::Ok().content_type(CONTENT_TYPE).body(render(&snapshot) + &tasks),
         Err(error) => refuse(503, error.to_string()),
     }
 }

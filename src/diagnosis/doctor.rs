@@ -38,19 +38,19 @@ const MESH_MTU: u32 = orama_mesh::mtu_over(PATH_BYTES);
 const DETAIL_CHARS: usize = 400;
 
 /// What is being checked: the check's name and its target.
-struct Subject<'a>(&'static str, &'a str);
+pub(super) struct Subject<'a>(pub &'static str, pub &'a str);
 
 impl Subject<'_> {
-    fn is(&self, result: CheckResult, detail: &str, fix: &str) -> Check {
+    pub fn is(&self, result: CheckResult, detail: &str, fix: &str) -> Check {
         let detail = plain(detail).chars().take(DETAIL_CHARS).collect();
         Check { name: self.0.into(), target: self.1.into(), result, detail, fix: fix.into() }
     }
 
-    fn ok(&self, detail: &str) -> Check {
+    pub fn ok(&self, detail: &str) -> Check {
         self.is(CheckResult::Ok, detail, "")
     }
 
-    fn skipped(&self, why: &str) -> Check {
+    pub fn skipped(&self, why: &str) -> Check {
         self.is(Skipped, why, "")
     }
 }

@@ -44,7 +44,8 @@ pub struct Hardware {
 impl Platform for Hardware {
     /// Watchdog, orphans, the power button and Ctrl-Alt-Del: what PID 1 owes the machine.
     fn attend(&self, registry: &Registry) {
-        actix_rt::spawn(async {
+        let (tasks, all) = (registry.facts.tasks(), registry.clone());
+        tasks.until_done("watchdog", async || {
             let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
                 Ok(watchdog) => watchdog,
                 Err(error) => return tracing::warn!("cannot arm the watchdog: {error}"),
@@ -56,10 +57,10 @@ impl Platform for Hardware {
                 tokio::time::sleep(FEED_EVERY).await;
             }
         });
-        actix_rt::spawn(orphans::keep_collecting());
-        actix_rt::spawn(attend_power_button(registry.clone()));
+        tasks.forever("orphans", orphans::keep_collecting);
+        tasks.until_done("power-button", move || attend_power_button(all.clone()));
         let boot = registry.boot.clone();
-        actix_rt::spawn(async move {
+        tasks.until_done("ctrl-alt-del", async move || {
             use tokio::signal::unix::{SignalKind, signal};
             let Ok(mut pressed) = signal(SignalKind::interrupt()) else { return };
             while pressed.recv().await.is_some() {
@@ -97,7 +98,10 @@ impl Platform for Hardware {
         console: &Arc<dyn Console>,
     ) -> Result<Network, Failure> {
         let firewall = Firewall::raise(policies)?;
-        actix_rt::spawn(firewall.clone().close_after_enrollment(facts.clone()));
+        let (filter, known) = (firewall.clone(), facts.clone());
+        facts
+            .tasks()
+            .until_done("enrollment-port", move || filter.clone().close_after_enrollment(known.clone()));
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
         let uplink = bring_up_uplink(config.network.clone(), &[], &mesh, facts, console);
         let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
@@ -108,7 +112,10 @@ impl Platform for Hardware {
             mesh: Arc::clone(&mesh),
             state,
         };
-        actix_rt::spawn(keeper.keep(uplink.status(), facts.clone(), Arc::clone(console)));
+        let (status, known, console) = (uplink.status(), facts.clone(), Arc::clone(console));
+        facts.tasks().forever("clock", async move || {
+            keeper.keep(status.clone(), known.clone(), console.clone()).await
+        });
         Ok(Network { mesh, firewall, addresses: addresses_of(uplink.status()), uplink: Some(uplink), clock })
     }
 

@@ -1,5 +1,6 @@
 //! Starts the actors that are the same whatever machine is under them.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use orama_actors::wg::WgActor;
 use orama_policy::Policy;
 use orama_volume::DataVolume;
 use orama_volume::vault::AGENT_DIRECTORY;
+use zeroize::Zeroizing;
 
 use crate::agent_log::{AgentLog, kept};
 use crate::timings::Timings;
@@ -58,7 +60,7 @@ impl Actors {
         }));
     }
 
-    fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
+    pub(super) fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
         let power = Arc::clone(&self.power);
         move |gave_up| power.reboot(&gave_up.to_string())
     }
@@ -99,7 +101,10 @@ impl Actors {
         };
         let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into())
             .with_custody(registry.custody.clone());
-        actix_rt::spawn(departures::follow(common.clone(), Some(timings.quorum_wait), restart));
+        let (tasks, followed) = (registry.facts.tasks(), common.clone());
+        tasks.until_done("replicas", async move || {
+            departures::follow(followed.clone(), Some(timings.quorum_wait), &restart).await;
+        });
         let retirement = Retirement {
             facts: registry.facts.clone(),
             policies: policies.to_vec(),
@@ -107,8 +112,9 @@ impl Actors {
             services: registry.services.clone(),
             patience: timings.quorum_wait,
         };
-        actix_rt::spawn(retirement.follow());
+        tasks.until_done("retirement", move || retirement.clone().follow());
         let launch = LaunchThread::start_with(launcher, logs)?;
+        tasks.add(launch.task());
         registry.facts.refusals().open(policies, launch.logs().clone());
         let links = supervise_services(
             &registry.restarts,
@@ -129,14 +135,28 @@ impl Actors {
     pub fn serve_guardian(&self, uid: u32) {
         let Self { volume, record, registry, console, .. } = self.clone();
         let held = HeldShares::new(volume, record, registry, console);
-        actix_rt::spawn(held.clone().follow_volume());
+        let following = held.clone();
+        self.registry.facts.tasks().forever("held-shares", move || following.clone().follow_volume());
         let limit = orama_protocol::guardian_store::LINE_LIMIT_BYTES;
-        match AgentSocket::bind(&self.run.join(GUARDIAN_SOCKET), uid) {
-            Ok(socket) => {
-                drop(actix_rt::spawn(socket.serve(limit, async move |line| held.answer_line(line).await)))
+        self.serve_socket(GUARDIAN_SOCKET, uid, limit, async move |line| held.answer_line(line).await);
+    }
+
+    /// `path` is below `run`, and names the task. The socket exists when this returns, and is bound again after a failure.
+    pub(super) fn serve_socket(
+        &self,
+        path: &str,
+        uid: u32,
+        line_limit: usize,
+        answer: impl AsyncFn(Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> + Clone + 'static,
+    ) {
+        let (facts, socket) = (self.registry.facts.clone(), self.run.join(path));
+        let first = Cell::new(Some(AgentSocket::bind(&socket, uid)));
+        self.registry.facts.tasks().forever(path, async move || {
+            match first.take().unwrap_or_else(|| AgentSocket::bind(&socket, uid)) {
+                Ok(socket) => socket.serve(line_limit, answer.clone()).await,
+                Err(error) => facts.raise_alarm(&orama_actors::describe(&error)),
             }
-            Err(error) => self.registry.facts.raise_alarm(&orama_actors::describe(&error)),
-        }
+        });
     }
 
     /// Those that do the work of enrollment, mesh and volume.
@@ -178,11 +198,9 @@ impl Actors {
 
     /// Last, because its first act needs all the others.
     pub fn boot(self, log: AgentLog) {
-        actix_rt::spawn(kept::keep(
-            log,
-            self.registry.facts.clone(),
-            self.volume.root().join(AGENT_DIRECTORY),
-        ));
+        let (facts, folder) = (self.registry.facts.clone(), self.volume.root().join(AGENT_DIRECTORY));
+        let keep = move || kept::keep(log.clone(), facts.clone(), folder.clone());
+        self.registry.facts.tasks().until_done("agent-log", keep);
         self.start("boot", &self.registry.boot, |it| {
             BootActor::new(it.registry, it.volume, it.console, it.power)
         });

@@ -26,6 +26,7 @@ const ALARM: &str = "role";
 const AGAIN: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
+#[derive(Clone)]
 pub struct Retirement {
     pub facts: Facts,
     pub policies: Vec<Arc<Policy>>,
