@@ -9,6 +9,8 @@ mod archive;
 mod cluster;
 #[path = "host_one_service/disk.rs"]
 mod disk;
+#[path = "host_one_service/false_reports.rs"]
+mod false_reports;
 #[path = "host_one_service/filesystem.rs"]
 mod filesystem;
 #[path = "host_one_service/full_disk.rs"]

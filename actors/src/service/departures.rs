@@ -13,6 +13,7 @@ use futures_util::future::{join_all, select};
 use orama_policy::{Membership, Policy, RaftPeers, Variables};
 use orama_protocol::node_id;
 use orama_protocol::peers::{LEAVE_SERVICES_LIMIT, VOTERS};
+use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::Survey;
 use serde_json::{Value, json};
 
@@ -312,7 +313,7 @@ impl Service {
         };
         let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
         // Who is only on its way out still has a voice.
-        let gone = |node_id: &String| departed.get(node_id) == Some(&Departure::Gone);
+        let gone = |node_id: &str| departed.get(node_id) == Some(&Departure::Gone);
         let Some(raft) = raft.as_ref().filter(|_| peers_file_after.is_some_and(|limit| stuck > limit)) else {
             return Err(problem);
         };
@@ -321,7 +322,7 @@ impl Service {
             None => counted.clone(),
         };
         // Otherwise quorum returns, without loss, with the voters that are only down.
-        if decided.keys().filter(|node_id| !gone(node_id)).count() > decided.len() / 2 {
+        if Quorum::new(decided.keys(), |node_id| !gone(node_id)).has_quorum() {
             return Err(problem);
         }
         let stay: Counted = counted.into_iter().filter(|(node_id, _)| !gone(node_id)).collect();
@@ -430,7 +431,9 @@ pub(super) fn client(volume_root: &Path, service: &str, patience: Duration) -> a
 }
 
 pub(super) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {
-    let mut answer = client.get(url).send().await.map_err(|error| format!("{url}: {error}"))?;
+    // The client's own limit ends with the headers.
+    let mut answer =
+        client.get(url).send().await.map_err(|error| format!("{url}: {error}"))?.timeout(PATIENCE);
     if !answer.status().is_success() {
         return Err(format!("{url} answered {}", answer.status()));
     }

@@ -3,17 +3,17 @@
 //! [`Record`], from which each start of the service is derived, so it resumes after a power cut.
 //! Removing and promoting members is in `departures`.
 
+mod epoch;
 mod owner;
 mod poll;
 mod record;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use orama_policy::{JoinAs, Policy};
-use orama_protocol::replicas::{Epoch, Group, NoRecovery, Replica, Verdict};
+use orama_protocol::replicas::{Replica, Verdict};
 
 pub(super) use self::owner::{Decisions, now};
 pub(super) use self::poll::{Peers, accepts};
@@ -21,7 +21,7 @@ use self::poll::{Poll, Report};
 pub use self::record::{Record, RecordError};
 use super::seat::Seat;
 use crate::describe;
-use crate::facts::{Departure, Facts};
+use crate::facts::Facts;
 
 /// Between two looks at this node's replica, with a leader and without.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -148,11 +148,14 @@ impl OwnReplica {
     pub fn rest(&mut self) {
         if self.polled.is_some() || self.report.is_some() || self.leaderless.is_some() {
             (self.report, self.leaderless, self.polled) = (None, None, None);
-            ["record", "space", "quorum", "replica"].into_iter().for_each(|kind| self.alarm(kind, None));
+            ["record", "space", "quorum", "epoch", "replica"]
+                .into_iter()
+                .for_each(|kind| self.alarm(kind, None));
         }
     }
 
     async fn look(&mut self, restart: &impl Restart) -> Result<(), String> {
+        self.undo_unsigned_removal(restart).await?;
         let report = match self.peers.own().await {
             Err(Replica::Unsupported) => {
                 self.unsupported = true;
@@ -174,33 +177,25 @@ impl OwnReplica {
         if !is_due(self.polled, if self.leaderless.is_some() { POLL_EVERY_LEADERLESS } else { POLL_EVERY }) {
             return Ok(());
         }
-        let may_be_lost = self.leaderless.is_some_and(|since| since.elapsed() >= self.patience)
-            && self.misses_a_voter(&record);
-        let poll = match self.polled.is_none() || may_be_lost {
+        let is_lost = self.has_lost_quorum(&record);
+        let poll = match self.polled.is_none() || is_lost {
             true => self.peers.all().await,
             false => self.peers.voters_and(POLLED_OTHERS, self.polls).await,
         };
         (self.polled, self.polls) = (Some(Instant::now()), self.polls.wrapping_add(1));
-        if self.follow(&poll.group, restart).await? {
+        if self.follow(&poll, restart).await? {
             return Ok(());
         }
         self.judge(&poll);
-        if may_be_lost {
+        if is_lost {
             self.recover_from_removals(&poll, restart).await?;
         }
         Ok(())
     }
 
-    /// Whether a voter of its group, as far as this replica knows them, has been removed from the cluster.
-    fn misses_a_voter(&self, record: &Record) -> bool {
-        let Some(state) = self.report.as_ref().and_then(Report::state) else { return false };
-        let voters = record
-            .epoch
-            .as_ref()
-            .filter(|_| state.voters.is_empty())
-            .map_or(&state.voters, |epoch| &epoch.voters);
-        let departed = self.facts.node().departed;
-        voters.iter().any(|voter| departed.get(voter) == Some(&Departure::Gone))
+    /// For longer than an election takes.
+    fn has_lost_leader(&self) -> bool {
+        self.leaderless.is_some_and(|since| since.elapsed() >= self.patience)
     }
 
     fn note(&mut self, report: Option<Report>) {
@@ -237,53 +232,6 @@ impl OwnReplica {
         // Every start does this again, and reports why it fails.
         let _ = record.hand_over(&self.policy, &self.peers.node_id());
         self.restart(restart).await;
-        Ok(())
-    }
-
-    /// Enters the group's epoch if that is later than this node's, and says whether it was.
-    async fn follow(&mut self, group: &Group, restart: &impl Restart) -> Result<bool, String> {
-        let own = self.record()?.epoch;
-        let is_later = |epoch: &&Epoch| own.as_ref().is_none_or(|own| epoch.key() > own.key());
-        let Some(epoch) = group.epoch.as_ref().filter(is_later) else { return Ok(false) };
-        self.enter(epoch.clone(), restart).await.map(|()| true)
-    }
-
-    async fn enter(&mut self, epoch: Epoch, restart: &impl Restart) -> Result<(), String> {
-        let (name, own, seat) = (self.name().to_owned(), self.peers.node_id(), self.seat());
-        // A node that enrolls later is in no epoch either, but it has no data.
-        let removed = self.record()?.removed || !epoch.has(&own) && seat.has_joined();
-        if !removed && epoch.source != own && seat.has_joined() {
-            self.rejoin()?;
-        }
-        tracing::warn!("{name} enters epoch {}, with the data of {}", epoch.number, epoch.source);
-        let voters = epoch.voters.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        // Once for the cluster, and not for each node that hears of it later, or is given the source's id.
-        let reports = epoch.source == own && (!seat.is_joining() || self.record()?.epoch.is_some());
-        self.switch_to(&Record::entering(&name, epoch, removed), restart).await?;
-        self.alarm("quorum", None);
-        if reports {
-            let text =
-                format!("{name} lost quorum and was recovered with {voters}: its last writes may be missing");
-            self.facts.set_alarm_for(&format!("recovered-{name}"), &text, EVENT_ALARM);
-        }
-        Ok(())
-    }
-
-    /// Without a statement that names the survivors, every remaining member must answer. Then all that do this choose alike.
-    async fn recover_from_removals(&mut self, poll: &Poll, restart: &impl Restart) -> Result<(), String> {
-        let recovery = poll.group.recovery(&BTreeSet::new(), 0);
-        self.unsupported = matches!(recovery, Err(NoRecovery::Unsupported(_)));
-        let Ok(epoch) = recovery else {
-            self.alarm("quorum", None);
-            return Ok(());
-        };
-        let Some(absent) = poll.absent_member(&epoch.source) else { return self.enter(epoch, restart).await };
-        let text = format!(
-            "{} has lost quorum permanently, and its recovery waits for {absent}; \
-             start or remove that node, or run `orama cluster recover`",
-            self.name()
-        );
-        self.alarm("quorum", Some(text));
         Ok(())
     }
 

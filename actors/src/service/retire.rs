@@ -1,5 +1,5 @@
 //! Takes a worker out of what it no longer runs, after a demotion or when a service is no longer assigned. It leaves
-//! each Raft group while it still has a vote, and deletes the registry only while another node serves it. The members
+//! each Raft group while it still has a vote, and deletes the registry only while most other nodes serve it. The members
 //! remove a worker that does not leave by itself. Each step is read from the volume again, so a power cut repeats it.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use orama_policy::{JoinAs, Membership, Policy, Probe, Readiness, Variables};
+use orama_protocol::peers::VOTERS;
+use orama_protocol::quorum::Quorum;
 use orama_protocol::roles::NodeRole;
 
 use super::departures::{client, nodes, take_out};
@@ -124,13 +127,7 @@ impl Retirement {
         if self.facts.runs_here(REGISTRY) || !data.exists() && !aside(data).exists() {
             return Ok(());
         }
-        let mut served = Err("no other node runs it".to_owned());
-        for other in self.others(registry, own) {
-            if served.is_err() {
-                served = serves(registry, &other).await;
-            }
-        }
-        served?;
+        is_served(registry, &self.others(registry, own)).await?;
         for name in [REGISTRY, GATEWAY] {
             let stopped = self.services.ask(StopService { name: name.into() }).await;
             stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
@@ -176,6 +173,15 @@ impl Retirement {
     }
 }
 
+/// Whether it is ready on as many nodes as a quorum takes, so that one false answer deletes no needed copy.
+async fn is_served(policy: &Policy, others: &[Variables]) -> Result<(), String> {
+    let answers = join_all(others.iter().map(|other| serves(policy, other))).await;
+    if answers.iter().flatten().count() >= Quorum::majority_of(others.len().min(VOTERS)) {
+        return Ok(());
+    }
+    Err(answers.into_iter().find_map(Result::err).unwrap_or_else(|| "no other node runs it".to_owned()))
+}
+
 /// Whether the service is ready on another node.
 async fn serves(policy: &Policy, there: &Variables) -> Result<(), String> {
     let target = match &policy.readiness {
@@ -204,20 +210,5 @@ fn remove(directory: &Path) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_interrupted_removal_is_finished_and_follows_no_link() {
-        let folder = tempfile::tempdir().unwrap();
-        let [data, other] = ["registry", "rqlite"].map(|name| folder.path().join(name));
-        for directory in [&data, &aside(&data), &other] {
-            std::fs::create_dir(directory).unwrap();
-            std::fs::write(directory.join("db"), "rows").unwrap();
-        }
-        std::os::unix::fs::symlink(&other, data.join("link")).unwrap();
-        remove(&data).unwrap();
-        remove(&data).unwrap();
-        assert!(!data.exists() && !aside(&data).exists() && other.join("db").exists());
-    }
-}
+#[path = "retire_tests.rs"]
+mod tests;

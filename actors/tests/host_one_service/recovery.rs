@@ -18,7 +18,7 @@ use super::rqlite::{self, begin, get, leader, rows, write};
 
 const TABLE: &str = "CREATE TABLE met (number INTEGER PRIMARY KEY)";
 
-async fn started(cluster: &Cluster, nodes: u8) {
+pub async fn started(cluster: &Cluster, nodes: u8) {
     begin(cluster, nodes).await;
     for node in 1..=nodes {
         ready(cluster, node).await;
@@ -27,19 +27,19 @@ async fn started(cluster: &Cluster, nodes: u8) {
 }
 
 /// One request for each, which may be repeated.
-async fn insert(cluster: &Cluster, node: u8, numbers: std::ops::Range<u32>) {
+pub async fn insert(cluster: &Cluster, node: u8, numbers: std::ops::Range<u32>) {
     for number in numbers {
         write(cluster, node, &format!("INSERT OR REPLACE INTO met VALUES ({number})")).await;
     }
 }
 
-fn statement(cluster: &Cluster, lost: &[u8], epoch: Epoch) -> Recovery {
+pub fn statement(cluster: &Cluster, lost: &[u8], epoch: Epoch) -> Recovery {
     let remove = lost.iter().map(|node| (cluster.id(*node), String::new())).collect();
     Recovery { remove, restart: [("rqlite".to_owned(), epoch)].into() }
 }
 
 /// As the CLI makes it, once these survivors are running and have noticed that there is no leader.
-async fn plan(cluster: &Cluster, agent: &Agent, lost: &[u8], running: usize) -> Epoch {
+pub async fn plan(cluster: &Cluster, agent: &Agent, lost: &[u8], running: usize) -> Epoch {
     let lost: BTreeSet<String> = lost.iter().map(|node| cluster.id(*node)).collect();
     let planned = async || {
         let survey = agent.common.survey().await;
@@ -63,8 +63,11 @@ async fn removed_voters_that_return_change_nothing_and_a_survivor_that_was_off_c
     let [one, six] = [1, 6].map(|node| Agent::start(&cluster, node, 6));
     let epoch = plan(&cluster, &one, &[3, 4, 5], 2).await;
     assert_eq!((&epoch.source, &epoch.replicas), (&cluster.id(6), &[cluster.id(2)].into()));
-    // The source hears of it from its peer.
-    one.accept(1, &statement(&cluster, &[3, 4, 5], epoch)).await;
+    let signed = statement(&cluster, &[3, 4, 5], epoch);
+    one.accept(1, &signed).await;
+    // The source waits for its own copy of the statement.
+    six.raises("cannot verify the recovery of rqlite").await;
+    six.accept(1, &signed).await;
     six.raises("lost quorum and was recovered with").await;
     ready(&cluster, 1).await;
     insert(&cluster, 1, 10..60).await;
@@ -80,12 +83,14 @@ async fn removed_voters_that_return_change_nothing_and_a_survivor_that_was_off_c
     rows(&cluster, 2, 100).await;
     insert(&cluster, 6, 60..61).await;
 
-    let _two = Agent::start(&cluster, 2, 6);
+    let two = Agent::start(&cluster, 2, 6);
+    two.accept(1, &signed).await;
     for node in [1, 2, 6] {
         rows(&cluster, node, 61).await;
     }
     // A removed node that can still ask a survivor stops serving.
-    let _three = Agent::restarting_with(&cluster, 3, 6, || ());
+    let three = Agent::restarting_with(&cluster, 3, 6, || ());
+    three.accept(1, &signed).await;
     let is_refused = async || {
         let record = Record::load("rqlite", &cluster.volume(3)).unwrap();
         matches!(record.hand_over(&cluster.policy(3), &cluster.id(3)), Err(RecordError::Removed))
@@ -150,8 +155,9 @@ async fn removals_alone_recover_from_the_most_advanced_survivor_once_all_answer(
     one.raises(&format!("its recovery waits for {}", cluster.id(2))).await;
 
     launch(&cluster, 2);
-    // It has not been told of the removals.
-    let _two = Agent::start(&cluster, 2, 4);
+    let two = Agent::start(&cluster, 2, 4);
+    two.raises("cannot verify the recovery of rqlite").await;
+    two.hears(4, &[3, 4]);
     ready(&cluster, 1).await;
     rows(&cluster, 1, 5).await;
     assert!(!one.has_alarm("waits for"));

@@ -25,6 +25,9 @@ pub const NODE_COMPARE_PATH: &str = "/v1/node/replicas/compare";
 /// `POST` takes a [`RebuildRequest`].
 pub const REBUILD_PATH: &str = "/v1/node/rebuild";
 
+/// 68 years, so that a wrong clock does not matter and the numbers never run out.
+const EPOCH_STEP_MAX: u64 = 1 << 31;
+
 /// All replicated services, as one node sees them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Survey {
@@ -187,6 +190,11 @@ impl Group {
         self.running().filter(|(_, state)| state.epoch == self.epoch_number())
     }
 
+    /// Whether a group in this epoch can reach that number. It is the Unix time of a plan, or one more than the last.
+    pub fn is_plausible(&self, number: u64, now: u64) -> bool {
+        number <= now.max(self.epoch_number()).saturating_add(EPOCH_STEP_MAX)
+    }
+
     /// A replica forgets its leader within seconds of the last heartbeat.
     pub fn leader(&self) -> Option<&String> {
         let led = self.current().filter(|(_, state)| state.leader.is_some());
@@ -195,16 +203,18 @@ impl Group {
 
     /// According to the most advanced replica that could be elected, or else to the most advanced one.
     pub fn voters(&self) -> BTreeSet<String> {
+        self.voters_doubting(|_| false)
+    }
+
+    /// A node whose removal is being decided is believed only if no other knows the voters.
+    fn voters_doubting(&self, is_doubted: impl Fn(&String) -> bool) -> BTreeSet<String> {
         let knowing = self.current().filter(|(_, state)| !state.voters.is_empty());
-        match knowing.max_by_key(|(node_id, state)| (state.voters.contains(*node_id), state.position)) {
+        match knowing.max_by_key(|(id, state)| (!is_doubted(id), state.voters.contains(*id), state.position))
+        {
             Some((_, state)) => state.voters.clone(),
             None => self.epoch.as_ref().map(|epoch| epoch.voters.clone()).unwrap_or_default(),
         }
     }
-}
-
-fn is_majority(some: usize, of: usize) -> bool {
-    some > of / 2
 }
 
 fn listed<'a>(node_ids: impl IntoIterator<Item = &'a String>) -> String {

@@ -36,6 +36,10 @@ pub(in crate::service) fn now() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or_default()
 }
 
+pub(super) fn is_expired(epoch: &Epoch) -> bool {
+    now().saturating_sub(epoch.number) > RECOVERY_EXPIRES.as_secs()
+}
+
 impl Decisions {
     pub fn new(facts: Facts, custody: Option<Link<CustodyActor>>) -> Self {
         Self { facts, custody, tried: None }
@@ -113,18 +117,20 @@ impl OwnReplica {
         if let Some(progress) = self.progress_of(epoch)? {
             return Ok(progress);
         }
-        let group = self.peers.all().await.group;
-        self.follow(&group, restart).await?;
+        let poll = self.peers.all().await;
+        self.follow(&poll, restart).await?;
         if let Some(progress) = self.progress_of(epoch)? {
             return Ok(progress);
         }
-        let (name, votes) = (self.name().to_owned(), epoch.voters.contains(&self.peers.node_id()));
+        let (name, own, group) = (self.name().to_owned(), self.peers.node_id(), poll.group);
+        let votes = epoch.voters.contains(&own);
         let position = |node_id: &str| group.state(node_id).map(|state| state.position);
+        let sees_leader = group.state(&own).is_some_and(|state| state.leader.is_some());
         let (why, is_final) = match group.recovery(lost, 0) {
-            _ if now().saturating_sub(epoch.number) > RECOVERY_EXPIRES.as_secs() => {
-                ("the statement has expired".to_owned(), true)
-            }
-            Err(why) => (why.to_string(), matches!(why, NoRecovery::HasLeader(_))),
+            // A survivor that returns late follows the others once it has waited for a leader.
+            _ if is_expired(epoch) => ("the statement has expired".to_owned(), sees_leader),
+            _ if !group.is_plausible(epoch.number, now()) => ("its number is far too high".to_owned(), true),
+            Err(why) => (why.to_string(), sees_leader && matches!(why, NoRecovery::HasLeader(_))),
             Ok(best) if position(&best.source) != position(&epoch.source) => {
                 (format!("{} is not the most advanced running survivor", epoch.source), false)
             }
@@ -164,11 +170,11 @@ impl OwnReplica {
         if now() >= rebuild.begin_before {
             return Ok(self.refuse_rebuild("the statement has expired"));
         }
-        let group = self.peers.all().await.group;
-        if self.follow(&group, restart).await? {
+        let poll = self.peers.all().await;
+        if self.follow(&poll, restart).await? {
             return Ok(false);
         }
-        match group.may_rebuild(&rebuild.node, rebuild.trust_leader) {
+        match poll.group.may_rebuild(&rebuild.node, rebuild.trust_leader) {
             Ok(()) => {}
             // An election or a comparison is under way.
             Err(NoRebuild::NoLeader | NoRebuild::NotCompared) => return Ok(false),
@@ -201,10 +207,11 @@ impl OwnReplica {
         Rebuilding { sequence, trust_leader }: Rebuilding,
         restart: &impl Restart,
     ) -> Result<(), String> {
-        let (own, group) = (self.peers.node_id(), self.peers.all().await.group);
-        if self.follow(&group, restart).await? {
+        let poll = self.peers.all().await;
+        if self.follow(&poll, restart).await? {
             return Ok(());
         }
+        let (own, group) = (self.peers.node_id(), poll.group);
         let Some(leader) = group.leader() else { return Ok(()) };
         let refusal = match group.may_rebuild(&own, trust_leader) {
             Err(NoRebuild::NotCompared) if group.voters().contains(&own) => return Ok(()),

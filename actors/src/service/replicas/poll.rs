@@ -1,6 +1,8 @@
 //! Asks a service's replicas about themselves, directly and with the service's password, at the origin of the profile's `members`
-//! URL. It needs no leader and no gateway, and it works across epochs.
+//! URL. It needs no leader and no gateway, and it works across epochs. The answers are unsigned, so what this node knows
+//! itself takes precedence.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -10,11 +12,13 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use orama_policy::{Membership, Policy, Variables};
 use orama_protocol::AGENT_PORT;
+use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::{Epoch, Group, Replica, ReplicaState};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
-use super::record::{address, rebuilt_by};
+use super::now;
+use super::record::{Record, address, rebuilt_by};
 use crate::facts::{Departure, Facts};
 use crate::roles::may_ask;
 use crate::service::departures;
@@ -50,14 +54,25 @@ impl Report {
 }
 
 pub(in crate::service) struct Poll {
+    /// In the epoch of this node's record.
     pub group: Group,
     reports: BTreeMap<String, Report>,
 }
 
 impl Poll {
-    /// A member that has not been removed and does not answer, by the log of `source` or else by its epoch.
-    pub(super) fn absent_member(&self, source: &str) -> Option<&String> {
-        let members = &self.reports.get(source)?.members;
+    /// The epochs after this node's that replicas report, the latest first.
+    pub(super) fn later_epochs(&self) -> Vec<(&String, &Epoch)> {
+        let reported = self.reports.iter().filter_map(|(node_id, it)| Some((node_id, it.recovery.as_ref()?)));
+        let own = self.group.epoch.as_ref().map(Epoch::key);
+        let mut later: Vec<_> = reported.filter(|(_, epoch)| Some(epoch.key()) > own).collect();
+        later.sort_by_key(|&(_, epoch)| Reverse(epoch.key()));
+        later
+    }
+
+    /// A member that has not been removed and does not answer, by the log of one of these nodes or else by the epoch.
+    pub(super) fn absent_member(&self, logs: [&String; 2]) -> Option<&String> {
+        let members = logs.into_iter().filter_map(|node_id| self.reports.get(node_id));
+        let members: BTreeSet<&String> = members.flat_map(|report| &report.members).collect();
         let is_member = |node_id: &String| match &self.group.epoch {
             Some(epoch) if members.is_empty() => epoch.has(node_id),
             _ => members.contains(node_id),
@@ -149,6 +164,17 @@ impl Peers {
         poll
     }
 
+    /// Whether most other nodes that run the service are in this epoch. Those without data have no say, and for an epoch
+    /// that the owner has signed neither have those that are down.
+    pub(super) fn agree(&self, all: &Poll, epoch: &Epoch, is_signed: bool) -> bool {
+        let is_in =
+            |node_id: &str| all.reports.get(node_id).is_some_and(|it| it.recovery.as_ref() == Some(epoch));
+        let counts = |node_id: &String| {
+            is_in(node_id) || all.group.state(node_id).map_or(!is_signed, |state| !state.voters.is_empty())
+        };
+        Quorum::new(self.others().into_iter().filter(counts), is_in).has_quorum()
+    }
+
     /// The voters, and so many other nodes, which are different ones in the next `round`.
     pub(super) async fn voters_and(&self, count: usize, round: usize) -> Poll {
         let others = self.others();
@@ -158,19 +184,24 @@ impl Peers {
 
     /// This node, `others`, and the voters that they name. Removed nodes are not believed, and so not asked.
     async fn poll(&self, others: Vec<String>) -> Poll {
-        let (client, departed) = (self.client(ASK_LIMIT), self.facts.node().departed);
-        let group = Group { service: self.policy.name.clone(), ..Group::default() };
+        let (name, own, node) = (&self.policy.name, self.node_id(), self.facts.node());
+        let (client, departed) = (self.client(ASK_LIMIT), &node.departed);
+        let epoch = Record::load(name, &self.volume_root).ok().and_then(|record| record.epoch);
+        let group = Group { service: name.clone(), epoch, ..Group::default() };
         let mut poll = Poll { group, reports: BTreeMap::new() };
         // First this node alone, so that the voters that it knows are asked together with the others.
-        for wanted in [vec![self.node_id()], others, Vec::new()] {
+        for (round, wanted) in [vec![own.clone()], others, Vec::new()].into_iter().enumerate() {
             let mut wanted: BTreeSet<String> = wanted.into_iter().chain(poll.group.voters()).collect();
-            wanted.retain(|node_id| !poll.group.replicas.contains_key(node_id));
+            // A worker that only another node calls a voter would be unreachable, and a recovery removes such nodes.
+            let idle = node.members.iter().filter(|it| round > 1 && !self.facts.runs_on(&it.node_id, name));
+            let idle: BTreeSet<&String> = idle.map(|member| &member.node_id).collect();
+            wanted.retain(|node_id| !poll.group.replicas.contains_key(node_id) && !idle.contains(node_id));
             let ask = async |node_id: &String| match departed.get(node_id) {
                 Some(Departure::Gone) => Err(Replica::Removed),
                 Some(Departure::Leaving) | None => self.ask(&client, node_id).await,
             };
             for (node_id, answer) in wanted.iter().zip(join_all(wanted.iter().map(ask)).await) {
-                poll.note(node_id, answer);
+                poll.note(node_id, answer, &own);
             }
         }
         poll
@@ -197,11 +228,17 @@ impl Peers {
 }
 
 impl Poll {
-    fn note(&mut self, node_id: &str, answer: Result<Report, Replica>) {
+    fn note(&mut self, node_id: &str, answer: Result<Report, Replica>, own: &str) {
         let replica = match answer {
-            Ok(report) => {
-                if report.recovery.as_ref().map(Epoch::key) > self.group.epoch.as_ref().map(Epoch::key) {
-                    self.group.epoch.clone_from(&report.recovery);
+            Ok(report) if !self.group.is_plausible(report.state.epoch, now()) => Replica::Down,
+            Ok(mut report) => {
+                let other = &mut report.state;
+                if let Some(own) = self.group.state(own).filter(|own| own.synced && own.epoch == other.epoch)
+                {
+                    other.leader = other.leader.take().and(own.leader.clone());
+                    if !other.voters.is_empty() {
+                        other.voters.clone_from(&own.voters);
+                    }
                 }
                 let replica = report.state().cloned().map_or(Replica::Down, Replica::Running);
                 self.reports.insert(node_id.to_owned(), report);

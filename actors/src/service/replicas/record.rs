@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use orama_policy::{Common, Policy};
 use orama_protocol::replicas::Epoch;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -59,19 +60,36 @@ pub(super) fn rebuilt_by(directive_id: &str) -> Option<u64> {
     directive_id.rsplit(' ').next()?.parse().ok()
 }
 
+/// The default if the file does not exist.
+fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
+    match orama_volume::vault::read_bounded(path, LIMIT_BYTES) {
+        Ok(text) => serde_json::from_slice(&text).map_err(|_| VaultError::Content {
+            path: path.display().to_string(),
+            expected: "the record of a replica",
+        }),
+        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(T::default()),
+        Err(error) => Err(error),
+    }
+}
+
 impl Record {
     /// The default for a service that was never recovered or rebuilt.
     pub fn load(service: &str, volume_root: &Path) -> Result<Self, RecordError> {
-        let path = path(service, volume_root);
-        let record = match orama_volume::vault::read_bounded(&path, LIMIT_BYTES) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|_| VaultError::Content {
-                path: path.display().to_string(),
-                expected: "the record of a replica",
-            })?,
-            Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Self::default(),
-            Err(error) => return Err(error.into()),
-        };
-        Ok(Self { service: service.to_owned(), ..record })
+        Ok(Self { service: service.to_owned(), ..read(&path(service, volume_root))? })
+    }
+
+    /// The record with which the service last ran, from its directive. The service must be stopped: it owns that file.
+    pub(super) fn last_handed_over(policy: &Policy) -> Result<Self, RecordError> {
+        #[derive(Default, Deserialize)]
+        struct Directive {
+            id: String,
+            recovery: Option<Epoch>,
+        }
+        // Opening a FIFO would block.
+        let path = policy.data_dir().map(|data| data.join(DIRECTIVE)).filter(|path| path.is_file());
+        let Directive { id, recovery } = path.map_or(Ok(Directive::default()), |path| read(&path))?;
+        let rebuilt = rebuilt_by(&id).unwrap_or_default();
+        Ok(Self { service: policy.name.clone(), epoch: recovery, rebuilt, ..Self::default() })
     }
 
     /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{Check, Group, is_majority, listed};
+use super::{Check, Group, listed};
+use crate::quorum::Quorum;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -90,11 +91,12 @@ impl Group {
         if others.is_empty() {
             return Err(NoRebuild::OnlyVoter);
         }
-        let is_synced = |other: &String| self.current().any(|(id, state)| id == other && state.synced);
-        let (synced, behind): (BTreeSet<_>, BTreeSet<_>) = others.iter().cloned().partition(is_synced);
-        if !is_majority(synced.len(), others.len()) {
-            return Err(NoRebuild::Quorum(behind));
+        let synced =
+            Quorum::new(&others, |other| self.current().any(|(id, state)| id == other && state.synced));
+        if !synced.has_quorum() {
+            return Err(NoRebuild::Quorum(synced.down().clone()));
         }
+        let synced = &others - synced.down();
         let judge = |source: &String| match self.verdict(source) {
             Some(Verdict::Good) => Ok(()),
             Some(Verdict::Disputed) | None if trust_leader => Ok(()),

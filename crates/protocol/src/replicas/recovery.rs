@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::{Epoch, Group, Replica, Verdict, is_majority, listed};
+use super::{Epoch, Group, Replica, Verdict, listed};
 use crate::peers::VOTERS;
+use crate::quorum::Quorum;
 
 /// Why a group is not recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,13 +35,16 @@ impl fmt::Display for NoRecovery {
 }
 
 impl Group {
-    fn is_lost(&self, node_id: &String, lost: &BTreeSet<String>) -> bool {
+    fn is_lost(&self, node_id: &str, lost: &BTreeSet<String>) -> bool {
         lost.contains(node_id) || self.replicas.get(node_id) == Some(&Replica::Removed)
     }
 
     /// `Ok` if no leader can ever be elected without the `lost` nodes and those that were removed.
     pub fn quorum_is_lost(&self, lost: &BTreeSet<String>) -> Result<(), NoRecovery> {
-        if let Some(leader) = self.leader() {
+        // Also in a later epoch. A lost node is not believed, or it could prevent its own removal.
+        let survivors = self.running().filter(|(node_id, _)| !self.is_lost(node_id, lost));
+        let led = survivors.filter(|(_, state)| state.epoch >= self.epoch_number());
+        if let Some((_, leader)) = led.filter_map(|(_, it)| Some((it.position, it.leader.as_ref()?))).max() {
             return Err(NoRecovery::HasLeader(leader.clone()));
         }
         // Until one of them has the source's data, the other survivors of a recovery cannot elect anybody.
@@ -48,7 +52,7 @@ impl Group {
         if !has_data && self.epoch.as_ref().is_some_and(|epoch| self.is_lost(&epoch.source, lost)) {
             return Ok(());
         }
-        let voters = self.voters();
+        let voters = self.voters_doubting(|node_id| lost.contains(node_id));
         if voters.is_empty() {
             // As when the leader is lost during a rebuild: what a survivor has set aside is all that is left.
             let (gone, kept): (Vec<_>, Vec<_>) =
@@ -56,14 +60,16 @@ impl Group {
             let is_all = !gone.is_empty() && kept.iter().all(|node_id| self.state(node_id).is_some());
             return if is_all { Ok(()) } else { Err(NoRecovery::NoCopy) };
         }
-        let (running, stopped): (BTreeSet<_>, BTreeSet<_>) =
-            voters.iter().cloned().partition(|node_id| self.state(node_id).is_some());
-        if has_data && is_majority(running.len(), voters.len()) {
+        // A voter that runs in another epoch has not accepted this one, or has left it.
+        let is_here = |node_id: &str| self.state(node_id).map(|state| state.epoch == self.epoch_number());
+        let running = Quorum::new(&voters, |node_id| is_here(node_id) == Some(true));
+        if has_data && running.has_quorum() {
             return Err(NoRecovery::CanReturn(BTreeSet::new()));
         }
-        let is_kept = |node_id: &&String| !self.is_lost(node_id, lost);
-        if is_majority(voters.iter().filter(is_kept).count(), voters.len()) {
-            return Err(NoRecovery::CanReturn(stopped.iter().filter(is_kept).cloned().collect()));
+        let kept =
+            Quorum::new(&voters, |node_id| !self.is_lost(node_id, lost) && is_here(node_id) != Some(false));
+        if kept.has_quorum() {
+            return Err(NoRecovery::CanReturn(running.down() - kept.down()));
         }
         Ok(())
     }
@@ -76,7 +82,7 @@ impl Group {
         if let Some((node_id, _)) = survivors().find(|(_, replica)| **replica == Replica::Unsupported) {
             return Err(NoRecovery::Unsupported(node_id.clone()));
         }
-        let before = self.voters();
+        let before = self.voters_doubting(|node_id| lost.contains(node_id));
         let mut running: Vec<_> =
             survivors().filter_map(|(node_id, replica)| Some((node_id, replica.state()?.position))).collect();
         let is_bad = |node_id| matches!(self.verdict(node_id), Some(Verdict::Damaged(_) | Verdict::Diverged));
@@ -89,8 +95,9 @@ impl Group {
         let voters: BTreeSet<String> =
             running.iter().take(VOTERS).map(|(node_id, _)| (*node_id).clone()).collect();
         let others = survivors().map(|(node_id, _)| node_id).filter(|node_id| !voters.contains(*node_id));
+        let epochs = survivors().filter_map(|(_, replica)| Some(replica.state()?.epoch));
         Ok(Epoch {
-            number: number.max(self.epoch_number().saturating_add(1)),
+            number: number.max(epochs.fold(self.epoch_number(), u64::max).saturating_add(1)),
             source: source.clone(),
             replicas: others.cloned().collect(),
             voters,
@@ -99,22 +106,18 @@ impl Group {
 
     /// Whether the running survivors are certain to have every acknowledged write: each majority of the voters has one of them.
     pub fn keeps_every_write(&self, lost: &BTreeSet<String>) -> bool {
-        let voters = self.voters();
-        let has_log = |node_id: &&String| {
-            let is_member = self.state(node_id).is_some_and(|state| state.voters == voters);
-            is_member && !self.is_lost(node_id, lost)
+        let voters = self.voters_doubting(|node_id| lost.contains(node_id));
+        let lacks_log = |node_id: &str| {
+            self.is_lost(node_id, lost) || self.state(node_id).is_none_or(|state| state.voters != voters)
         };
-        !voters.is_empty() && !is_majority(voters.len() - voters.iter().filter(has_log).count(), voters.len())
+        !voters.is_empty() && !Quorum::new(&voters, lacks_log).has_quorum()
     }
 
     /// Whether the group has a quorum that would end if this node were cut off.
     pub fn depends_on(&self, node_id: &str) -> bool {
-        let voters = self.voters();
-        let may_vote = |other: &&String| {
-            matches!(self.replicas.get(*other), Some(Replica::Running(_) | Replica::Unsupported))
-        };
-        let able: Vec<&String> = voters.iter().filter(may_vote).collect();
-        let others = able.iter().filter(|other| **other != node_id).count();
-        is_majority(able.len(), voters.len()) && !is_majority(others, voters.len())
+        let may_vote =
+            |id: &str| matches!(self.replicas.get(id), Some(Replica::Running(_) | Replica::Unsupported));
+        let quorum = Quorum::new(self.voters_doubting(|other| other == node_id), may_vote);
+        quorum.has_quorum() && !quorum.keeps_quorum_without(node_id)
     }
 }

@@ -93,6 +93,31 @@ fn the_leader_of_a_former_epoch_is_no_quorum() {
 }
 
 #[test]
+fn a_node_cannot_prevent_its_own_removal_with_false_reports() {
+    let mut group = group("abc", &[("a", 9), ("z", u64::MAX)]);
+    let liar = state(&mut group, "z");
+    (liar.leader, liar.voters) = (Some("z".into()), ids("z"));
+    assert!(!group.depends_on("z"));
+    assert_eq!(group.recovery(&ids("bc"), 0), Err(NoRecovery::HasLeader("z".into())));
+    assert_eq!(group.recovery(&ids("bcz"), 0).unwrap().key(), (1, "a"));
+    assert_eq!(group.recovery(&ids("cz"), 0), Err(NoRecovery::CanReturn(ids("b"))));
+}
+
+#[test]
+fn voters_in_different_epochs_are_recovered_together_unless_the_later_has_a_leader() {
+    let mut group = group("ab", &[("a", 9), ("b", 9)]);
+    let ahead = state(&mut group, "b");
+    (ahead.epoch, ahead.position.epoch) = (5, 5);
+    let later = Epoch { number: 5, source: "b".into(), voters: ids("ab"), replicas: ids("") };
+    for seen_from in [Some(later), None] {
+        group.epoch = seen_from;
+        assert_eq!(group.recovery(&ids(""), 0).unwrap().key(), (6, "b"));
+    }
+    state(&mut group, "b").leader = Some("b".into());
+    assert_eq!(group.recovery(&ids(""), 0), Err(NoRecovery::HasLeader("b".into())));
+}
+
+#[test]
 fn half_of_the_voters_have_every_write_and_fewer_may_not() {
     assert!(group("ab", &[("a", 9)]).keeps_every_write(&ids("b")));
     assert!(group("abcd", &[("a", 9), ("b", 8)]).keeps_every_write(&ids("cd")));
