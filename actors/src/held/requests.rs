@@ -5,15 +5,18 @@ use base16ct::lower::encode_string as hex;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_protocol::Redacted;
-use orama_protocol::guardian::SecretEntry;
+use orama_protocol::guardian::{DISK_KEY_PREFIX, SecretEntry};
 use orama_protocol::guardian_store::{LINE_LIMIT_BYTES, StoreRequest, StoreResponse};
-use orama_volume::{Held, HeldIdentity, HeldSecret, HoldError};
+use orama_volume::{HELD_SECRETS_LIMIT_BYTES, Held, HeldIdentity, HeldSecret, HoldError};
 use zeroize::Zeroizing;
 
 use super::{HeldProblem, HeldShares};
 use crate::describe;
 use crate::socket::line_of;
 use crate::supervise::lock;
+
+/// Secrets other than shares of disk keys have no quota for each peer, so they may not fill the store beyond this.
+const OTHER_SECRETS_LIMIT_BYTES: usize = HELD_SECRETS_LIMIT_BYTES / 4;
 
 impl HeldShares {
     /// A line of the guardian, and the answer's.
@@ -44,10 +47,7 @@ impl HeldShares {
             },
             StoreRequest::Put { identity, name, version, share, now_ns } => {
                 match (parse_identity(&identity), decoded(&share)) {
-                    (Some(identity), Some(share)) => {
-                        let put = move |held: &mut Held| held.put(&identity, &name, version, share, now_ns);
-                        self.change(put).await.map(|_| StoreResponse::Done {})
-                    }
+                    (Some(identity), Some(share)) => self.put(identity, name, version, share, now_ns).await,
                     (None, _) => Ok(bad("identity")),
                     (Some(_), None) => Ok(bad("share")),
                 }
@@ -106,6 +106,24 @@ impl HeldShares {
             ));
         }
         Ok(StoreResponse::Hello { operator_sha256: operator, writable: self.is_open() })
+    }
+
+    async fn put(
+        &self,
+        identity: HeldIdentity,
+        name: String,
+        version: u64,
+        share: Zeroizing<Vec<u8>>,
+        now_ns: u64,
+    ) -> Result<StoreResponse, HeldProblem> {
+        let put = self.change(move |held| {
+            let (used, needed) = (held.secrets_bytes(), share.len());
+            if !name.starts_with(DISK_KEY_PREFIX) && used + needed > OTHER_SECRETS_LIMIT_BYTES {
+                return Err(HoldError::Full { used, needed });
+            }
+            held.put(&identity, &name, version, share, now_ns)
+        });
+        put.await.map(|_| StoreResponse::Done {})
     }
 
     async fn get(&self, identity: HeldIdentity, name: String) -> Result<StoreResponse, HeldProblem> {

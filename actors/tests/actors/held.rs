@@ -196,11 +196,11 @@ async fn the_store_keeps_versions_bounds_the_note_and_addresses() {
             assert!(matches!(store.get(&alice(), &name("two")), Err(ReadError::None)));
             let too_large = store.put(&alice(), &name("two"), 1, bytes(HELD_SECRETS_LIMIT_BYTES), 7);
             assert!(matches!(&too_large, Err(PutError::Full(why)) if why.contains("needs")), "taken");
-            store.put(&alice(), &name("two"), 1, bytes(HELD_SECRETS_LIMIT_BYTES - 1000), 7).unwrap();
-            assert_eq!(
-                store.get(&alice(), &name("two")).ok().unwrap().share.len(),
-                HELD_SECRETS_LIMIT_BYTES - 1000
-            );
+            let large = HELD_SECRETS_LIMIT_BYTES - 1000;
+            let crowding = store.put(&alice(), &name("two"), 1, bytes(large), 7);
+            assert!(matches!(crowding, Err(PutError::Full(_))), "it took the room of disk keys");
+            store.put(&alice(), &name("luks-two"), 1, bytes(large), 7).unwrap();
+            assert_eq!(store.get(&alice(), &name("luks-two")).ok().unwrap().share.len(), large);
             assert_eq!(store.list(&alice()).unwrap().len(), 2);
 
             store.set_facts(&[9; FACTS_LIMIT_BYTES]).unwrap();
@@ -208,8 +208,8 @@ async fn the_store_keeps_versions_bounds_the_note_and_addresses() {
             assert!(matches!(store.set_facts(&[9; FACTS_LIMIT_BYTES + 1]), Err(FactsError::TooLong(_))));
             store.set_facts(b"").unwrap();
 
-            store.delete(&alice(), &name("two")).unwrap();
-            assert!(matches!(store.delete(&alice(), &name("two")), Err(DeleteError::None)));
+            store.delete(&alice(), &name("luks-two")).unwrap();
+            assert!(matches!(store.delete(&alice(), &name("luks-two")), Err(DeleteError::None)));
             store.forget(&alice()).unwrap();
             store.forget(&alice()).unwrap();
             assert!(store.list(&alice()).unwrap().is_empty());

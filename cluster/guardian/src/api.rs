@@ -118,10 +118,12 @@ async fn session(
 ) -> Result<HttpResponse, ApiError> {
     let asked: SessionRequest = read_json(body, SMALL_BODY_BYTES).await?;
     let session = state.authority.session(&asked, state.clock.steady_ns())?;
-    let identity = Identity::parse(&session.identity);
-    refuse_revoked(&state, identity.clone()).await?;
-    if let Some(identity) = identity {
+    if let Some(presented) = Identity::parse(&session.identity) {
         let (watch, source) = (state.watch.clone(), source(&request)?);
+        let identity = resolve(&state, &presented, source).await?;
+        if identity != presented {
+            tracing::warn!(identity = presented.short(), %source, "the identity is bound to another mesh address");
+        }
         web::block(move || watch.session(&identity, source)).await?;
     }
     Ok(HttpResponse::Ok().json(session))
@@ -132,10 +134,10 @@ async fn presence(
     request: HttpRequest,
     body: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let ((identity, session), source) = (authenticate(&state, &request).await?, source(&request)?);
+    let Caller { presented, source, session } = authenticate(&state, &request).await?;
     let presence: Presence = read_json(body, SMALL_BODY_BYTES).await?;
     let watch = state.watch.clone();
-    web::block(move || watch.presence(&identity, session, presence, source)).await?;
+    web::block(move || watch.presence(&watch.resolve(&presented, source), session, presence, source)).await?;
     Ok(HttpResponse::Ok().json(Noted { status: "noted".into() }))
 }
 
@@ -144,8 +146,8 @@ async fn put(
     request: HttpRequest,
     body: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let (identity, name) = (identity(&state, &request).await?, secret_name(&request)?);
-    let source = source(&request)?;
+    let Caller { presented, source, .. } = authenticate(&state, &request).await?;
+    let name = secret_name(&request)?;
     let length = request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     // Held to the end: until then the share is in memory.
     let (_turn, limit) = match length {
@@ -163,25 +165,17 @@ async fn put(
             share.len()
         )));
     }
-    let (store, now) = (state.store.clone(), state.clock.wall_ns());
     let stored = Stored { status: "stored".into(), name: name.as_str().to_owned(), version };
-    let short = identity.short().to_owned();
-    let watch = state.watch.clone();
-    let put = move || {
-        watch.admit(&identity, &name, source).map_err(|crowded| ApiError::BadRequest(crowded.to_string()))?;
-        store.put(&identity, &name, version, share, now)?;
-        watch.stored(&identity, &name, source);
-        Ok::<_, ApiError>(())
-    };
-    in_turn(&state, put).await?;
+    let (watch, short) = (state.watch.clone(), presented.short().to_owned());
+    in_turn(&state, move || Ok(watch.put((&presented, source), &name, version, share)?)).await?;
     tracing::info!(identity = short, name = stored.name, version, "stored");
     Ok(HttpResponse::Ok().json(stored))
 }
 
 async fn get(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    let (identity, name) = (identity(&state, &request).await?, secret_name(&request)?);
-    let (watch, source) = (state.watch.clone(), source(&request)?);
-    let record = web::block(move || watch.fetch(&identity, &name, source)).await??;
+    let Caller { presented, source, .. } = authenticate(&state, &request).await?;
+    let (watch, name) = (state.watch.clone(), secret_name(&request)?);
+    let record = web::block(move || watch.fetch(&watch.resolve(&presented, source), &name, source)).await??;
     Ok(HttpResponse::Ok().json(Secret {
         share: Redacted::new(STANDARD.encode(record.share.as_slice())),
         name: record.name.as_str().to_owned(),
@@ -192,23 +186,18 @@ async fn get(state: web::Data<State>, request: HttpRequest) -> Result<HttpRespon
 }
 
 async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    let identity = identity(&state, &request).await?;
-    let store = state.store.clone();
-    let secrets = web::block(move || store.list(&identity)).await??;
+    let Caller { presented, source, .. } = authenticate(&state, &request).await?;
+    let (store, watch) = (state.store.clone(), state.watch.clone());
+    let secrets = web::block(move || store.list(&watch.resolve(&presented, source))).await??;
     Ok(HttpResponse::Ok().json(SecretList { secrets }))
 }
 
 async fn delete(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    let (identity, name) = (identity(&state, &request).await?, secret_name(&request)?);
-    let (store, watch) = (state.store.clone(), state.watch.clone());
+    let Caller { presented, source, .. } = authenticate(&state, &request).await?;
+    let name = secret_name(&request)?;
     let deleted = Deleted { status: "deleted".into(), name: name.as_str().to_owned() };
-    let short = identity.short().to_owned();
-    let delete = move || {
-        store.delete(&identity, &name)?;
-        watch.deleted(&identity, &name);
-        Ok::<_, ApiError>(())
-    };
-    in_turn(&state, delete).await?;
+    let (watch, short) = (state.watch.clone(), presented.short().to_owned());
+    in_turn(&state, move || Ok(watch.delete(&presented, &name, source)?)).await?;
     tracing::info!(identity = short, name = deleted.name, "deleted");
     Ok(HttpResponse::Ok().json(deleted))
 }
@@ -226,29 +215,32 @@ async fn in_turn(
     web::block(change).await?
 }
 
-/// Whose session the request carries. Two token headers are none.
-async fn identity(state: &State, request: &HttpRequest) -> Result<Identity, ApiError> {
-    authenticate(state, request).await.map(|(identity, _)| identity)
+/// A client with a session. Handlers resolve its identity when they act, as a binding may begin while a request waits.
+struct Caller {
+    presented: Identity,
+    source: IpAddr,
+    session: SessionOrder,
 }
 
-async fn authenticate(state: &State, request: &HttpRequest) -> Result<(Identity, SessionOrder), ApiError> {
+/// Rejects a request with two token headers.
+async fn authenticate(state: &State, request: &HttpRequest) -> Result<Caller, ApiError> {
     let mut tokens = request.headers().get_all(SESSION_HEADER);
     let (token, second) = (tokens.next(), tokens.next());
     if second.is_some() {
         return Err(TokenError::Form.into());
     }
     let token = token.map(|token| token.as_bytes());
-    let (identity, session) = state.authority.verify(token, state.clock.steady_ns())?;
-    refuse_revoked(state, Some(identity.clone())).await?;
-    Ok((identity, session))
+    let (presented, session) = state.authority.verify(token, state.clock.steady_ns())?;
+    let source = source(request)?;
+    resolve(state, &presented, source).await?;
+    Ok(Caller { presented, source, session })
 }
 
-async fn refuse_revoked(state: &State, identity: Option<Identity>) -> Result<(), ApiError> {
-    let (watch, Some(identity)) = (state.watch.clone(), identity) else { return Ok(()) };
-    if web::block(move || watch.is_revoked(&identity)).await? {
-        return Err(ApiError::Unauthorized(REVOKED.into()));
-    }
-    Ok(())
+/// The identity that the client acts as, unless that is revoked.
+async fn resolve(state: &State, presented: &Identity, source: IpAddr) -> Result<Identity, ApiError> {
+    let (watch, identity) = (state.watch.clone(), state.watch.resolve(presented, source));
+    let valid = web::block(move || (!watch.is_revoked(&identity)).then_some(identity)).await?;
+    valid.ok_or_else(|| ApiError::Unauthorized(REVOKED.into()))
 }
 
 /// The mesh address that the request comes from.

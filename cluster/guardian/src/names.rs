@@ -1,14 +1,18 @@
 //! The two names that come from clients and become parts of paths: parsed here, nowhere else, so that a
 //! value of these types is safe in a path.
 
-use orama_protocol::guardian::NAME_LIMIT;
+use std::net::IpAddr;
+
+use orama_protocol::guardian::{DISK_KEY_PREFIX, NAME_LIMIT};
 use sha2::{Digest as _, Sha256};
 
 /// What the digest of an owner begins with, so that it is no digest of anything else.
 const OWNER_CONTEXT: &str = "orama guardian owner v1\n";
 
-/// How the names of shares of disk keys begin.
-const DISK_KEY: &str = "luks-";
+/// The same for a scoped identity.
+const SCOPED_CONTEXT: &str = "orama guardian scoped v1\n";
+/// Ends every scoped identity, so that a client cannot present one as its own.
+const SCOPED_SUFFIX: &str = "5c09ed5c09ed5c09";
 /// Length of an identity, characters.
 pub(crate) const IDENTITY_LENGTH: usize = 64;
 
@@ -34,6 +38,16 @@ impl Identity {
         crate::auth::hex(&digest)
     }
 
+    /// What the identity with this digest stands for at a mesh address that it is not bound to.
+    pub(crate) fn scoped(digest: &str, source: IpAddr) -> Self {
+        let hash = crate::auth::hex(&Sha256::digest(format!("{SCOPED_CONTEXT}{digest}\n{source}")));
+        Self(format!("{}{SCOPED_SUFFIX}", &hash[..IDENTITY_LENGTH - SCOPED_SUFFIX.len()]))
+    }
+
+    pub(crate) fn is_scoped(&self) -> bool {
+        self.0.ends_with(SCOPED_SUFFIX)
+    }
+
     /// The first 8 characters: enough to tell nodes apart in a log.
     pub fn short(&self) -> &str {
         &self.0[..8]
@@ -57,14 +71,14 @@ impl SecretName {
 
     /// The volume and the generation, when this is the name of a share of a disk key: `luks-<32 hex>-g<number>`.
     pub fn generation(&self) -> Option<(&str, u64)> {
-        let (volume, generation) = self.0.strip_prefix(DISK_KEY)?.split_once("-g")?;
+        let (volume, generation) = self.0.strip_prefix(DISK_KEY_PREFIX)?.split_once("-g")?;
         let plain = generation.len() <= 20 && generation.bytes().all(|byte| byte.is_ascii_digit());
         generation.parse().ok().filter(|_| plain).map(|generation| (volume, generation))
     }
 
     /// Whether a disk opens with it, so that its release is watched over.
     pub fn is_of_disk_key(&self) -> bool {
-        self.0.starts_with(DISK_KEY)
+        self.0.starts_with(DISK_KEY_PREFIX)
     }
 }
 

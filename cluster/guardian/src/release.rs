@@ -17,6 +17,7 @@ use crate::names::{Identity, SecretName};
 use crate::record::Record;
 use crate::store::{DeleteError, FactsError, ReadError, Store};
 
+mod binding;
 mod facts;
 mod machine;
 #[cfg(test)]
@@ -26,8 +27,8 @@ mod place;
 mod spoken;
 
 pub use facts::FactsProblem;
+pub(crate) use machine::ApproveError;
 pub use machine::Rules;
-pub(crate) use machine::{ApproveError, Crowded};
 use machine::{Machine, Place, Sign, Verdict, Why};
 pub(crate) use place::Places;
 use spoken::rfc3339;
@@ -209,56 +210,6 @@ impl Watch {
         revoked || (!suspended.is_empty() && suspended.contains(&identity.digest()))
     }
 
-    /// Whether a secret may be stored. Owners whose last key went without this guardian noticing make room.
-    pub fn admit(&self, identity: &Identity, name: &SecretName, source: IpAddr) -> Result<(), Crowded> {
-        if !name.is_of_disk_key() {
-            return Ok(());
-        }
-        let Err(crowded) = self.machine().admit(identity, source) else { return Ok(()) };
-        let (owners, now) = (self.machine().in_the_way(crowded), self.now());
-        for owner in owners.iter().filter(|owner| self.keeps_no_disk_key(owner)) {
-            self.machine().forget_idle(owner, now);
-        }
-        self.machine().admit(identity, source).map_err(|_| crowded)
-    }
-
-    fn keeps_no_disk_key(&self, identity: &Identity) -> bool {
-        let of_disk_key = |name: &str| SecretName::parse(name).is_some_and(|name| name.is_of_disk_key());
-        let secrets = self.store.list(identity);
-        secrets.is_ok_and(|secrets| !secrets.iter().any(|secret| of_disk_key(&secret.name)))
-    }
-
-    /// A secret was stored. Whose it is and where from is on the disk before the client hears of it: a guardian that knows
-    /// nothing of an owner takes the first who asks for it.
-    pub fn stored(&self, identity: &Identity, name: &SecretName, source: IpAddr) {
-        if name.is_of_disk_key() {
-            self.locate(source, |machine, place, now| machine.show(identity, place, Sign::Stored(name), now));
-            self.save();
-            self.bind(identity, source);
-        }
-    }
-
-    /// Has the store note which machine this is, so that only its own dismissal deletes its secrets. After a failure
-    /// the next heartbeat tries again.
-    fn bind(&self, identity: &Identity, source: IpAddr) {
-        let IpAddr::V4(wg_ip) = source else { return };
-        let is_at_home = self.machine().is_at_home(identity, source);
-        let is_bound = lock(&self.bound).contains(identity);
-        if is_at_home && !is_bound && self.store.bind(identity, wg_ip).is_ok() {
-            let mut bound = lock(&self.bound);
-            bound.retain(|identity| self.machine().knows(identity));
-            bound.insert(identity.clone());
-        }
-    }
-
-    /// A secret was deleted.
-    pub fn deleted(&self, identity: &Identity, name: &SecretName) {
-        if name.is_of_disk_key() && self.keeps_no_disk_key(identity) {
-            self.machine().forget(identity);
-            lock(&self.bound).remove(identity);
-        }
-    }
-
     pub fn presence(&self, identity: &Identity, session: SessionOrder, presence: Presence, source: IpAddr) {
         let sign = match presence {
             Presence::Alive => Sign::Alive,
@@ -298,7 +249,18 @@ impl Watch {
         Ok(HoldDecided { status: "approved".into(), durable: self.save() })
     }
 
+    /// Where another peer stored under the node's identity first, the node's shares are under a scoped one.
     pub fn revoke(&self, owner: &str) -> Result<HoldDecided, DecideError> {
+        let scoped = self.machine().scoped_digests(owner);
+        for digest in scoped {
+            if let Err(error) = self.revoke_one(&digest) {
+                tracing::debug!(owner = &digest[..8], "a scoped identity stays: {error}");
+            }
+        }
+        self.revoke_one(owner)
+    }
+
+    fn revoke_one(&self, owner: &str) -> Result<HoldDecided, DecideError> {
         let decided = |durable| Ok(HoldDecided { status: "revoked".into(), durable });
         let (identity, address) = self.machine().whereabouts(owner);
         let address = match address {

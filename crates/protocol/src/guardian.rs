@@ -11,6 +11,8 @@ use crate::states::HoldState;
 pub const SESSION_HEADER: &str = "X-Session-Token";
 /// Longest secret name, characters of `[A-Za-z0-9_-]`.
 pub const NAME_LIMIT: usize = 128;
+/// Begins the name of every share of a disk key.
+pub const DISK_KEY_PREFIX: &str = "luks-";
 /// Largest share, decoded, in bytes.
 pub const SHARE_LIMIT_BYTES: usize = 512 * 1024;
 /// Most secrets one identity may hold.

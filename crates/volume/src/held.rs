@@ -60,7 +60,7 @@ pub enum HoldError {
     Empty,
     #[error(
         "this node's guardian keeps its secrets in {HELD_SECRETS_LIMIT_BYTES} bytes of the disk's header, of which \
-         {used} are taken; this one needs {needed} more"
+         {used} are taken and most are reserved for disk keys; this one needs {needed} more"
     )]
     Full { used: usize, needed: usize },
     #[error("the note has {found} bytes, at most {HELD_FACTS_LIMIT_BYTES} are kept")]
@@ -120,6 +120,11 @@ impl Held {
         }
         self.facts = facts;
         Ok(())
+    }
+
+    /// How much of [`HELD_SECRETS_LIMIT_BYTES`] is taken.
+    pub fn secrets_bytes(&self) -> usize {
+        self.secrets_bytes
     }
 
     /// How many secrets there are, and of how many identities.

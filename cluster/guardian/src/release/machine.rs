@@ -63,7 +63,6 @@ pub enum Why {
     Absent,
     OtherAddress,
     TwoAddresses,
-    OtherNode,
     AddressUnknown,
     TooManyPlaces,
 }
@@ -160,7 +159,7 @@ impl Machine {
     pub fn in_the_way(&self, crowded: Crowded) -> Vec<Identity> {
         let counts = |owner: &Owner| match crowded {
             Crowded::Guardian => true,
-            Crowded::Peer(overlay) => owner.usual.is_some_and(|usual| usual.overlay == overlay),
+            Crowded::Peer(overlay) => owner.home() == Some(overlay),
         };
         self.owners.iter().filter(|(_, owner)| counts(owner)).map(|(identity, _)| identity.clone()).collect()
     }
@@ -350,11 +349,6 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether this is the owner's usual mesh address.
-    pub fn is_at_home(&self, identity: &Identity, overlay: IpAddr) -> bool {
-        self.owners.get(identity).and_then(|owner| owner.usual).is_some_and(|usual| usual.overlay == overlay)
-    }
-
     /// This owner's identity, if it has keys here, and where in the mesh it is.
     pub fn whereabouts(&self, digest: &str) -> (Option<Identity>, Option<IpAddr>) {
         let owner = self.owners.iter().find(|(identity, _)| identity.digest() == digest);
@@ -381,7 +375,7 @@ impl Machine {
         self.owners.iter()
     }
 
-    fn owner(&mut self, identity: &Identity, now: Duration) -> &mut Owner {
+    pub(super) fn owner(&mut self, identity: &Identity, now: Duration) -> &mut Owner {
         self.owners.entry(identity.clone()).or_insert_with(|| Owner::new(now))
     }
 }

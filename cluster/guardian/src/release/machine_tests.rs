@@ -126,11 +126,6 @@ fn another_address_becomes_usual_when_its_hold_ran_out() {
     assert_eq!(life.ask(5, 700), Verdict::Release);
     assert_eq!(life.ask(5, 700 + WINDOW), Verdict::Release);
     assert!(matches!(life.ask(4, 700 + WINDOW), Verdict::Held { why: Why::OtherAddress, .. }));
-    // Behind the same public address, but another member of the mesh.
-    let mut life = Life::new(RULES);
-    let member = Place { overlay: [10, 0, 0, 9].into(), ..place(4) };
-    let verdict = life.machine.ask(&life.owner, &name(1), member, at(1));
-    assert_eq!(verdict, held(601, Why::OtherNode));
 }
 
 #[test]

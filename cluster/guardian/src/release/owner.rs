@@ -1,5 +1,6 @@
 //! One owner of disk keys, as a guardian knows it: where it usually is, when it was seen, who asks in its name. Pure.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::machine::{Place, RELEASED_FOR, Rules, Why};
@@ -61,6 +62,8 @@ impl Hold {
 #[derive(Debug)]
 pub struct Owner {
     pub usual: Option<Place>,
+    /// The mesh address that began to store its first share. It stands in until `usual` is known.
+    pub claimed_by: Option<IpAddr>,
     pub standing: Standing,
     /// At its usual place, or what became it; none: not in the life of this guardian.
     pub last_seen: Option<Duration>,
@@ -78,6 +81,7 @@ impl Owner {
         let standing = Standing::Here { seen: now };
         Self {
             usual: None,
+            claimed_by: None,
             standing,
             last_seen: None,
             holds: vec![],
@@ -112,6 +116,11 @@ impl Owner {
     /// request of either may seem to come from the other's address.
     pub fn is_twofold(&self, rules: &Rules, now: Duration) -> bool {
         self.elsewhere.is_some_and(|at| now < at + rules.hold_down)
+    }
+
+    /// The mesh address that its identity is bound to.
+    pub fn home(&self) -> Option<IpAddr> {
+        self.usual.map(|usual| usual.overlay).or(self.claimed_by)
     }
 
     /// What the disk has of it.
@@ -192,8 +201,7 @@ impl Owner {
     pub fn hold(&mut self, rules: &Rules, place: Place, now: Duration) -> Result<&mut Hold, Why> {
         let why = match self.usual {
             _ if place.public.is_none() => Why::AddressUnknown,
-            Some(usual) if usual.overlay != place.overlay => Why::OtherNode,
-            Some(usual) if usual.public != place.public => Why::OtherAddress,
+            Some(usual) if usual != place => Why::OtherAddress,
             Some(_) if self.is_twofold(rules, now) => Why::TwoAddresses,
             Some(_) | None => Why::Absent,
         };

@@ -16,7 +16,6 @@ impl fmt::Display for Why {
             Why::TwoAddresses => {
                 "it is requested from two public addresses: a copy of its disk may be in use"
             }
-            Why::OtherNode => "it is requested from another mesh address than its owner's",
             Why::AddressUnknown => "the requester's public address is not known",
             Why::TooManyPlaces => "it is requested from too many addresses at a time",
         })

@@ -89,14 +89,15 @@ impl FileStore {
         Ok(record)
     }
 
-    /// Room for one more secret, and the identity's folder.
-    fn make_room(&self, folder: &Path) -> Result<(), PutError> {
+    /// Room for one more secret, and the identity's folder. Shares of disk keys have a quota for each mesh address
+    /// instead, so that other secrets cannot crowd them out.
+    fn make_room(&self, folder: &Path, name: &SecretName) -> Result<(), PutError> {
+        let is_counted = !name.is_of_disk_key();
         if folder.is_dir() {
-            let names = secret_names(folder).map_err(PutError::Read)?;
-            return if names.len() < SECRETS_PER_IDENTITY { Ok(()) } else { Err(PutError::TooManySecrets) };
+            let is_full = secret_names(folder).map_err(PutError::Read)?.len() >= SECRETS_PER_IDENTITY;
+            return if is_counted && is_full { Err(PutError::TooManySecrets) } else { Ok(()) };
         }
-        let identities = folders(&self.data).map_err(PutError::Read)?;
-        if identities.len() >= IDENTITIES_MAX {
+        if is_counted && folders(&self.data).map_err(PutError::Read)?.len() >= IDENTITIES_MAX {
             return Err(PutError::TooManyIdentities);
         }
         DirBuilder::new().mode(0o700).create(folder).map_err(PutError::Write)
@@ -146,7 +147,7 @@ impl Store for FileStore {
             // Files ask no agent.
             Err(ReadError::Agent(source)) => return Err(PutError::Agent(source)),
             Err(ReadError::None) => {
-                self.make_room(&folder)?;
+                self.make_room(&folder, name)?;
                 now_ns
             }
         };

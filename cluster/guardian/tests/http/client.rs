@@ -1,7 +1,9 @@
 //! A guardian in this process and a client for it.
 
+use std::cell::Cell;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -20,6 +22,18 @@ pub const START_NS: i64 = 1_763_800_000_123_456_789;
 pub const SECOND_NS: i64 = 1_000_000_000;
 /// No answer may take longer, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+thread_local! {
+    static SOURCE: Cell<Option<Ipv4Addr>> = const { Cell::new(None) };
+}
+
+/// Makes these requests from another loopback address.
+pub fn calling_from<T>(source: Ipv4Addr, requests: impl FnOnce() -> T) -> T {
+    let before = SOURCE.replace(Some(source));
+    let result = requests();
+    SOURCE.set(before);
+    result
+}
 
 /// A running guardian; its clock stands still unless a test moves it.
 pub struct Guardian {
@@ -161,7 +175,17 @@ pub fn identity(digit: char) -> String {
 }
 
 pub fn connect(address: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect(address).unwrap();
+    let stream = match (SOURCE.get(), address) {
+        (Some(source), SocketAddr::V4(address)) => {
+            use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn};
+            let fd =
+                socket::socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None).unwrap();
+            socket::bind(fd.as_raw_fd(), &SockaddrIn::from(SocketAddrV4::new(source, 0))).unwrap();
+            socket::connect(fd.as_raw_fd(), &SockaddrIn::from(address)).unwrap();
+            TcpStream::from(fd)
+        }
+        _ => TcpStream::connect(address).unwrap(),
+    };
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.set_write_timeout(Some(PATIENCE)).unwrap();
     stream

@@ -5,6 +5,7 @@ mod client;
 mod compatibility;
 mod crashes;
 mod limits;
+mod neighbours;
 #[path = "../../../../tests/compatibility/mod.rs"]
 mod previous;
 mod program;

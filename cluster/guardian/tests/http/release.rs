@@ -53,7 +53,7 @@ fn mesh(folder: &Path) -> (PathBuf, Arc<Mutex<Vec<&'static str>>>) {
 }
 
 /// What connects to 127.0.0.2 has the address 127.0.0.1, as if it were another host.
-fn start_watched(folder: &Path, control: Option<&Path>) -> Guardian {
+pub fn start_watched(folder: &Path, control: Option<&Path>) -> Guardian {
     start_with(folder, |config| {
         config.listen = "127.0.0.2:0".parse().unwrap();
         config.requests_per_minute = 100_000;
@@ -79,11 +79,11 @@ pub fn holds(guardian: &Guardian) -> Value {
     answer.body
 }
 
-fn decide(guardian: &Guardian, owner: &Value, decision: &str) -> Answer {
+pub fn decide(guardian: &Guardian, owner: &Value, decision: &str) -> Answer {
     operator(guardian, "POST", TOKEN, &json!({ "owner": owner, "decision": decision }))
 }
 
-fn presence(guardian: &Guardian, token: &str, body: &Value) -> Answer {
+pub fn presence(guardian: &Guardian, token: &str, body: &Value) -> Answer {
     guardian.send("PUT", "/v2/vault/presence", Some(token), body.to_string().as_bytes())
 }
 
