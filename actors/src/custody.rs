@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, Notify};
 use crate::describe;
 use crate::facts::{CustodyFact, Facts};
 use crate::ports::Console;
-use crate::shares::GuardianClient;
+use crate::shares::{GuardianClient, spare};
 use crate::supervise::Link;
 use crate::wg::{GetWireguard, WgActor};
 
@@ -38,6 +38,7 @@ mod rekey;
 mod renewal;
 mod set_peers;
 mod signs;
+mod verify;
 mod withdraw;
 mod witness;
 
@@ -52,6 +53,7 @@ pub use record::{Record, RecordProblem};
 pub use renewal::{RenewRecovery, RenewalProblem};
 pub use signs::AnnounceReboot;
 use signs::Signs;
+pub use verify::VerifyShares;
 use withdraw::Withdrawal;
 pub(crate) use withdraw::{MAY_BE_LEFT, OPEN_LIMIT, UntilOpen, WITHDRAW_LIMIT, WithdrawShares};
 pub use witness::{Witness, WitnessProblem};
@@ -77,7 +79,7 @@ pub struct CustodySettings {
 impl CustodySettings {
     pub fn new(guardian_port: u16) -> Self {
         let show_every = Duration::from_secs(PRESENCE_SECONDS);
-        let (look_every, verify_every) = (Duration::from_secs(15), Duration::from_secs(3600));
+        let (look_every, verify_every) = (Duration::from_secs(15), Duration::from_secs(45));
         Self { guardian_port, look_every, show_every, verify_every }
     }
 }
@@ -122,6 +124,7 @@ struct Open {
     gathering: Option<SpawnHandle>,
     why: Option<String>,
     signs: Signs,
+    verified: verify::Verified,
     withdrawal: Option<Withdrawal>,
     /// Held during a step of a key replacement.
     rekey: Arc<Mutex<rekey::Progress>>,
@@ -270,6 +273,7 @@ impl CustodyActor {
                         gathering: None,
                         why: None,
                         signs: Signs::default(),
+                        verified: Default::default(),
                         withdrawal: None,
                         rekey: Arc::default(),
                         fingerprint: None,
@@ -395,6 +399,14 @@ impl CustodyActor {
             }
             Action::Deal { generation, guardians } => {
                 let set = open.hand.deal(&open.owner, generation, &guardians);
+                if let Some(set) = &set {
+                    let (record, lines) = (open.record.clone(), open.hand.spare(set.k()));
+                    // A record that cannot be read is reported by the commit.
+                    let keep = async move {
+                        drop(record.with_state(move |volume, _| spare::keep(volume.root(), &lines)).await)
+                    };
+                    context.spawn(keep.into_actor(self));
+                }
                 return Some(Event::Dealt { generation, set });
             }
             Action::Put { generation, guardian } => {
@@ -509,6 +521,6 @@ impl Actor for CustodyActor {
             actor.rekey(context);
         });
         context.run_interval(self.settings.show_every, |actor, context| actor.show_alive(context));
-        context.run_interval(self.settings.verify_every, |actor, context| actor.verify_holders(context));
+        context.run_interval(self.settings.verify_every, |_, context| context.notify(VerifyShares));
     }
 }

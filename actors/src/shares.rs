@@ -4,6 +4,7 @@
 mod client;
 mod connections;
 mod deal;
+pub(crate) mod spare;
 
 pub(crate) use client::{Asks, ask_all};
 pub use client::{GUARDIAN_TIMEOUT, GuardianClient};

@@ -1,7 +1,7 @@
-//! `POST /v1/agent/key-check` and `POST /v1/agent/recovery/renewed`. Both need the open volume.
+//! `POST /v1/agent/key-check`, `/v1/agent/share-check` and `/v1/agent/recovery/renewed`. All need the open volume.
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_actors::custody::{CheckKey, RenewRecovery};
+use orama_actors::custody::{CheckKey, RenewRecovery, VerifyShares};
 use orama_actors::describe;
 use orama_protocol::keys::RenewalRequest;
 
@@ -15,6 +15,17 @@ pub async fn check(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<
     match node.registry.custody.ask(CheckKey).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
         Ok(None) => refuse(503, "cannot check the key: its shares are changing; try again in a second"),
+        Err(error) => unavailable(error),
+    }
+}
+
+pub async fn shares(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
+    if let Err(refusal) = gate.admit_change(&request) {
+        return refusal.answer();
+    }
+    match node.registry.custody.ask(VerifyShares).await {
+        Ok(Some(check)) => HttpResponse::Ok().json(check),
+        Ok(None) => refuse(503, "cannot check the shares: the volume is not open; unlock the node first"),
         Err(error) => unavailable(error),
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use orama_keyshare::collector::{Collector, Failure};
 use orama_keyshare::lifecycle::{Answer, Custody, Guardian};
-use orama_keyshare::{VolumeKey, secret_name};
-use orama_protocol::guardian::Presence;
+use orama_keyshare::{Holder, VolumeKey, digest, secret_name};
+use orama_protocol::guardian::{Presence, SecretEntry};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
@@ -82,10 +82,27 @@ impl Asker {
         self.quick.show(guardian.wg_ip, presence).await
     }
 
-    /// Whether the guardian still has its share of this generation.
-    pub async fn keeps(&self, generation: u64, guardian: &Guardian) -> Result<bool, Failure> {
+    /// Succeeds if the holder has its share. A list raises no hold, so the share itself is fetched only if its entry is
+    /// not the `known` one. Returns the entry of a share that has the right digest.
+    pub async fn verify(
+        &self,
+        generation: u64,
+        holder: &Holder,
+        known: Option<SecretEntry>,
+    ) -> Result<Option<SecretEntry>, Failure> {
         let _turn = self.turns.acquire().await;
-        Ok(self.generations(&self.quick, guardian).await?.contains(&generation))
+        let name = secret_name(self.volume, generation);
+        let entries = self.quick.entries(holder.wg_ip).await?;
+        let entry = Some(entries.into_iter().find(|entry| entry.name == name).ok_or(Failure::NoShare)?);
+        if entry == known {
+            return Ok(entry);
+        }
+        match self.quick.get(holder.wg_ip, &name).await {
+            Ok(share) if digest(&share) == holder.digest.0 => Ok(entry),
+            Ok(_) => Err(Failure::NoShare),
+            Err(Failure::HeldDown { .. }) => Ok(None),
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Deletes what the custody calls obsolete.
@@ -102,7 +119,7 @@ impl Asker {
 
     async fn delete_where(&self, guardian: &Guardian, is_obsolete: impl Fn(u64) -> bool) -> Answer {
         let _turn = self.turns.acquire().await;
-        let mut obsolete = match self.generations(&self.client, guardian).await {
+        let mut obsolete = match self.generations(guardian).await {
             Ok(generations) => generations,
             Err(refusal) => return judged(guardian, "listing shares", Err(refusal)),
         };
@@ -120,7 +137,7 @@ impl Asker {
     /// Deletes all shares of the volume's key, the newest first.
     pub async fn delete_all(&self, guardian: &Guardian) -> Result<(), Failure> {
         let _turn = self.turns.acquire().await;
-        let mut generations = self.generations(&self.client, guardian).await?;
+        let mut generations = self.generations(guardian).await?;
         generations.sort_unstable();
         for generation in generations.into_iter().rev() {
             self.client.delete(guardian.wg_ip, &secret_name(self.volume, generation)).await?;
@@ -134,10 +151,10 @@ impl Asker {
     }
 
     /// Generations of this volume's key that the guardian has shares of.
-    async fn generations(&self, client: &GuardianClient, guardian: &Guardian) -> Result<Vec<u64>, Failure> {
+    async fn generations(&self, guardian: &Guardian) -> Result<Vec<u64>, Failure> {
         let prefix = secret_name(self.volume, 0);
         let prefix = prefix.trim_end_matches('0');
-        let names = client.list(guardian.wg_ip).await?;
+        let names = self.client.list(guardian.wg_ip).await?;
         Ok(names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok()).collect())
     }
 }

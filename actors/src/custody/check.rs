@@ -13,6 +13,7 @@ use super::ask::Asker;
 use super::hand::Owner;
 use super::{CustodyActor, Open, Record};
 use crate::describe;
+use crate::shares::spare;
 
 /// `None`: the volume is not open, or a reshare has just replaced the shares. Ask again.
 #[derive(Clone, Copy, Debug, Message)]
@@ -24,6 +25,7 @@ pub(super) struct KeySource {
     pub asker: Asker,
     pub owner: Rc<Owner>,
     set: Option<ShareSet>,
+    has_losses: bool,
 }
 
 impl Open {
@@ -33,6 +35,7 @@ impl Open {
             asker: self.asker.clone(),
             owner: Rc::clone(&self.owner),
             set: self.lifecycle.as_ref().and_then(|lifecycle| lifecycle.custody().shares().cloned()),
+            has_losses: self.lifecycle.as_ref().is_some_and(|lifecycle| !lifecycle.lost().is_empty()),
         }
     }
 }
@@ -56,12 +59,21 @@ impl KeySource {
     pub async fn for_reshare(self) -> Option<VolumeKey> {
         match self.record.next_key().await {
             Ok(Some(key)) => Some(key),
-            Ok(None) => self.current().await,
+            Ok(None) => match self.current().await {
+                None if self.has_losses => self.spare().await,
+                key => key,
+            },
             Err(error) => {
                 tracing::error!("cannot tell which key to reshare: {}", describe(&error));
                 None
             }
         }
+    }
+
+    async fn spare(&self) -> Option<VolumeKey> {
+        let seal = self.owner.seal();
+        let key = self.record.with_state(move |volume, _| spare::key(volume.root(), &seal)).await;
+        self.record.tested(key.ok()??).await
     }
 
     /// `last` is the fingerprint of the key that was last reshared, for when the shares are lost.

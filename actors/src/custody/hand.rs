@@ -11,7 +11,7 @@ use orama_mesh::PrivateKey;
 use zeroize::Zeroizing;
 
 use crate::describe;
-use crate::shares::{Encoded, SplitFor, deal};
+use crate::shares::{Encoded, SplitFor, deal, spare};
 
 /// Whose key it is.
 pub(super) struct Owner {
@@ -23,8 +23,11 @@ pub(super) struct Owner {
 impl Owner {
     /// Takes the shares of this split, opened with the owner's key.
     pub fn collector(&self, set: ShareSet) -> Collector {
-        let seal = ShareSeal::new(self.private_key.expose(), self.volume);
-        Collector::new(set, self.volume, self.node_id.clone()).sealed_to(seal)
+        Collector::new(set, self.volume, self.node_id.clone()).sealed_to(self.seal())
+    }
+
+    pub fn seal(&self) -> ShareSeal {
+        ShareSeal::new(self.private_key.expose(), self.volume)
     }
 }
 
@@ -55,6 +58,11 @@ impl Hand {
                 None
             }
         }
+    }
+
+    /// What [`spare::keep`] stores of the split dealt last.
+    pub fn spare(&self, k: u8) -> String {
+        spare::lines(self.envelopes.values().map(|envelope| &**envelope), k)
     }
 
     pub fn envelope(&self, guardian: &Guardian) -> Option<Rc<Encoded>> {

@@ -1,5 +1,5 @@
 //! Signs of life for the holders of the key, so that they know when shares may go out at once: every minute while the
-//! volume is open, and before an orderly reboot. And theirs: who answers, and still has its share.
+//! volume is open, and before an orderly reboot. Also tracks which of them answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseActFuture, WrapFuture};
 use futures_util::future::join_all;
 use orama_keyshare::collector::Failure;
-use orama_keyshare::lifecycle::{Event, Guardian};
+use orama_keyshare::lifecycle::Guardian;
 use orama_protocol::guardian::Presence;
 use tokio::sync::watch;
 
@@ -97,24 +97,6 @@ impl CustodyActor {
         let heartbeat = open.show(Presence::Alive);
         let shown = open.signs.unless_silent(heartbeat).into_actor(self);
         context.spawn(shown.map(|answers, actor, _| actor.take_answers(answers.unwrap_or_default())));
-    }
-
-    /// A guardian may lose its disk or get an old one back, and goes on answering.
-    pub(super) fn verify_holders(&self, context: &mut Context<Self>) {
-        let custody = |open: &Open| open.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().clone());
-        let Some((open, custody)) = self.open.as_ref().and_then(|open| Some((open, custody(open)?))) else {
-            return;
-        };
-        let generation = custody.generation();
-        for guardian in custody.guardians() {
-            let asker = open.asker.clone();
-            let ask = async move { (asker.keeps(generation, &guardian).await, guardian) };
-            context.spawn(ask.into_actor(self).map(move |(keeps, guardian), actor, context| {
-                if let Ok(has_share) = keeps {
-                    actor.feed(Event::Checked { generation, guardian, has_share }, context);
-                }
-            }));
-        }
     }
 
     fn take_answers(&mut self, answers: Vec<(Guardian, Result<bool, Failure>)>) {

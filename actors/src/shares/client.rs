@@ -15,8 +15,8 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use orama_keyshare::collector::{Collector, Failure};
 use orama_protocol::guardian::{
-    Challenge, ChallengeRequest, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret, SecretList, Session,
-    SessionRequest, Stored,
+    Challenge, ChallengeRequest, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret, SecretEntry,
+    SecretList, Session, SessionRequest, Stored,
 };
 use orama_protocol::{ErrorBody, Redacted};
 use serde::Serialize;
@@ -45,7 +45,8 @@ const REQUESTS: u8 = 3;
 /// four round trips, the first connection included.
 #[derive(Clone)]
 pub struct GuardianClient {
-    /// Lowercase hex SHA-256 of the base64 text of the node's WireGuard private key.
+    /// Lowercase hex SHA-256 of the base64 text of the node's WireGuard private key. Every guardian learns it, so each
+    /// binds it to the node's mesh address.
     identity: String,
     port: u16,
     timeout: Duration,
@@ -106,12 +107,16 @@ impl GuardianClient {
 
     /// Names of all secrets that the guardian keeps for this node.
     pub async fn list(&self, guardian: Ipv4Addr) -> Result<Vec<String>, Failure> {
+        Ok(self.entries(guardian).await?.into_iter().map(|secret| secret.name).collect())
+    }
+
+    pub(crate) async fn entries(&self, guardian: Ipv4Addr) -> Result<Vec<SecretEntry>, Failure> {
         self.in_time(async {
             let (client, session) = self.session(guardian).await?;
             let request = client.get(self.url(guardian, "secrets"));
             let response = send(request.insert_header((SESSION_HEADER, session))).await?;
             let list: SecretList = answer_within(response, LIST_LIMIT_BYTES).await?;
-            Ok(list.secrets.into_iter().map(|secret| secret.name).collect())
+            Ok(list.secrets)
         })
         .await
     }

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::UnlockSettings;
 use super::first_shares::{read_back, store};
 use crate::ports::Console;
-use crate::shares::{DealError, GuardianClient, SplitFor, deal};
+use crate::shares::{DealError, GuardianClient, SplitFor, deal, spare};
 use crate::wg::Limits;
 
 /// The first split of a volume's key.
@@ -282,6 +282,11 @@ impl Work<'_> {
         self.begin("reading the shares back");
         read_back(client, &name, &set, volume_uuid, setup, &key).await?;
         let (k, n) = (set.k(), set.n());
+        self.blocking(spare::lines(envelopes.iter(), k), |volume, lines| {
+            spare::keep(volume.root(), lines);
+            Ok(())
+        })
+        .await?;
         let said = format!("key split {k} of {n}, generation {FIRST_GENERATION}, stored on {n} guardians");
         Ok(Kept { custody: Custody::shared(set), sealed_key: None, said })
     }

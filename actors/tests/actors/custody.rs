@@ -29,7 +29,7 @@ use orama_volume::{
 const SOON: Duration = Duration::from_secs(20);
 
 /// A node whose power can be cut.
-struct Powered {
+pub struct Powered {
     node: Node,
     volume: Arc<DirectoryVolume>,
 }
@@ -44,7 +44,7 @@ impl std::ops::Deref for Powered {
 
 impl Powered {
     /// Its actors still breathe, but nothing that they do reaches the disk.
-    fn cut_power(&self) {
+    pub fn cut_power(&self) {
         self.volume.cut_power();
     }
 }
@@ -55,7 +55,7 @@ fn boot_with(volume: DirectoryVolume, guardians: &Guardians) -> Powered {
     Powered { node: power_on_with(volume.clone(), options), volume }
 }
 
-fn boot(base: &Path, guardians: &Guardians) -> Powered {
+pub fn boot(base: &Path, guardians: &Guardians) -> Powered {
     boot_with(DirectoryVolume::power_on(base).unwrap(), guardians)
 }
 
@@ -95,7 +95,7 @@ fn peer(index: usize) -> Peer {
 }
 
 /// A node enrolled just now by this process, so that its first split is no older than its boot.
-async fn fresh(base: &Path, guardians: &Guardians) -> Powered {
+pub async fn fresh(base: &Path, guardians: &Guardians) -> Powered {
     use orama_actors::unlock::Provision;
     let node = boot(base, guardians);
     node.wait_for(Phase::Enrolling, SOON).await;
@@ -109,7 +109,7 @@ async fn fresh(base: &Path, guardians: &Guardians) -> Powered {
     node
 }
 
-async fn set_peers(node: &Node, revision: u64, indices: &[usize]) -> Result<u64, PeersProblem> {
+pub async fn set_peers(node: &Node, revision: u64, indices: &[usize]) -> Result<u64, PeersProblem> {
     let peers = indices.iter().map(|index| peer(*index)).collect();
     node.registry.custody.ask(SetPeers(PeerList { revision, peers, ..PeerList::default() })).await.unwrap()
 }
@@ -181,20 +181,6 @@ async fn a_key_moves_to_a_committee_that_is_spread_over_sites_and_keeps_it_after
     (0..5).for_each(|index| guardians.restart(index));
     let after = wait_custody(&node, |custody| custody.generation > before.generation).await;
     assert_eq!(holders(&after), holders(&before));
-}
-
-#[actix::test]
-async fn a_share_that_a_guardian_lost_is_missed() {
-    let guardians = Guardians::start();
-    let base = tempfile::tempdir().unwrap();
-    let node = fresh(base.path(), &guardians).await;
-    wait_custody(&node, |_| true).await;
-    set_peers(&node, 3, &[0, 1, 2, 3, 4]).await.unwrap();
-    assert_eq!(guardians.generations(2), [1]);
-    guardians.lose_all(2);
-    wait_custody(&node, |custody| custody.generation == 2).await;
-    assert_eq!(guardians.generations(2), [2]);
-    assert!(node.console.says("has lost its share of the volume key; resharing"));
 }
 
 #[actix::test]

@@ -6,6 +6,7 @@ mod custody;
 mod enrollment;
 mod held;
 mod leaving;
+mod lost_shares;
 mod newcomers;
 mod owner_opens;
 mod recovery_key;

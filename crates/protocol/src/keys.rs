@@ -1,19 +1,32 @@
 //! Proving that a node's key can be recovered, and the recovery file that a node makes anew after a succession.
 //! The gateway's routes take `node_id`, and forward to the agent's.
 
+use std::net::Ipv4Addr;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::diagnosis::CheckResult;
+use crate::peers::CustodyStatus;
 
 /// `POST` returns a [`KeyCheck`].
 pub const NODE_KEY_CHECK_PATH: &str = "/v1/node/key-check";
 pub const AGENT_KEY_CHECK_PATH: &str = "/v1/agent/key-check";
+/// `POST` returns a [`ShareCheck`]; 503 while the volume is closed. Only the disruption budget calls it.
+pub const AGENT_SHARE_CHECK_PATH: &str = "/v1/agent/share-check";
 /// `POST` takes a [`RenewalRequest`] and returns a [`RenewedRecovery`]; 503 until the node has its new key.
 pub const NODE_RENEWAL_PATH: &str = "/v1/node/recovery/renewed";
 pub const AGENT_RENEWAL_PATH: &str = "/v1/agent/recovery/renewed";
 /// What [`RenewedRecovery::file`] is encrypted for; the node's raw WireGuard public key follows it.
 pub const RENEWED_FILE_INFO: &[u8] = b"orama renewed recovery v1";
+
+/// Which shares of a node's key exist, as its guardians have just answered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareCheck {
+    pub custody: CustodyStatus,
+    /// Holders that did not answer, or answered with an error.
+    pub unconfirmed: Vec<Ipv4Addr>,
+}
 
 /// What a running node found when it fetched its shares and tested their key against its volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -43,7 +43,7 @@ const TIMINGS: Timings = Timings {
     // Each takes three of the 120 requests a minute that a guardian allows a node.
     heartbeat: Duration::from_secs(10),
     peer_check: Duration::from_secs(2),
-    share_check: Duration::from_secs(60),
+    share_check: Duration::from_secs(20),
     sweep_pause: Duration::from_secs(5),
     member_check: Duration::from_secs(3),
     quorum_wait: Duration::from_secs(45),

@@ -117,6 +117,8 @@ pub struct Lifecycle {
     pub(super) blamed: BTreeMap<Guardian, Blame>,
     /// Holders that have lost their share of the present split.
     pub(super) lost: BTreeSet<Guardian>,
+    /// Shares that each guardian has lost since the boot.
+    pub(super) losses: BTreeMap<Guardian, Blame>,
     pub(super) failures: u32,
     pub(super) next_attempt: Duration,
     pub(super) next_sweep: Duration,
@@ -176,6 +178,7 @@ impl Lifecycle {
             phase: Phase::Settled,
             blamed: BTreeMap::new(),
             lost: BTreeSet::new(),
+            losses: BTreeMap::new(),
             failures: 0,
             next_attempt: Duration::ZERO,
             next_sweep: now + SWEEP_PAUSE,
@@ -266,7 +269,7 @@ impl Lifecycle {
                 let sweep = (!self.custody.stale().is_empty()).then_some(self.next_sweep);
                 let due = self.outdated.includes(&self.custody) && self.outdated.patience > now;
                 let patience = due.then_some(self.outdated.patience);
-                let members = members::wake(&self.members, &self.blamed, now);
+                let members = members::wake(self, now);
                 [attempt, sweep, patience, members].into_iter().flatten().min()
             }
             Phase::Storing { round, .. } | Phase::ReadingBack { round, .. } => Some(round.wake()),

@@ -21,8 +21,10 @@ pub const BOOT_PATIENCE: Duration = Duration::from_secs(600);
 pub const BLAMED_MAX: u32 = 3;
 /// That while at first: the guardian may only wait for the key of its own volume. Doubled for each further attempt.
 const BLAMED_FOR: Duration = Duration::from_secs(300);
+/// Longest that a guardian which keeps losing shares is left out. It then costs two reshares a day.
+const LOSER_BARRED_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// How often a guardian spoilt an attempt since the last split, and when it did so last.
+/// How often a guardian spoilt an attempt or lost a share, and when it did so last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Blame {
     count: u32,
@@ -35,9 +37,9 @@ impl Blame {
     }
 
     /// When it gets another chance; `None` while it still has one.
-    fn until(&self) -> Option<Duration> {
+    fn until(&self, longest: Duration) -> Option<Duration> {
         let further = self.count.checked_sub(BLAMED_MAX)?;
-        Some(self.last + BLAMED_FOR.saturating_mul(1 << further.min(16)).min(DEAD_AFTER))
+        Some(self.last + BLAMED_FOR.saturating_mul(1 << further.min(16)).min(longest))
     }
 }
 
@@ -74,13 +76,13 @@ impl Outdated {
 
 /// Guardians over which the key should be split now; `None` while the present custody is as good as can be had.
 pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardian>> {
-    let Lifecycle { custody, members, committee, blamed, outdated, lost: robbed, .. } = life;
+    let Lifecycle { custody, members, committee, outdated, lost: robbed, .. } = life;
     let staying = || members.iter().filter(|(_, presence)| **presence != Presence::Leaving);
     // Whoever cuts a node off from most of its cluster for an hour must not thereby choose its few guardians.
     let majority = staying().count() / 2 + 1;
     let fit: BTreeSet<Guardian> = staying()
         .filter(|(_, presence)| **presence == Presence::Alive)
-        .filter(|(guardian, _)| blamed.get(guardian).and_then(Blame::until).is_none_or(|until| until <= now))
+        .filter(|(guardian, _)| barred_until(life, guardian).is_none_or(|until| until <= now))
         .map(|(guardian, _)| guardian.clone())
         .collect();
     let chosen = committee.choose(&fit);
@@ -108,11 +110,23 @@ pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardia
     (fit.len() >= fewest.max(majority)).then_some(chosen)
 }
 
+/// Until when a guardian gets no share, so that it cannot force one reshare after another.
+fn barred_until(life: &Lifecycle, guardian: &Guardian) -> Option<Duration> {
+    // Several losses are not one guardian's lie, and with too few shares left a power cut would lock the node.
+    let spare = life.custody.shares().map_or(0, |set| usize::from(set.n() - set.k()));
+    let is_urgent = life.lost.len() > spare.max(1);
+    let spoilt = life.blamed.get(guardian).and_then(|blame| blame.until(DEAD_AFTER));
+    let lost =
+        life.losses.get(guardian).filter(|_| !is_urgent).and_then(|blame| blame.until(LOSER_BARRED_MAX));
+    spoilt.max(lost)
+}
+
 /// When time alone may change what is wanted.
-pub(super) fn wake(members: &Members, blamed: &BTreeMap<Guardian, Blame>, now: Duration) -> Option<Duration> {
-    let dead = members.values().filter_map(|presence| match presence {
+pub(super) fn wake(life: &Lifecycle, now: Duration) -> Option<Duration> {
+    let dead = life.members.values().filter_map(|presence| match presence {
         Presence::Silent { since } => Some(*since + DEAD_AFTER),
         Presence::Alive | Presence::Leaving => None,
     });
-    dead.chain(blamed.values().filter_map(Blame::until)).filter(|at| *at > now).min()
+    let barred = life.members.keys().filter_map(|guardian| barred_until(life, guardian));
+    dead.chain(barred).filter(|at| *at > now).min()
 }

@@ -14,6 +14,7 @@ impl Lifecycle {
     pub(super) fn members_changed(&mut self, members: Members, now: Duration, actions: &mut Vec<Action>) {
         self.members = members;
         self.blamed.retain(|guardian, _| self.members.contains_key(guardian));
+        self.losses.retain(|guardian, _| self.members.contains_key(guardian));
         let target = match &self.phase {
             Phase::Gathering { guardians } | Phase::Dealing { guardians } => guardians.clone(),
             Phase::Storing { set, .. } | Phase::ReadingBack { set, .. } | Phase::Comparing { set } => {
@@ -219,6 +220,7 @@ impl Lifecycle {
             self.lost.remove(&guardian);
         } else if self.lost.insert(guardian.clone()) {
             self.outdated = Outdated { through: generation, patience: now };
+            self.losses.insert(guardian.clone(), Blame::again(self.losses.get(&guardian), now));
             actions.push(Action::Tell(Note::Missing { guardian }));
         }
     }

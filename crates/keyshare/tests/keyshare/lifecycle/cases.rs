@@ -99,6 +99,30 @@ fn who_lost_its_share_and_takes_no_other_is_split_around() {
 }
 
 #[test]
+fn a_guardian_that_takes_each_share_and_denies_it_causes_few_reshares() {
+    let mut life = Life::new();
+    life.refuses = guardian(9);
+    let mut day = || (0..1920).map(|_| life.check(false) + life.pass(Duration::from_secs(45))).sum::<usize>();
+    let days = [day(), day(), day(), day()];
+    assert!((3..=25).contains(&days[0]) && days[3] <= 2, "{days:?}");
+    life.pass(Duration::from_secs(24 * 3600));
+    assert_eq!(life.machine.custody().guardians().len(), 4, "it gets another chance");
+}
+
+#[test]
+fn a_key_with_too_few_shares_left_is_reshared_at_once_however_often() {
+    let mut life = Life::new();
+    life.refuses = guardian(9);
+    for _ in 0..10 {
+        let generation = life.machine.custody().generation();
+        for guardian in life.machine.custody().guardians() {
+            life.feed(Event::Checked { generation, guardian, has_share: false });
+        }
+        assert!(life.machine.custody().generation() > generation && life.machine.lost().is_empty());
+    }
+}
+
+#[test]
 fn a_guardian_that_waits_for_its_own_key_is_tried_again_in_minutes() {
     let mut life = Life::new();
     let boot = Custody::shared(set_of(1, &(1..=4).map(guardian).collect()));

@@ -1,0 +1,110 @@
+//! Asks the holders whether they still have their shares: periodically, and when the disruption budget needs to know.
+//! Reports each loss to the life cycle, which decides on a reshare, and raises the alarm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use actix::{ActorFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture};
+use futures_util::future::join_all;
+use orama_keyshare::Holder;
+use orama_keyshare::collector::Failure;
+use orama_keyshare::lifecycle::{Event, Guardian};
+use orama_protocol::guardian::SecretEntry;
+use orama_protocol::keys::ShareCheck;
+
+use super::CustodyActor;
+
+const ALARM: &str = "shares";
+/// The alarm outlasts the reshare by so many checks, so that the gateway sees it.
+const ALARM_CHECKS: u32 = 3;
+
+/// Answered when every holder has answered or timed out. `None`: the volume is not open.
+#[derive(Clone, Copy, Debug, Message)]
+#[rtype(result = "Option<ShareCheck>")]
+pub struct VerifyShares;
+
+/// What the holders answered last.
+#[derive(Default)]
+pub(super) struct Verified {
+    /// Entries of shares that had the right digest.
+    entries: BTreeMap<Ipv4Addr, SecretEntry>,
+    /// These answered with an error. A second one in a row is a loss, as from a damaged store.
+    failing: BTreeSet<Ipv4Addr>,
+}
+
+type Verdict = Result<Option<SecretEntry>, Failure>;
+
+impl Verified {
+    /// Whether the holder has its share; `None` if that is not known.
+    fn judge(&mut self, holder: Ipv4Addr, verdict: Verdict) -> Option<bool> {
+        let was_failing = self.failing.remove(&holder);
+        match verdict {
+            Ok(entry) => {
+                self.entries.extend(entry.map(|entry| (holder, entry)));
+                Some(true)
+            }
+            Err(Failure::NoShare) => Some(false),
+            Err(Failure::TimedOut | Failure::Unreachable(_)) => None,
+            Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::HeldDown { .. }) => {
+                self.failing.insert(holder);
+                was_failing.then_some(false)
+            }
+        }
+    }
+}
+
+impl Handler<VerifyShares> for CustodyActor {
+    type Result = ResponseActFuture<Self, Option<ShareCheck>>;
+
+    fn handle(&mut self, _: VerifyShares, _: &mut Self::Context) -> Self::Result {
+        let of_split =
+            self.open.as_ref().and_then(|open| Some((open, open.lifecycle.as_ref()?.custody().shares()?)));
+        let generation = of_split.map_or(0, |(_, set)| set.generation());
+        let asks = of_split.into_iter().flat_map(|(open, set)| {
+            set.holders().iter().cloned().map(move |holder| {
+                let (asker, known) = (open.asker.clone(), open.verified.entries.get(&holder.wg_ip).cloned());
+                async move { (asker.verify(generation, &holder, known).await, holder) }
+            })
+        });
+        let asked = join_all(asks).into_actor(self);
+        Box::pin(
+            asked.map(move |verdicts, actor, context| actor.take_verdicts(generation, verdicts, context)),
+        )
+    }
+}
+
+impl CustodyActor {
+    fn take_verdicts(
+        &mut self,
+        generation: u64,
+        mut verdicts: Vec<(Verdict, Holder)>,
+        context: &mut Context<Self>,
+    ) -> Option<ShareCheck> {
+        // A split that was committed meanwhile has just been read back.
+        if self.open.as_ref()?.lifecycle.as_ref()?.custody().generation() != generation {
+            verdicts.clear();
+        }
+        let mut unconfirmed = Vec::new();
+        for (verdict, holder) in verdicts {
+            let guardian = Guardian::from(&holder);
+            match self.open.as_mut()?.verified.judge(holder.wg_ip, verdict) {
+                Some(has_share) => self.feed(Event::Checked { generation, guardian, has_share }, context),
+                None => unconfirmed.push(holder.wg_ip),
+            }
+        }
+        let (custody, _) = self.links.facts.custody()?;
+        let lost: Vec<&str> =
+            custody.holders.iter().filter(|it| it.lost).map(|it| it.node_id.as_str()).collect();
+        if !lost.is_empty() {
+            let text = format!(
+                "{} of {} key shares were missing; the node reshares, and `orama cluster check` \
+                 shows the result. Lost at {}",
+                lost.len(),
+                custody.n,
+                lost.join(", ")
+            );
+            self.links.facts.set_alarm_for(ALARM, &text, self.settings.verify_every * ALARM_CHECKS);
+        }
+        Some(ShareCheck { custody, unconfirmed })
+    }
+}

@@ -1,0 +1,37 @@
+//! The node's own copy of K sealed shares, inside its volume. The key is not in memory while the node runs, so only this
+//! lets it reshare when its guardians have lost more shares than they can spare. It is unreadable while the node is locked.
+
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use orama_keyshare::{Envelope, ShareSeal, VolumeKey, combine};
+use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
+
+use crate::describe;
+
+const FILE: &str = "spare-shares";
+/// Holds 85 envelopes, the largest K.
+const LIMIT_BYTES: usize = 64 * 1024;
+
+/// A full disk must not stop a reshare; the shares of an earlier generation give the same key.
+pub(crate) fn keep(volume_root: &Path, lines: &str) {
+    if let Err(error) =
+        write_atomically(&volume_root.join(AGENT_DIRECTORY).join(FILE), lines.as_bytes(), 0o600)
+    {
+        tracing::warn!("cannot store the spare shares: {}", describe(&error));
+    }
+}
+
+pub(crate) fn lines<'a>(envelopes: impl Iterator<Item = &'a super::Encoded>, k: u8) -> String {
+    envelopes.take(k.into()).map(|envelope| STANDARD.encode(envelope) + "\n").collect()
+}
+
+/// Not yet tested against the volume. `None` if the file is missing or damaged.
+pub(crate) fn key(volume_root: &Path, seal: &ShareSeal) -> Option<VolumeKey> {
+    let text = read_bounded(&volume_root.join(AGENT_DIRECTORY).join(FILE), LIMIT_BYTES).ok()?;
+    let open = |line: &str| Envelope::decode_sealed(&STANDARD.decode(line).ok()?, seal).ok();
+    let envelopes: Vec<Envelope> =
+        std::str::from_utf8(&text).ok()?.lines().map(open).collect::<Option<_>>()?;
+    combine(envelopes.iter().map(|envelope| &envelope.share), envelopes.first()?.threshold.k()).ok()
+}
