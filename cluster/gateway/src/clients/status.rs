@@ -8,6 +8,7 @@ use orama_protocol::GUARDIAN_PORT;
 use orama_protocol::agent::Status;
 use orama_protocol::alarms::NamedAlarm;
 use orama_protocol::gateway::ProfileReport;
+use orama_protocol::keys::{AGENT_SHARE_CHECK_PATH, ShareCheck};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateStatus};
@@ -44,6 +45,13 @@ pub async fn agent(agents: &Agents, node: &Node, limit: Duration) -> Result<Stat
     }
     status.os_update.iter_mut().for_each(shorten);
     Ok(status)
+}
+
+/// Has the node ask its guardians now. None from an older agent, a locked node, or one that is too slow.
+pub(crate) async fn shares(agents: &Agents, node: &Node, limit: Duration) -> Option<ShareCheck> {
+    let reply = agents.ask(node, Ask::Post(AGENT_SHARE_CHECK_PATH, "{}".into()), Some(limit)).await.ok()?;
+    let mut found: ShareCheck = serde_json::from_slice(&reply.body).ok()?;
+    check(&mut found.custody).ok().map(|()| found)
 }
 
 /// Whether the node's own guardian is well, and so gives out the shares that it keeps, also while the volume is closed. None:

@@ -65,13 +65,19 @@ impl Budget {
         }
         for _ in 0..TRIES {
             let mut survey = self.poll(agents, force.then_some(node)).await?;
-            let (node, disruption) = (node.clone(), disruption.clone());
-            let taken =
-                self.registry.blocking(move |registry| survey.take(registry, &node, &disruption, force));
-            match taken.await {
-                Err(BudgetError::Busy) => {}
-                taken => return taken,
+            let (of, what) = (node.clone(), disruption.clone());
+            let taken = self.registry.blocking(move |registry| {
+                survey.take(registry, &of, &what, force).map(|lease| (lease, survey))
+            });
+            let (lease, survey) = match taken.await {
+                Err(BudgetError::Busy) => continue,
+                taken => taken?,
+            };
+            if !force && let Err(refusal) = survey.confirm(agents, node, &disruption).await {
+                self.release(lease).await;
+                return Err(refusal);
             }
+            return Ok(lease);
         }
         Err(BudgetError::Busy)
     }

@@ -192,7 +192,7 @@ impl Rollouts {
         let mut survey = self.budget.survey(agents).await?;
         let taken = self.store(move |this| {
             let (plan, revision) = this.refresh()?;
-            let Some((_, first)) = plan.candidates.first() else { return Ok(vec![]) };
+            let Some((_, first)) = plan.candidates.first() else { return Ok((vec![], survey)) };
             if this.registry.restored()?.is_none() {
                 this.backups.before_update(first)?;
             }
@@ -200,13 +200,13 @@ impl Rollouts {
             let spread = Spread::read(&this.registry, &runs, pins)?;
             let (taken, waiting) = take(&this.registry, plan, revision, (&mut survey, spread), now())?;
             this.lock().waiting.extend(waiting);
-            Ok(taken)
+            Ok((taken, survey))
         });
+        let (taken, survey) = taken.await?;
         // This gateway's own node goes last, or the other commands would end with it.
-        let (own, others): (Vec<_>, Vec<_>) =
-            taken.await?.into_iter().partition(|step| step.node.wg_ip == self.own);
-        let mut sent = join_all(others.into_iter().map(|step| self.order(agents, step))).await;
-        sent.extend(join_all(own.into_iter().map(|step| self.order(agents, step))).await);
+        let (own, others): (Vec<_>, Vec<_>) = taken.into_iter().partition(|step| step.node.wg_ip == self.own);
+        let mut sent = join_all(others.into_iter().map(|step| self.order(agents, &survey, step))).await;
+        sent.extend(join_all(own.into_iter().map(|step| self.order(agents, &survey, step))).await);
         sent.into_iter().collect()
     }
 
@@ -253,9 +253,13 @@ impl Rollouts {
         Ok((decided.plan, decided.revision))
     }
 
-    async fn order(self: &Arc<Self>, agents: &Agents, step: Step) -> Result<(), SqlError> {
+    async fn order(self: &Arc<Self>, agents: &Agents, survey: &Survey, step: Step) -> Result<(), SqlError> {
         let Step { node, version, taken_at, budget } = step;
         let node_id = node.node_id.clone();
+        if let Err(refusal) = survey.confirm(agents, &node, &Disruption::Reboot).await {
+            tracing::warn!(node_id, %refusal, "an update is postponed");
+            return self.stays(&node, budget, Some(taken_at)).await;
+        }
         let what = format!("/v1/node/update node_id={node_id} order=\"apply\" version={version:?}");
         let request = UpdateRequest { order: UpdateOrder::Apply, version: Some(version), signature: None };
         let body = serde_json::to_vec(&request).map_err(|error| SqlError::Failed(error.to_string()))?.into();

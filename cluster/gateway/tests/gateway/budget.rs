@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use crate::harness::Gateway;
-use crate::harness::member::Member;
+use crate::harness::member::{Member, split};
 use crate::harness::node::AGENT_TOKEN;
 
 /// Three nodes that run rqlite and olric.
@@ -69,4 +69,31 @@ async fn a_command_that_the_agent_refuses_uses_no_budget() {
     members[0].refuses_commands();
     assert_eq!(send(&gateway, 5, json!({ "action": "poweroff" })).await.0, 403);
     assert_eq!(send(&gateway, 6, json!({ "action": "reboot" })).await.0, 200);
+}
+
+/// What a node answers when it is told to check the shares of a key that is split `k` of these.
+pub fn share_check(k: u8, holders: &[std::net::Ipv4Addr], lost: usize, unconfirmed: usize) -> String {
+    let mut custody = split(k, holders);
+    custody.holders.iter_mut().rev().take(lost).for_each(|holder| holder.lost = true);
+    json!({ "custody": custody, "unconfirmed": holders[..unconfirmed] }).to_string()
+}
+
+#[actix_web::test]
+async fn a_reboot_is_checked_against_the_shares_that_exist_now() {
+    let (gateway, mut members) = (Gateway::start().await, vec![]);
+    for last in 5..10 {
+        members.push(Member::start(gateway.overlay(last), gateway.config.agent.port).await);
+        gateway.add_node(last, AGENT_TOKEN);
+    }
+    let holders: Vec<_> = (6..10).map(|last| gateway.overlay(last)).collect();
+    members[0].custody(split(3, &holders));
+    // Its own reboot, and that of one of its guardians.
+    for (last, lost, unconfirmed, left) in [(5, 4, 0, 0), (5, 1, 1, 2), (6, 1, 0, 2)] {
+        members[0].serves("/v1/agent/share-check", share_check(3, &holders, lost, unconfirmed));
+        let (status, error) = send(&gateway, last, json!({ "action": "reboot" })).await;
+        assert!(status == 409 && error.contains(&format!("{left} of the 3 guardians")), "{status} {error}");
+    }
+    assert_eq!(members.iter().flat_map(Member::commands).count(), 0);
+    // The refusals kept no lease, or only two guardians would count.
+    assert_eq!(send(&gateway, 5, json!({ "action": "reboot" })).await.0, 200);
 }

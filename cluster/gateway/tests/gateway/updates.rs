@@ -213,6 +213,18 @@ async fn no_step_is_taken_while_an_updated_node_is_unhealthy() {
 }
 
 #[actix_web::test]
+async fn a_node_whose_shares_have_just_gone_is_not_updated() {
+    let (gateway, nodes) = after_the_canary().await;
+    let holders = [gateway.overlay(5)];
+    nodes[1].1.custody(split(1, &holders));
+    nodes[1].1.serves("/v1/agent/share-check", crate::budget::share_check(1, &holders, 1, 0));
+    gateway.post("/v1/fleet/update", json!({ "order": "resume" })).await;
+    let members: Vec<Member> = nodes.into_iter().map(|(_, member)| member).collect();
+    assert_eq!(next(&gateway, &members).await, 2);
+    assert!(members[1].update_orders().is_empty());
+}
+
+#[actix_web::test]
 async fn a_rollback_takes_the_budget_and_stops_the_release() {
     let (gateway, nodes) = after_the_canary().await;
     let path = format!("/v1/node/rollback?node_id={}", nodes[0].0);

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
 use orama_protocol::agent::{ServiceState, Status};
 use orama_protocol::peers::CustodyStatus;
@@ -13,6 +14,7 @@ use orama_protocol::states::Keeper;
 use super::lease::{Disruption, Lease, Leases, Progress, RECORD};
 use super::member::{Look, Member};
 use super::{BudgetError, voters};
+use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::registry::{Node, Registry};
@@ -23,6 +25,10 @@ pub const GUARDIAN: &str = "vault-guardian";
 pub const GATEWAY: &str = "gateway";
 /// Keys named in one refusal; the rest are counted.
 const NAMED: usize = 3;
+/// Most keys whose shares are checked for one lease. With the default committee a node holds shares of about 15.
+const CONFIRMED_MAX: usize = 32;
+/// How long their owners may take: a guardian has 5 s. With the poll it stays below the life of a lease's answers.
+const CONFIRM_LIMIT: Duration = Duration::from_secs(7);
 
 pub struct Survey {
     /// The leases' record as it is stored.
@@ -150,14 +156,36 @@ impl Survey {
             ));
         }
         let quorum = voters::check(&self.members, self.is_replicated, member, disruption).err();
-        let reasons: Vec<String> = quorum.into_iter().chain(self.keys_at_risk(member, disruption)).collect();
-        if reasons.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "without {node_id}, {}; wait until the other nodes are back, or force it",
-            reasons.join("; ")
-        ))
+        let keys = self.keys_at_risk(self.keys.values(), member, disruption);
+        refusal(node_id, quorum.into_iter().chain(keys).collect())
+    }
+
+    /// Repeats the check of a lease that was just taken, against the shares that exist now: a status is up to a minute old.
+    /// The node's own key and those with the fewest shares to spare are checked. If an owner cannot tell, its status counts.
+    pub(crate) async fn confirm(
+        &self,
+        agents: &Agents,
+        node: &Node,
+        disruption: &Disruption,
+    ) -> Result<(), BudgetError> {
+        let member = self.members.get(&node.node_id).ok_or(BudgetError::Busy)?;
+        let is_concerned = |key: &&SplitKey| key.owner == node.wg_ip || key.holders.contains(&node.wg_ip);
+        let mut keys: Vec<_> = self.keys.values().filter(is_concerned).collect();
+        keys.sort_by_key(|key| (key.owner != node.wg_ip, key.holders.len().saturating_sub(key.k.into())));
+        let owners = keys.iter().filter_map(|key| self.members.get(&key.owner_id));
+        let owners = owners.filter(|owner| going(member, disruption).is_some() && owner.status().is_some());
+        let checks = owners.take(CONFIRMED_MAX).map(async |Member { node: owner, .. }| {
+            let check = status::shares(agents, owner, CONFIRM_LIMIT).await?;
+            let mut key = split_key(owner, &check.custody)?;
+            // It is about to need them. For the other keys, the poll has shown who is reachable.
+            if key.owner == node.wg_ip {
+                key.holders.retain(|holder| !check.unconfirmed.contains(holder));
+            }
+            Some(key)
+        });
+        let keys = join_all(checks).await;
+        let reasons = self.keys_at_risk(keys.iter().flatten(), member, disruption);
+        refusal(&node.node_id, reasons).map_err(BudgetError::Exceeded)
     }
 
     /// Whether nodes would stay up that no command can reach any more.
@@ -186,19 +214,16 @@ impl Survey {
         self.is_self_hosted && stays_down && may_serve && !is_worker(member) && !others().any(stays)
     }
 
-    fn keys_at_risk(&self, member: &Member, disruption: &Disruption) -> Vec<String> {
-        let going = match disruption {
-            Disruption::Reboot | Disruption::PowerOff => Going::Down,
-            Disruption::Leave => Going::Away,
-            _ if !disruption.affects(GUARDIAN) => return vec![],
-            // A guardian that is down already may be restarted.
-            _ if member.status().is_some() && !member.gives_shares() => return vec![],
-            // The node stays unlocked, so it does not need its own key.
-            Disruption::Stop(_) | Disruption::Restart(_) => Going::Away,
-        };
+    fn keys_at_risk<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a SplitKey>,
+        member: &Member,
+        disruption: &Disruption,
+    ) -> Vec<String> {
+        let Some(going) = going(member, disruption) else { return vec![] };
         let (address, is_locked) = (member.node.wg_ip, member.status().is_some_and(Status::is_locked));
         // A locked node has nothing of its own to lose.
-        let keys = self.keys.values().filter(|key| key.owner != address || !is_locked);
+        let keys = keys.filter(|key| key.owner != address || !is_locked);
         let up =
             self.members.values().filter(|other| other.gives_shares() && other.going(GUARDIAN).is_none());
         let up: BTreeSet<Ipv4Addr> = up.map(|other| other.node.wg_ip).collect();
@@ -230,6 +255,29 @@ impl Survey {
         }
         survey
     }
+}
+
+/// How the member goes away as a guardian; none if it does not.
+fn going(member: &Member, disruption: &Disruption) -> Option<Going> {
+    match disruption {
+        Disruption::Reboot | Disruption::PowerOff => Some(Going::Down),
+        Disruption::Leave => Some(Going::Away),
+        _ if !disruption.affects(GUARDIAN) => None,
+        // A guardian that is down already may be restarted.
+        _ if member.status().is_some() && !member.gives_shares() => None,
+        // The node stays unlocked, so it does not need its own key.
+        Disruption::Stop(_) | Disruption::Restart(_) => Some(Going::Away),
+    }
+}
+
+fn refusal(node_id: &str, reasons: Vec<String>) -> Result<(), String> {
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "without {node_id}, {}; wait until the other nodes are back, or force it",
+        reasons.join("; ")
+    ))
 }
 
 fn split_key(owner: &Node, custody: &CustodyStatus) -> Option<SplitKey> {
