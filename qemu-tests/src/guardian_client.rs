@@ -33,7 +33,7 @@ pub fn identity(private_key: &str) -> String {
 }
 
 /// Every share of the split that the early state records, in the order of the guardians: as each guardian hands it out
-/// to its own host. For anybody else who is not where the owner was, they are held down.
+/// to its own host. No other mesh address than the owner's reaches them.
 pub fn fetch_all(
     network: &Namespace,
     guardians: &[SocketAddr],

@@ -19,6 +19,12 @@ const TOKEN_LIMIT: usize = 512;
 /// Largest decision, bytes.
 const BODY_LIMIT_BYTES: usize = 4096;
 
+#[derive(serde::Deserialize)]
+struct Target {
+    /// The mesh address of the node that a decision is about. Older gateways send none.
+    wg_ip: Option<IpAddr>,
+}
+
 pub(crate) async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     admit(&state, &request).await?;
     let watch = state.watch.clone();
@@ -40,7 +46,13 @@ pub(crate) async fn decide(
         Some(Ok(address)) => Some(address),
         Some(Err(_)) => return Err(ApiError::BadRequest("address must be an IP address".into())),
     };
+    let target = web::Query::<Target>::from_query(request.query_string())
+        .map_err(|_| ApiError::BadRequest("wg_ip must be an IP address".into()))?;
     let watch = state.watch.clone();
+    let owner = match target.wg_ip {
+        Some(wg_ip) => watch.digest_at(owner, wg_ip),
+        None => owner,
+    };
     let decided = match decision.as_str() {
         "approve" => web::block(move || watch.approve(&owner, address)).await??,
         "revoke" => web::block(move || watch.revoke(&owner)).await??,

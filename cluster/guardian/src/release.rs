@@ -249,18 +249,7 @@ impl Watch {
         Ok(HoldDecided { status: "approved".into(), durable: self.save() })
     }
 
-    /// Where another peer stored under the node's identity first, the node's shares are under a scoped one.
     pub fn revoke(&self, owner: &str) -> Result<HoldDecided, DecideError> {
-        let scoped = self.machine().scoped_digests(owner);
-        for digest in scoped {
-            if let Err(error) = self.revoke_one(&digest) {
-                tracing::debug!(owner = &digest[..8], "a scoped identity stays: {error}");
-            }
-        }
-        self.revoke_one(owner)
-    }
-
-    fn revoke_one(&self, owner: &str) -> Result<HoldDecided, DecideError> {
         let decided = |durable| Ok(HoldDecided { status: "revoked".into(), durable });
         let (identity, address) = self.machine().whereabouts(owner);
         let address = match address {

@@ -19,7 +19,7 @@ fn any_three_shares_open_the_header_and_any_two_do_not() {
     let folder = scenario.cluster.folder().to_owned();
     let header = Header::cut_out(&scenario.machine.disk(), &folder.join("header")).or_fail();
     let state = header.early_state().or_fail();
-    held_from_another_place(&mut scenario, &state);
+    nothing_for_another_address(&mut scenario, &state);
     let shares = fetch(&mut scenario, &state, &folder);
     assert_eq!(shares.len(), 5);
     let owner = folder.join("wireguard.key");
@@ -43,8 +43,8 @@ fn any_three_shares_open_the_header_and_any_two_do_not() {
     }
 }
 
-/// Who has a copy of the disk knows identity and names, and gets no share for that.
-fn held_from_another_place(scenario: &mut Scenario, state: &serde_json::Value) {
+/// The identity and the names give no share at another mesh address than the node's.
+fn nothing_for_another_address(scenario: &mut Scenario, state: &serde_json::Value) {
     let (identity, name) = guardian_client::wanted(state);
     let guardians: Vec<_> = scenario.cluster.guardians().iter().map(|guardian| guardian.socket()).collect();
     for guardian in guardians {
@@ -55,8 +55,7 @@ fn held_from_another_place(scenario: &mut Scenario, state: &serde_json::Value) {
                 answer.map(|share| share.len())
             );
         };
-        assert_eq!(status, 429, "{body}");
-        assert!(body.contains("held down until"), "{body}");
+        assert_eq!(status, 404, "{body}");
     }
 }
 

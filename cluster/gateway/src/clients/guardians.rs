@@ -55,13 +55,18 @@ impl Guardians {
         Ok(list.map(tame))
     }
 
+    /// With `about`, the id of the node that is meant, the guardian spares an owner at another mesh address.
     pub async fn decide(
         &self,
         node: &Node,
         token: &Redacted,
+        about: &str,
         decision: &HoldDecision,
     ) -> Result<HoldDecided, String> {
-        let sent = self.client.post(url(node)).bearer_auth(token.expose()).send_json(decision);
+        let wg_ip = about.strip_prefix("node-").and_then(|wg_ip| wg_ip.parse::<Ipv4Addr>().ok());
+        let query = wg_ip.map(|wg_ip| format!("?wg_ip={wg_ip}")).unwrap_or_default();
+        let sent =
+            self.client.post(format!("{}{query}", url(node))).bearer_auth(token.expose()).send_json(decision);
         let decided = answer(sent).await?;
         decided.ok_or_else(|| "it does not accept decisions, or holds no share of this node".to_owned())
     }

@@ -187,7 +187,8 @@ impl Alarms {
             let open = everybody.iter().filter(|(node, _)| !revocation.told.contains(&node.node_id));
             let open: Vec<(Node, Redacted)> =
                 open.filter(|(node, _)| node.node_id != revocation.node_id).cloned().collect();
-            let mut answers = self.tell_revoked(guardians, &revocation.owner, open).await?;
+            let mut answers =
+                self.tell_revoked(guardians, &revocation.node_id, &revocation.owner, open).await?;
             // Waiting for a dead guardian once for each revocation would delay the next look for held keys.
             answers.retain(|it| it.answer.starts_with(SILENT));
             everybody.retain(|(node, _)| answers.iter().all(|silent| silent.node_id != node.node_id));
@@ -260,7 +261,7 @@ impl Alarms {
             decision: "approve".into(),
             address: board::address_at(&lists, &guardian.node_id, &owner, address.as_deref()),
         };
-        let answers = decide(&guardians, &decision, asked).await;
+        let answers = decide(&guardians, &node.node_id, &decision, asked).await;
         self.recheck.notify_one();
         Ok(answers)
     }
@@ -268,12 +269,13 @@ impl Alarms {
     async fn tell_revoked(
         self: &Arc<Self>,
         guardians: &Guardians,
+        node_id: &str,
         owner: &str,
         asked: Vec<(Node, Redacted)>,
     ) -> Result<Vec<GuardianAnswer>, SqlError> {
         let decision =
             |_: &Node| HoldDecision { owner: owner.to_owned(), decision: "revoke".into(), address: None };
-        let answers = decide(guardians, &decision, asked).await;
+        let answers = decide(guardians, node_id, &decision, asked).await;
         let done = answers.iter().filter(|answer| answer.done).map(|answer| answer.node_id.clone());
         let (owner, done): (String, Vec<String>) = (owner.to_owned(), done.collect());
         if !done.is_empty() {
@@ -296,12 +298,13 @@ pub enum DecisionError {
 
 async fn decide(
     guardians: &Guardians,
+    about: &str,
     decision_for: &impl Fn(&Node) -> HoldDecision,
     asked: Vec<(Node, Redacted)>,
 ) -> Vec<GuardianAnswer> {
     let asked = asked.into_iter().map(|(node, token)| async move {
         let decision = decision_for(&node);
-        let (done, answer) = match guardians.decide(&node, &token, &decision).await {
+        let (done, answer) = match guardians.decide(&node, &token, about, &decision).await {
             Ok(decided) if decided.durable => (true, decided.status),
             Ok(decided) => {
                 (decision.decision == "approve", format!("{}, not on its disk yet", decided.status))

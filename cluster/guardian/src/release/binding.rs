@@ -35,14 +35,6 @@ impl Machine {
     fn home(&self, identity: &Identity) -> Option<IpAddr> {
         self.owners.get(identity).and_then(Owner::home)
     }
-
-    /// Digests of the scoped identities that stand for this owner here.
-    pub(super) fn scoped_digests(&self, digest: &str) -> Vec<String> {
-        let stands_for = |identity: &&Identity| {
-            self.home(identity).is_some_and(|home| **identity == Identity::scoped(digest, home))
-        };
-        self.owners.keys().filter(|it| it.is_scoped()).filter(stands_for).map(Identity::digest).collect()
-    }
 }
 
 impl Watch {
@@ -52,6 +44,17 @@ impl Watch {
             return presented.clone();
         }
         self.machine().resolve(presented, source)
+    }
+
+    /// The digest of the owner that an operator means, who names a digest and a node's mesh address. A peer can show the
+    /// gateway another node's digest as its own, and a decision about it must not reach that node.
+    pub fn digest_at(&self, digest: String, wg_ip: IpAddr) -> String {
+        let (machine, scoped) = (self.machine(), Identity::scoped(&digest, wg_ip));
+        let is_own = match machine.whereabouts(&digest).1 {
+            Some(home) => home == wg_ip,
+            None => !machine.knows(&scoped),
+        };
+        if is_own { digest } else { scoped.digest() }
     }
 
     /// The binding of a share is on the disk before the client is answered.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::client::{Guardian, SECOND_NS, calling_from, folder, identity};
 use crate::previous;
-use crate::release::{decide, holds, presence, start_watched};
+use crate::release::{decide_at, holds, presence, start_watched};
 
 const PEER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
 const NAME: &str = "luks-00112233445566778899aabbccddeeff-g1";
@@ -101,8 +101,23 @@ fn a_peer_that_stores_first_does_not_keep_the_node_out_nor_from_being_revoked() 
     }
     let own = guardian.session(&identity('a'));
     assert_eq!(guardian.share(&own, NAME), b"share");
-    assert_eq!(decide(&guardian, &digest, "revoke").status, 200);
+    assert_eq!(decide_at(&guardian, &digest, "revoke", "127.0.0.1").status, 200);
     assert_eq!((guardian.get(&own, NAME).status, &holds(&guardian)["owners"]), (401, &json!([])));
+}
+
+#[test]
+fn a_decision_about_a_peer_does_not_reach_the_node_whose_digest_it_showed() {
+    let folder = folder();
+    let guardian = start_watched(folder.path(), None);
+    let own = guardian.session(&identity('a'));
+    assert_eq!(guardian.put(&own, NAME, b"share", 1).status, 200);
+    let digest = holds(&guardian)["owners"][0]["owner"].clone();
+    assert_ne!(decide_at(&guardian, &digest, "approve", "127.0.0.9").status, 200);
+    assert_eq!(decide_at(&guardian, &digest, "revoke", "127.0.0.9").status, 200);
+    assert_eq!(decide_at(&guardian, &digest, "revoke", "nowhere").status, 400);
+    assert_eq!(guardian.share(&own, NAME), b"share");
+    assert_eq!(decide_at(&guardian, &digest, "revoke", "127.0.0.1").status, 200);
+    assert_eq!(guardian.get(&own, NAME).status, 401);
 }
 
 #[test]

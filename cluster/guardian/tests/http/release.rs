@@ -63,10 +63,20 @@ pub fn start_watched(folder: &Path, control: Option<&Path>) -> Guardian {
 }
 
 fn operator(guardian: &Guardian, method: &str, token: &str, body: &Value) -> Answer {
+    operator_at(guardian, (method, HOLDS), token, body)
+}
+
+/// A decision about the node at this mesh address.
+pub fn decide_at(guardian: &Guardian, owner: &Value, decision: &str, wg_ip: &str) -> Answer {
+    let body = json!({ "owner": owner, "decision": decision, "address": "192.0.2.1" });
+    operator_at(guardian, ("POST", &format!("{HOLDS}?wg_ip={wg_ip}")), TOKEN, &body)
+}
+
+fn operator_at(guardian: &Guardian, (method, path): (&str, &str), token: &str, body: &Value) -> Answer {
     let body = if method == "GET" { String::new() } else { body.to_string() };
     let mut stream = crate::client::connect(guardian.address);
     let head = format!(
-        "{method} {HOLDS} HTTP/1.1\r\nHost: guardian\r\nAuthorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}",
+        "{method} {path} HTTP/1.1\r\nHost: guardian\r\nAuthorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     stream.write_all(head.as_bytes()).unwrap();
@@ -79,7 +89,7 @@ pub fn holds(guardian: &Guardian) -> Value {
     answer.body
 }
 
-pub fn decide(guardian: &Guardian, owner: &Value, decision: &str) -> Answer {
+fn decide(guardian: &Guardian, owner: &Value, decision: &str) -> Answer {
     operator(guardian, "POST", TOKEN, &json!({ "owner": owner, "decision": decision }))
 }
 

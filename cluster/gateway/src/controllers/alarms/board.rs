@@ -57,7 +57,8 @@ fn votes<'a>(
     votes
 }
 
-/// Who this node is, for good: more than half of those who keep its key must say so.
+/// Who this node is, for good: more than half of those who keep its key must say so. The node names them itself, so
+/// its own guardian does not count.
 pub fn owner_by_holders(
     lists: &Lists,
     node: &Node,
@@ -65,7 +66,10 @@ pub fn owner_by_holders(
     owners: &Owners,
 ) -> Option<String> {
     let keeps = |guardian: &str| custody.holders.iter().any(|holder| holder.node_id == guardian);
-    let theirs = lists.iter().filter(|(guardian, _)| keeps(guardian)).map(|(_, list)| list);
+    let theirs = lists
+        .iter()
+        .filter(|(guardian, _)| keeps(guardian) && **guardian != node.node_id)
+        .map(|(_, list)| list);
     let (owner, count) = votes(theirs, node, owners).into_iter().max_by_key(|(_, count)| *count)?;
     (count * 2 > custody.holders.len()).then(|| owner.to_owned())
 }

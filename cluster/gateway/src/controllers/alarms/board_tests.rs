@@ -203,3 +203,15 @@ fn one_guardian_neither_passes_for_several_nor_floods_the_operators() {
     assert_eq!(found.len(), UNCONFIRMED_MAX + 1);
     assert!(found.iter().any(|alarm| alarm.guardians == 2));
 }
+
+#[test]
+fn a_nodes_own_guardian_does_not_say_who_it_is() {
+    let (node, mut lists) = (node(), lists(&[&[]]));
+    lists.insert(node.node_id.clone(), lists["g0"].clone());
+    let owner = |holder: &str| {
+        let custody = serde_json::json!({ "keeper": "guardians", "generation": 1, "begun": 1, "k": 1, "n": 1,
+            "holders": [{ "node_id": holder, "wg_ip": "10.0.0.9" }], "state": "settled", "stale": 0 });
+        owner_by_holders(&lists, &node, &serde_json::from_value(custody).unwrap(), &Owners::default())
+    };
+    assert_eq!((owner("g0"), owner(&node.node_id)), (Some("a".repeat(64)), None));
+}

@@ -59,7 +59,7 @@ impl Alarms {
                 let (revoked, node_id) = (owner.clone(), node.node_id.clone());
                 let stored = self.store(move |this| this.registry.add_revocation(&revoked, &node_id, now()));
                 stored.await?;
-                let told = self.tell_revoked(guardians, &owner, known.guardians()).await;
+                let told = self.tell_revoked(guardians, &node.node_id, &owner, known.guardians()).await;
                 Ok(told?)
             }
             // In a small cluster the wallet keeps the keys, so there is no share to delete.
