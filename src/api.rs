@@ -44,7 +44,7 @@ use orama_protocol::backup::AGENT_FILES_PATH;
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
-use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH};
+use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::DISMISSAL_PATH;
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
@@ -194,6 +194,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(UNLOCK_PATH, Method::POST, genesis::unlock))
         .service(resource(UNLOCK_CHALLENGE_PATH, Method::GET, genesis::challenge_for_recovery))
         .service(resource(AGENT_KEY_CHECK_PATH, Method::POST, keys::check))
+        .service(resource(AGENT_SHARE_CHECK_PATH, Method::POST, keys::shares))
         .service(resource(AGENT_RENEWAL_PATH, Method::POST, keys::renew))
         .service(resource(RECOVERY_KEY_PATH, Method::GET, genesis::recovery_key))
         .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key));

@@ -9,7 +9,7 @@ use crate::backup::AGENT_FILES_PATH;
 use crate::diagnosis::AGENT_DIAGNOSIS_PATH;
 use crate::finalize::AGENT_FINALIZE_PATH;
 use crate::genesis::{GENESIS_KEY_PATH, UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
-use crate::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH};
+use crate::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH};
 use crate::logs::AGENT_SEARCH_PATH;
 use crate::peers::{DISMISSAL_PATH, ENDPOINTS_PATH, HEARD_PATH};
 use crate::profiles::AGENT_PROFILE_PATH;
@@ -58,7 +58,7 @@ pub enum Caller {
     TokenUnlocked,
     /// As [`Self::TokenUnlocked`], but a node or recovery file also needs the owner's signature.
     Gateway,
-    /// A holder of a session for one identity at this guardian.
+    /// A holder of a session for one identity at this guardian, at the mesh address that stored its shares.
     Session,
     /// A holder of the guardian's operator token.
     GuardianOperator,
@@ -211,6 +211,7 @@ pub const ALL: &[Route] = {
         agent("POST", AGENT_FILES_PATH, Gateway).changes("reads or replaces a service's data folder"),
         agent("POST", WITNESS_PATH, Gateway).changes("extends the audit log's recorded head"),
         agent("POST", AGENT_KEY_CHECK_PATH, Gateway).changes("starts a check"),
+        agent("POST", AGENT_SHARE_CHECK_PATH, Gateway).changes("starts a check, and a reshare after a loss"),
         agent("POST", AGENT_COMPARE_PATH, Gateway).changes("starts a check"),
         guardian("GET", "/healthz", Mesh),
         HEARD,
