@@ -1,6 +1,8 @@
 //! Items of earlier releases that have moved or been replaced. The module that had one re-exports it from here, so its
 //! path still works. Nothing else in this crate uses them.
 
+pub mod revisions;
+
 pub(crate) mod boot {
     pub use crate::lifecycle::machine;
     pub use crate::power_button::press_power_button;

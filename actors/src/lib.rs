@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub use compat::revisions;
 pub use orama_failure::chain as describe;
 
 pub mod admission;
@@ -18,20 +19,22 @@ pub mod held;
 pub mod lifecycle;
 pub mod logs;
 mod peers;
+mod placement;
 pub mod ports;
 pub mod power_button;
 pub mod refusals;
 pub mod registry;
-pub mod revisions;
 pub mod roles;
 mod run;
 pub mod secrets;
 pub mod service;
 pub mod services;
+pub mod settings;
 pub mod shares;
 pub mod socket;
 pub mod statements;
 pub mod supervise;
+pub mod trials;
 pub mod unlock;
 pub mod update;
 pub mod wg;

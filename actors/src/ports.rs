@@ -1,9 +1,12 @@
 //! What the actors need from the world, as traits: console, power, WireGuard, processes. The agent gives the real
 //! ones, tests give their own. Owns no implementation; the data volume's port is `orama_volume::DataVolume`.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use futures_util::future::LocalBoxFuture;
+use orama_config::network::UplinkConfig;
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
@@ -18,6 +21,16 @@ pub trait Console: Send + Sync {
 pub trait Power: Send + Sync {
     fn reboot(&self, why: &str);
     fn power_off(&self, why: &str);
+}
+
+/// The machine's own network, below the mesh.
+pub trait Uplink {
+    /// Begins the switch, and does not wait for it.
+    fn apply(&self, network: UplinkConfig);
+    /// Whether the network that was applied last has an address, and the previous one is gone.
+    fn is_up(&self) -> bool;
+    /// The largest ping through the mesh that each peer echoes; 0 for none. Takes a few seconds at most.
+    fn ping(&self, own: Ipv4Addr, peers: Vec<Ipv4Addr>) -> LocalBoxFuture<'_, BTreeMap<Ipv4Addr, u32>>;
 }
 
 /// The WireGuard interface. Every call may block; actors call it from a blocking thread.

@@ -1,4 +1,5 @@
-//! Which profile each service has now, and on which nodes it runs. Written by [`crate::revisions`].
+//! Which profile each service has now, and on which nodes it runs. Written by the settings actor; the trials actor
+//! writes the turns, and a service's profile during its trial.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,17 +7,21 @@ use std::sync::Arc;
 use orama_config::settings::services::mode_name;
 use orama_policy::Policy;
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
-use orama_protocol::roles::NodeRole;
+use orama_protocol::roles::{GATEWAY, NodeRole};
+use orama_protocol::trials::{PeerState, Trial, Turn};
 use tokio::sync::watch;
 
 use super::{Facts, Member};
-use crate::revisions::Placement;
-use crate::roles::{GATEWAY, REGISTRY};
+use crate::lifecycle::machine::Phase;
+use crate::placement::Placement;
+
+const REGISTRY: &str = "registry";
 
 #[derive(Default)]
 pub struct Profiles {
     services: BTreeMap<String, Entry>,
     placement: Placement,
+    turns: BTreeMap<Trial, Turn>,
 }
 
 struct Entry {
@@ -100,22 +105,53 @@ impl Facts {
 
     /// The names of the secrets that this node gets as a worker.
     pub(crate) fn assigned_secrets(&self, node_id: &str) -> BTreeSet<String> {
-        self.0.profiles.borrow().placement.assigned_secrets(node_id)
+        let assigned = &self.0.profiles.borrow().placement.assigned;
+        assigned.get(node_id).into_iter().flat_map(BTreeMap::values).flatten().cloned().collect()
     }
 
     pub fn profiles_in_use(&self) -> BTreeMap<String, ProfileInUse> {
         let node_id = self.variables().map(|variables| variables.node_id).unwrap_or_default();
         let profiles = self.0.profiles.borrow();
         let report = |(name, entry): (&String, &Entry)| {
-            let in_use = ProfileInUse {
+            let mut in_use = ProfileInUse {
                 run: profiles.placement.runs_on(&node_id, name),
                 mode: entry.active.mode().into(),
                 revision: entry.active.revision.clone(),
                 ..entry.progress.clone()
             };
+            let turn = profiles.turns.get(&Trial::Profile(name.clone()));
+            match turn.filter(|_| in_use.change == ProfileChange::Waiting) {
+                Some(Turn::Waiting(why)) => in_use.detail = Some(why.clone()),
+                Some(Turn::Trying) => in_use.change = ProfileChange::Trying,
+                _ => {}
+            }
             (name.clone(), in_use)
         };
         profiles.services.iter().map(report).collect()
+    }
+
+    /// The trials that run on this node, or are announced.
+    pub fn trials(&self) -> Vec<Trial> {
+        let turns = &self.0.profiles.borrow().turns;
+        turns.iter().filter(|(_, turn)| **turn == Turn::Trying).map(|(trial, _)| trial.clone()).collect()
+    }
+
+    /// A network trial shows as a trial of every service, which also makes older releases wait for it.
+    pub(crate) fn profile_for_peers(&self, service: &str) -> Option<PeerState> {
+        // Anyone in the mesh may ask, and a reason can quote the service's log.
+        let mut profile = ProfileInUse { detail: None, ..self.profiles_in_use().remove(service)? };
+        if self.trials().iter().any(|trial| trial.disrupts(service)) {
+            profile.change = ProfileChange::Trying;
+        }
+        let is_healthy = self.services().get(service).is_some_and(|status| status.healthy);
+        Some(PeerState { profile, healthy: is_healthy && self.node().phase == Phase::Running })
+    }
+
+    pub(crate) fn edit_turns(&self, edit: impl FnOnce(&mut BTreeMap<Trial, Turn>)) {
+        self.0.profiles.send_if_modified(|profiles| {
+            edit(&mut profiles.turns);
+            false
+        });
     }
 
     pub(crate) fn active(&self, service: &str) -> Option<Active> {

@@ -15,8 +15,10 @@ use orama_release::Hash;
 use orama_volume::vault::Vault;
 
 use super::*;
-use crate::revisions::{Answer, Peers, Shipped, follow, for_peers};
 use crate::services::StartService;
+use crate::settings::Shipped;
+use crate::trials::tests::{Running, until};
+use crate::trials::{Answer, Peers};
 
 const APP: &str = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\ncgroup.pids = 32\n\
                    seccomp.mode = 'audit'\nseccomp.sets = ['base']\n";
@@ -36,13 +38,14 @@ impl Peers for Others {
     }
 
     async fn ask(&self, node: Ipv4Addr, service: &str) -> Answer {
-        for_peers(&self.0.borrow()[&node], service).map_or(Answer::Absent, Answer::At)
+        self.0.borrow()[&node].profile_for_peers(service).map_or(Answer::Absent, Answer::At)
     }
 }
 
 struct Node {
     house: House,
     volume: tempfile::TempDir,
+    actors: Running<Others>,
 }
 
 fn shipped(text: &str) -> Shipped {
@@ -56,14 +59,6 @@ fn shipped(text: &str) -> Shipped {
 /// Settings with this profile in place of [`APP`], enforced.
 fn revision(text: &str) -> String {
     format!("{ENFORCE}base = '{}'\nprofile = \"\"\"\n{text}\"\"\"\n", Hash::of(APP.as_bytes()))
-}
-
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + SOON;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 async fn cluster(nodes: u8, profile: &str, limit: Duration) -> Vec<Node> {
@@ -93,14 +88,15 @@ impl Node {
         facts.statements().attach(volume.path(), Authority::Gateway);
         mesh.borrow_mut().insert(wg_ip, facts.clone());
         let all = [shipped(profile), shipped(&APP.replace("app", "other"))];
-        follow(facts, services, &all, volume.path(), Others(Rc::clone(mesh), wg_ip), limit);
+        let (settings, runs) = Running::attach(facts, services, None, &all, volume.path());
+        let actors = Running::start(settings, runs, Others(Rc::clone(mesh), wg_ip), limit, None);
         facts.set_volume_ready(true);
         house.start().await;
         house.running("other").await;
         if facts.runs_here("app") {
             house.running("app").await;
         }
-        Self { house, volume }
+        Self { house, volume, actors }
     }
 
     /// Alone, and with this release's profile.
@@ -294,4 +290,26 @@ async fn a_service_runs_only_on_its_label_also_after_a_reboot() {
     node.hears(2, "[services.ap]\nmode = 'enforce'").await;
     node.runs_in("audit").await;
     assert!(node.facts().node().alarms.iter().any(|alarm| alarm.contains("name ap, which is no service")));
+}
+
+#[actix::test]
+async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeated() {
+    let node = cluster(1, APP, LONG).await.remove(0);
+    node.hears(1, ENFORCE).await;
+    node.runs_in("enforce").await;
+    assert_eq!(node.facts().trials(), [orama_protocol::trials::Trial::Profile("app".into())]);
+    node.actors.panic_settings().await;
+    // Withdrawn, so that the trial is not repeated at once.
+    node.hears(2, "[services]").await;
+    node.actors.panic_trials().await;
+    node.runs_in("audit").await;
+    node.reaches(2, Done).await;
+    assert!(!node.path(FILE).exists() && !node.has_alarm() && node.facts().trials().is_empty());
+
+    node.hears(3, ENFORCE).await;
+    node.runs_in("enforce").await;
+    let on_trial = node.app().pid;
+    node.actors.panic_trials().await;
+    node.house.wait("app", |it| it.healthy && it.seccomp == "enforce" && it.pid != on_trial).await;
+    assert_eq!((node.in_use().change, node.path(FILE).exists()), (Trying, false));
 }

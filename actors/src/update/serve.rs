@@ -17,7 +17,6 @@ use super::{Store, chunks, readiness};
 use crate::custody::newcomers;
 use crate::facts::Facts;
 use crate::ports::Slots;
-use crate::revisions;
 
 /// Bytes a second for all of them together.
 const PACE: f64 = (16 << 20) as f64;
@@ -98,7 +97,7 @@ async fn settings(facts: web::Data<Facts>) -> HttpResponse {
 }
 
 async fn profile(facts: web::Data<Facts>, service: web::Path<String>) -> HttpResponse {
-    match revisions::for_peers(&facts, &service) {
+    match facts.profile_for_peers(&service) {
         Some(state) => HttpResponse::Ok().json(state),
         None => HttpResponse::NotFound().finish(),
     }

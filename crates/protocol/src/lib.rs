@@ -41,6 +41,7 @@ pub mod signing;
 pub mod sites;
 pub mod statement;
 pub mod states;
+pub mod trials;
 pub mod troubles;
 pub mod update;
 pub mod window;

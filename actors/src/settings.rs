@@ -1,0 +1,327 @@
+//! SettingsActor: keeps the node at the owner's settings. It publishes them, starts and stops services by `placement`,
+//! hands a new network or profile to the trials actor, and stores and reports what came of it. `machine` decides.
+//! The machine is kept outside the actor and replaced only by a complete step, so a panic loses no outcome.
+
+mod change;
+mod keeper;
+mod kept;
+mod machine;
+mod placement;
+mod profile;
+mod store;
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use actix::{Actor, ActorFutureExt, AsyncContext, AtomicResponse, Context, Handler, Message, WrapFuture};
+use futures_util::stream::{Stream, unfold};
+use orama_config::network::UplinkConfig;
+use orama_protocol::peers::is_heard;
+use orama_protocol::profiles::ProfileChange;
+use tokio::sync::watch;
+
+pub use self::change::{Change, Changes, Run, Runs};
+pub(crate) use self::change::{Kind, Outcome};
+pub use self::keeper::Keeper;
+use self::keeper::NetworkReport;
+use self::machine::{Latest, Machine};
+use self::placement::Release;
+pub use self::profile::Shipped;
+use self::profile::{Profile, ProfileReport};
+pub use self::store::BootPartition;
+use self::store::{KEPT_FILE, profile_file};
+use crate::describe;
+use crate::facts::Facts;
+use crate::lifecycle::machine::Phase;
+use crate::ports::{Console, Uplink};
+use crate::services::ServicesActor;
+use crate::supervise::{Link, lock};
+use crate::wg::{GetWireguard, WgActor};
+
+/// A locked node that hears no peer for this many trial limits switches to its other network.
+const LOCKED_LIMITS: u32 = 5;
+const RETRY: Duration = Duration::from_secs(60);
+/// Between two checks of a promoted node for the cluster secret.
+const PROMOTION_POLL: Duration = Duration::from_secs(1);
+
+/// Applies the latest settings and the outcomes of trials. Answered when they are reported.
+#[derive(Clone, Message)]
+#[rtype(result = "()")]
+pub(crate) struct Reconcile;
+
+/// The roles of the nodes may have changed.
+#[derive(Clone, Message)]
+#[rtype(result = "()")]
+struct Place;
+
+/// The machine's network, for both actors: the settings actor switches it before unlock, the trials actor after.
+#[derive(Clone)]
+pub struct Network {
+    pub(crate) uplink: Rc<dyn Uplink>,
+    console: Arc<dyn Console>,
+    wg: Link<WgActor>,
+    pub(crate) limit: Duration,
+}
+
+/// What each generation of the actor starts from.
+pub struct Setup {
+    pub(crate) facts: Facts,
+    pub(crate) services: Link<ServicesActor>,
+    pub partition: Option<Arc<dyn BootPartition>>,
+    pub network: Option<Network>,
+    /// The pause after a failed write.
+    pub(crate) retry: Duration,
+    pub(crate) changes: watch::Sender<Changes>,
+    runs: watch::Receiver<Runs>,
+    state: State,
+}
+
+/// What outlives the actor.
+#[derive(Clone)]
+struct State {
+    machine: Arc<Mutex<Machine>>,
+    release: Arc<Release>,
+}
+
+pub struct SettingsActor {
+    setup: Rc<Setup>,
+    /// Whether a timer is set to write again, and one to place the services again.
+    is_retrying: bool,
+    is_polling: bool,
+}
+
+impl State {
+    fn load(&self, facts: &Facts) {
+        let (root, (latest, node_id)) = (&self.release.volume_root, inputs(facts));
+        self.step(|machine| {
+            if let Some(keeper) = &mut machine.keeper {
+                keeper.load(store::read(root, KEPT_FILE));
+                facts.set_settings(keeper.resolve(&latest, &node_id));
+            }
+            for profile in &mut machine.profiles {
+                profile.load(store::read(root, &profile_file(profile.name())));
+                facts.set_active(profile.active.clone());
+            }
+        });
+        self.release.publish(facts, &latest.settings);
+    }
+
+    fn step<T>(&self, step: impl FnOnce(&mut Machine) -> T) -> T {
+        let mut machine = lock(&self.machine).clone();
+        let result = step(&mut machine);
+        *lock(&self.machine) = machine;
+        result
+    }
+}
+
+/// The latest settings, and this node's id.
+fn inputs(facts: &Facts) -> (Latest, String) {
+    let node_id = facts.variables().map(|variables| variables.node_id).unwrap_or_default();
+    (Latest::of(facts.statements().statement(Latest::KIND)), node_id)
+}
+
+/// One `message` now and one after each change, each held back until the volume is ready.
+pub(crate) fn on_change<T, M: Clone>(
+    facts: &Facts,
+    mut changes: watch::Receiver<T>,
+    message: M,
+) -> impl Stream<Item = M> + use<T, M> {
+    changes.mark_changed();
+    unfold((changes, facts.watch(), message), async |(mut changes, mut node, message)| {
+        changes.changed().await.ok()?;
+        node.wait_for(|node| node.volume_ready).await.ok()?;
+        Some((message.clone(), (changes, node, message)))
+    })
+}
+
+impl Network {
+    /// `limit` is how long peers may take to answer on a new network.
+    pub fn new(
+        uplink: Rc<dyn Uplink>,
+        console: Arc<dyn Console>,
+        wg: Link<WgActor>,
+        limit: Duration,
+    ) -> Self {
+        Self { uplink, console, wg, limit }
+    }
+
+    /// `why` is for the console.
+    pub(crate) fn switch(&self, why: &str, network: UplinkConfig) {
+        let text = kept::describe_network(&network);
+        self.uplink.apply(network);
+        self.console.line(&format!("settings: {why} {text}"));
+    }
+}
+
+impl Setup {
+    /// Call it before the volume is ready. The stored settings then take effect at unlock, before any service starts.
+    pub fn attach(
+        facts: &Facts,
+        services: &Link<ServicesActor>,
+        keeper: Option<Keeper>,
+        shipped: &[Shipped],
+        volume_root: &Path,
+        runs: watch::Receiver<Runs>,
+    ) -> Self {
+        let release = Arc::new(Release::new(shipped, volume_root));
+        let profiles = shipped.iter().map(|shipped| {
+            let profile = Profile::new(shipped.clone(), release.pinned[&shipped.policy.name].clone());
+            facts.add_profile(Arc::clone(&shipped.release), profile.active.clone());
+            profile
+        });
+        let machine = Arc::new(Mutex::new(Machine { keeper, profiles: profiles.collect() }));
+        let state = State { machine, release };
+        let loaded = state.clone();
+        facts.on_volume_ready(move |facts| loaded.load(facts));
+        let (facts, services, changes) = (facts.clone(), services.clone(), watch::Sender::default());
+        Self { facts, services, partition: None, network: None, retry: RETRY, changes, runs, state }
+    }
+
+    /// Whichever of two networks works keeps the node reachable, as after a move to an address that did not work before.
+    async fn alternate_while_locked(self: Rc<Self>) {
+        let has_other =
+            lock(&self.state.machine).keeper.as_ref().is_some_and(|keeper| keeper.other.is_some());
+        let Some(network) = self.network.as_ref().filter(|_| has_other) else { return };
+        let (mut node, pause) = (self.facts.watch(), LOCKED_LIMITS * network.limit);
+        while tokio::time::timeout(pause, node.wait_for(|it| it.volume_ready)).await.is_err() {
+            let mesh = network.wg.ask(GetWireguard).await;
+            let hears = matches!(mesh, Ok(Ok(mesh)) if mesh.peers.iter().any(is_heard));
+            // A node that has left still has its files on the boot partition, and may be enrolling again.
+            let now = self.facts.node();
+            let is_locked = now.identity.is_some() && now.phase != Phase::Provisioning && !now.volume_ready;
+            if is_locked
+                && !hears
+                && let Some(other) = self.state.step(|machine| machine.keeper.as_mut().map(Keeper::alternate))
+            {
+                network.switch("no peer answers; trying", other);
+            }
+        }
+    }
+
+    /// Writes both files even if one fails: with a full volume, the next boot still needs its network.
+    async fn report_network(
+        &self,
+        NetworkReport { for_volume, for_partition, mut in_use }: NetworkReport,
+    ) -> bool {
+        let partition = self.partition.clone();
+        let written = self.write(move |root| {
+            let Some(partition) = partition else { return Ok(()) };
+            let in_volume = store::write(root, KEPT_FILE, &Some(for_volume));
+            store::write_partition(&*partition, &for_partition)?;
+            in_volume.map_err(|why| format!("cannot store the settings: {why}"))
+        });
+        let failure = written.await.err();
+        in_use.problems.extend(failure.clone());
+        match in_use.problems.first() {
+            Some(problem) => {
+                self.facts.set_alarm("settings", &format!("{problem}; see `orama config status`"))
+            }
+            None => self.facts.clear_alarm("settings"),
+        }
+        self.facts.set_settings_in_use(in_use);
+        failure.is_none()
+    }
+
+    async fn report_profile(
+        &self,
+        ProfileReport { service, stored, sequence, change, detail }: ProfileReport,
+    ) -> bool {
+        let (file, alarm) = (profile_file(&service), format!("profile-{service}"));
+        let written = self.write(move |root| store::write(root, &file, &stored)).await;
+        let failure = written.err().map(|why| format!("{why}, so a reboot would repeat the trial"));
+        // A node that was stopped has nothing to add to the alarm of the one that reverted.
+        let has_failed = matches!(change, ProfileChange::Reverted | ProfileChange::Refused);
+        match detail.as_ref().filter(|_| has_failed).or(failure.as_ref()) {
+            Some(why) => {
+                let text =
+                    format!("settings of {service} ({}): {why}; see `orama service status`", change.as_str());
+                self.facts.set_alarm(&alarm, &text);
+            }
+            None => self.facts.clear_alarm(&alarm),
+        }
+        self.facts.set_progress(&service, sequence, change, detail.or(failure.clone()));
+        failure.is_none()
+    }
+
+    async fn write(
+        &self,
+        write: impl FnOnce(&Path) -> Result<(), String> + Send + 'static,
+    ) -> Result<(), String> {
+        let root = self.state.release.volume_root.clone();
+        orama_runtime::blocking(move || write(&root)).await.map_err(|error| describe(&error))?
+    }
+}
+
+impl SettingsActor {
+    pub fn new(setup: Rc<Setup>) -> Self {
+        Self { setup, is_retrying: false, is_polling: false }
+    }
+}
+
+impl Actor for SettingsActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, context: &mut Self::Context) {
+        let facts = &self.setup.facts;
+        context.add_message_stream(on_change(facts, facts.statements().changes(), Reconcile));
+        context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
+        context.spawn(Rc::clone(&self.setup).alternate_while_locked().into_actor(self));
+    }
+}
+
+impl Handler<Place> for SettingsActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Place, context: &mut Self::Context) {
+        let Setup { facts, services, state, .. } = &*self.setup;
+        if facts.node().volume_ready && !state.release.apply(facts, services, &inputs(facts).0.settings) {
+            facts.raise_alarm("cannot start or stop a service as the settings say; reboot this node");
+        }
+        if placement::awaits_secret(facts) && !std::mem::replace(&mut self.is_polling, true) {
+            context.run_later(PROMOTION_POLL, |actor, context| {
+                actor.is_polling = false;
+                context.notify(Place);
+            });
+        }
+    }
+}
+
+impl Handler<Reconcile> for SettingsActor {
+    type Result = AtomicResponse<Self, ()>;
+
+    fn handle(&mut self, _: Reconcile, context: &mut Self::Context) -> Self::Result {
+        self.handle(Place, context);
+        let (setup, (latest, node_id)) = (Rc::clone(&self.setup), inputs(&self.setup.facts));
+        let is_worker = setup.facts.is_worker(&node_id);
+        let plan =
+            setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));
+        plan.settings.into_iter().for_each(|settings| setup.facts.set_settings(settings));
+        setup.changes.send_replace(plan.changes);
+        let reported = async move {
+            let mut is_stored = true;
+            // The volume may have been closed during a trial. Its mount point must stay empty.
+            if setup.facts.node().volume_ready {
+                if let Some(report) = plan.network {
+                    is_stored &= setup.report_network(report).await;
+                }
+                for report in plan.profiles {
+                    is_stored &= setup.report_profile(report).await;
+                }
+            }
+            is_stored
+        };
+        AtomicResponse::new(Box::pin(reported.into_actor(self).map(|is_stored, actor, context| {
+            if !is_stored && !std::mem::replace(&mut actor.is_retrying, true) {
+                context.run_later(actor.setup.retry, |actor, context| {
+                    actor.is_retrying = false;
+                    context.notify(Reconcile);
+                });
+            }
+        })))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

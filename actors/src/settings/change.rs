@@ -1,0 +1,60 @@
+//! What the settings and trials actors exchange, each through one `watch` channel: the changes that need a trial, and
+//! the trials that have begun. A channel keeps its value when an actor panics, so no outcome is lost.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use orama_config::network::UplinkConfig;
+use orama_protocol::trials::Trial;
+
+use super::profile::Stored;
+use crate::facts::Active;
+
+/// Written by the settings actor.
+pub type Changes = BTreeMap<Trial, Change>;
+/// Written by the trials actor. An entry stays until the settings actor has taken its outcome.
+pub type Runs = BTreeMap<Trial, Run>;
+
+#[derive(Clone)]
+pub struct Change {
+    /// Of the settings.
+    pub(crate) sequence: u64,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Clone)]
+pub(crate) enum Kind {
+    /// `is_retry`: no peer answered at the last attempt.
+    Network { old: UplinkConfig, new: UplinkConfig, is_retry: bool },
+    /// `stored` is what the service's file holds once the trial has passed.
+    Profile { old: Active, new: Active, stored: Stored },
+}
+
+#[derive(Clone)]
+pub struct Run {
+    pub(crate) change: Change,
+    /// `None` while the trial runs.
+    pub(crate) outcome: Option<Outcome>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Confirmed,
+    /// With the reason.
+    Reverted(String),
+    /// Not tried, because these settings failed on that node.
+    Stopped(Ipv4Addr),
+    /// No peer could have confirmed the network, so nothing was changed.
+    Alone,
+    /// Undone without a verdict, and to be repeated.
+    Interrupted,
+}
+
+impl Change {
+    pub(crate) fn trial(&self) -> Trial {
+        match &self.kind {
+            Kind::Network { .. } => Trial::Network,
+            Kind::Profile { new, .. } => Trial::Profile(new.policy.name.clone()),
+        }
+    }
+}

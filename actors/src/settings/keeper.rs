@@ -1,0 +1,134 @@
+//! Keeps a node's network, update URL, window and channel through updates and rollbacks, and decides which network it
+//! uses or tries. Pure. What is needed before unlock is on the boot partition, which earlier releases leave alone.
+//! That copy is not authenticated; after unlock, the volume corrects it.
+
+use std::net::Ipv4Addr;
+
+use orama_config::network::UplinkConfig;
+use orama_config::settings::Settings;
+use orama_protocol::statement::{NetworkChange, Progress, SettingsInUse};
+
+use super::change::{Change, Kind, Outcome};
+use super::kept::{Kept, Next, describe_network};
+use super::machine::Latest;
+
+#[derive(Clone)]
+pub struct Keeper {
+    /// False without a boot partition: nothing is stored, and the network never changes.
+    pub(super) is_durable: bool,
+    pub(super) image: Kept,
+    /// What the seed names in this boot.
+    pub(super) seed: Option<UplinkConfig>,
+    /// The network in use, apart from a trial.
+    pub(super) running: UplinkConfig,
+    /// The network to try if no peer answers before unlock.
+    pub(super) other: Option<UplinkConfig>,
+    pub(super) next: Option<Next>,
+    /// The revision whose network is not tried, and the node on which it failed.
+    pub(super) stopped: Option<(u64, Ipv4Addr)>,
+    /// As this boot began, and then as the volume has it.
+    pub(super) kept: Kept,
+}
+
+pub(super) struct NetworkReport {
+    pub for_volume: Kept,
+    pub for_partition: Kept,
+    pub in_use: SettingsInUse,
+}
+
+impl Keeper {
+    /// Before unlock: returns the other network, which is in use from now on.
+    pub(super) fn alternate(&mut self) -> UplinkConfig {
+        if let Some(other) = &mut self.other {
+            std::mem::swap(other, &mut self.running);
+        }
+        self.running.clone()
+    }
+
+    /// At unlock.
+    pub(super) fn load(&mut self, in_volume: Option<Kept>) {
+        let kept = in_volume.filter(|_| self.is_durable).unwrap_or_else(|| self.kept.clone());
+        self.kept = Kept { next: None, time: None, hold_down_seconds: None, ..kept }.or_image(&self.image);
+        if let Some(seed) = self.kept.changed_seed(self.seed.as_ref()) {
+            if seed == self.running {
+                (self.kept.network, self.kept.original) = (seed.clone(), None);
+            }
+            self.kept.seed = Some(seed);
+        }
+    }
+
+    /// The settings with all layers applied.
+    pub(super) fn resolve(&self, latest: &Latest, node_id: &str) -> Settings {
+        latest.settings.clone().for_node(node_id, self.kept.update())
+    }
+
+    pub(super) fn conclude(&mut self, change: &Change, outcome: Outcome) {
+        let (sequence, Kind::Network { new, .. }) = (change.sequence, &change.kind) else { return };
+        let next = Next { network: new.clone(), sequence, boots: 0, failed: false, why: None };
+        match outcome {
+            Outcome::Confirmed => {
+                self.kept.confirm(new);
+                (self.running, self.next) = (next.network, None);
+            }
+            Outcome::Reverted(why) => self.next = Some(Next { failed: true, why: Some(why), ..next }),
+            Outcome::Stopped(node) => (self.stopped, self.next) = (Some((sequence, node)), None),
+            Outcome::Alone => self.next = Some(next),
+            Outcome::Interrupted => {}
+        }
+    }
+
+    /// `settings` are the resolved ones.
+    pub(super) fn plan(&mut self, latest: &Latest, settings: &Settings) -> (NetworkReport, Option<Change>) {
+        let (sequence, mut problems, own) =
+            (latest.sequence, latest.problems.clone(), self.kept.own_network());
+        let wanted = match settings.network.as_ref().map(|keys| keys.over(own)) {
+            Some(_) if !self.is_durable => {
+                Err("ignoring [network]: a development node uses the host's".into())
+            }
+            // Settings that are lost, or not understood in full, are no reason to change the network.
+            _ if sequence == 0 || !problems.is_empty() => Ok(self.kept.network.clone()),
+            Some(wanted) => wanted,
+            None => Ok(own.clone()),
+        };
+        let new = wanted.unwrap_or_else(|problem| {
+            problems.push(problem);
+            self.kept.network.clone()
+        });
+        let network = self.compare(sequence, &new, &mut problems);
+        let needs_trial = matches!(network, NetworkChange::Pending | NetworkChange::NextBoot);
+        let in_use = SettingsInUse {
+            network: describe_network(&self.running),
+            next_network: needs_trial.then(|| describe_network(&new)),
+            update_url: settings.update.url(None),
+            update_window: settings.update.window(None).map(|window| window.to_string()),
+            update_channel: settings.update.channel(orama_release::DEFAULT_CHANNEL),
+            problems,
+            progress: Some(Progress { sequence, network }),
+        };
+        let for_partition = self.kept.for_next_boot(&self.running, self.next.clone(), settings);
+        let kind = Kind::Network { old: self.running.clone(), new, is_retry: self.next.is_some() };
+        let report = NetworkReport { for_volume: self.kept.clone(), for_partition, in_use };
+        (report, needs_trial.then_some(Change { sequence, kind }))
+    }
+
+    fn compare(&mut self, sequence: u64, wanted: &UplinkConfig, problems: &mut Vec<String>) -> NetworkChange {
+        let is_new = *wanted != self.running;
+        self.next.take_if(|next| !is_new || next.network != *wanted || next.sequence != sequence);
+        if !is_new {
+            self.kept.confirm(wanted);
+            return NetworkChange::Done;
+        }
+        let [new, old] = [wanted, &self.running].map(describe_network);
+        if let Some(next) = self.next.as_mut().filter(|next| next.failed || next.boots > 0) {
+            (next.failed, next.boots) = (true, 0);
+            let why = next.why.as_deref().unwrap_or("the node did not unlock");
+            problems.push(format!("with network {new}, {why}; the node went back to {old}"));
+            return NetworkChange::Reverted;
+        }
+        if let Some((_, node)) = self.stopped.filter(|(stopped, _)| *stopped == sequence) {
+            problems.push(format!("network {new} is not tried, because the change failed at node-{node}"));
+            return NetworkChange::Stopped;
+        }
+        if self.next.is_some() { NetworkChange::NextBoot } else { NetworkChange::Pending }
+    }
+}

@@ -1,0 +1,92 @@
+//! Compares the owner's settings with what the node uses, and decides what to publish, try, store and report. Pure.
+//! `keeper` decides for the network and the node's own values, `profile` for one service.
+//!
+//! ```text
+//! settings ─► valid ─► waiting ─► trial ─► confirmed ─► stored: done
+//!               └─► refused │       └─► reverted
+//!                           └─ it failed on another node ─► stopped
+//! ```
+
+use orama_config::settings::{Document, Settings};
+use orama_protocol::statement::{Body as _, OwnerStatement};
+use orama_protocol::trials::Trial;
+
+use super::change::{Changes, Runs};
+use super::keeper::{Keeper, NetworkReport};
+use super::profile::{Profile, ProfileReport};
+use crate::describe;
+
+#[derive(Clone)]
+pub(super) struct Machine {
+    /// `None` where only profiles follow the settings.
+    pub keeper: Option<Keeper>,
+    pub profiles: Vec<Profile>,
+}
+
+/// The owner's latest settings.
+#[derive(Default)]
+pub(super) struct Latest {
+    /// 0 if there are none, or they are lost.
+    pub sequence: u64,
+    pub cluster: String,
+    pub settings: Settings,
+    /// What this release does not understand.
+    pub problems: Vec<String>,
+}
+
+/// The actions of one step. Each report is published after its files are written.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// With all layers applied.
+    pub settings: Option<Settings>,
+    pub changes: Changes,
+    pub network: Option<NetworkReport>,
+    pub profiles: Vec<ProfileReport>,
+}
+
+impl Latest {
+    pub const KIND: &str = Document::KIND;
+
+    pub fn of(statement: Option<OwnerStatement>) -> Self {
+        let Some(statement) = statement else { return Self::default() };
+        let (settings, problems) = match Document::of(&statement) {
+            Ok(document) => document.lenient(),
+            Err(error) => (Settings::default(), vec![describe(&error)]),
+        };
+        Self { sequence: statement.sequence, cluster: statement.cluster, settings, problems }
+    }
+}
+
+impl Machine {
+    /// Repeating a step changes nothing. Newer settings do not interrupt a trial: it ends on a network or a profile
+    /// that is known to work, and they apply from there.
+    pub fn step(&mut self, latest: &Latest, node_id: &str, is_worker: bool, runs: &Runs) -> Plan {
+        let is_running = |trial: &Trial| runs.get(trial).is_some_and(|run| run.outcome.is_none());
+        let ended = |trial: &Trial| runs.get(trial).and_then(|run| Some((&run.change, run.outcome.clone()?)));
+        let (mut plan, mut changes) = (Plan::default(), Vec::new());
+        if let Some(keeper) = &mut self.keeper {
+            let settings = plan.settings.insert(keeper.resolve(latest, node_id));
+            if let Some((change, outcome)) = ended(&Trial::Network) {
+                keeper.conclude(change, outcome);
+            }
+            if !is_running(&Trial::Network) {
+                let (report, change) = keeper.plan(latest, settings);
+                plan.network = Some(report);
+                changes.extend(change);
+            }
+        }
+        for profile in &mut self.profiles {
+            let trial = Trial::Profile(profile.name().into());
+            if let Some((change, outcome)) = ended(&trial) {
+                profile.conclude(change, outcome);
+            }
+            if !is_running(&trial) {
+                let (report, change) = profile.plan(latest, node_id, is_worker);
+                plan.profiles.push(report);
+                changes.extend(change);
+            }
+        }
+        plan.changes = changes.into_iter().map(|change| (change.trial(), change)).collect();
+        plan
+    }
+}

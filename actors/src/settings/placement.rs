@@ -1,0 +1,147 @@
+//! On which nodes each service runs: on the control plane unless the settings turn it off, on a worker only if they
+//! assign it. A service that no longer runs here is stopped at once and keeps its data, but a member of a Raft group
+//! runs on until `service::retire` has taken it out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use orama_config::settings::Settings;
+use orama_config::settings::services::Service;
+use orama_policy::Policy;
+use orama_protocol::roles::{CONTROL_PLANE_SECRETS, GATEWAY, NodeRole};
+
+use super::profile::Shipped;
+use crate::facts::Facts;
+use crate::placement::Placement;
+use crate::roles;
+use crate::service::seat::Seat;
+use crate::services::{RestartServiceBecause, ServicesActor, StartService, StopService};
+use crate::supervise::Link;
+
+const ALARM: &str = "services";
+
+/// The services of the release, and the volume with their state.
+pub(super) struct Release {
+    policies: Vec<Arc<Policy>>,
+    /// Every service, and why it cannot be turned off.
+    pub pinned: BTreeMap<String, Option<String>>,
+    pub volume_root: PathBuf,
+}
+
+/// By their names. The agent uses the service's own for its group.
+fn secrets(policy: &Policy) -> BTreeSet<String> {
+    let own = policy.cluster.membership.as_ref().map(|_| policy.name.as_str());
+    policy.secrets().into_iter().chain(own).map(str::to_owned).collect()
+}
+
+fn controls_cluster(policy: &Policy) -> bool {
+    secrets(policy).iter().chain([&policy.name]).any(|name| CONTROL_PLANE_SECRETS.contains(&name.as_str()))
+}
+
+fn is_assigned(settings: &Settings, node_id: &str, policy: &Policy) -> bool {
+    settings.assigns(node_id, &policy.name) && !controls_cluster(policy)
+}
+
+/// Whether these settings would run the service on that node as a worker.
+pub(super) fn runs_on_worker(settings: &Settings, node_id: &str, policy: &Policy) -> bool {
+    Placement::ON_EVERY_NODE.contains(&policy.name.as_str()) || is_assigned(settings, node_id, policy)
+}
+
+/// A promoted node stays a worker until it has the cluster secret.
+pub(super) fn awaits_secret(facts: &Facts) -> bool {
+    facts.is_own_role(NodeRole::Worker) && roles::own_appointment(facts) == Some(NodeRole::ControlPlane)
+}
+
+impl Release {
+    pub fn new(shipped: &[Shipped], volume_root: &Path) -> Self {
+        let off = Service { run: Some(false), ..Service::default() };
+        let policies: Vec<_> = shipped.iter().map(|shipped| Arc::clone(&shipped.policy)).collect();
+        let why = |policy: &Policy| {
+            let mut users = policies.iter().filter(|other| other.after.contains(&policy.name));
+            let user = users.find(|other| off.check_placement(other).is_err());
+            let needed = user.map(|user| format!("cannot turn off {}: {} needs it", policy.name, user.name));
+            off.check_placement(policy).err().or(needed)
+        };
+        let pinned = policies.iter().map(|policy| (policy.name.clone(), why(policy))).collect();
+        Self { policies, pinned, volume_root: volume_root.into() }
+    }
+
+    fn place(&self, settings: &Settings, workers: BTreeSet<String>) -> Placement {
+        let named: BTreeSet<&String> =
+            settings.members.values().flatten().chain(settings.node.keys()).collect();
+        let place = |(name, _): (&String, _)| {
+            let runs = |node_id: &str| settings.service_on(node_id, name).run != Some(false);
+            let usual = runs("");
+            let others = named.iter().filter(|node_id| runs(node_id) != usual);
+            (name.clone(), (usual, others.map(|node_id| (*node_id).clone()).collect()))
+        };
+        let assign = |node_id: &&String| {
+            let own = self.policies.iter().filter(|it| is_assigned(settings, node_id, it));
+            ((*node_id).clone(), own.map(|policy| (policy.name.clone(), secrets(policy))).collect())
+        };
+        Placement {
+            control_plane: self.pinned.iter().filter(|(_, why)| why.is_none()).map(place).collect(),
+            workers,
+            assigned: named.iter().map(assign).collect(),
+            retiring: BTreeSet::new(),
+        }
+    }
+
+    /// Starts and stops services. False if the services actor did not take a message.
+    pub fn apply(&self, facts: &Facts, services: &Link<ServicesActor>, settings: &Settings) -> bool {
+        let before: Vec<bool> = self.pinned.keys().map(|name| facts.runs_here(name)).collect();
+        let forwarded = facts.forwards_only(GATEWAY);
+        self.publish(facts, settings);
+        let mut is_sent = true;
+        for (name, ran) in self.pinned.keys().cloned().zip(before) {
+            let sent = match (ran, facts.runs_here(&name)) {
+                (true, false) => services.tell(StopService { name }),
+                (false, true) => services.tell(StartService { name }),
+                (true, true) if name == GATEWAY && forwarded != facts.forwards_only(GATEWAY) => {
+                    services.tell(RestartServiceBecause { name, why: "the node's role changed".into() })
+                }
+                (true, true) | (false, false) => Ok(()),
+            };
+            is_sent &= sent.is_ok();
+        }
+        is_sent
+    }
+
+    pub fn publish(&self, facts: &Facts, settings: &Settings) {
+        let node_id = facts.variables().map(|variables| variables.node_id).unwrap_or_default();
+        let mut placement = self.place(settings, roles::workers(facts, &self.volume_root));
+        let is_worker = placement.workers.contains(&node_id);
+        let is_retiring = |policy: &&Arc<Policy>| {
+            policy.cluster.membership.is_some()
+                && !placement.runs_on(&node_id, &policy.name)
+                && Seat::of(&policy.name, &self.volume_root).may_be_member()
+        };
+        let retiring = self.policies.iter().filter(is_retiring).map(|policy| policy.name.clone()).collect();
+        placement.retiring = retiring;
+        facts.set_placement(placement);
+        facts.statements().take_secrets(!is_worker);
+
+        let is_refused = |it: &&Arc<Policy>| {
+            settings.assigns(&node_id, &it.name) && !runs_on_worker(settings, &node_id, it)
+        };
+        let refused = self.policies.iter().filter(|_| is_worker).find(is_refused).map(|policy| {
+        format!(
+            "cannot run {} on a worker: it uses a secret of the control plane; promote the node, or change \
+             [services] with `orama config apply`",
+            policy.name
+        )
+    });
+        let own = settings.clone().for_node(&node_id, Default::default()).services.0;
+        // Turning off a service before the release that brings it is no mistake.
+        let unknown = own.iter().find(|(name, it)| !self.pinned.contains_key(*name) && it.run != Some(false));
+        let unknown = unknown.map(|(name, _)| {
+            let next = "change [services] with `orama config apply`, or install the release that has it";
+            format!("the settings name {name}, which is no service of this node; {next}")
+        });
+        match refused.or(unknown) {
+            Some(problem) => facts.set_alarm(ALARM, &problem),
+            None => facts.clear_alarm(ALARM),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Decides which profile one service should have. Pure. A new mode or revision is stored only after its trial, so a
+//! power cut boots the previous profile. What is stored is verified again at each boot, against the release and the
+//! signers of that boot.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use orama_config::settings::services::{Resolved, Service};
+use orama_policy::Policy;
+use orama_protocol::node_id;
+use orama_protocol::profiles::{ProfileChange, ReleaseProfile};
+use serde::{Deserialize, Serialize};
+
+use super::change::{Change, Kind, Outcome};
+use super::machine::Latest;
+use super::placement::runs_on_worker;
+use crate::facts::Active;
+
+/// A service of the running release.
+#[derive(Clone)]
+pub struct Shipped {
+    pub policy: Arc<Policy>,
+    pub release: Arc<ReleaseProfile>,
+}
+
+/// `profile-NAME.json` in the agent's directory of the volume.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stored {
+    /// The cluster id that the signatures name.
+    cluster: String,
+    /// The settings of the last profile that passed its trial.
+    confirmed: Service,
+    /// The revision of the settings whose trial failed, and why. Another revision tries again.
+    reverted: Option<(u64, String)>,
+}
+
+#[derive(Clone)]
+pub(super) struct Profile {
+    shipped: Shipped,
+    /// Why the service cannot be turned off.
+    pinned: Option<String>,
+    /// The profile in use, apart from a trial.
+    pub active: Active,
+    stored: Stored,
+    /// The revision that is not tried, and the node on which it failed.
+    stopped: Option<(u64, Ipv4Addr)>,
+}
+
+pub(super) struct ProfileReport {
+    pub service: String,
+    pub stored: Stored,
+    pub sequence: u64,
+    pub change: ProfileChange,
+    pub detail: Option<String>,
+}
+
+impl Shipped {
+    fn unrevised(&self) -> Active {
+        Active { policy: Arc::clone(&self.policy), revision: None }
+    }
+
+    /// Also says whether the release has superseded the revision.
+    fn verify(&self, wanted: &Service, cluster: &str) -> Result<(Active, bool), String> {
+        if wanted.mode.is_none() && wanted.profile.is_none() {
+            return Ok((self.unrevised(), false));
+        }
+        let resolved = wanted.resolve(&self.release, cluster)?;
+        resolved.check_signatures(&self.release, &wanted.signatures)?;
+        let Resolved { policy, revision, superseded, .. } = resolved;
+        Ok((Active { policy: Arc::new(policy), revision }, superseded))
+    }
+}
+
+impl Profile {
+    pub fn new(shipped: Shipped, pinned: Option<String>) -> Self {
+        Self { active: shipped.unrevised(), shipped, pinned, stored: Stored::default(), stopped: None }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.shipped.policy.name
+    }
+
+    /// At unlock. A revision that this release no longer accepts does not take `enforce` with it.
+    pub fn load(&mut self, stored: Stored) {
+        let mode = Service { mode: stored.confirmed.mode, ..Service::default() };
+        let verify = |wanted| self.shipped.verify(wanted, &stored.cluster);
+        let verified = verify(&stored.confirmed).or_else(|_| verify(&mode));
+        self.active = verified.map_or_else(|_| self.shipped.unrevised(), |(active, _)| active);
+        self.stored = stored;
+    }
+
+    pub fn conclude(&mut self, change: &Change, outcome: Outcome) {
+        let Kind::Profile { new, stored, .. } = &change.kind else { return };
+        match outcome {
+            Outcome::Confirmed => (self.active, self.stored) = (new.clone(), stored.clone()),
+            Outcome::Reverted(why) => self.stored.reverted = Some((change.sequence, why)),
+            Outcome::Stopped(node) => self.stopped = Some((change.sequence, node)),
+            Outcome::Alone | Outcome::Interrupted => {}
+        }
+    }
+
+    pub fn plan(
+        &mut self,
+        latest: &Latest,
+        node_id: &str,
+        is_worker: bool,
+    ) -> (ProfileReport, Option<Change>) {
+        let (sequence, compared) = (latest.sequence, self.compare(latest, node_id, is_worker));
+        let (change, detail) = compared.as_ref().err().cloned().unwrap_or((ProfileChange::Waiting, None));
+        let (service, stored) = (self.name().into(), self.stored.clone());
+        let report = ProfileReport { service, stored, sequence, change, detail };
+        (report, compared.ok().map(|kind| Change { sequence, kind }))
+    }
+
+    /// What to try, or else how the service ends up under these settings, and why.
+    fn compare(
+        &mut self,
+        latest: &Latest,
+        own: &str,
+        is_worker: bool,
+    ) -> Result<Kind, (ProfileChange, Option<String>)> {
+        let refused = |why: String| (ProfileChange::Refused, Some(why));
+        // Settings that are lost are no reason to change a profile.
+        if latest.sequence == 0 {
+            return Err((ProfileChange::Done, None));
+        }
+        let mut wanted = latest.settings.service_on(own, self.name());
+        let is_turned_off = wanted.run.take() == Some(false);
+        if let Some(why) = self.pinned.clone().filter(|_| is_turned_off && !is_worker) {
+            return Err(refused(why));
+        }
+        let is_off = match is_worker {
+            true => !runs_on_worker(&latest.settings, own, &self.shipped.policy),
+            false => is_turned_off,
+        };
+        let (new, superseded) = self.shipped.verify(&wanted, &latest.cluster).map_err(refused)?;
+        let note =
+            superseded.then(|| "the revision is for another release's profile, and is ignored".to_owned());
+        let (is_new, is_understood) = (!new.is(&self.active), latest.problems.is_empty());
+        if is_new && !is_understood {
+            return Err(refused("this release does not understand all of the settings".into()));
+        }
+        if !is_understood || is_new && is_off {
+            return Err((ProfileChange::Done, note));
+        }
+        // A rollback would start a superseded revision, so it is kept only if it has passed a trial here.
+        let confirmed = &self.stored.confirmed;
+        if superseded && (&wanted.profile, &wanted.base) != (&confirmed.profile, &confirmed.base) {
+            (wanted.profile, wanted.base) = (None, None);
+        }
+        let cluster = if wanted == Service::default() { String::new() } else { latest.cluster.clone() };
+        let stored = Stored { cluster, confirmed: wanted, reverted: None };
+        if !is_new {
+            self.stored = stored;
+            return Err((ProfileChange::Done, note));
+        }
+        match (self.stored.reverted.clone(), self.stopped) {
+            (Some((sequence, why)), _) if sequence == latest.sequence => {
+                Err((ProfileChange::Reverted, Some(why)))
+            }
+            (_, Some((sequence, node))) if sequence == latest.sequence => {
+                Err((ProfileChange::Stopped, Some(format!("the change failed on {}", node_id(node)))))
+            }
+            _ => Ok(Kind::Profile { old: self.active.clone(), new, stored }),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads and writes what the settings leave on the boot partition and in the volume. Every call blocks.
+
+use std::path::Path;
+use std::time::Duration;
+
+use orama_config::Config;
+use orama_config::network::UplinkConfig;
+use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::keeper::Keeper;
+use super::kept::{Kept, describe_network};
+use crate::describe;
+use crate::facts::Facts;
+use crate::ports::Console;
+
+pub(super) const KEPT_FILE: &str = "settings.json";
+/// Twice a statement's body, for escapes, and room for a reason.
+const FILE_LIMIT_BYTES: usize = 96 * 1024;
+
+pub trait BootPartition: Send + Sync {
+    /// The settings file, if there is one.
+    fn read(&self) -> Result<Option<Vec<u8>>, String>;
+    fn write(&self, bytes: &[u8]) -> Result<(), String>;
+    /// The verified `agent.toml` of the release in the other slot, if there is one.
+    fn previous_config(&self) -> Result<Option<Config>, String>;
+}
+
+impl Keeper {
+    /// Before the network starts: puts the node's own values into `config`. `seed` is the network that a seed names.
+    /// Whatever fails here, the node boots.
+    pub fn boot(
+        partition: Option<&dyn BootPartition>,
+        config: &mut Config,
+        seed: Option<&UplinkConfig>,
+        facts: &Facts,
+        console: &dyn Console,
+    ) -> Self {
+        let (image, say) =
+            (Kept::of_image(config), |text: &String| console.line(&format!("settings: {text}")));
+        let mut on_partition = partition.and_then(|it| read_partition(it).inspect_err(say).ok().flatten());
+        // The first boot after a release that kept nothing. Nothing that grants trust is imported.
+        let imported = || {
+            let previous = partition?.previous_config().inspect_err(|why| {
+                let next = "check `orama config status`, and set what differs with `orama config apply`";
+                let text = format!("cannot import the previous release's settings: {why}; {next}");
+                facts.set_alarm_for("settings-import", &text, Duration::from_secs(24 * 3600));
+            });
+            previous.ok()?.as_ref().map(Kept::of_image)
+        };
+        let mut kept =
+            on_partition.clone().or_else(imported).unwrap_or_else(|| image.clone()).or_image(&image);
+        let mut trying = kept.count_boot();
+        if let Some(partition) = partition.filter(|_| kept.next.as_ref().is_some_and(|next| !next.failed)) {
+            match write_partition(partition, &kept).inspect_err(say) {
+                Ok(()) => on_partition = Some(kept.clone()),
+                // A try that is not counted would be repeated at every boot.
+                Err(_) => trying = None,
+            }
+        }
+        // A changed seed restores access. A node that kept nothing yet has the seed's network, or was updated and keeps its own.
+        let trying = on_partition.as_ref().and_then(|kept| kept.changed_seed(seed)).or(trying);
+        let other = match &trying {
+            Some(_) => Some(kept.network.clone()),
+            None => kept.next.as_ref().map(|next| next.network.clone()),
+        };
+        let source = if trying.is_some() { "trying the new network" } else { "keeping this node's network" };
+        let running = trying.unwrap_or_else(|| kept.network.clone());
+        if running != config.network || running != kept.network {
+            say(&format!("{source}, {}", describe_network(&running)));
+        }
+        config.network = running.clone();
+        if on_partition.is_none() {
+            kept.seed = seed.cloned();
+        }
+        // The channel decides which signed releases count, so it never comes from the boot partition.
+        kept.update_channel.clone_from(&image.update_channel);
+        facts.set_settings(kept.before_unlock(config));
+        let (other, next) = (other.filter(|other| *other != running), kept.next.clone());
+        Self {
+            is_durable: partition.is_some(),
+            image,
+            seed: seed.cloned(),
+            running,
+            other,
+            next,
+            stopped: None,
+            kept,
+        }
+    }
+}
+
+fn read_partition(partition: &dyn BootPartition) -> Result<Option<Kept>, String> {
+    let parse = |bytes: Vec<u8>| serde_json::from_slice(&bytes).map_err(|error| describe(&error));
+    let read = partition.read().and_then(|bytes| bytes.map(parse).transpose());
+    read.map_err(|why| format!("cannot read the kept settings: {why}"))
+}
+
+/// Writes only what differs.
+pub(super) fn write_partition(partition: &dyn BootPartition, kept: &Kept) -> Result<(), String> {
+    if read_partition(partition).is_ok_and(|stored| stored.as_ref() == Some(kept)) {
+        return Ok(());
+    }
+    partition.write(&json(kept)).map_err(|why| format!("cannot keep the settings: {why}"))
+}
+
+pub(super) fn profile_file(service: &str) -> String {
+    format!("profile-{service}.json")
+}
+
+/// A file that is missing or damaged gives the default: the node starts as its image says, and tries the settings again.
+pub(super) fn read<T: DeserializeOwned + Default>(volume_root: &Path, name: &str) -> T {
+    let bytes = read_bounded(&volume_root.join(AGENT_DIRECTORY).join(name), FILE_LIMIT_BYTES).ok();
+    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
+/// Writes only what differs.
+pub(super) fn write<T>(volume_root: &Path, name: &str, value: &T) -> Result<(), String>
+where
+    T: Serialize + DeserializeOwned + Default + PartialEq,
+{
+    if read::<T>(volume_root, name) == *value {
+        return Ok(());
+    }
+    let file = volume_root.join(AGENT_DIRECTORY).join(name);
+    write_atomically(&file, &json(value), 0o600).map_err(|error| describe(&error))
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("plain data is JSON")
+}

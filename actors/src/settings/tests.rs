@@ -1,0 +1,368 @@
+//! Boots of one node with different images. The settings actor is real; the test plays the trials actor.
+
+use std::fs;
+use std::path::PathBuf;
+
+use orama_config::Config;
+use orama_config::settings::{Document, Settings};
+use orama_config::statement::Authority;
+use orama_protocol::statement::NetworkChange;
+use orama_protocol::trials::Trial;
+use orama_volume::vault::AGENT_DIRECTORY;
+
+use super::kept::describe_network;
+use super::*;
+use crate::facts::Identity;
+use crate::supervise::{INTENSITY, RestartBook, supervise};
+use crate::trials::tests::{Quiet, panic_once};
+
+const STATIC: &str = "[network.mode.static]\naddress = '203.0.113.7/24'\n";
+const MOVED: &str = "[node.'node-10.0.0.2'.network.mode.static]\naddress = '198.51.100.9/24'\n";
+const OWN_UPDATES: &str = "[update]\nurl = 'https://own.example'\nwindow = 'sun 01:00-02:00'\n";
+const OTHER_UPDATES: &str = "[update]\nurl = 'https://other.example'\n";
+
+#[derive(Default)]
+pub(crate) struct Partition {
+    file: Mutex<Option<Vec<u8>>>,
+    /// The `agent.toml` of the release in the other slot.
+    previous: Option<String>,
+}
+
+impl BootPartition for Partition {
+    fn read(&self) -> Result<Option<Vec<u8>>, String> {
+        Ok(lock(&self.file).clone())
+    }
+
+    fn write(&self, bytes: &[u8]) -> Result<(), String> {
+        *lock(&self.file) = Some(bytes.into());
+        Ok(())
+    }
+
+    fn previous_config(&self) -> Result<Option<Config>, String> {
+        Ok(self.previous.as_deref().map(config))
+    }
+}
+
+struct Machine {
+    folder: tempfile::TempDir,
+    partition: Arc<Partition>,
+}
+
+struct Boot {
+    setup: Rc<Setup>,
+    actor: Link<SettingsActor>,
+    runs: watch::Sender<Runs>,
+    facts: Facts,
+    file: PathBuf,
+    network: String,
+}
+
+pub(crate) fn config(rest: &str) -> Config {
+    let text = format!("[owner]\nwallet = '0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A'\n{rest}");
+    orama_config::parse("agent.toml".as_ref(), &text).unwrap()
+}
+
+impl Machine {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join(AGENT_DIRECTORY)).unwrap();
+        Self { folder, partition: Arc::default() }
+    }
+
+    fn with_previous_release(self, config: &str) -> Self {
+        Self {
+            partition: Arc::new(Partition { previous: Some(config.into()), ..Default::default() }),
+            ..self
+        }
+    }
+
+    fn boot(&self, image: &str) -> Boot {
+        self.boot_seeded(image, None)
+    }
+
+    /// With a seed that names this static address.
+    fn boot_seeded(&self, image: &str, address: Option<&str>) -> Boot {
+        let seed =
+            address.map(|address| config(&format!("[network.mode.static]\naddress = '{address}'")).network);
+        let (mut config, facts, root) = (config(image), Facts::default(), self.folder.path());
+        config.network = seed.clone().unwrap_or(config.network);
+        let keeper = Keeper::boot(Some(&*self.partition), &mut config, seed.as_ref(), &facts, &Quiet);
+        facts.set_identity(Identity {
+            node_id: "node-10.0.0.2".into(),
+            wg_ip: [10, 0, 0, 2].into(),
+            first: None,
+        });
+        facts.statements().attach(root, Authority::Gateway);
+        let (runs, actor) = (watch::Sender::default(), Link::default());
+        let mut setup = Setup::attach(&facts, &Link::default(), Some(keeper), &[], root, runs.subscribe());
+        setup.partition = Some(self.partition.clone());
+        let setup = Rc::new(setup);
+        let own = Rc::clone(&setup);
+        supervise("settings", &actor, &RestartBook::default(), INTENSITY, drop, move |_| {
+            SettingsActor::new(own.clone())
+        });
+        let file = root.join(AGENT_DIRECTORY).join(KEPT_FILE);
+        Boot { setup, actor, runs, facts, file, network: describe_network(&config.network) }
+    }
+}
+
+/// The power fails.
+impl Drop for Boot {
+    fn drop(&mut self) {
+        self.facts.set_volume_ready(false);
+    }
+}
+
+impl Boot {
+    async fn unlock(self) -> Self {
+        self.facts.set_volume_ready(true);
+        self.reconcile().await
+    }
+
+    /// Twice, so that the actor is idle afterwards.
+    async fn reconcile(self) -> Self {
+        for _ in 0..2 {
+            self.actor.ask(Reconcile).await.unwrap();
+        }
+        self
+    }
+
+    async fn set(self, sequence: u64, text: &str) -> Self {
+        let statement = Document::parse(text, &Document::default()).unwrap().draft("id", sequence, &[0; 32]);
+        self.facts.statements().accept(statement.unwrap()).await.unwrap();
+        self.reconcile().await
+    }
+
+    fn pending(&self) -> Option<Change> {
+        self.setup.changes.borrow().get(&Trial::Network).cloned()
+    }
+
+    fn run(&self, change: Change, outcome: Option<Outcome>) {
+        self.runs.send_replace([(Trial::Network, Run { change, outcome })].into());
+    }
+
+    /// Ends the trial of the pending network.
+    async fn tried(self, outcome: Outcome) -> Self {
+        self.run(self.pending().expect("a network to try"), Some(outcome));
+        let node = self.reconcile().await;
+        node.runs.send_replace(Runs::new());
+        node
+    }
+
+    fn keeper<T>(&self, step: impl FnOnce(&mut Keeper) -> T) -> T {
+        self.setup.state.step(|machine| step(machine.keeper.as_mut().unwrap()))
+    }
+
+    fn progress(&self) -> NetworkChange {
+        self.facts.settings_in_use().progress.unwrap().network
+    }
+
+    fn updates(&self) -> (Option<String>, Option<String>) {
+        let in_use = self.facts.settings_in_use();
+        (in_use.update_url, in_use.update_window)
+    }
+}
+
+fn own_updates() -> (Option<String>, Option<String>) {
+    (Some("https://own.example".into()), Some("sun 01:00-02:00".into()))
+}
+
+#[actix::test]
+async fn a_release_replaces_neither_address_nor_url_nor_window_but_the_owner_does() {
+    let machine = Machine::new();
+    machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await;
+    let updated = machine.boot(OTHER_UPDATES);
+    assert_eq!(updated.network, "203.0.113.7/24");
+    let updated = updated.unlock().await;
+    assert_eq!(updated.updates(), own_updates());
+
+    updated.set(1, "[update]\nurl = 'https://new.example'\nwindow = ''").await;
+    let rebooted = machine.boot("").unlock().await;
+    assert_eq!(rebooted.updates(), (Some("https://new.example".into()), None));
+    assert_eq!(rebooted.set(2, "").await.updates(), own_updates());
+}
+
+#[actix::test]
+async fn a_release_fills_in_a_missing_url_but_gives_no_dhcp_node_an_address() {
+    let machine = Machine::new();
+    machine.boot("").unlock().await;
+    assert_eq!(machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await.network, "dhcp");
+    assert_eq!(machine.boot("").unlock().await.updates(), own_updates());
+}
+
+#[actix::test]
+async fn imported_settings_outlive_the_previous_slot() {
+    let machine = Machine::new().with_previous_release(&format!("{STATIC}{OWN_UPDATES}"));
+    assert_eq!(machine.boot(OTHER_UPDATES).network, "203.0.113.7/24", "the power fails before unlock");
+    assert_eq!(machine.boot(OTHER_UPDATES).unlock().await.updates(), own_updates());
+    let file = machine.partition.read().unwrap().into();
+    let overwritten = Machine { partition: Arc::new(Partition { file, previous: None }), ..machine };
+    assert_eq!(overwritten.boot("").network, "203.0.113.7/24");
+}
+
+#[actix::test]
+async fn a_network_that_no_peer_can_confirm_stays_only_if_the_node_unlocks_with_it() {
+    let machine = Machine::new();
+    let set = machine.boot(STATIC).unlock().await.set(1, MOVED).await.tried(Outcome::Alone).await;
+    assert_eq!(set.facts.settings_in_use().next_network.as_deref(), Some("198.51.100.9/24"));
+    let locked_boots = [(); 3].map(|()| machine.boot(STATIC).network.clone());
+    assert_eq!(locked_boots, ["198.51.100.9/24", "203.0.113.7/24", "198.51.100.9/24"]);
+    for _ in 0..2 {
+        let reverted = machine.boot(STATIC).unlock().await;
+        assert!(reverted.facts.node().alarms[0].contains("went back to 203.0.113.7/24"));
+    }
+
+    let again = machine.boot(STATIC).unlock().await.set(2, "").await;
+    assert!(again.facts.node().alarms.is_empty());
+    again.set(3, MOVED).await.tried(Outcome::Alone).await;
+    assert_eq!(machine.boot(STATIC).unlock().await.progress(), NetworkChange::Done);
+    assert_eq!([(); 2].map(|()| machine.boot(STATIC).network.clone()), ["198.51.100.9/24"; 2]);
+}
+
+#[actix::test]
+async fn a_power_cut_at_any_step_of_a_change_boots_a_network_that_has_worked() {
+    let machine = Machine::new();
+    assert_eq!(machine.boot(STATIC).unlock().await.set(1, MOVED).await.progress(), NetworkChange::Pending);
+    let in_trial = machine.boot(STATIC).unlock().await;
+    assert_eq!((in_trial.network.as_str(), in_trial.progress()), ("203.0.113.7/24", NetworkChange::Pending));
+
+    // Between the write to the volume and that to the boot partition.
+    let before = machine.partition.read().unwrap().unwrap();
+    in_trial.tried(Outcome::Confirmed).await;
+    machine.partition.write(&before).unwrap();
+    let half = machine.boot(STATIC).unlock().await;
+    assert_eq!(half.network, "203.0.113.7/24");
+    assert_eq!(half.tried(Outcome::Confirmed).await.progress(), NetworkChange::Done);
+
+    let updated = machine.boot("").unlock().await;
+    assert_eq!((updated.network.as_str(), updated.progress()), ("198.51.100.9/24", NetworkChange::Done));
+    let removed = updated.set(2, "").await.tried(Outcome::Confirmed).await;
+    assert_eq!(removed.facts.settings_in_use().network, "203.0.113.7/24", "the node's own");
+}
+
+#[actix::test]
+async fn with_a_volume_that_takes_no_write_the_next_boot_has_the_confirmed_network() {
+    let machine = Machine::new();
+    let node = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
+    fs::create_dir(node.file.with_file_name(format!(".{KEPT_FILE}.new"))).unwrap();
+    let node = node.tried(Outcome::Confirmed).await;
+    assert!(node.facts.node().alarms[0].contains("cannot store the settings"));
+    assert_eq!(machine.boot(STATIC).network, "198.51.100.9/24");
+}
+
+#[actix::test]
+async fn a_failed_network_is_only_a_last_resort_until_the_next_revision() {
+    let machine = Machine::new();
+    let stopped = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
+    let stopped = stopped.tried(Outcome::Stopped([10, 0, 0, 1].into())).await;
+    assert!(stopped.facts.node().alarms[0].contains("failed at node-10.0.0.1"));
+    assert_eq!(machine.boot(STATIC).keeper(|it| it.other.clone()), None);
+
+    stopped.set(2, MOVED).await.tried(Outcome::Reverted("nobody answered".into())).await;
+    let rebooted = machine.boot(STATIC).unlock().await;
+    assert_eq!((rebooted.network.as_str(), rebooted.progress()), ("203.0.113.7/24", NetworkChange::Reverted));
+    assert!(rebooted.pending().is_none() && rebooted.facts.node().alarms[0].contains("nobody answered"));
+    rebooted.set(3, MOVED).await.tried(Outcome::Reverted(String::new())).await;
+
+    let moved = machine.boot(STATIC);
+    assert_eq!(describe_network(&moved.keeper(Keeper::alternate)), "198.51.100.9/24");
+    assert_eq!(moved.unlock().await.progress(), NetworkChange::Done);
+    assert_eq!(machine.boot(STATIC).network, "198.51.100.9/24");
+}
+
+#[actix::test]
+async fn lost_settings_do_not_change_the_network() {
+    let machine = Machine::new();
+    machine.boot(STATIC).unlock().await.set(1, MOVED).await.tried(Outcome::Confirmed).await;
+    fs::write(machine.folder.path().join("agent/statements/settings.json"), "{").unwrap();
+    let node = machine.boot(STATIC).unlock().await;
+    assert_eq!((node.network.as_str(), node.pending().is_none()), ("198.51.100.9/24", true));
+}
+
+#[actix::test]
+async fn a_changed_seed_is_the_way_back_in() {
+    let (first, second) = ("192.0.2.1/24", "192.0.2.2/24");
+    let machine = Machine::new();
+    assert_eq!(machine.boot_seeded("", Some(first)).unlock().await.network, first);
+    assert_eq!(machine.boot("").unlock().await.network, first, "the drive is gone");
+    let wrong = machine.boot_seeded("", Some("192.0.2.99/24"));
+    assert_eq!(describe_network(&wrong.keeper(Keeper::alternate)), first);
+    wrong.unlock().await;
+    assert_eq!(machine.boot_seeded("", Some("192.0.2.99/24")).network, first);
+    assert_eq!(machine.boot_seeded("", Some(second)).unlock().await.progress(), NetworkChange::Done);
+    assert_eq!(machine.boot("").network, second);
+
+    let updated = Machine::new().with_previous_release(STATIC);
+    for _ in 0..2 {
+        assert_eq!(updated.boot_seeded("", Some(first)).unlock().await.network, "203.0.113.7/24");
+    }
+}
+
+#[actix::test]
+async fn time_servers_and_holds_apply_before_unlock() {
+    let machine = Machine::new();
+    machine.boot("").unlock().await.set(1, "time.servers = ['ntp.example']\nguardian.hold_down = '2h'").await;
+    let locked = machine.boot("").facts.settings();
+    assert_eq!(locked.time.as_ref().unwrap().servers, ["ntp.example"]);
+    assert_eq!(locked.guardian.hold_down, Some(Duration::from_secs(7200)));
+    assert_eq!(machine.boot("[time]\nservers = ['nts.example']\nnts = true").facts.settings().time, None);
+    machine.boot("").unlock().await.set(2, "").await;
+    let locked = machine.boot("").facts.settings();
+    assert_eq!((&locked.time, locked.guardian.hold_down), (&None, None));
+}
+
+#[actix::test]
+async fn the_volume_corrects_an_edited_or_damaged_boot_partition() {
+    let machine = Machine::new();
+    machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await;
+    for content in [&br#"{"network":{},"update_url":"http://evil.example"}"#[..], b"{"] {
+        machine.partition.write(content).unwrap();
+        let edited = machine.boot(OTHER_UPDATES).unlock().await;
+        assert_eq!((edited.network.as_str(), edited.updates()), ("dhcp", own_updates()));
+        edited.tried(Outcome::Confirmed).await;
+        assert_eq!(machine.boot(OTHER_UPDATES).unlock().await.network, "203.0.113.7/24");
+    }
+}
+
+#[actix::test]
+async fn the_boot_partition_cannot_choose_the_channel_before_the_volume_has_a_copy() {
+    let machine = Machine::new();
+    machine.partition.write(br#"{"network":{},"update_channel":"devnet"}"#).unwrap();
+    for image in ["[update]\nchannel = 'mainnet'\n", "[update]\nchannel = 'beta'\n"] {
+        let booted = machine.boot(image);
+        assert_ne!(booted.facts.settings().update.channel("mainnet"), "devnet");
+        assert_eq!(booted.unlock().await.facts.settings_in_use().update_channel, "mainnet");
+    }
+}
+
+#[actix::test]
+async fn settings_that_arrive_during_a_trial_are_published_at_once_and_planned_after_it() {
+    let machine = Machine::new();
+    let node = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
+    let change = node.pending().unwrap();
+    node.run(change.clone(), None);
+    let node = node.set(2, "guardian.committee = 6").await;
+    assert_eq!(
+        node.facts.settings().guardian.committee,
+        Settings::parse("guardian.committee = 6").unwrap().guardian.committee
+    );
+    assert_eq!(node.facts.settings_in_use().progress.unwrap().sequence, 1);
+
+    node.run(change, Some(Outcome::Confirmed));
+    let in_use = node.reconcile().await.facts.settings_in_use();
+    assert_eq!(
+        (in_use.network.as_str(), in_use.next_network.as_deref()),
+        ("198.51.100.9/24", Some("203.0.113.7/24"))
+    );
+}
+
+#[actix::test]
+async fn a_panic_loses_no_outcome_even_if_it_is_not_stored() {
+    let machine = Machine::new();
+    let node = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
+    let node = node.tried(Outcome::Stopped([10, 0, 0, 1].into())).await;
+    panic_once(&node.actor).await;
+    let node = node.reconcile().await;
+    assert_eq!((node.progress(), node.pending().is_none()), (NetworkChange::Stopped, true));
+    assert_eq!(node.set(2, MOVED).await.progress(), NetworkChange::Pending);
+}

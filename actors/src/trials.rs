@@ -1,0 +1,291 @@
+//! TrialsActor: tries a new network, a new profile and a new release, and undoes each that fails. `machine` runs a
+//! network or profile trial, `turn` orders these among the nodes, and `release` judges a release. Stores nothing: the
+//! settings actor does. A trial that a panic interrupts is undone by the next generation, and then repeated.
+
+mod machine;
+mod peers;
+mod release;
+mod turn;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
+use orama_protocol::trials::{Trial, Turn};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use self::machine::{Action, Event, Machine};
+pub use self::peers::{Answer, MeshPeers, Peers};
+pub use self::release::{BootEntry, Count, RELEASE_CHECK, ReleaseTrial};
+use self::turn::{Stage, Survey, is_stopped};
+use crate::facts::{Active, Facts};
+use crate::lifecycle::machine::Phase;
+use crate::services::{RestartServiceBecause, ServicesActor};
+use crate::settings::{
+    self, Change, Changes, Kind, Network, Outcome, Reconcile, Run, Runs, SettingsActor, on_change,
+};
+use crate::supervise::{Link, RESTART_PAUSE};
+
+/// A node whose peers do not answer on a new network by then goes back to the old one.
+pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
+/// How long a service must stay healthy on the first nodes. Every other wait is a multiple or a part of it.
+pub const PROFILE_TRIAL: Duration = Duration::from_secs(60);
+
+/// The settings ask for other changes.
+#[derive(Clone, Message)]
+#[rtype(result = "()")]
+struct ChangesUpdated;
+
+/// What each generation of the actor starts from.
+pub struct Setup<P> {
+    facts: Facts,
+    services: Link<ServicesActor>,
+    settings: Link<SettingsActor>,
+    peers: P,
+    network: Option<Network>,
+    profile_limit: Duration,
+    /// If the running release is on trial.
+    pub release: Option<ReleaseTrial>,
+    changes: watch::Receiver<Changes>,
+    runs: watch::Sender<Runs>,
+}
+
+pub struct TrialsActor<P> {
+    setup: Rc<Setup<P>>,
+    /// Each with a number of its own, by which an event for a cancelled one is dropped.
+    machines: BTreeMap<Trial, (u64, Machine)>,
+    started: u64,
+}
+
+impl<P: Peers + 'static> TrialsActor<P> {
+    pub fn new(setup: Rc<Setup<P>>) -> Self {
+        Self { setup, machines: BTreeMap::new(), started: 0 }
+    }
+
+    /// Cancels the turns for changes that are no longer wanted, and starts those for new ones.
+    fn follow_changes(&mut self, context: &mut Context<Self>) {
+        let setup = Rc::clone(&self.setup);
+        let changes = setup.changes.borrow().clone();
+        self.machines.retain(|trial, (_, machine)| {
+            let is_wanted =
+                changes.get(trial).is_some_and(|change| change.sequence == machine.change.sequence);
+            is_wanted || setup.runs.borrow().contains_key(trial)
+        });
+        setup.facts.edit_turns(|turns| turns.retain(|trial, _| self.machines.contains_key(trial)));
+        for (trial, change) in changes {
+            if let Some(limit) = setup.limit(&trial).filter(|_| !self.machines.contains_key(&trial)) {
+                self.add(Machine::start(change, limit), context);
+            }
+        }
+    }
+
+    fn add(&mut self, (machine, actions): (Machine, Vec<Action>), context: &mut Context<Self>) {
+        let change = machine.change.clone();
+        self.started += 1;
+        self.machines.insert(change.trial(), (self.started, machine));
+        actions.into_iter().for_each(|action| self.execute(self.started, &change, action, context));
+    }
+
+    fn execute(&self, number: u64, change: &Change, action: Action, context: &mut Context<Self>) {
+        let (setup, trial) = (Rc::clone(&self.setup), change.trial());
+        let record = |outcome| {
+            setup.runs.send_modify(|runs| {
+                drop(runs.insert(change.trial(), Run { change: change.clone(), outcome }))
+            });
+        };
+        match action {
+            Action::Show(turn) => setup.show(trial, turn),
+            Action::Begin => record(None),
+            Action::Apply => setup.switch(&change.kind, None),
+            Action::Revert(why) => setup.switch(&change.kind, Some(&why)),
+            Action::Poll(pause, stage) => {
+                self.observe(number, trial, pause, context, async move |setup, trial| {
+                    setup.poll(trial, stage).await
+                });
+            }
+            Action::Ping(pause) => {
+                self.observe(number, trial, pause, context, async |setup, _| setup.ping().await)
+            }
+            Action::Check(pause) => {
+                self.observe(number, trial, pause, context, async |setup, it| setup.check(it))
+            }
+            Action::End(outcome) => {
+                if let (Outcome::Confirmed, Kind::Profile { new, .. }) = (&outcome, &change.kind) {
+                    setup.facts.refusals().forget_allowed(&new.policy);
+                }
+                record(Some(outcome));
+                // The turn is held until the outcome is reported. The settings actor may be restarting.
+                let reported = async move {
+                    while setup.settings.ask(Reconcile).await.is_err() {
+                        sleep(RESTART_PAUSE).await;
+                    }
+                };
+                context.spawn(reported.into_actor(self).map(move |(), actor, context| {
+                    actor.setup.runs.send_modify(|runs| drop(runs.remove(&trial)));
+                    actor.setup.facts.edit_turns(|turns| drop(turns.remove(&trial)));
+                    actor.machines.remove(&trial);
+                    actor.follow_changes(context);
+                }));
+            }
+        }
+    }
+
+    /// Gives the machine with this number its next event.
+    fn observe(
+        &self,
+        number: u64,
+        trial: Trial,
+        pause: Duration,
+        context: &mut Context<Self>,
+        observe: impl AsyncFnOnce(&Setup<P>, &Trial) -> Event + 'static,
+    ) {
+        let setup = Rc::clone(&self.setup);
+        let observed = async move {
+            sleep(pause).await;
+            (observe(&setup, &trial).await, trial)
+        };
+        context.spawn(observed.into_actor(self).map(move |(event, trial), actor, context| {
+            // A change that has just been withdrawn must not begin.
+            actor.follow_changes(context);
+            if let Some((_, machine)) =
+                actor.machines.get_mut(&trial).filter(|(current, _)| *current == number)
+            {
+                let (actions, change) = (machine.step(event, orama_runtime::now()), machine.change.clone());
+                actions.into_iter().for_each(|action| actor.execute(number, &change, action, context));
+            }
+        }));
+    }
+}
+
+impl<P: Peers> Setup<P> {
+    /// For the changes of that settings actor. `profile_limit` is [`PROFILE_TRIAL`] on a real node.
+    pub fn new(
+        of: &settings::Setup,
+        settings: Link<SettingsActor>,
+        runs: watch::Sender<Runs>,
+        peers: P,
+        profile_limit: Duration,
+    ) -> Self {
+        let (facts, services, network) = (of.facts.clone(), of.services.clone(), of.network.clone());
+        let changes = of.changes.subscribe();
+        Self { facts, services, settings, peers, network, profile_limit, release: None, changes, runs }
+    }
+
+    /// `None`: this node cannot run such a trial.
+    fn limit(&self, trial: &Trial) -> Option<Duration> {
+        trial
+            .service()
+            .map_or(self.network.as_ref().map(|network| network.limit), |_| Some(self.profile_limit))
+    }
+
+    fn show(&self, trial: Trial, turn: Turn) {
+        self.facts.edit_turns(|turns| {
+            if let (Trial::Network, Turn::Waiting(why)) = (&trial, &turn)
+                && turns.get(&trial) != Some(&turn)
+            {
+                tracing::info!("the new network is not tried yet: {why}");
+            }
+            turns.insert(trial, turn);
+        });
+    }
+
+    /// To the new network or profile, or with a reason back to the old one.
+    fn switch(&self, kind: &Kind, failure: Option<&str>) {
+        match (kind, failure) {
+            (Kind::Network { old, new, .. }, _) => {
+                let to = if failure.is_some() { old } else { new };
+                self.network.iter().for_each(|network| network.switch("switching to network", to.clone()));
+            }
+            (Kind::Profile { old, .. }, Some(why)) => {
+                self.restart(old, format!("reverting its profile: {why}"))
+            }
+            (Kind::Profile { new, .. }, None) => {
+                let revision = new.revision.as_deref().unwrap_or("of the release");
+                self.restart(new, format!("trying profile {revision} in {} mode", new.mode()));
+            }
+        }
+    }
+
+    /// A service that is stopped stays so, and has the profile at its next start.
+    fn restart(&self, active: &Active, why: String) {
+        let name = &active.policy.name;
+        self.facts.set_active(active.clone());
+        if self.facts.services().get(name).is_some_and(|status| !is_stopped(status))
+            && let Err(error) = self.services.tell(RestartServiceBecause { name: name.clone(), why })
+        {
+            tracing::warn!(service = name, "cannot restart the service with another profile: {error}");
+        }
+    }
+
+    fn own(&self) -> Ipv4Addr {
+        self.facts.node().identity.map_or(Ipv4Addr::UNSPECIFIED, |identity| identity.wg_ip)
+    }
+
+    async fn poll(&self, trial: &Trial, stage: Stage) -> Event {
+        let facts = &self.facts;
+        // Of the nodes that wait to change their networks, only the next asks about every service.
+        let is_asked = |name: &String| trial.service().map_or(stage != Stage::Queued, |own| own == name);
+        let asked: Vec<String> = facts.profiles_in_use().into_keys().filter(is_asked).collect();
+        let peers = peers::poll(&self.peers, &asked).await;
+        let group = |name: String| {
+            let cluster = &facts.policy(&name)?.cluster;
+            let nodes = peers.iter().flat_map(BTreeMap::keys).copied();
+            let nodes = nodes.filter(|node| facts.runs_on(&orama_protocol::node_id(*node), &name)).collect();
+            (!cluster.join.is_empty() || cluster.membership.is_some()).then_some((name, nodes))
+        };
+        let groups = asked.into_iter().filter_map(group).collect();
+        let (phase, trials, services) = (facts.node().phase, facts.trials(), facts.services());
+        Event::Polled(Survey { own: self.own(), peers, phase, trials, services, groups })
+    }
+
+    async fn ping(&self) -> Event {
+        let Some(network) = self.network.as_ref().filter(|it| it.uplink.is_up()) else {
+            return Event::Pinged(None);
+        };
+        let members = self.facts.node().members.iter().map(|member| member.wg_ip).collect();
+        Event::Pinged(Some(network.uplink.ping(self.own(), members).await))
+    }
+
+    fn check(&self, trial: &Trial) -> Event {
+        let name = trial.service().unwrap_or_default();
+        let status = self.facts.services().remove(name).filter(|_| self.facts.node().phase == Phase::Running);
+        Event::Checked(status, self.facts.refusals().first_blocked(name))
+    }
+}
+
+impl<P: Peers + 'static> Actor for TrialsActor<P> {
+    type Context = Context<Self>;
+
+    fn started(&mut self, context: &mut Self::Context) {
+        let setup = Rc::clone(&self.setup);
+        let runs = setup.runs.borrow().clone();
+        setup.facts.edit_turns(|turns| turns.retain(|trial, _| runs.contains_key(trial)));
+        for (trial, Run { change, outcome }) in runs {
+            let limit = setup.limit(&trial).unwrap_or_default();
+            self.add(Machine::resume(change, outcome, limit, orama_runtime::now()), context);
+        }
+        context.add_message_stream(on_change(&setup.facts, setup.changes.clone(), ChangesUpdated));
+        let release = async move {
+            if let Some(release) = &setup.release {
+                release.run(&setup.facts).await;
+            }
+        };
+        context.spawn(release.into_actor(self));
+    }
+}
+
+impl<P: Peers + 'static> Handler<ChangesUpdated> for TrialsActor<P> {
+    type Result = ();
+
+    fn handle(&mut self, _: ChangesUpdated, context: &mut Self::Context) {
+        self.follow_changes(context);
+    }
+}
+
+#[cfg(test)]
+mod machine_tests;
+#[cfg(test)]
+pub(crate) mod tests;

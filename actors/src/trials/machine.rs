@@ -1,0 +1,241 @@
+//! One network or profile trial, from its turn to its outcome: `step(event, now) -> actions`. Pure.
+//! Only what this node observes after the switch confirms a change.
+//!
+//! ```text
+//! Waiting ─ network ─► Baseline ─► Connecting ─ the same peers answer ─► confirmed
+//!    │                    └─► alone    └─ they do not ─► Connecting, on the old network ─► reverted
+//!    └─ profile ─► Soaking ─ healthy for long enough ─► confirmed
+//!                     └─ a crash, a blocked call, not ready in time ─► reverted
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use orama_policy::Readiness;
+use orama_protocol::agent::{ServiceState, ServiceStatus};
+use orama_protocol::alarms::one_line;
+use orama_protocol::profiles::ProfileChange;
+use orama_protocol::trials::{PeerState, Turn};
+
+use super::turn::{Decision, PAUSES, Stage, Survey, TurnMachine};
+use crate::facts::Active;
+use crate::settings::{Change, Kind, Outcome};
+
+/// Trial limits for a service whose profile lets it take any time to become ready.
+const WAITING_LIMITS: u32 = 5;
+/// A profile that has passed on so many other nodes is watched for only a part of the limit. One could be lying.
+const WITNESSES: usize = 2;
+const PROVEN_SHARE: u32 = 6;
+
+/// The largest ping that each member of the mesh echoes; 0 for none.
+type Echoes = BTreeMap<Ipv4Addr, u32>;
+
+pub(super) enum Event {
+    Polled(Survey),
+    /// `None`: the uplink has no address.
+    Pinged(Option<Echoes>),
+    /// The service's status while the node is running, and the first call that the sandbox blocked in this run.
+    Checked(Option<ServiceStatus>, Option<String>),
+}
+
+/// Each step ends with one that yields the next event, or with `End`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Show(Turn),
+    /// From here on newer settings do not cancel the trial.
+    Begin,
+    Apply,
+    /// With the reason.
+    Revert(String),
+    Poll(Duration, Stage),
+    Ping(Duration),
+    Check(Duration),
+    End(Outcome),
+}
+
+enum State {
+    Waiting(TurnMachine),
+    Baseline,
+    /// `failure` is set on the way back to the old network.
+    Connecting {
+        needed: Echoes,
+        deadline: Instant,
+        failure: Option<Outcome>,
+    },
+    /// `pid` and `restarts` are those before the trial.
+    Soaking {
+        pid: Option<u32>,
+        restarts: u32,
+        soak: Duration,
+        deadline: Instant,
+        healthy_since: Option<Instant>,
+    },
+}
+
+pub(super) struct Machine {
+    pub change: Change,
+    limit: Duration,
+    state: State,
+}
+
+impl Machine {
+    pub fn start(change: Change, limit: Duration) -> (Self, Vec<Action>) {
+        let is_retry = matches!(change.kind, Kind::Network { is_retry: true, .. });
+        let state = State::Waiting(TurnMachine::new(change.trial(), change.sequence, limit));
+        let poll = Action::Poll(if is_retry { limit } else { Duration::ZERO }, Stage::Queued);
+        (Self { change, limit, state }, vec![poll])
+    }
+
+    /// For a trial that an earlier generation of the actor began. Without an outcome it is undone.
+    pub fn resume(
+        change: Change,
+        outcome: Option<Outcome>,
+        limit: Duration,
+        now: Instant,
+    ) -> (Self, Vec<Action>) {
+        let mut machine = Self { change, limit, state: State::Baseline };
+        let actions = match outcome {
+            Some(outcome) => vec![Action::End(outcome)],
+            None => machine.revert(Outcome::Interrupted, Echoes::new(), now),
+        };
+        (machine, actions)
+    }
+
+    pub fn step(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        match event {
+            Event::Polled(survey) => self.polled(&survey, now),
+            Event::Pinged(echoes) => self.pinged(echoes, now),
+            Event::Checked(status, blocked) => self.checked(status, blocked, now),
+        }
+    }
+
+    fn polled(&mut self, survey: &Survey, now: Instant) -> Vec<Action> {
+        let (pause, State::Waiting(turn)) = (self.limit / PAUSES, &mut self.state) else { return vec![] };
+        match (turn.step(survey, now), &self.change.kind) {
+            (Decision::Wait(why, pause), _) => {
+                vec![Action::Show(Turn::Waiting(why)), Action::Poll(pause, turn.stage)]
+            }
+            (Decision::Advance(stage), _) => {
+                let announce = (stage == Stage::Announced).then_some(Action::Show(Turn::Trying));
+                announce.into_iter().chain([Action::Poll(Duration::ZERO, stage)]).collect()
+            }
+            (Decision::Stop(node), _) => vec![Action::End(Outcome::Stopped(node))],
+            // The pause lets the gateway's reply reach the operator.
+            (Decision::Begin, Kind::Network { .. }) => {
+                self.state = State::Baseline;
+                vec![Action::Begin, Action::Ping(pause)]
+            }
+            (Decision::Begin, Kind::Profile { old, new, .. }) => {
+                let (before, soak) = (&survey.services[&new.policy.name], self.soak(survey, new));
+                let deadline = now + old.policy.stop.grace + self.time_to_start(new) + soak;
+                let (pid, restarts) = (before.pid, before.restarts);
+                self.state = State::Soaking { pid, restarts, soak, deadline, healthy_since: None };
+                vec![Action::Begin, Action::Apply, Action::Check(pause)]
+            }
+        }
+    }
+
+    /// How long the service must stay healthy here.
+    fn soak(&self, survey: &Survey, new: &Active) -> Duration {
+        let has_passed = |PeerState { profile, healthy }: &&PeerState| {
+            let is_same = profile.revision == new.revision && profile.mode == new.mode();
+            *healthy
+                && is_same
+                && (profile.sequence, profile.change) == (self.change.sequence, ProfileChange::Done)
+        };
+        let peers = survey.peers.iter().flat_map(BTreeMap::values).flatten();
+        let witnesses =
+            peers.filter_map(|peer| peer.services.get(&new.policy.name)).filter(has_passed).count();
+        if witnesses >= WITNESSES { self.limit / PROVEN_SHARE } else { self.limit }
+    }
+
+    fn time_to_start(&self, Active { policy, .. }: &Active) -> Duration {
+        let ready = match policy.readiness {
+            Readiness::None => Duration::ZERO,
+            Readiness::Probe { timeout, .. } | Readiness::Notify { timeout } => timeout,
+        };
+        let steps: Duration = policy.prepare.iter().map(|step| step.timeout).sum();
+        steps + ready + self.limit * if policy.start_waits { WAITING_LIMITS } else { 1 }
+    }
+
+    fn pinged(&mut self, echoes: Option<Echoes>, now: Instant) -> Vec<Action> {
+        let State::Connecting { needed, deadline, failure } = &mut self.state else {
+            return self.switch_network(echoes.unwrap_or_default(), now);
+        };
+        match (unreached(needed, echoes), failure.clone()) {
+            (None, failure) => vec![Action::End(failure.unwrap_or(Outcome::Confirmed))],
+            (Some(_), _) if now < *deadline => vec![Action::Ping(self.limit / PAUSES)],
+            (Some(_), Some(failure)) => vec![Action::End(failure)],
+            (Some(why), None) => {
+                let needed = std::mem::take(needed);
+                self.revert(Outcome::Reverted(why), needed, now)
+            }
+        }
+    }
+
+    fn switch_network(&mut self, mut needed: Echoes, now: Instant) -> Vec<Action> {
+        needed.retain(|_, size| *size > 0);
+        if needed.is_empty() {
+            return vec![Action::End(Outcome::Alone)];
+        }
+        // Otherwise packets as large as before must pass: a wrong MTU loses only the large ones.
+        if let Kind::Network { old, new, .. } = &self.change.kind
+            && new.mtu.unwrap_or(u16::MAX) < old.mtu.unwrap_or(u16::MAX)
+        {
+            needed.values_mut().for_each(|size| *size = 1);
+        }
+        self.state = State::Connecting { needed, deadline: now + self.limit, failure: None };
+        vec![Action::Apply, Action::Ping(Duration::ZERO)]
+    }
+
+    fn checked(
+        &mut self,
+        status: Option<ServiceStatus>,
+        blocked: Option<String>,
+        now: Instant,
+    ) -> Vec<Action> {
+        let State::Soaking { pid, restarts, soak, deadline, healthy_since } = &mut self.state else {
+            return vec![];
+        };
+        let Some(status) = status.filter(|status| status.state != ServiceState::Stopped) else {
+            return self.revert(Outcome::Interrupted, Echoes::new(), now);
+        };
+        let crash = status.last_restart.filter(|restart| status.restarts > *restarts && !restart.requested);
+        // What the old process is refused while it stops says nothing about the new profile.
+        let is_new = status.pid.is_some() && status.pid != *pid;
+        *healthy_since = (is_new && status.healthy).then(|| healthy_since.unwrap_or(now));
+        let why = match (crash, blocked.filter(|_| is_new), *healthy_since) {
+            (Some(crash), _, _) => crash.cause,
+            (None, Some(call), _) => one_line(&format!("refused system call {call}")),
+            (None, None, Some(since)) if now - since >= *soak => {
+                return vec![Action::End(Outcome::Confirmed)];
+            }
+            (None, None, None) if now >= *deadline => {
+                one_line(&format!("it did not stay ready: {}", status.reason))
+            }
+            (None, None, _) => return vec![Action::Check(self.limit / PAUSES)],
+        };
+        self.revert(Outcome::Reverted(why), Echoes::new(), now)
+    }
+
+    fn revert(&mut self, outcome: Outcome, needed: Echoes, now: Instant) -> Vec<Action> {
+        let why = if let Outcome::Reverted(why) = &outcome { why } else { "the trial was interrupted" };
+        let revert = Action::Revert(why.into());
+        if matches!(self.change.kind, Kind::Profile { .. }) {
+            return vec![revert, Action::End(outcome)];
+        }
+        // The pings also tell the peers that this node is back at its old address.
+        self.state = State::Connecting { needed, deadline: now + self.limit, failure: Some(outcome) };
+        vec![revert, Action::Ping(Duration::ZERO)]
+    }
+}
+
+/// Why the peers do not answer as well as `needed`.
+fn unreached(needed: &Echoes, echoes: Option<Echoes>) -> Option<String> {
+    let Some(echoes) = echoes else { return Some("the interface got no address".into()) };
+    needed.iter().find_map(|(peer, least)| match echoes.get(peer).copied().unwrap_or(0) {
+        0 => Some(format!("{peer} did not answer")),
+        size => (size < *least).then(|| format!("packets above {size} bytes did not reach {peer}")),
+    })
+}

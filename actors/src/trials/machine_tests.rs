@@ -1,0 +1,283 @@
+use std::sync::Arc;
+
+use orama_config::network::UplinkConfig;
+use orama_policy::{Policy, Sets};
+use orama_protocol::agent::ServiceStatus;
+use orama_protocol::node_id;
+use orama_protocol::profiles::{ProfileChange, ProfileInUse};
+use orama_protocol::statement::NetworkChange::{Done, Pending, Reverted, Stopped};
+use orama_protocol::statement::{NetworkChange, Progress};
+use orama_protocol::trials::PeerState;
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::turn::{Decision, Peer, TurnMachine, needed_by_quorum};
+use super::*;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn node(last: u8) -> Ipv4Addr {
+    [10, 0, 0, last].into()
+}
+
+fn app() -> Trial {
+    Trial::Profile("app".into())
+}
+
+fn status(healthy: bool, pid: u32, voters: Vec<String>) -> ServiceStatus {
+    let status = json!({
+        "state": "running", "healthy": healthy, "pid": pid, "restarts": 0, "reason": "", "seccomp": "", "voters": voters,
+    });
+    serde_json::from_value(status).unwrap()
+}
+
+/// At revision 7, where `app` is enforced.
+fn peer(network: NetworkChange, change: ProfileChange, healthy: bool) -> Option<Peer> {
+    let profile = ProfileInUse { sequence: 7, change, mode: "enforce".into(), ..ProfileInUse::default() };
+    let services = [("app".into(), PeerState { profile, healthy })].into();
+    Some(Peer { network: Some(Some(Progress { sequence: 7, network })), services })
+}
+
+fn idle() -> Option<Peer> {
+    peer(Done, ProfileChange::Done, true)
+}
+
+/// Nodes 1, 2 and so on, without `own`. All are voters of `app`.
+fn survey(own: u8, others: &[Option<Peer>]) -> Survey {
+    let peers: BTreeMap<_, _> = (1..).filter(|it| *it != own).map(node).zip(others.iter().cloned()).collect();
+    let voters = peers.keys().copied().chain([node(own)]).map(node_id).collect();
+    Survey {
+        own: node(own),
+        groups: [("app".into(), peers.keys().copied().collect())].into(),
+        peers: Some(peers),
+        phase: Phase::Running,
+        trials: vec![],
+        services: [("app".into(), status(true, 1, voters))].into(),
+    }
+}
+
+/// After how many whole limits the turn ends, and with which stopping node. `None`: it waits for a day.
+fn turn(trial: Trial, mut survey: impl FnMut(Duration) -> Survey) -> Option<(u64, Option<Ipv4Addr>)> {
+    let (mut machine, start, mut waited) =
+        (TurnMachine::new(trial, 7, LIMIT), orama_runtime::now(), Duration::ZERO);
+    while waited < Duration::from_secs(24 * 3600) {
+        match machine.step(&survey(waited), start + waited) {
+            Decision::Wait(_, pause) => waited += pause,
+            Decision::Advance(_) => {}
+            Decision::Begin => return Some((waited.as_secs() / LIMIT.as_secs(), None)),
+            Decision::Stop(node) => return Some((waited.as_secs() / LIMIT.as_secs(), Some(node))),
+        }
+    }
+    None
+}
+
+#[test]
+fn how_long_the_second_of_three_nodes_waits() {
+    use ProfileChange as P;
+    let network = |change| peer(change, P::Done, true);
+    let profile = |change| peer(Done, change, true);
+    let at = |progress| Some(Peer { network: Some(progress), ..Peer::default() });
+    let (too_old, unhealthy) = (Some(Peer::default()), peer(Done, P::Done, false));
+    let after = |limits| Some((limits, None));
+    let stopped = |last| Some((0, Some(node(last))));
+    for (row, (trial, others, expected)) in [
+        (Trial::Network, [idle(), network(Pending)], after(0)),
+        (Trial::Network, [too_old.clone(), too_old], after(0)),
+        (Trial::Network, [network(Pending), idle()], after(30)),
+        (Trial::Network, [at(None), idle()], after(30)),
+        (Trial::Network, [at(Some(Progress { sequence: 6, network: Reverted })), idle()], after(30)),
+        (Trial::Network, [network(Stopped), network(Reverted)], stopped(3)),
+        (Trial::Network, [network(Stopped), idle()], stopped(1)),
+        (Trial::Network, [idle(), profile(P::Reverted)], after(0)),
+        // Each kind waits for the other.
+        (Trial::Network, [idle(), profile(P::Trying)], after(30)),
+        (app(), [idle(), network(Pending)], after(30)),
+        // A network may be what repairs the quorum; a profile can be applied to the unhealthy voter alone.
+        (Trial::Network, [idle(), unhealthy.clone()], after(10)),
+        (Trial::Network, [idle(), None], after(10)),
+        (Trial::Network, [None, idle()], after(13)),
+        (app(), [idle(), unhealthy], None),
+        (app(), [profile(P::Refused), profile(P::Waiting)], after(0)),
+        (app(), [profile(P::Waiting), idle()], after(30)),
+        (app(), [profile(P::Trying), idle()], after(60)),
+        (app(), [idle(), profile(P::Reverted)], stopped(3)),
+        (app(), [network(Reverted), idle()], after(0)),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(turn(trial, |_| survey(2, &others)), expected, "row {row}");
+    }
+}
+
+#[test]
+fn a_node_that_its_trial_cuts_off_is_waited_for() {
+    let replies =
+        [peer(Pending, ProfileChange::Trying, true), None, peer(Reverted, ProfileChange::Done, true)];
+    let others =
+        |waited: Duration| [idle(), idle(), idle(), replies[(waited.as_secs() / 60) as usize].clone()];
+    assert_eq!(turn(app(), |waited| survey(2, &others(waited))), Some((2, None)));
+    assert_eq!(turn(Trial::Network, |waited| survey(2, &others(waited))), Some((2, Some(node(5)))));
+}
+
+#[test]
+fn the_two_kinds_exclude_each_other_on_one_node() {
+    for (trial, other, waits) in [
+        (app(), Trial::Network, true),
+        (Trial::Network, app(), true),
+        (app(), Trial::Profile("other".into()), false),
+    ] {
+        assert_eq!(
+            turn(trial, |_| Survey { trials: vec![other.clone()], ..survey(1, &[]) }).is_none(),
+            waits
+        );
+    }
+}
+
+#[test]
+fn a_voter_is_disrupted_only_if_a_majority_stays() {
+    for (voters, healthy, others, needed) in [
+        ("abc", true, "BC", None),
+        ("abc", true, "Bc", Some("c")),
+        ("abc", false, "Bc", Some("c")),
+        ("abc", true, "B", Some("c")),
+        ("abc", true, "BcDE", Some("c")),
+        ("abc", false, "bc", None),
+        ("ab", true, "b", None),
+        ("bcd", true, "Bcd", None),
+        ("abcd", true, "BCd", Some("d")),
+        ("abcde", true, "BCDe", None),
+        ("abcde", true, "BCde", Some("d")),
+        ("", true, "BCDEFg", None),
+        ("", true, "BCDEfg", Some("f")),
+    ] {
+        let status = status(healthy, 1, voters.chars().map(String::from).collect());
+        // Capitals are healthy.
+        let answers = others.chars().map(|it| (it.to_lowercase().to_string(), it.is_uppercase())).collect();
+        assert_eq!(needed_by_quorum("a", &status, &answers).as_deref(), needed, "{voters:?} {others}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn one_lying_peer_delays_a_trial_for_at_most_an_hour(
+        is_network: bool,
+        liar in 0..4usize,
+        lies in prop::collection::vec((0..3usize, 0..3usize, any::<bool>()), 1..9),
+    ) {
+        let mut lies = lies.iter().cycle().map(|&(network, change, healthy)| {
+            let change = [ProfileChange::Done, ProfileChange::Waiting, ProfileChange::Trying][change];
+            [Done, Pending].get(network).and_then(|network| peer(*network, change, healthy))
+        });
+        let ended = turn(if is_network { Trial::Network } else { app() }, |_| {
+            let mut others = vec![idle(); 4];
+            others[liar] = lies.next().unwrap();
+            survey(3, &others)
+        });
+        prop_assert!(matches!(ended, Some((..=60, None))), "{ended:?}");
+    }
+
+    /// Each node wants one kind of trial. A poll's replies may be old by the time that its node decides.
+    #[test]
+    fn no_two_nodes_are_on_trial_at_once_and_all_get_their_turn(
+        wants_network in prop::collection::vec(any::<bool>(), 2..6),
+        schedule in prop::collection::vec(0..6usize, 0..200),
+    ) {
+        enum Is { Waiting(TurnMachine, Option<Survey>), Trying, Done }
+        let (count, now) = (wants_network.len(), orama_runtime::now());
+        let trial = |index: usize| if wants_network[index] { Trial::Network } else { app() };
+        let mut nodes: Vec<_> = (0..count).map(|it| Is::Waiting(TurnMachine::new(trial(it), 7, LIMIT), None)).collect();
+        for index in schedule.into_iter().chain(0..20 * count * count).map(|it| it % count) {
+            let reply = |other: usize| match (&nodes[other], wants_network[other]) {
+                (Is::Done, _) => idle(),
+                (Is::Waiting(turn, _), true) if turn.stage != Stage::Announced => peer(Pending, ProfileChange::Done, true),
+                (Is::Waiting(turn, _), false) if turn.stage != Stage::Announced => peer(Done, ProfileChange::Waiting, true),
+                (_, is_network) => peer(if is_network { Pending } else { Done }, ProfileChange::Trying, true),
+            };
+            let others: Vec<_> = (0..count).filter(|other| *other != index).map(reply).collect();
+            match &mut nodes[index] {
+                Is::Waiting(turn, polled) => match polled.take() {
+                    None => *polled = Some(survey(index as u8 + 1, &others)),
+                    Some(polled) if turn.step(&polled, now) == Decision::Begin => nodes[index] = Is::Trying,
+                    Some(_) => {}
+                },
+                Is::Trying | Is::Done => nodes[index] = Is::Done,
+            }
+            prop_assert!(nodes.iter().filter(|it| matches!(it, Is::Trying)).count() <= 1);
+        }
+        prop_assert!(nodes.iter().all(|it| matches!(it, Is::Done)));
+    }
+}
+
+/// Runs a trial on node 3 in virtual time. `observe` gets whether the change is applied, and the time.
+/// Returns the outcome, the number of switches and the seconds taken.
+fn run(kind: Kind, others: &[Option<Peer>], observe: impl Fn(bool, u64) -> Event) -> (Outcome, u8, u64) {
+    let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind }, LIMIT);
+    let (start, mut elapsed, mut switches) = (orama_runtime::now(), Duration::ZERO, 0);
+    loop {
+        switches += actions.iter().filter(|it| matches!(it, Action::Apply | Action::Revert(_))).count() as u8;
+        let event = match actions.pop().unwrap() {
+            Action::Poll(..) => Event::Polled(survey(3, others)),
+            Action::Ping(pause) | Action::Check(pause) => {
+                elapsed += pause;
+                observe(switches == 1, elapsed.as_secs())
+            }
+            Action::End(outcome) => return (outcome, switches, elapsed.as_secs()),
+            other => panic!("the trial hangs after {other:?}"),
+        };
+        actions = machine.step(event, start + elapsed);
+    }
+}
+
+#[test]
+fn a_network_stays_only_if_the_same_peers_answer_as_well_as_before() {
+    let reverted = |why: &str| (Outcome::Reverted(why.into()), 2, 61);
+    let usual = [1420, 1420, 0];
+    for (before, after, mtu, expected) in [
+        (usual, Some(usual), None, (Outcome::Confirmed, 1, 1)),
+        (usual, Some([1280, 1280, 0]), Some(1340), (Outcome::Confirmed, 1, 1)),
+        (usual, Some([1280, 1280, 0]), None, reverted("packets above 1280 bytes did not reach 10.0.0.1")),
+        (usual, Some([0, 0, 0]), Some(1340), reverted("10.0.0.1 did not answer")),
+        (usual, Some([1420, 0, 1420]), None, reverted("10.0.0.2 did not answer")),
+        (usual, None, None, reverted("the interface got no address")),
+        ([0, 0, 0], Some(usual), None, (Outcome::Alone, 0, 1)),
+    ] {
+        let new = UplinkConfig { mtu, ..UplinkConfig::default() };
+        let ping = |is_new, _| {
+            let sizes = if is_new { after } else { Some(before) };
+            Event::Pinged(sizes.map(|sizes| [1, 2, 4].map(node).into_iter().zip(sizes).collect()))
+        };
+        assert_eq!(
+            run(Kind::Network { old: UplinkConfig::default(), new, is_retry: false }, &[], ping),
+            expected
+        );
+    }
+}
+
+#[test]
+fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
+    let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'enforce'\nseccomp.sets = ['base']";
+    let active = Active {
+        policy: Arc::new(Policy::parse("app.toml", text, &Sets::builtin()).unwrap()),
+        revision: None,
+    };
+    let kind = Kind::Profile { old: active.clone(), new: active, stored: Default::default() };
+    let one = [idle(), peer(Done, ProfileChange::Refused, true)];
+    let blocked_at_30 =
+        |_, second| Event::Checked(Some(status(true, 2, vec![])), (second >= 30).then(|| "bind".into()));
+    assert_eq!(
+        run(kind.clone(), &one, blocked_at_30),
+        (Outcome::Reverted("refused system call bind".into()), 2, 30)
+    );
+
+    let two = [idle(), idle()];
+    let checked = |healthy: fn(u64) -> bool, pid| {
+        move |_, second| Event::Checked(Some(status(healthy(second), pid, vec![])), None)
+    };
+    assert_eq!(run(kind.clone(), &one, checked(|_| true, 2)), (Outcome::Confirmed, 1, 61));
+    assert_eq!(run(kind.clone(), &two, checked(|second| second != 5, 2)), (Outcome::Confirmed, 1, 16));
+    for never in [checked(|_| false, 2), checked(|_| true, 1)] {
+        assert!(matches!(run(kind.clone(), &two, never), (Outcome::Reverted(_), 2, 70..)));
+    }
+    assert_eq!(run(kind, &two, |_, _| Event::Checked(None, None)), (Outcome::Interrupted, 2, 1));
+}

@@ -1,0 +1,87 @@
+//! Asks the other nodes how far they are. The routes are those of earlier releases, so a mixed cluster takes turns too.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use orama_protocol::routes::{PROFILE, SETTINGS};
+use orama_protocol::statement::Progress;
+use orama_protocol::trials::PeerState;
+
+use super::turn::Peer;
+use crate::facts::Facts;
+use crate::peers::request;
+
+/// For all requests of one poll to one node, so that a slow node cannot make the others' replies stale.
+const POLL_LIMIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub enum Answer<T = PeerState> {
+    Silent,
+    /// Its release lacks the service or the route.
+    Absent,
+    At(T),
+}
+
+/// The other nodes.
+pub trait Peers {
+    /// `None` until they are known.
+    fn others(&self) -> Option<Vec<Ipv4Addr>>;
+    fn ask(&self, node: Ipv4Addr, service: &str) -> impl Future<Output = Answer>;
+    /// `At(None)`: it has not read its settings yet.
+    fn ask_network(&self, _node: Ipv4Addr) -> impl Future<Output = Answer<Option<Progress>>> {
+        async { Answer::Absent }
+    }
+}
+
+pub struct MeshPeers(pub Facts);
+
+impl Peers for MeshPeers {
+    fn others(&self) -> Option<Vec<Ipv4Addr>> {
+        // Until custody has read the header, the node knows no others and would take itself for the first.
+        self.0.custody()?;
+        let node = self.0.node();
+        let stay = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
+        Some(stay.map(|member| member.wg_ip).collect())
+    }
+
+    async fn ask(&self, node: Ipv4Addr, service: &str) -> Answer {
+        Answer::of(request(node, PROFILE).of(service).send().await.ok())
+    }
+
+    async fn ask_network(&self, node: Ipv4Addr) -> Answer<Option<Progress>> {
+        Answer::of(request(node, SETTINGS).send().await.ok())
+    }
+}
+
+impl<T> Answer<T> {
+    fn of(reply: Option<Option<T>>) -> Self {
+        reply.map_or(Self::Silent, |body| body.map_or(Self::Absent, Self::At))
+    }
+
+    fn reply(self) -> Option<Option<T>> {
+        match self {
+            Self::Silent => None,
+            Self::Absent => Some(None),
+            Self::At(body) => Some(Some(body)),
+        }
+    }
+}
+
+/// Asks all nodes at once, each on one connection at a time, about its network and these services.
+pub(super) async fn poll(
+    peers: &impl Peers,
+    services: &[String],
+) -> Option<BTreeMap<Ipv4Addr, Option<Peer>>> {
+    let ask = async |node| {
+        let mut peer = Peer { network: peers.ask_network(node).await.reply()?, ..Peer::default() };
+        for service in services {
+            peer.services
+                .extend(peers.ask(node, service).await.reply()?.map(|state| (service.clone(), state)));
+        }
+        Some(peer)
+    };
+    let in_time = async |node| (node, tokio::time::timeout(POLL_LIMIT, ask(node)).await.ok().flatten());
+    Some(join_all(peers.others()?.into_iter().map(in_time)).await.into_iter().collect())
+}

@@ -1,0 +1,148 @@
+//! The trial of a freshly installed release: gathers the evidence that `machine` judges, and changes the boot entry.
+//! Once the node has been healthy for a minute, its boots are no longer counted. A node that does not become healthy in
+//! time reboots, and after three such boots the boot loader takes the previous release.
+
+mod machine;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use orama_protocol::update::Serving;
+
+pub use self::machine::RELEASE_CHECK;
+use self::machine::{Evidence, Judge, Verdict, network};
+use crate::describe;
+use crate::facts::Facts;
+use crate::lifecycle::machine::Phase;
+use crate::supervise::Link;
+use crate::update::{GetExcused, TrialPassed, UpdateActor, readiness};
+use crate::wg::{GetWireguard, WgActor};
+
+/// Boots in which a wait costs no try: a node that waits in vain, and is switched off and on, rolls back in the end.
+const FREE_BOOTS: u32 = 8;
+
+/// The boot entry of the release on trial, and the machine that it has booted.
+pub trait BootEntry: Send + Sync {
+    fn name(&self) -> &str;
+    /// With this one.
+    fn boots(&self) -> u32;
+    /// Blocks. Repeating it is harmless.
+    fn count(&self, count: Count) -> Result<(), String>;
+    /// Whether another entry would boot once the tries are used up. Blocks.
+    fn has_other(&self) -> Result<bool, String>;
+    /// Whether the link is known to carry packets both ways, given that it has an address.
+    fn has_link(&self) -> bool;
+    /// Begins an orderly reboot.
+    fn reboot(&self, why: String) -> Result<(), String>;
+}
+
+/// How the boot loader is to count this boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Count {
+    Good,
+    AsTry,
+    NotAsTry,
+}
+
+pub struct ReleaseTrial {
+    entry: Arc<dyn BootEntry>,
+    update: Link<UpdateActor>,
+    wg: Link<WgActor>,
+    pause: Duration,
+    /// Outlives the actor, so a panic gives an unhealthy release no more time. `None` once the trial has ended.
+    judge: Cell<Option<Judge>>,
+}
+
+impl ReleaseTrial {
+    /// `limit` is how long the node may be unhealthy. Each `pause` counts as [`RELEASE_CHECK`].
+    pub fn new(
+        entry: Arc<dyn BootEntry>,
+        update: Link<UpdateActor>,
+        wg: Link<WgActor>,
+        limit: Duration,
+        pause: Duration,
+    ) -> Self {
+        Self { entry, update, wg, pause, judge: Cell::new(Some(Judge::new(limit))) }
+    }
+
+    pub(super) async fn run(&self, facts: &Facts) {
+        while let Some(mut judge) = self.judge.get() {
+            tokio::time::sleep(self.pause).await;
+            let (health, why) = self.gather(facts).await.judge();
+            let has_ended = match judge.step(health) {
+                Some(verdict) => self.execute(verdict, &why).await,
+                None => false,
+            };
+            // Only now, so that a verdict is repeated if a panic interrupts it.
+            self.judge.set((!has_ended).then_some(judge));
+        }
+    }
+
+    async fn gather(&self, facts: &Facts) -> Evidence {
+        let (node, services) = (facts.node(), readiness::of(facts));
+        let excused = self.update.ask(GetExcused).await.unwrap_or_default();
+        let peers = self.wg.ask(GetWireguard).await.ok().and_then(Result::ok).map(|mesh| mesh.peers);
+        let network = network(node.network_up, &peers.unwrap_or_default(), || self.entry.has_link());
+        let unready =
+            services.iter().filter(|(name, it)| **it == Serving::Unready && !excused.sick.contains(name));
+        let unready: Vec<String> = unready.map(|(name, _)| name.clone()).collect();
+        let elsewhere = match node.phase == Phase::Running && !unready.is_empty() {
+            true => readiness::of_peers(facts, &unready).await,
+            false => BTreeMap::new(),
+        };
+        Evidence { phase: node.phase, reason: node.reason, network, services, excused, elsewhere }
+    }
+
+    /// Returns whether the trial has ended.
+    async fn execute(&self, verdict: Verdict, why: &str) -> bool {
+        let name = self.entry.name();
+        match verdict {
+            Verdict::Waiting => {
+                if self.entry.boots() <= FREE_BOOTS && self.count(Count::NotAsTry).await {
+                    tracing::warn!("the node is waiting ({why}): this boot does not count as a try");
+                }
+                false
+            }
+            Verdict::Resumed => {
+                self.count(Count::AsTry).await;
+                false
+            }
+            // Until it succeeds: a node that stays on trial takes no further release.
+            Verdict::Good => {
+                let is_good = self.count(Count::Good).await;
+                if is_good {
+                    tracing::info!("image {name} is good");
+                    let _ = self.update.ask(TrialPassed).await;
+                }
+                is_good
+            }
+            // The first release on a disk has nothing to roll back to, and may still become healthy.
+            Verdict::Failed if self.on_disk(|entry| entry.has_other()).await != Ok(true) => false,
+            Verdict::Failed => {
+                self.count(Count::AsTry).await;
+                self.entry.reboot(format!("image {name} is on trial and unhealthy: {why}")).is_ok()
+            }
+        }
+    }
+
+    /// False if the entry is counted as before.
+    async fn count(&self, count: Count) -> bool {
+        let (name, counted) = (self.entry.name(), self.on_disk(move |entry| entry.count(count)).await);
+        counted
+            .inspect_err(|why| tracing::warn!("cannot change the boot entry of image {name}: {why}"))
+            .is_ok()
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn BootEntry) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let entry = Arc::clone(&self.entry);
+        orama_runtime::blocking(move || work(&*entry)).await.map_err(|error| describe(&error))?
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+use std::sync::Mutex;
+
+use Serving::{Down, Ready, Unready};
+use orama_protocol::agent::WireguardPeerStatus;
+
+use super::machine::{Health, Network};
+use super::*;
+use crate::supervise::lock;
+use crate::trials::MeshPeers;
+use crate::trials::tests::{Running, until};
+use crate::update::Excused;
+
+const LIMIT: Duration = Duration::from_secs(300);
+
+/// The verdicts after so many checks with each result.
+fn verdicts(looks: &[(Health, u32)]) -> Vec<Verdict> {
+    let mut judge = Judge::new(LIMIT);
+    let each = looks.iter().flat_map(|(health, times)| (0..*times).map(|_| *health));
+    each.filter_map(|health| judge.step(health)).collect()
+}
+
+#[test]
+fn a_minute_of_health_without_a_break_is_good() {
+    assert_eq!(verdicts(&[(Health::Unhealthy, 5), (Health::Healthy, 11)]), []);
+    assert_eq!(
+        verdicts(&[(Health::Healthy, 11), (Health::Unhealthy, 1), (Health::Healthy, 12)]),
+        [Verdict::Good]
+    );
+    assert_eq!(verdicts(&[(Health::Unhealthy, 60)]), [Verdict::Failed]);
+    // Where there was nothing to fall back to.
+    assert_eq!(verdicts(&[(Health::Unhealthy, 60), (Health::Healthy, 12)]), [Verdict::Failed, Verdict::Good]);
+}
+
+/// A release that never gets well would boot for ever if the moment in which it waits for its key gave the try back.
+#[test]
+fn only_a_long_wait_gives_the_try_back_and_only_while_it_lasts() {
+    let short = [(Health::WaitsForNodes, 5), (Health::Unhealthy, 60)];
+    assert_eq!(verdicts(&short), [Verdict::Failed]);
+    let long = [(Health::WaitsForNodes, 100), (Health::Unhealthy, 61)];
+    assert_eq!(verdicts(&long)[..3], [Verdict::Waiting, Verdict::Resumed, Verdict::Failed]);
+}
+
+/// With a broken packet filter a node waits for the others for ever, and nobody can reach it.
+#[test]
+fn nobody_waits_in_vain_for_longer_than_an_hour_but_for_the_owner() {
+    assert_eq!(verdicts(&[(Health::WaitsForNodes, 719)]), [Verdict::Waiting]);
+    assert_eq!(verdicts(&[(Health::WaitsForNodes, 720)]), [Verdict::Waiting, Verdict::Failed]);
+    assert_eq!(verdicts(&[(Health::WaitsForOwner, 100_000)]), [Verdict::Waiting]);
+}
+
+fn evidence(phase: Phase, network: Network) -> Evidence {
+    let (services, elsewhere) = (BTreeMap::new(), BTreeMap::new());
+    Evidence { phase, reason: String::new(), network, services, excused: Excused::default(), elsewhere }
+}
+
+#[test]
+fn only_a_working_network_lets_a_node_wait_for_its_owner() {
+    let standing = |phase, network| evidence(phase, network).judge().0;
+    assert_eq!(standing(Phase::WaitingForOwner, Network::Working), Health::WaitsForOwner);
+    assert_eq!(standing(Phase::WaitingForOwner, Network::Unanswered), Health::WaitsForNodes);
+    assert_eq!(standing(Phase::WaitingForPeers, Network::Working), Health::WaitsForNodes);
+    for phase in [Phase::Joining, Phase::WaitingForOwner, Phase::WaitingForPeers] {
+        assert_eq!(standing(phase, Network::Down), Health::Unhealthy);
+    }
+}
+
+#[test]
+fn a_network_works_when_something_has_answered() {
+    let peer = |endpoint: Option<&str>, last_handshake_seconds| WireguardPeerStatus {
+        public_key: String::new(),
+        endpoint: endpoint.map(str::to_owned),
+        allowed_ips: vec![],
+        last_handshake_seconds,
+        rx_bytes: 0,
+        tx_bytes: 0,
+    };
+    let (operator, node) = (peer(None, None), Some("203.0.113.7:51820"));
+    let alone = std::slice::from_ref(&operator);
+    assert_eq!(network(false, alone, || true), Network::Down);
+    assert_eq!(network(true, alone, || true), Network::Working);
+    assert_eq!(network(true, alone, || false), Network::Unanswered);
+    assert_eq!(network(true, &[operator.clone(), peer(node, None)], || true), Network::Unanswered);
+    assert_eq!(network(true, &[peer(node, None), peer(node, Some(9))], || false), Network::Working);
+}
+
+/// `before`: how rqlite did under the previous release.
+fn rqlite(before: Serving, now: Serving, elsewhere: &[Serving]) -> Health {
+    let mut evidence = evidence(Phase::Running, Network::Working);
+    let named = |is: bool| if is { vec!["rqlite".to_owned()] } else { vec![] };
+    evidence.excused = Excused { sick: named(before != Ready), unready: named(before == Unready) };
+    evidence.services = [("olric".into(), Ready), ("rqlite".into(), now)].into();
+    evidence.elsewhere = [("rqlite".into(), elsewhere.to_vec())].into();
+    evidence.judge().0
+}
+
+#[test]
+fn quorum_loss_neither_fails_a_release_nor_passes_it() {
+    assert_eq!(rqlite(Ready, Unready, &[Down, Down]), Health::WaitsForNodes);
+    assert_eq!(rqlite(Ready, Ready, &[]), Health::Healthy);
+    for elsewhere in [&[][..], &[Ready, Down], &[Unready]] {
+        assert_eq!(rqlite(Ready, Unready, elsewhere), Health::Unhealthy, "{elsewhere:?}");
+    }
+    assert_eq!(rqlite(Ready, Down, &[Down, Down]), Health::Unhealthy, "no other node makes it crash");
+}
+
+#[test]
+fn a_service_may_be_as_unhealthy_as_before_but_no_worse() {
+    assert_eq!(rqlite(Down, Down, &[Ready]), Health::Healthy);
+    assert_eq!(rqlite(Down, Unready, &[Down, Down]), Health::Healthy, "the first node of a fix");
+    assert_eq!(rqlite(Unready, Unready, &[Ready]), Health::Healthy);
+    assert_eq!(rqlite(Unready, Down, &[Down, Down]), Health::Unhealthy);
+}
+
+/// Panics in the actor at the first reboot.
+#[derive(Default)]
+struct Entry(Mutex<Vec<String>>);
+
+impl BootEntry for Entry {
+    fn name(&self) -> &str {
+        "next"
+    }
+    fn boots(&self) -> u32 {
+        1
+    }
+    fn count(&self, count: Count) -> Result<(), String> {
+        lock(&self.0).push(format!("{count:?}"));
+        Ok(())
+    }
+    fn has_other(&self) -> Result<bool, String> {
+        Ok(true)
+    }
+    fn has_link(&self) -> bool {
+        true
+    }
+    fn reboot(&self, why: String) -> Result<(), String> {
+        assert!(lock(&self.0).len() > 1, "the first reboot fails");
+        lock(&self.0).push(why);
+        Ok(())
+    }
+}
+
+#[actix::test]
+async fn a_verdict_that_a_panic_interrupts_is_repeated() {
+    let (entry, facts) = (Arc::new(Entry::default()), Facts::default());
+    let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
+    let (settings, runs) = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
+    let node = Running::start(settings, runs, MeshPeers(facts), LIMIT, Some(trial));
+    until("the trial ends", || node.setup.release.as_ref().unwrap().judge.get().is_none()).await;
+    assert_eq!(*lock(&entry.0), ["AsTry", "AsTry", "image next is on trial and unhealthy: phase starting: "]);
+    assert_eq!(node.panics.read()["trials"].count, 1);
+}

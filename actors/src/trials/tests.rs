@@ -1,0 +1,238 @@
+//! Network trials with both real actors, on nodes that ask each other directly. Profile trials need real services, and
+//! are in `service/revision_tests.rs`.
+
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use orama_config::network::UplinkConfig;
+use orama_config::settings::Document;
+use orama_config::statement::Authority;
+use orama_protocol::statement::{NetworkChange, Progress};
+use orama_volume::vault::Vault;
+
+use super::*;
+use crate::facts::Identity;
+use crate::ports::{Console, Uplink};
+use crate::settings::tests::{Partition, config};
+use crate::settings::{Keeper, Shipped};
+use crate::supervise::{INTENSITY, RestartBook, supervise};
+
+const SHORT: Duration = Duration::from_millis(300);
+/// A trial that does not end by itself before the test has failed.
+const LONG: Duration = Duration::from_secs(40);
+
+pub(crate) struct Quiet;
+
+impl Console for Quiet {
+    fn line(&self, _: &str) {}
+}
+
+/// Panics if true.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Panic(bool);
+
+impl Handler<Panic> for SettingsActor {
+    type Result = ();
+
+    fn handle(&mut self, Panic(panics): Panic, _: &mut Self::Context) {
+        assert!(!panics, "the test asks for a panic");
+    }
+}
+
+impl<P: Peers + 'static> Handler<Panic> for TrialsActor<P> {
+    type Result = ();
+
+    fn handle(&mut self, Panic(panics): Panic, _: &mut Self::Context) {
+        assert!(!panics, "the test asks for a panic");
+    }
+}
+
+/// Returns when the next generation answers.
+pub(crate) async fn panic_once<A: Actor<Context = Context<A>> + Handler<Panic>>(link: &Link<A>) {
+    link.ask(Panic(true)).await.unwrap_err();
+    until("the actor restarts", || link.tell(Panic(false)).is_ok()).await;
+    link.ask(Panic(false)).await.unwrap();
+}
+
+pub(crate) async fn until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = orama_runtime::now() + Duration::from_secs(30);
+    while !is_so() {
+        assert!(orama_runtime::now() < deadline, "{what}");
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Both actors under supervision.
+pub(crate) struct Running<P: Peers + 'static = MeshPeers> {
+    pub setup: Rc<Setup<P>>,
+    pub panics: RestartBook,
+    trials: Link<TrialsActor<P>>,
+}
+
+impl Running {
+    pub fn attach(
+        facts: &Facts,
+        services: &Link<ServicesActor>,
+        keeper: Option<Keeper>,
+        shipped: &[Shipped],
+        root: &Path,
+    ) -> (settings::Setup, watch::Sender<Runs>) {
+        let runs = watch::Sender::default();
+        let mut setup = settings::Setup::attach(facts, services, keeper, shipped, root, runs.subscribe());
+        setup.retry = SHORT;
+        (setup, runs)
+    }
+}
+
+impl<P: Peers + 'static> Running<P> {
+    pub fn start(
+        settings: settings::Setup,
+        runs: watch::Sender<Runs>,
+        peers: P,
+        limit: Duration,
+        release: Option<ReleaseTrial>,
+    ) -> Self {
+        let (link, trials, panics) = (Link::default(), Link::default(), RestartBook::default());
+        let setup = Rc::new(Setup { release, ..Setup::new(&settings, link.clone(), runs, peers, limit) });
+        let (settings, own) = (Rc::new(settings), Rc::clone(&setup));
+        supervise("settings", &link, &panics, INTENSITY, drop, move |_| SettingsActor::new(settings.clone()));
+        supervise("trials", &trials, &panics, INTENSITY, drop, move |_| TrialsActor::new(own.clone()));
+        Self { setup, panics, trials }
+    }
+
+    pub async fn panic_settings(&self) {
+        panic_once(&self.setup.settings).await;
+    }
+
+    pub async fn panic_trials(&self) {
+        panic_once(&self.trials).await;
+    }
+}
+
+/// Networks are told apart by the name of their interface. No peer answers on `bad`.
+#[derive(Default)]
+struct Card {
+    switches: RefCell<Vec<String>>,
+    /// Holds back the address on any new network.
+    is_slow: Cell<bool>,
+}
+
+impl Card {
+    fn is_on(&self, interface: &str) -> bool {
+        self.switches.borrow().last().map_or("old", String::as_str) == interface
+    }
+}
+
+impl Uplink for Card {
+    fn apply(&self, network: UplinkConfig) {
+        self.switches.borrow_mut().push(network.interface.unwrap());
+    }
+
+    fn is_up(&self) -> bool {
+        self.is_on("old") || !self.is_slow.get()
+    }
+
+    fn ping(&self, _: Ipv4Addr, _: Vec<Ipv4Addr>) -> LocalBoxFuture<'_, BTreeMap<Ipv4Addr, u32>> {
+        Box::pin(async { [([10, 0, 0, 9].into(), if self.is_on("bad") { 0 } else { 1400 })].into() })
+    }
+}
+
+type Mesh = Rc<RefCell<BTreeMap<Ipv4Addr, Facts>>>;
+
+struct Others(Mesh, Ipv4Addr);
+
+impl Peers for Others {
+    fn others(&self) -> Option<Vec<Ipv4Addr>> {
+        Some(self.0.borrow().keys().copied().filter(|node| *node != self.1).collect())
+    }
+
+    async fn ask(&self, _: Ipv4Addr, _: &str) -> Answer {
+        Answer::Absent
+    }
+
+    async fn ask_network(&self, node: Ipv4Addr) -> Answer<Option<Progress>> {
+        Answer::At(self.0.borrow()[&node].settings_in_use().progress)
+    }
+}
+
+struct Node {
+    actors: Running<Others>,
+    facts: Facts,
+    card: Rc<Card>,
+    _volume: tempfile::TempDir,
+}
+
+impl Node {
+    fn boot(mesh: &Mesh, last: u8, limit: Duration) -> Self {
+        let (volume, facts, wg_ip) =
+            (tempfile::tempdir().unwrap(), Facts::default(), Ipv4Addr::new(10, 0, 0, last));
+        Vault::at(volume.path()).create().unwrap();
+        let (partition, card) = (Arc::new(Partition::default()), Rc::new(Card::default()));
+        let keeper = Keeper::boot(
+            Some(&*partition),
+            &mut config("[network]\ninterface = 'old'"),
+            None,
+            &facts,
+            &Quiet,
+        );
+        facts.set_identity(Identity { node_id: orama_protocol::node_id(wg_ip), wg_ip, first: None });
+        facts.statements().attach(volume.path(), Authority::Gateway);
+        mesh.borrow_mut().insert(wg_ip, facts.clone());
+        let (mut settings, runs) =
+            Running::attach(&facts, &Link::default(), Some(keeper), &[], volume.path());
+        settings.partition = Some(partition);
+        settings.network = Some(Network::new(card.clone(), Arc::new(Quiet), Link::default(), limit));
+        let actors = Running::start(settings, runs, Others(Rc::clone(mesh), wg_ip), limit, None);
+        facts.set_volume_ready(true);
+        Self { actors, facts, card, _volume: volume }
+    }
+
+    async fn hears(&self, sequence: u64, interface: &str) {
+        let document =
+            Document::parse(&format!("network.interface = '{interface}'"), &Document::default()).unwrap();
+        self.facts.statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
+    }
+
+    async fn reaches(&self, sequence: u64, network: NetworkChange) {
+        let is_there = || self.facts.settings_in_use().progress == Some(Progress { sequence, network });
+        until(&format!("{network:?} at {sequence}"), || is_there() && self.facts.trials().is_empty()).await;
+    }
+}
+
+#[actix::test]
+async fn a_bad_network_stops_at_the_first_node_and_a_good_one_reaches_all() {
+    let mesh = Mesh::default();
+    let nodes = [1, 2, 3].map(|last| Node::boot(&mesh, last, SHORT));
+    for node in nodes.iter().rev() {
+        node.hears(1, "bad").await;
+    }
+    nodes[0].reaches(1, NetworkChange::Reverted).await;
+    assert_eq!(nodes[0].card.switches.take(), ["bad", "old"]);
+    for node in &nodes[1..] {
+        node.reaches(1, NetworkChange::Stopped).await;
+    }
+    for node in nodes.iter().rev() {
+        node.hears(2, "good").await;
+    }
+    for node in &nodes {
+        node.reaches(2, NetworkChange::Done).await;
+        assert_eq!(node.card.switches.take(), ["good"]);
+    }
+}
+
+#[actix::test]
+async fn a_panic_during_a_trial_restores_the_old_network_and_the_trial_is_repeated() {
+    let node = Node::boot(&Mesh::default(), 1, LONG);
+    node.card.is_slow.set(true);
+    node.hears(1, "good").await;
+    until("it has switched", || node.card.is_on("good")).await;
+    assert_eq!(node.facts.trials(), [Trial::Network]);
+    node.actors.panic_settings().await;
+    node.actors.panic_trials().await;
+    node.card.is_slow.set(false);
+    node.reaches(1, NetworkChange::Done).await;
+    assert_eq!(node.card.switches.take(), ["good", "old", "good"]);
+}

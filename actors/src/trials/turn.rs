@@ -1,0 +1,248 @@
+//! When this node may begin a network or profile trial. Pure. Nodes go in the order of their mesh addresses, networks
+//! before profiles, and ask each other because the gateway may be on the node that is cut off. Each announces its trial
+//! and then asks again, so two that reach each other never disrupt the same service at once.
+//! Replies are hints: one peer can delay a trial for a bounded time or stop it, but each node judges its own.
+//!
+//! ```text
+//! Queued ─ lower nodes are done ─► Next ─ no other trial, quorum holds ─► Announced ─ still so ─► begin
+//!    └─ the change failed on any node ─► stopped
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use orama_protocol::agent::{ServiceState, ServiceStatus};
+use orama_protocol::node_id;
+use orama_protocol::profiles::ProfileChange;
+use orama_protocol::quorum::Quorum;
+use orama_protocol::statement::{NetworkChange, Progress};
+use orama_protocol::trials::{PeerState, Trial};
+
+use crate::lifecycle::machine::Phase;
+
+/// A node that is unreachable for this many trial limits is down, and not cut off by a trial of its own.
+const UNREACHABLE_LIMITS: u32 = 3;
+/// Trial limits after which a node that stays ahead, or on trial, is passed over. Longer than any honest trial.
+const PEER_LIMITS: u32 = 30;
+/// Trial limits after which a network is tried at the cost of a quorum: the change may be what repairs the cluster.
+const QUORUM_LIMITS: u32 = 10;
+/// Pauses between two polls in one trial limit.
+pub(super) const PAUSES: u32 = 60;
+
+/// What another node replied.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Peer {
+    /// `None`: its release has no trials. `Some(None)`: it has not read its settings yet.
+    pub network: Option<Option<Progress>>,
+    /// Those that it was asked about, and has.
+    pub services: BTreeMap<String, PeerState>,
+}
+
+/// The result of one poll, and this node's state at its end.
+pub(super) struct Survey {
+    pub own: Ipv4Addr,
+    /// `None` until the other nodes are known. A node without a reply is unreachable.
+    pub peers: Option<BTreeMap<Ipv4Addr, Option<Peer>>>,
+    pub phase: Phase,
+    pub trials: Vec<Trial>,
+    pub services: BTreeMap<String, ServiceStatus>,
+    /// By replicated service, the other nodes that run it.
+    pub groups: BTreeMap<String, Vec<Ipv4Addr>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Queued,
+    Next,
+    Announced,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// Poll again after this pause.
+    Wait(String, Duration),
+    /// Poll again at once, in this stage.
+    Advance(Stage),
+    Begin,
+    Stop(Ipv4Addr),
+}
+
+/// A reason to wait that counts only for a limited time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Delay {
+    Trying(Ipv4Addr),
+    Ahead(Ipv4Addr),
+    Quorum,
+}
+
+pub(super) struct TurnMachine {
+    trial: Trial,
+    sequence: u64,
+    limit: Duration,
+    pub stage: Stage,
+    unreachable_since: BTreeMap<Ipv4Addr, Instant>,
+    /// The nodes whose last reply showed a trial that excludes this one.
+    trying: BTreeSet<Ipv4Addr>,
+    /// Time counts only against the first delay, so a node in the queue is not blamed for those ahead of it.
+    spent: BTreeMap<Delay, Duration>,
+    charged: Option<(Delay, Instant)>,
+}
+
+impl TurnMachine {
+    pub fn new(trial: Trial, sequence: u64, limit: Duration) -> Self {
+        let (unreachable_since, trying, spent) = Default::default();
+        Self { trial, sequence, limit, stage: Stage::Queued, unreachable_since, trying, spent, charged: None }
+    }
+
+    pub fn step(&mut self, survey: &Survey, now: Instant) -> Decision {
+        if let Some((delay, since)) = self.charged.take() {
+            *self.spent.entry(delay).or_default() += now - since;
+        }
+        let pause = self.limit / PAUSES;
+        let Some(peers) = &survey.peers else {
+            return Decision::Wait("the other nodes are not known yet".into(), pause);
+        };
+        // The node that reverted is named before those that it stopped.
+        for failed in [ProfileChange::Reverted, ProfileChange::Stopped] {
+            let has_failed = |peer: &Peer| self.progress(peer) == Some(failed);
+            if let Some((node, _)) = peers.iter().find(|(_, peer)| peer.as_ref().is_some_and(has_failed)) {
+                return Decision::Stop(*node);
+            }
+        }
+        let delays = self.delays(survey.own, peers, now);
+        let (why, delay) = match delays.first() {
+            Some((delay, node)) => (Some(format!("waiting for {}", node_id(*node))), Some(*delay)),
+            None => self.obstacle(survey, peers),
+        };
+        let Some(why) = why else {
+            self.stage = match self.stage {
+                Stage::Queued => Stage::Next,
+                Stage::Next => Stage::Announced,
+                Stage::Announced => return Decision::Begin,
+            };
+            return Decision::Advance(self.stage);
+        };
+        let is_queued = delays.iter().any(|(delay, _)| matches!(delay, Delay::Ahead(_)));
+        self.stage = if is_queued { Stage::Queued } else { Stage::Next };
+        self.charged = delay.map(|delay| (delay, now));
+        // The more nodes are ahead, the less often: all later ones ask them too.
+        Decision::Wait(why, pause * delays.len().max(1) as u32)
+    }
+
+    /// How far a peer is with this change, in the terms of a profile. `None`: it is at another revision.
+    fn progress(&self, peer: &Peer) -> Option<ProfileChange> {
+        let (sequence, change) = match self.trial.service() {
+            Some(service) => match peer.services.get(service) {
+                Some(state) => (state.profile.sequence, state.profile.change),
+                None => return Some(ProfileChange::Done),
+            },
+            None => match peer.network {
+                Some(progress) => progress.map(|Progress { sequence, network }| match network {
+                    NetworkChange::Done => (sequence, ProfileChange::Done),
+                    NetworkChange::Reverted => (sequence, ProfileChange::Reverted),
+                    NetworkChange::Stopped => (sequence, ProfileChange::Stopped),
+                    NetworkChange::Pending | NetworkChange::NextBoot => (sequence, ProfileChange::Waiting),
+                })?,
+                None => return Some(ProfileChange::Done),
+            },
+        };
+        (sequence == self.sequence).then_some(change)
+    }
+
+    /// The nodes to wait for, those on trial first.
+    fn delays(
+        &mut self,
+        own: Ipv4Addr,
+        peers: &BTreeMap<Ipv4Addr, Option<Peer>>,
+        now: Instant,
+    ) -> Vec<(Delay, Ipv4Addr)> {
+        let mut delays = Vec::new();
+        for (&node, peer) in peers {
+            let is_ahead = if let Some(peer) = peer {
+                self.unreachable_since.remove(&node);
+                self.trying.remove(&node);
+                let is_trying = peer.services.values().any(|it| it.profile.change == ProfileChange::Trying);
+                self.trying.extend(is_trying.then_some(node));
+                let is_past =
+                    matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused));
+                // Older releases do not say when a pending network is on trial.
+                let changes_network =
+                    peer.network.flatten().is_some_and(|at| at.network == NetworkChange::Pending);
+                node < own && !is_past || changes_network && self.trial != Trial::Network
+            } else if now - *self.unreachable_since.entry(node).or_insert(now)
+                < UNREACHABLE_LIMITS * self.limit
+            {
+                node < own
+            } else {
+                continue;
+            };
+            delays.extend(self.trying.contains(&node).then_some((Delay::Trying(node), node)));
+            delays.extend(is_ahead.then_some((Delay::Ahead(node), node)));
+        }
+        delays.retain(|(delay, _)| self.counts(*delay, PEER_LIMITS));
+        delays.sort();
+        delays
+    }
+
+    fn counts(&self, delay: Delay, limits: u32) -> bool {
+        self.spent.get(&delay).is_none_or(|spent| *spent < limits * self.limit)
+    }
+
+    /// What keeps the trial from beginning, other than the order of the nodes, and the delay that it counts as.
+    fn obstacle(
+        &self,
+        survey: &Survey,
+        peers: &BTreeMap<Ipv4Addr, Option<Peer>>,
+    ) -> (Option<String>, Option<Delay>) {
+        let is_network = self.trial == Trial::Network;
+        if let Some(other) = survey.trials.iter().find(|other| (**other == Trial::Network) != is_network) {
+            return (Some(format!("the node is {}", other.doing())), None);
+        }
+        let loses_quorum = |(service, nodes): (&String, &Vec<Ipv4Addr>)| {
+            // A peer without the service's state was not asked, or is too old to tell.
+            let is_healthy = |peer: &Peer| peer.services.get(service).map_or(is_network, |it| it.healthy);
+            let health =
+                |node: &Ipv4Addr| Some((node_id(*node), peers.get(node)?.as_ref().is_some_and(is_healthy)));
+            let others = nodes.iter().filter_map(health).collect();
+            let missing = needed_by_quorum(&node_id(survey.own), survey.services.get(service)?, &others)?;
+            Some(format!("{service} would lose quorum, as it is not healthy on {missing}"))
+        };
+        let quorum =
+            survey.groups.iter().filter(|(service, _)| self.trial.disrupts(service)).find_map(loses_quorum);
+        match self.trial.service() {
+            None => (quorum.filter(|_| self.counts(Delay::Quorum, QUORUM_LIMITS)), Some(Delay::Quorum)),
+            Some(service) if survey.services.get(service).is_none_or(is_stopped) => {
+                (Some(format!("{service} is stopped on this node; start it")), None)
+            }
+            Some(_) if survey.phase != Phase::Running => {
+                (Some(format!("the node is {}", survey.phase.name())), None)
+            }
+            Some(_) => (quorum, None),
+        }
+    }
+}
+
+/// By an operator, a backup or a shutdown, none of which a trial may undo.
+pub(super) fn is_stopped(status: &ServiceStatus) -> bool {
+    matches!(status.state, ServiceState::Stopping | ServiceState::Stopped)
+}
+
+/// A voter that must be healthy before this node disrupts its own. As in the gateway's disruption budget, one or two
+/// voters cannot keep a quorum through a restart, and a group that serves nowhere has none to lose.
+pub(super) fn needed_by_quorum(
+    own: &str,
+    status: &ServiceStatus,
+    others: &BTreeMap<String, bool>,
+) -> Option<String> {
+    let is_up = |node: &str| node == own || others.get(node) == Some(&true);
+    let quorum = match status.voters.is_empty() {
+        true => Quorum::among(others.keys().map(String::as_str).chain([own]), is_up),
+        false => Quorum::new(&status.voters, is_up),
+    };
+    let may_vote =
+        quorum.is_voter(own) && matches!(status.state, ServiceState::Starting | ServiceState::Running);
+    let is_serving = status.healthy || others.iter().any(|(node, healthy)| *healthy && quorum.is_voter(node));
+    let is_needed = may_vote && is_serving && quorum.voters() > 2 && !quorum.keeps_quorum_without(own);
+    quorum.down().first().filter(|_| is_needed).cloned()
+}

@@ -1,0 +1,72 @@
+//! Network and profile trials, as a node shows them to its gateway and to other nodes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::agent::Status;
+use crate::profiles::ProfileInUse;
+
+/// What a node tries, and may have to revert.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Trial {
+    Network,
+    /// Of the service with this name.
+    Profile(String),
+}
+
+impl Trial {
+    /// `None` for the network, on which all services depend.
+    pub fn service(&self) -> Option<&str> {
+        match self {
+            Self::Network => None,
+            Self::Profile(service) => Some(service),
+        }
+    }
+
+    pub fn disrupts(&self, service: &str) -> bool {
+        self.service().is_none_or(|own| own == service)
+    }
+
+    /// Completes "the node is ...".
+    pub const fn doing(&self) -> &'static str {
+        match self {
+            Self::Network => "trying a new network",
+            Self::Profile(_) => "trying a new profile",
+        }
+    }
+}
+
+/// Where a node is with a trial that it has yet to finish.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Turn {
+    /// With the reason.
+    Waiting(String),
+    /// The trial runs, or is announced.
+    Trying,
+}
+
+/// The reply to `GET /v1/agent/status`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StatusWithTrials {
+    #[serde(flatten)]
+    pub status: Status,
+    /// Those that run or are about to. Older agents report none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trials: Vec<Trial>,
+}
+
+impl StatusWithTrials {
+    pub fn new(status: Status, trials: Vec<Trial>) -> Self {
+        Self { status, trials }
+    }
+}
+
+/// One service on another node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PeerState {
+    pub profile: ProfileInUse,
+    pub healthy: bool,
+}
