@@ -2,7 +2,7 @@
 
 /// Seconds since the epoch.
 pub fn now() -> i64 {
-    jiff::Timestamp::now().as_second()
+    orama_runtime::timestamp().as_second()
 }
 
 /// RFC 3339, UTC.

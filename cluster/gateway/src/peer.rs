@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use orama_gateway::enrollment::attempt::{GUARDIANS_NEEDED, mesh_peer};
@@ -188,9 +188,9 @@ fn remove(remove: &Remove) -> Result<(), Failure> {
     let host = host.ok_or_else(|| {
         format!("no host {id} was added; an enrolled node leaves with `orama node leave {id}`")
     })?;
-    let now = || jiff::Timestamp::now().as_second();
+    let now = || orama_runtime::timestamp().as_second();
     registry.begin_leaving(id, if remove.force { Leave::Forced } else { Leave::Orderly }, now())?;
-    let (begun, mut said) = (Instant::now(), String::new());
+    let (begun, mut said) = (orama_runtime::now(), String::new());
     loop {
         let (leaves, enrolling) = (registry.leaving()?.contains_key(id), registry.is_enrolling(now())?);
         let room = Room::read(&registry, &config, None)?;
@@ -207,7 +207,7 @@ fn remove(remove: &Remove) -> Result<(), Failure> {
             continue;
         }
         let why = needed(&room, &host);
-        if begun.elapsed().as_secs() >= remove.wait {
+        if orama_runtime::elapsed(begun).as_secs() >= remove.wait {
             let next = format!(
                 "the gateway continues while it runs; `orama node leave {id}` lists the nodes that it waits for"
             );

@@ -16,7 +16,7 @@ pub struct NoRandom(getrandom::Error);
 /// 32 random bytes in lowercase hex.
 pub fn generate() -> Result<Redacted, NoRandom> {
     let mut bytes = Zeroizing::new([0u8; TOKEN_BYTES]);
-    getrandom::fill(&mut *bytes).map_err(NoRandom)?;
+    orama_runtime::fill_random(&mut *bytes).map_err(NoRandom)?;
     Ok(Redacted::new(hex(&*bytes)))
 }
 

@@ -108,7 +108,7 @@ async fn carry_out(
     let repeats = request.headers().contains_key(KEY_HEADER);
     let deadline = began + if repeats { ATTEMPT_LIMIT + OUTAGE_LIMIT } else { ATTEMPT_LIMIT };
     // A task of its own: when the operator hangs up, what was begun is still brought to an end.
-    let task = actix_web::rt::spawn(enrollment.enroll_until(asked, body.escrow, deadline));
+    let task = orama_runtime::spawn("enrollment", enrollment.enroll_until(asked, body.escrow, deadline));
     let enrolled = task.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| match error {
         // After a 404 the client waits for the node to reconnect.
         AttemptError::NodeLeft if repeats => ApiError::new(StatusCode::NOT_FOUND, error.to_string()),
@@ -256,11 +256,9 @@ pub async fn socket(
     let (response, session, messages) = actix_ws::handle(&request, payload)
         .map_err(|error| ApiError::bad_request(format!("this path takes a WebSocket: {error}")))?;
     let credential = access::bearer(&request).as_ref().map(token::digest).unwrap_or_default();
-    actix_web::rt::spawn(enrollment_socket::serve_machine(
-        enrollment.into_inner(),
-        (peer, credential),
-        session,
-        messages,
-    ));
+    orama_runtime::spawn(
+        "enrollment-socket",
+        enrollment_socket::serve_machine(enrollment.into_inner(), (peer, credential), session, messages),
+    );
     Ok(response)
 }

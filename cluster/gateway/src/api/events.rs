@@ -38,11 +38,11 @@ impl Default for Watchers {
 impl Watchers {
     pub async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
         let mut last = self.last.lock().await;
-        if let Some((_, report)) = last.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY) {
+        if let Some((_, report)) = last.as_ref().filter(|(at, _)| orama_runtime::elapsed(at) < LOOK_EVERY) {
             return Ok(Arc::clone(report));
         }
         let report = Arc::new(fleet.report(agents).await?);
-        *last = Some((Instant::now(), Arc::clone(&report)));
+        *last = Some((orama_runtime::now(), Arc::clone(&report)));
         Ok(report)
     }
 }

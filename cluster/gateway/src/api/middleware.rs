@@ -1,7 +1,6 @@
 //! What runs around the handlers: the key and role check with its audit entry, and the request counters.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -96,11 +95,11 @@ pub async fn count(
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let path =
         PUBLIC_ROUTES.iter().map(|route| route.path).find(|path| *path == request.path()).unwrap_or("other");
-    let began = Instant::now();
+    let began = orama_runtime::now();
     let answer = next.call(request).await;
     let status =
         answer.as_ref().map_or_else(|error| error.as_response_error().status_code(), ServiceResponse::status);
     counters.add(Counter::Requests, format!("path=\"{path}\",status=\"{}\"", status.as_u16()), 1.0);
-    counters.add(Counter::Seconds, format!("path=\"{path}\""), began.elapsed().as_secs_f64());
+    counters.add(Counter::Seconds, format!("path=\"{path}\""), orama_runtime::elapsed(began).as_secs_f64());
     answer
 }

@@ -21,6 +21,6 @@ pub async fn call<T: Send + 'static>(
     request: impl FnOnce() -> Result<T, ureq::Error> + Send + 'static,
 ) -> Result<T, ureq::Error> {
     let (answer, answered) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().spawn(move || drop(answer.send(request())))?;
+    orama_runtime::thread("internet", move || drop(answer.send(request())))?;
     answered.await.map_err(std::io::Error::other)?
 }

@@ -12,7 +12,6 @@ use orama_protocol::keys::{AGENT_SHARE_CHECK_PATH, ShareCheck};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::update::{Release, UpdateStatus};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::agents::{Agents, Ask};
@@ -158,7 +157,7 @@ pub fn holders(custody: &CustodyStatus) -> impl Iterator<Item = Ipv4Addr> + '_ {
 }
 
 pub async fn guardian(address: Ipv4Addr, limit: Duration) -> Result<(), String> {
-    match timeout(limit, TcpStream::connect((address, GUARDIAN_PORT))).await {
+    match timeout(limit, orama_runtime::connect((address, GUARDIAN_PORT))).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(format!("the guardian at {address}:{GUARDIAN_PORT} is unreachable: {error}")),
         Err(_) => {

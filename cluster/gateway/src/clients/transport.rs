@@ -28,7 +28,10 @@ pub fn client(own: Ipv4Addr, timeout: Duration) -> awc::Client {
 
 /// Through the mesh or not at all.
 pub async fn connect(own: Ipv4Addr, address: SocketAddrV4) -> io::Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
+    orama_runtime::connect_with(address.into(), |socket| bind(socket, own, address)).await
+}
+
+fn bind(socket: &TcpSocket, own: Ipv4Addr, address: SocketAddrV4) -> io::Result<()> {
     if let Some(interface) = interface_to(own, *address.ip())? {
         socket.bind_device(Some(interface.as_bytes()))?;
     }
@@ -37,9 +40,7 @@ pub async fn connect(own: Ipv4Addr, address: SocketAddrV4) -> io::Result<TcpStre
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         bound => bound.map_err(|_| away(own))?,
     }
-    let stream = socket.connect(SocketAddr::V4(address)).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    Ok(())
 }
 
 #[cfg(test)]

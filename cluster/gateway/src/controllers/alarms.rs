@@ -217,7 +217,7 @@ impl Alarms {
     }
 
     async fn look(&self, guardians: &Guardians, known: &Known) {
-        let since = Instant::now();
+        let since = orama_runtime::now();
         let asked = known
             .guardians()
             .into_iter()

@@ -39,7 +39,7 @@ pub struct Order {
 impl Order {
     pub async fn end(self, status: StatusCode, why: Option<String>) {
         let what = why.map_or_else(|| status.to_string(), |why| format!("{status}: {why}"));
-        let written = actix_web::rt::spawn(async move {
+        let written = orama_runtime::spawn("audit-entry", async move {
             if let Err(error) =
                 self.log.append(Entry { what, answers: self.number, ..Entry::default() }).await
             {
@@ -86,8 +86,8 @@ impl AuditLog {
     /// Whether a rejected command of this operator goes into the log. If so, the next ones for a while do not.
     pub fn logs_rejection(&self, operator: &str) -> bool {
         let mut last = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
-        last.retain(|_, at| at.elapsed() < REJECTIONS_APART);
-        !last.contains_key(operator) && last.insert(operator.to_owned(), Instant::now()).is_none()
+        last.retain(|_, at| orama_runtime::elapsed(at) < REJECTIONS_APART);
+        !last.contains_key(operator) && last.insert(operator.to_owned(), orama_runtime::now()).is_none()
     }
 
     async fn append(self: &Arc<Self>, mut entry: Entry) -> Result<u64, SqlError> {

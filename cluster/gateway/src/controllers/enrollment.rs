@@ -98,7 +98,7 @@ impl Enrollment {
     /// The recovery key that was requested with this invite, as far as it has arrived. Blocks.
     pub fn recovery_key(&self, invite: &str) -> Result<Option<RecoveryHandout>, SqlError> {
         // In this order, as a key leaves the desk only after it is in the registry.
-        if let Some(owed) = self.recovery.show(invite, std::time::Instant::now()) {
+        if let Some(owed) = self.recovery.show(invite, orama_runtime::now()) {
             return Ok(Some(owed));
         }
         let answer = self.registry.handout(invite)?;

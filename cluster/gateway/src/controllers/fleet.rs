@@ -6,7 +6,7 @@ mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_protocol::agent::HealthReport;
@@ -88,7 +88,7 @@ impl Fleet {
 
     /// Keeps a report of the local agent. False if too many nodes report here.
     pub fn record_health(&self, report: HealthReport) -> bool {
-        self.health.record(report, Instant::now())
+        self.health.record(report, orama_runtime::now())
     }
 
     /// Held keys and stopped releases.
@@ -194,7 +194,7 @@ impl Fleet {
         }
         // A failed enrollment is shown until a node with the same id is enrolled.
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
-        let heard = self.health.fresh(Instant::now());
+        let heard = self.health.fresh(orama_runtime::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
         match self.registry.store(Registry::checkpoint_alarm).await? {
             Some(text) => self.named_alarms.set("checkpoint", &text),

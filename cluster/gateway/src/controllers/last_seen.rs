@@ -44,10 +44,10 @@ impl LastSeen {
     }
 
     pub async fn save_if_due(self: &Arc<Self>) {
-        if self.memory().saved.is_some_and(|at| at.elapsed() < SAVE_INTERVAL) {
+        if self.memory().saved.is_some_and(|at| orama_runtime::elapsed(at) < SAVE_INTERVAL) {
             return;
         }
-        self.memory().saved = Some(Instant::now());
+        self.memory().saved = Some(orama_runtime::now());
         let saved = self.store(|this| this.registry.set_last_seen(&this.of(&this.registry.nodes()?)?));
         if let Err(error) = saved.await {
             tracing::warn!(%error, "cannot save when nodes were last seen");

@@ -79,7 +79,7 @@ impl Seen {
     /// The registry did not answer for this long, so the leader could not renew the lease either. It is probed all the same.
     fn excuse(&mut self, outage: Duration) {
         if let Some((_, since)) = &mut self.0 {
-            *since += outage.min(since.elapsed().saturating_sub(SUSPECT_AFTER));
+            *since += outage.min(orama_runtime::elapsed(*since).saturating_sub(SUSPECT_AFTER));
         }
     }
 
@@ -118,10 +118,10 @@ impl Election {
             }
         };
         loop {
-            let asked = Instant::now();
+            let asked = orama_runtime::now();
             let lease = match self.registry.store(Registry::leader_lease).await {
                 Ok(lease) => {
-                    seen.excuse(asked.elapsed());
+                    seen.excuse(orama_runtime::elapsed(asked));
                     lease
                 }
                 Err(error) => {
@@ -133,7 +133,7 @@ impl Election {
                     continue;
                 }
             };
-            match seen.judge(own, lease, Instant::now()) {
+            match seen.judge(own, lease, orama_runtime::now()) {
                 Next::Forward(address) => follow(address),
                 Next::Probe(address) if abandoned != lease && self.is_alive(address).await => {
                     follow(address);
@@ -173,11 +173,11 @@ impl Election {
 
     /// Renews the lease. Returns when it is or may be lost, with the cause.
     pub async fn keep(&self, role: &watch::Sender<Role>) -> &'static str {
-        let (own, mut kept) = (*self.own.ip(), Instant::now());
+        let (own, mut kept) = (*self.own.ip(), orama_runtime::now());
         let mut pause = BEAT_EVERY;
         loop {
             sleep(pause).await;
-            let (begun, was_cut_off) = (Instant::now(), *role.borrow() != Role::Leading);
+            let (begun, was_cut_off) = (orama_runtime::now(), *role.borrow() != Role::Leading);
             // A recovery during the outage may have taken the registry back to before a rotation. The next term reseals it.
             let beat = self.registry.store(move |registry| {
                 Ok(registry.renew_leader_lease(own)? && (!was_cut_off || registry.has_this_seal()?))
@@ -185,17 +185,20 @@ impl Election {
             match beat.await {
                 Ok(true) => {
                     role.send_replace(Role::Leading);
-                    (kept, pause) = (Instant::now(), BEAT_EVERY.saturating_sub(begun.elapsed()));
+                    (kept, pause) =
+                        (orama_runtime::now(), BEAT_EVERY.saturating_sub(orama_runtime::elapsed(begun)));
                 }
                 Ok(false) => {
                     return "another gateway has taken the leader lease, or the registry was replaced";
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot renew the leader lease");
-                    if kept.elapsed() >= if error.is_outage() { TERM_OUTAGE_LIMIT } else { BEAT_LIMIT } {
+                    if orama_runtime::elapsed(kept)
+                        >= if error.is_outage() { TERM_OUTAGE_LIMIT } else { BEAT_LIMIT }
+                    {
                         return "cannot renew the leader lease in time";
                     }
-                    if kept.elapsed() >= BEAT_LIMIT {
+                    if orama_runtime::elapsed(kept) >= BEAT_LIMIT {
                         role.send_replace(Role::Alone);
                     }
                     pause = LOOK_EVERY;

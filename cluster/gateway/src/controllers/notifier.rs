@@ -46,7 +46,7 @@ pub struct Notifier {
 impl Notifier {
     pub fn new(registry: Arc<Registry>, fleet: Arc<Fleet>, counters: Arc<Counters>, wake: Wake) -> Self {
         let (wake_reports, heartbeat) = Default::default();
-        Self { registry, fleet, counters, wake, wake_reports, began: Instant::now(), heartbeat }
+        Self { registry, fleet, counters, wake, wake_reports, began: orama_runtime::now(), heartbeat }
     }
 
     /// Sends pending alarms now.
@@ -116,7 +116,7 @@ impl Notifier {
     ) -> Result<(), String> {
         let is_ours = |(kind, _): &(Kind, String)| kind.is_alarm() == urgent;
         let there: Troubles = troubles::of(report).into_iter().filter(is_ours).collect();
-        let (leading, mut due) = (self.began.elapsed(), Vec::new());
+        let (leading, mut due) = (orama_runtime::elapsed(self.began), Vec::new());
         for target in targets {
             let name = target.name.clone();
             let seen = seen.entry(name.clone()).or_default();
@@ -125,7 +125,7 @@ impl Notifier {
                 .await
                 .map_err(|error| error.to_string())?;
             told.retain(|it, _| is_ours(it) && (there.contains(it) || !is_unknown(report, it, leading)));
-            let (news, over) = seen.judge(&there, told, (Instant::now(), now()));
+            let (news, over) = seen.judge(&there, told, (orama_runtime::now(), now()));
             if news.is_empty() && over.is_empty() {
                 continue;
             }

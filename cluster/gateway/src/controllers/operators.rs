@@ -4,7 +4,7 @@ mod failures;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_http::Connections;
 use orama_protocol::Redacted;
@@ -134,6 +134,6 @@ impl Operators {
 
     /// Counts a wrong credential. True if the address is over its limit.
     pub fn record_failure(&self, address: IpAddr) -> bool {
-        self.failures.record(address, Instant::now())
+        self.failures.record(address, orama_runtime::now())
     }
 }

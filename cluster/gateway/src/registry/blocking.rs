@@ -27,7 +27,7 @@ impl<S: Send + Sync + 'static> Blocking<S> for Arc<S> {
         work: impl FnOnce(&S) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E> {
         let shared = Arc::clone(self);
-        let done = tokio::task::spawn_blocking(move || work(&shared)).await;
+        let done = orama_runtime::blocking(move || work(&shared)).await;
         done.unwrap_or_else(|_| {
             Err(SqlError::Failed("a blocking task panicked or was cancelled".into()).into())
         })

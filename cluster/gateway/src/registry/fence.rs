@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::clients::sql::{Row, Sql, SqlError, Statement};
 
@@ -44,14 +44,14 @@ impl Fence {
         execute: impl FnOnce(&[Statement]) -> Result<Vec<usize>, SqlError>,
     ) -> Result<Vec<usize>, SqlError> {
         let guard = Statement { sql: GUARD, values: vec![self.holder.as_str().into()] };
-        let (guarded, began) = ([&[guard], statements].concat(), Instant::now());
+        let (guarded, began) = ([&[guard], statements].concat(), orama_runtime::now());
         let fenced = |error| match error {
             SqlError::Constraint(why) if why.contains(VIOLATED) => deposed(),
             error => error,
         };
         let changed = self.pass(|| execute(&guarded)).map_err(fenced)?;
         // It may have committed before an outage in which the lease was taken, and the caller is about to act on it.
-        if began.elapsed() > SLOW_WRITE {
+        if orama_runtime::elapsed(began) > SLOW_WRITE {
             self.pass(|| self.sql.execute(&guarded[..1])).map_err(|error| fenced(error).after_a_write())?;
         }
         Ok(changed.into_iter().skip(1).collect())

@@ -39,9 +39,9 @@ impl Retrying {
 
     fn retry<T>(&self, call: impl Fn() -> Result<T, SqlError>) -> Result<T, SqlError> {
         let down_since = || self.down_since.lock().unwrap_or_else(PoisonError::into_inner);
-        let (began, mut may_be_written) = (Instant::now(), false);
+        let (began, mut may_be_written) = (orama_runtime::now(), false);
         loop {
-            let attempted = Instant::now();
+            let attempted = orama_runtime::now();
             let outcome = call();
             let is_outage = outcome.as_ref().is_err_and(SqlError::is_outage);
             let why = match outcome {
@@ -58,7 +58,9 @@ impl Retrying {
                 tracing::warn!("waiting for the registry: {why}");
                 attempted
             });
-            if since.min(began).elapsed() >= self.limit || self.is_stopping.load(Ordering::SeqCst) {
+            if orama_runtime::elapsed(since.min(began)) >= self.limit
+                || self.is_stopping.load(Ordering::SeqCst)
+            {
                 return Err(SqlError::Unavailable { why, may_be_written });
             }
             std::thread::sleep(PAUSE);

@@ -2,7 +2,7 @@
 //! every replica (`services/rqlite/staged-load.patch`).
 
 use std::io::{Cursor, Error, Read, Result};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::backup::Part;
 use serde_json::Value;
@@ -26,10 +26,10 @@ fn rows(answer: Value) -> Result<Value> {
 }
 
 fn patiently<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
+    let began = orama_runtime::now();
     loop {
         match attempt() {
-            Err(_) if began.elapsed() < BUSY_LIMIT => std::thread::sleep(BUSY_PAUSE),
+            Err(_) if orama_runtime::elapsed(began) < BUSY_LIMIT => std::thread::sleep(BUSY_PAUSE),
             ended => return ended,
         }
     }

@@ -120,7 +120,7 @@ impl Rqlite {
     fn call(&self, path: &str, statements: &[Statement], writes: bool) -> Result<Vec<Part>, SqlError> {
         let body = encode(statements);
         let parts = seek(&self.nodes, PATIENCE, writes, |address, redirect, limit| {
-            let (sent, only_leader) = (Instant::now(), if redirect { "&redirect" } else { "" });
+            let (sent, only_leader) = (orama_runtime::now(), if redirect { "&redirect" } else { "" });
             let parts = self.ask(&format!("http://{address}{path}&noparse{only_leader}"), &body, limit);
             *lock(&self.confirmed) = (redirect && parts.is_ok()).then_some((address, sent));
             parts
@@ -164,9 +164,9 @@ impl Sql for Rqlite {
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         let confirmed = *lock(&self.confirmed);
         if let Some((leader, sent)) = confirmed
-            && sent.elapsed() < LEASE
+            && orama_runtime::elapsed(sent) < LEASE
             && let Some(part) = self.read_at(leader, "weak", statement)
-            && sent.elapsed() < LEASE
+            && orama_runtime::elapsed(sent) < LEASE
         {
             return rows(part);
         }
@@ -211,11 +211,11 @@ fn seek(
     writes: bool,
     ask: impl Fn(SocketAddrV4, bool, Duration) -> Result<Vec<Part>, Trouble>,
 ) -> Result<Vec<Part>, SqlError> {
-    let (began, mut reason) = (Instant::now(), String::new());
+    let (began, mut reason) = (orama_runtime::now(), String::new());
     loop {
         let known = lock(nodes).clone();
         let mut next: VecDeque<_> = known.last.into_iter().chain(known.configured).collect();
-        if began.elapsed() > patience * 3 / 10 {
+        if orama_runtime::elapsed(began) > patience * 3 / 10 {
             next.extend(known.spare);
         }
         let mut asked = BTreeSet::new();
@@ -223,7 +223,7 @@ fn seek(
             if !asked.insert(address) {
                 continue;
             }
-            let left = patience.saturating_sub(began.elapsed());
+            let left = patience.saturating_sub(orama_runtime::elapsed(began));
             // One that is hopeless would only make a write unclear.
             if left < patience / 10 {
                 let seconds = patience.as_secs();

@@ -62,7 +62,7 @@ impl Journal {
         (entry.number, entry.what) = (number, format!("{MARK}{}", entry.what));
         all.push(Waiting { command: entry, outcome: None });
         self.write(&all)?;
-        *last = Some((number, Instant::now()));
+        *last = Some((number, orama_runtime::now()));
         Ok(number)
     }
 
@@ -71,7 +71,10 @@ impl Journal {
         loop {
             let (first, may_be_running) = {
                 let last = self.lock();
-                (self.read()?.into_iter().next(), last.is_some_and(|(_, at)| at.elapsed() < OUTCOME_LIMIT))
+                (
+                    self.read()?.into_iter().next(),
+                    last.is_some_and(|(_, at)| orama_runtime::elapsed(at) < OUTCOME_LIMIT),
+                )
             };
             let ready = first.filter(|waiting| waiting.outcome.is_some() || !may_be_running);
             let Some(Waiting { command, outcome }) = ready else { return Ok(()) };

@@ -2,7 +2,6 @@
 //! a sink that fails ends the backup.
 
 use std::io::{Error, Result};
-use std::time::Instant;
 
 use orama_backup::pins::Pin;
 use orama_backup::{Content, PutError, Writer};
@@ -175,7 +174,7 @@ impl Export<'_> {
     fn copy_from(&self, name: &str, peer: &Peer, content: &mut Content, wanted: Option<&mut Spool>) -> Put {
         let (mut pinned, may_lack) = (Spool::new(self.job).map_err(PutError::Source)?, wanted.is_some());
         let listed = if may_lack { Ok(()) } else { peer.local_pins(&mut |pin| pinned.push(&pin)) };
-        let (mut said, mut failed, mut in_a_row) = (Instant::now(), listed.err(), 0);
+        let (mut said, mut failed, mut in_a_row) = (orama_runtime::now(), listed.err(), 0);
         for pin in wanted.unwrap_or(&mut pinned).pins().map_err(PutError::Source)? {
             let pin = self.job.check().and(pin).map_err(PutError::Source)?;
             if !content.lacks(&pin) {

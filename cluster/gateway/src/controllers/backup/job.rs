@@ -50,15 +50,15 @@ impl Job {
 
     /// Reports `text` if `last` is long enough ago.
     pub fn say_sometimes(&self, last: &mut Instant, text: impl FnOnce() -> String) {
-        if last.elapsed() >= PROGRESS_EVERY {
-            *last = Instant::now();
+        if orama_runtime::elapsed(*last) >= PROGRESS_EVERY {
+            *last = orama_runtime::now();
             self.say(text());
         }
     }
 
     /// Makes a stream report its progress, and fail when the job is cancelled.
     pub fn watch<'a, R: Read>(&'a self, what: &'a str, input: R) -> Watched<'a, R> {
-        Watched { job: self, what, input, bytes: 0, said: Instant::now() }
+        Watched { job: self, what, input, bytes: 0, said: orama_runtime::now() }
     }
 
     /// Runs `work` on a thread of its own; its result is the last frame.
@@ -73,7 +73,7 @@ impl Job {
             };
             let _unheard = self.send(last);
         };
-        std::thread::Builder::new().spawn(run).map(drop)
+        orama_runtime::thread("backup", run)
     }
 
     /// A file without a name, so that no crash leaves it behind.
@@ -91,7 +91,7 @@ pub fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> impl Future<Output = Result<T>> {
     let (answer, answered) = oneshot::channel();
-    let spawned = std::thread::Builder::new().spawn(move || drop(answer.send(work())));
+    let spawned = orama_runtime::thread("backup-step", move || drop(answer.send(work())));
     async move {
         spawned?;
         answered.await.map_err(|_| Error::other("a thread panicked"))?

@@ -119,9 +119,11 @@ impl BackupJobs {
 
     /// Waits for a job that is cancelled, and for a clean-up, which is short and which no operator asked for.
     async fn await_slot(&self, what: &'static str) -> Result<Slot> {
-        let began = Instant::now();
+        let began = orama_runtime::now();
         let ends_soon = |(what, cancel): &(&str, Cancel)| *what == CLEAN_UP || cancel.load(Ordering::Relaxed);
-        while lock(&self.running).as_ref().is_some_and(ends_soon) && began.elapsed() < CANCEL_LIMIT {
+        while lock(&self.running).as_ref().is_some_and(ends_soon)
+            && orama_runtime::elapsed(began) < CANCEL_LIMIT
+        {
             tokio::time::sleep(POLL_EVERY).await;
         }
         self.take_slot(what)
@@ -249,7 +251,7 @@ impl BackupJobs {
             finalized = finalization.is_some_and(|release| release.finalized);
         }
         let (challenge, backup) = (order.challenge.clone(), order.backup.clone());
-        let session = Mutex::new((Session::new(order, services, finalized)?, Instant::now()));
+        let session = Mutex::new((Session::new(order, services, finalized)?, orama_runtime::now()));
         self.store(move |this| this.note(|unfinished| unfinished.staged |= staged))
             .await
             .map_err(Error::other)?;
@@ -276,7 +278,7 @@ impl BackupJobs {
             let mut session =
                 restoring.session.try_lock().map_err(|_| conflict("another part is being staged"))?;
             let staged = session.0.stage(&job, &backups, &part, pin, data);
-            session.1 = Instant::now();
+            session.1 = orama_runtime::now();
             // The API must still recognise an outage.
             staged.map_err(|error| match error.downcast::<SqlError>() {
                 Ok(error) => Error::other(error),
@@ -309,11 +311,11 @@ impl BackupJobs {
 
     /// Ends the running job, and removes staged data. With no job to end, it forgets an interrupted switch.
     pub async fn cancel(self: &Arc<Self>, agents: &Agents) -> Result<()> {
-        let began = Instant::now();
+        let began = orama_runtime::now();
         let was_idle = matches!(*lock(&self.running), None | Some((CLEAN_UP, _)));
         self.stop();
         while lock(&self.running).is_some() {
-            if began.elapsed() > CANCEL_LIMIT {
+            if orama_runtime::elapsed(began) > CANCEL_LIMIT {
                 return Err(conflict(
                     "the job is cancelled, but waits for a service or the bucket; check again later",
                 ));
@@ -384,22 +386,25 @@ impl BackupJobs {
 
     pub async fn run(self: Arc<Self>, agents: Agents) {
         let _leading = Leading(self.clone());
-        let (mut clean_up_at, mut failures) = (Instant::now(), 0);
+        let (mut clean_up_at, mut failures) = (orama_runtime::now(), 0);
         loop {
             let is_idle = |it: &mut Arc<Restoring>| {
                 // Only if no request holds it, as taking the lock could make that request fail.
                 Arc::strong_count(it) == 1
-                    && it.session.try_lock().is_ok_and(|session| session.1.elapsed() > IDLE_LIMIT)
+                    && it
+                        .session
+                        .try_lock()
+                        .is_ok_and(|session| orama_runtime::elapsed(session.1) > IDLE_LIMIT)
             };
             if lock(&self.restoring).take_if(is_idle).is_some() {
                 tracing::warn!("cancelled a restore whose CLI stopped sending");
             }
-            if clean_up_at <= Instant::now() {
+            if clean_up_at <= orama_runtime::now() {
                 match self.clean_up(&agents).await {
                     Ok(()) => failures = 0,
                     Err(error) => {
                         tracing::warn!(%error, "cannot remove the staged data of a restore");
-                        clean_up_at = Instant::now()
+                        clean_up_at = orama_runtime::now()
                             + orama_failure::pause(ROUND_EVERY, Duration::from_secs(3600), failures);
                         failures += 1;
                     }

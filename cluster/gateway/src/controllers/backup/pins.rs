@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{Error, Read, Result};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_backup::pins::{Lines, PINS_MAX, Pin};
 use orama_backup::{Digest, context};
@@ -98,10 +98,10 @@ impl StagedPins {
         let peers = self.holders.len();
         self.for_each(job, "pinned", |holder, pin| holder.peer.pin(pin, &holder.id, peers))?;
         self.for_each(job, "verified", |holder, pin| {
-            let began = Instant::now();
+            let began = orama_runtime::now();
             while !holder.peer.is_pinned(pin)? {
                 job.check()?;
-                if began.elapsed() > PIN_LIMIT {
+                if orama_runtime::elapsed(began) > PIN_LIMIT {
                     return Err(Error::other("no node reports it as pinned"));
                 }
                 std::thread::sleep(POLL_EVERY);
@@ -116,7 +116,7 @@ impl StagedPins {
     }
 
     fn for_each(&mut self, job: &Job, done: &str, each: impl Fn(&Holder, &Pin) -> Result<()>) -> Result<()> {
-        let mut said = Instant::now();
+        let mut said = orama_runtime::now();
         for (count, pin) in self.list.pins()?.enumerate() {
             let pin = job.check().and(pin)?;
             job.say_sometimes(&mut said, || format!("{count} of {} pins {done}", self.places.len()));

@@ -108,7 +108,7 @@ pub fn back_up(
     let write = |sink: &dyn Sink| {
         let (key, services) = (Key::read(registry, config)?, services?);
         let name = registry.cluster().map_err(Error::other)?.name;
-        let writer = Writer::begin(sink, &key.keys, key.statement.clone(), name, jiff::Timestamp::now())?;
+        let writer = Writer::begin(sink, &key.keys, key.statement.clone(), name, orama_runtime::timestamp())?;
         let writer = writer.with_successions(key.owner.successions());
         let summary =
             Export { job, writer, services: &services, full }.run(&backups.dump().map_err(Error::other)?)?;

@@ -66,7 +66,7 @@ impl Lease {
 
     /// Such a lease must not be used: a registry that was this slow may have lost a voter since the poll.
     pub fn is_stale(&self) -> bool {
-        self.polled.is_some_and(|polled| polled.elapsed() > ANSWERS_EXPIRE)
+        self.polled.is_some_and(|polled| orama_runtime::elapsed(polled) > ANSWERS_EXPIRE)
     }
 
     /// Blocks.

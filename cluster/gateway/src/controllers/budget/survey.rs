@@ -82,7 +82,7 @@ impl Survey {
             workers,
             restored,
             now: 0,
-            polled: Instant::now(),
+            polled: orama_runtime::now(),
         })
     }
 
@@ -92,7 +92,7 @@ impl Survey {
 
     /// Takes in the answers, and drops the leases that they show to be over.
     pub(super) fn see(&mut self, looks: Vec<(String, Look)>, now: i64) {
-        (self.now, self.polled) = (now, Instant::now());
+        (self.now, self.polled) = (now, orama_runtime::now());
         for (node_id, look) in looks {
             let Some(member) = self.members.get_mut(&node_id) else { continue };
             member.look = Some(look);

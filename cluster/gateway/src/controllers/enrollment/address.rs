@@ -48,7 +48,7 @@ impl Enrollment {
         let own = self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?;
         let address = self.address_for(invite, (&own, &self.members()?), None)?;
         let node_id = node_id(address.address);
-        self.places.keep(invite, address, std::time::Instant::now());
+        self.places.keep(invite, address, orama_runtime::now());
         Ok(Some(enroll::Place { node_id, cluster }))
     }
 

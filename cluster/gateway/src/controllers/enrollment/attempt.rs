@@ -89,7 +89,7 @@ impl Enrollment {
             self.recovery.forget(&node.node_id);
             if wanted {
                 // Before the node goes on: it brings the key within seconds.
-                self.recovery.expect(&request.invite, &node.node_id, std::time::Instant::now());
+                self.recovery.expect(&request.invite, &node.node_id, orama_runtime::now());
             }
             let registered = self.register(&claim, (&node, admission), hold, for_owner).await;
             registered.inspect_err(|_| self.recovery.forget(&node.node_id))?;
@@ -151,7 +151,7 @@ impl Enrollment {
             None => {
                 if let Err(refusal) = authority.admit(&node_id, key, request.admission.as_ref()) {
                     // The owner may still sign for it.
-                    self.places.keep(&request.invite, address, std::time::Instant::now());
+                    self.places.keep(&request.invite, address, orama_runtime::now());
                     return Err(match refusal {
                         Refusal::Unsigned => AttemptError::NoAdmission,
                         Refusal::WrongSignature => AttemptError::OtherPlace(node_id),

@@ -39,7 +39,7 @@ impl RecoveryDesk {
 
     /// The key has arrived, or the enrollment came to nothing.
     pub fn forget(&self, node_id: &str) {
-        self.lock(Instant::now()).retain(|one| one.node_id != node_id);
+        self.lock(orama_runtime::now()).retain(|one| one.node_id != node_id);
     }
 
     /// The invite with which this node's key was requested, while it is expected.
@@ -50,7 +50,7 @@ impl RecoveryDesk {
 
     /// A node that brings none any more.
     pub fn fail(&self, node_id: &str, why: &str) {
-        for one in self.lock(Instant::now()).iter_mut().filter(|one| one.node_id == node_id) {
+        for one in self.lock(orama_runtime::now()).iter_mut().filter(|one| one.node_id == node_id) {
             one.failure.get_or_insert_with(|| why.to_owned());
         }
     }

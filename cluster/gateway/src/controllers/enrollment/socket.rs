@@ -271,7 +271,7 @@ impl Conversation {
         }
         let desk = &self.enrollment.recovery;
         let expected = self.registered.as_mut().and_then(|node| {
-            let invite = desk.invite_of(&node.node_id, std::time::Instant::now())?;
+            let invite = desk.invite_of(&node.node_id, orama_runtime::now())?;
             Some((node, invite))
         });
         let (node, invite) = expected.ok_or((CloseCode::Policy, "nobody asked for this recovery key"))?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use actix_web::rt::spawn;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -15,7 +14,7 @@ pub struct UnderWay(watch::Sender<()>);
 impl UnderWay {
     pub fn spawn(&self, work: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
         let counted = self.0.subscribe();
-        spawn(async move {
+        orama_runtime::spawn("connection", async move {
             work.await;
             drop(counted);
         })

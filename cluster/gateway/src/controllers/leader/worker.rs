@@ -61,7 +61,7 @@ impl Worker {
                     continue;
                 }
             };
-            let Some(mut admission) = connections.admit(peer, Instant::now()) else { continue };
+            let Some(mut admission) = connections.admit(peer, orama_runtime::now()) else { continue };
             let this = Arc::clone(&self);
             under_way.spawn(async move {
                 tokio::select! {
@@ -117,7 +117,7 @@ impl Worker {
     async fn choose(&self, nodes: &[Ipv4Addr]) -> Option<Ipv4Addr> {
         let mut chosen = self.chosen.lock().await;
         let node = match chosen.filter(|(node, _)| nodes.contains(node)) {
-            Some((node, at)) if at.elapsed() < FRESH => return Some(node),
+            Some((node, at)) if orama_runtime::elapsed(at) < FRESH => return Some(node),
             Some((node, _)) if self.answers(node, LAST_LIMIT).await => Some(node),
             Some(_) | None => self.search(nodes).await,
         };
@@ -126,7 +126,7 @@ impl Worker {
             (None, Some(_)) => tracing::warn!("cannot forward connections: no control-plane node answers"),
             (Some(_), _) | (None, None) => {}
         }
-        *chosen = node.map(|node| (node, Instant::now()));
+        *chosen = node.map(|node| (node, orama_runtime::now()));
         node
     }
 

@@ -53,7 +53,7 @@ impl Notifier {
             Ok(unheard) => why_withheld(report, &unheard).map(|why| format!("withheld: {why}")),
             Err(error) => Some(format!("withheld: cannot use the registry: {error}")),
         };
-        let is_due = self.heartbeat.last().sent.is_none_or(|(at, _)| at.elapsed() >= PAUSE);
+        let is_due = self.heartbeat.last().sent.is_none_or(|(at, _)| orama_runtime::elapsed(at) >= PAUSE);
         let problem = match problem {
             None if is_due => self.send_heartbeat(url, report).await.err(),
             problem => problem,
@@ -69,7 +69,7 @@ impl Notifier {
         let cluster = report.cluster.as_ref().map(|cluster| format!("[{}] ", cluster.name));
         let sent = webhook::ping(url, cluster.unwrap_or_default() + &verdict(report)).await;
         sent.map_err(|why| format!("not delivered: {why:.WORDS$}"))?;
-        self.heartbeat.last().sent = Some((Instant::now(), now()));
+        self.heartbeat.last().sent = Some((orama_runtime::now(), now()));
         Ok(())
     }
 
@@ -77,9 +77,9 @@ impl Notifier {
     async fn unheard(self: &Arc<Self>, report: &FleetReport, seen: &mut Seen) -> Result<Troubles, SqlError> {
         let there = troubles::of(report);
         let mut noted = self.store(|this| this.registry.heartbeat_troubles()).await?;
-        let leading = self.began.elapsed();
+        let leading = orama_runtime::elapsed(self.began);
         noted.retain(|trouble, _| there.contains(trouble) || !is_unknown(report, trouble, leading));
-        let (news, over) = seen.judge(&there, noted, (Instant::now(), now()));
+        let (news, over) = seen.judge(&there, noted, (orama_runtime::now(), now()));
         self.store(move |this| {
             if !news.is_empty() || !over.is_empty() {
                 this.registry.note_heartbeat_troubles(&news, &over, now())?;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_backup::pins::FORMAT;
 use orama_protocol::agent::Status;
@@ -55,12 +55,12 @@ pub type Pins = BTreeMap<String, Option<Vec<u64>>>;
 /// Asks each kubo, as an allocation is no proof of a copy. Leaves out those for which no time was left. Blocks.
 pub fn list_pins(own: Ipv4Addr, stores: &[(String, SocketAddrV4)]) -> Pins {
     let (hasher, end, most) =
-        (RandomState::new(), Instant::now() + LISTING_LIMIT, COPIES_MAX / stores.len().max(1));
+        (RandomState::new(), orama_runtime::now() + LISTING_LIMIT, COPIES_MAX / stores.len().max(1));
     let list = |address: SocketAddrV4| {
         let kubo = Endpoint::new(own, address).with_patience(PATIENCE);
         let mut pins = Vec::new();
         let listed = Peer { cluster: kubo.clone(), kubo }.local_pins(&mut |pin| {
-            if pins.len() >= most || Instant::now() > end {
+            if pins.len() >= most || orama_runtime::now() > end {
                 return Err(std::io::Error::other("there are too many"));
             }
             pins.push(hasher.hash_one((pin.cid, pin.direct)));
@@ -76,7 +76,7 @@ pub fn list_pins(own: Ipv4Addr, stores: &[(String, SocketAddrV4)]) -> Pins {
     let next = AtomicUsize::new(0);
     let work = || {
         let open = std::iter::from_fn(|| {
-            stores.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| Instant::now() < end)
+            stores.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| orama_runtime::now() < end)
         });
         open.map(|(node_id, address)| (node_id.clone(), list(*address))).collect::<Pins>()
     };
