@@ -124,7 +124,7 @@ async fn session(
         if identity != presented {
             tracing::warn!(identity = presented.short(), %source, "the identity is bound to another mesh address");
         }
-        web::block(move || watch.session(&identity, source)).await?;
+        orama_runtime::blocking(move || watch.session(&identity, source)).await?;
     }
     Ok(HttpResponse::Ok().json(session))
 }
@@ -137,7 +137,10 @@ async fn presence(
     let Caller { presented, source, session } = authenticate(&state, &request).await?;
     let presence: Presence = read_json(body, SMALL_BODY_BYTES).await?;
     let watch = state.watch.clone();
-    web::block(move || watch.presence(&watch.resolve(&presented, source), session, presence, source)).await?;
+    orama_runtime::blocking(move || {
+        watch.presence(&watch.resolve(&presented, source), session, presence, source)
+    })
+    .await?;
     Ok(HttpResponse::Ok().json(Noted { status: "noted".into() }))
 }
 
@@ -175,7 +178,9 @@ async fn put(
 async fn get(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     let Caller { presented, source, .. } = authenticate(&state, &request).await?;
     let (watch, name) = (state.watch.clone(), secret_name(&request)?);
-    let record = web::block(move || watch.fetch(&watch.resolve(&presented, source), &name, source)).await??;
+    let record =
+        orama_runtime::blocking(move || watch.fetch(&watch.resolve(&presented, source), &name, source))
+            .await??;
     Ok(HttpResponse::Ok().json(Secret {
         share: Redacted::new(STANDARD.encode(record.share.as_slice())),
         name: record.name.as_str().to_owned(),
@@ -188,7 +193,7 @@ async fn get(state: web::Data<State>, request: HttpRequest) -> Result<HttpRespon
 async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     let Caller { presented, source, .. } = authenticate(&state, &request).await?;
     let (store, watch) = (state.store.clone(), state.watch.clone());
-    let secrets = web::block(move || store.list(&watch.resolve(&presented, source))).await??;
+    let secrets = orama_runtime::blocking(move || store.list(&watch.resolve(&presented, source))).await??;
     Ok(HttpResponse::Ok().json(SecretList { secrets }))
 }
 
@@ -212,7 +217,7 @@ async fn in_turn(
         let _turn = turn;
         change()
     };
-    web::block(change).await?
+    orama_runtime::blocking(change).await?
 }
 
 /// A client with a session. Handlers resolve its identity when they act, as a binding may begin while a request waits.
@@ -239,7 +244,7 @@ async fn authenticate(state: &State, request: &HttpRequest) -> Result<Caller, Ap
 /// The identity that the client acts as, unless that is revoked.
 async fn resolve(state: &State, presented: &Identity, source: IpAddr) -> Result<Identity, ApiError> {
     let (watch, identity) = (state.watch.clone(), state.watch.resolve(presented, source));
-    let valid = web::block(move || (!watch.is_revoked(&identity)).then_some(identity)).await?;
+    let valid = orama_runtime::blocking(move || (!watch.is_revoked(&identity)).then_some(identity)).await?;
     valid.ok_or_else(|| ApiError::Unauthorized(REVOKED.into()))
 }
 

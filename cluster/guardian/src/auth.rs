@@ -50,7 +50,7 @@ pub(crate) struct Authority {
 impl Authority {
     pub(crate) fn new() -> Result<Self, getrandom::Error> {
         let mut secret = Zeroizing::new([0; 32]);
-        getrandom::fill(secret.as_mut_slice())?;
+        orama_runtime::fill_random(secret.as_mut_slice())?;
         Ok(Self { secret })
     }
 
@@ -69,7 +69,7 @@ impl Authority {
 
     pub(crate) fn challenge(&self, identity: &Identity, now_ns: i128) -> Result<Challenge, getrandom::Error> {
         let mut nonce = [0; 32];
-        getrandom::fill(&mut nonce)?;
+        orama_runtime::fill_random(&mut nonce)?;
         let nonce = hex(&nonce);
         let tag = self.tag("challenge", &[identity.as_str(), &nonce, &now_ns.to_string()]);
         Ok(Challenge { nonce, created_ns: now_ns, tag })

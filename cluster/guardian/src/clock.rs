@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Where the time comes from. Both are nanoseconds since the epoch; cheap to clone.
 #[derive(Clone)]
@@ -16,10 +16,10 @@ impl Clock {
     /// The machine's clocks. Steady time is the wall time at this call plus what the monotonic clock counts
     /// from here on: a machine that sets its clock does not make challenges and sessions live longer.
     pub fn system() -> Self {
-        let (start, base) = (Instant::now(), wall_ns());
+        let (start, base) = (orama_runtime::now(), wall_ns());
         Self {
             wall: Arc::new(wall_ns),
-            steady: Arc::new(move || base.saturating_add(nanoseconds(start.elapsed()))),
+            steady: Arc::new(move || base.saturating_add(nanoseconds(orama_runtime::elapsed(start)))),
         }
     }
 
@@ -53,7 +53,7 @@ pub(crate) fn nanoseconds(duration: Duration) -> i128 {
 
 /// A clock before 1970 counts as 1970.
 fn wall_ns() -> i128 {
-    nanoseconds(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    nanoseconds(orama_runtime::system_time().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 #[cfg(test)]

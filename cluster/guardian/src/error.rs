@@ -160,8 +160,8 @@ impl From<getrandom::Error> for ApiError {
     }
 }
 
-impl From<actix_web::error::BlockingError> for ApiError {
-    fn from(_: actix_web::error::BlockingError) -> Self {
+impl From<tokio::task::JoinError> for ApiError {
+    fn from(_: tokio::task::JoinError) -> Self {
         tracing::error!("a store operation panicked");
         ApiError::Internal("the store failed".into())
     }

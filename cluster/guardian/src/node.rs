@@ -1,8 +1,11 @@
 //! What a guardian tells without a session: whether it can serve, and where its node hears other peers. It is the only
 //! service of a locked node, so the nodes of a locked cluster find each other through it.
 
-use actix_web::{HttpResponse, web};
+use std::net::IpAddr;
+
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::ErrorBody;
+use orama_runtime::Tasks;
 
 use crate::api::State;
 use crate::error::ApiError;
@@ -11,17 +14,37 @@ use crate::store::AgentError;
 /// Exempt from the rate limit and the log, as the node's agent asks every few seconds.
 pub(crate) const HEALTH_PATH: &str = "/healthz";
 
-pub(crate) async fn health(state: web::Data<State>) -> Result<HttpResponse, ApiError> {
+/// Fails while a loop keeps failing, so that a node's agent restarts the guardian.
+pub(crate) async fn health(
+    state: web::Data<State>,
+    tasks: web::Data<Tasks>,
+) -> Result<HttpResponse, ApiError> {
+    if tasks.failing().is_some() {
+        let error = "a background task keeps failing; read the guardian's log".into();
+        return Ok(HttpResponse::ServiceUnavailable().json(ErrorBody { error }));
+    }
     let store = state.store.clone();
-    Ok(match web::block(move || store.operator_sha256()).await? {
+    Ok(match orama_runtime::blocking(move || store.operator_sha256()).await? {
         Ok(_) => HttpResponse::Ok().content_type("text/plain").body("ok"),
         Err(error) => unavailable(&error),
     })
 }
 
+/// Only for callers on this machine, whose address is `own`: a panic's message may name other nodes.
+pub(crate) async fn tasks(
+    request: HttpRequest,
+    tasks: web::Data<Tasks>,
+    own: IpAddr,
+) -> Result<HttpResponse, ApiError> {
+    match request.peer_addr().map(|peer| peer.ip()) {
+        Some(peer) if peer == own || peer.is_loopback() => Ok(HttpResponse::Ok().json(tasks.report())),
+        Some(_) | None => Err(ApiError::NotFound("unknown path")),
+    }
+}
+
 pub(crate) async fn heard(state: web::Data<State>) -> Result<HttpResponse, ApiError> {
     let store = state.store.clone();
-    match web::block(move || store.heard()).await? {
+    match orama_runtime::blocking(move || store.heard()).await? {
         Ok(Some(endpoints)) => Ok(HttpResponse::Ok().json(endpoints)),
         Ok(None) => Err(ApiError::NotFound("unknown path")),
         Err(error) => Ok(unavailable(&error)),

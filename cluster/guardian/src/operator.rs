@@ -28,7 +28,7 @@ struct Target {
 pub(crate) async fn list(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     admit(&state, &request).await?;
     let watch = state.watch.clone();
-    Ok(HttpResponse::Ok().json(web::block(move || watch.list()).await?))
+    Ok(HttpResponse::Ok().json(orama_runtime::blocking(move || watch.list()).await?))
 }
 
 pub(crate) async fn decide(
@@ -54,8 +54,8 @@ pub(crate) async fn decide(
         None => owner,
     };
     let decided = match decision.as_str() {
-        "approve" => web::block(move || watch.approve(&owner, address)).await??,
-        "revoke" => web::block(move || watch.revoke(&owner)).await??,
+        "approve" => orama_runtime::blocking(move || watch.approve(&owner, address)).await??,
+        "revoke" => orama_runtime::blocking(move || watch.revoke(&owner)).await??,
         _ => return Err(ApiError::BadRequest("decision must be `approve` or `revoke`".into())),
     };
     Ok(HttpResponse::Ok().json(decided))
@@ -66,7 +66,7 @@ async fn admit(state: &web::Data<State>, request: &HttpRequest) -> Result<(), Ap
         Some(expected) => Some(expected.clone()),
         None => {
             let store = state.store.clone();
-            web::block(move || store.operator_sha256()).await?.unwrap_or_else(|error| {
+            orama_runtime::blocking(move || store.operator_sha256()).await?.unwrap_or_else(|error| {
                 tracing::warn!("cannot read the operators' token: {error}");
                 None
             })

@@ -122,7 +122,7 @@ fn run(arguments: Serve) -> Result<(), Box<dyn Error>> {
         let (address, server) = serve(config)?;
         let handle = server.handle();
         tracing::info!(%address, kept, "listening");
-        actix_rt::spawn(async move {
+        orama_runtime::spawn("signals", async move {
             let name = tokio::select! {
                 _ = terminate.recv() => "SIGTERM",
                 _ = interrupt.recv() => "SIGINT",

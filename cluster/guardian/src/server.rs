@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actix_web::body::BoxBody;
 use actix_web::dev::{Server, ServiceRequest, ServiceResponse};
@@ -14,6 +14,7 @@ use actix_web::{App, ResponseError as _, web};
 use orama_http::{Connections, Terms};
 use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::guardian::RATE_WINDOW_SECONDS;
+use orama_runtime::{Policy, TASKS_PATH, Task, Tasks};
 use tokio::sync::Semaphore;
 
 use crate::api::{self, State};
@@ -21,6 +22,7 @@ use crate::auth::Authority;
 use crate::clock::{Clock, nanoseconds};
 use crate::config::{Config, StorePlace};
 use crate::error::ApiError;
+use crate::node;
 use crate::rate::RateLimiter;
 use crate::release::{Places, RestoreError, TICK, Watch};
 use crate::store::{AgentStore, FileStore, OpenStoreError, Store};
@@ -60,6 +62,10 @@ pub enum ServeError {
 /// Starts a guardian. Gives the address it listens on and the server: await it to run until it is stopped;
 /// its `handle()` stops it. Signals are the caller's. Needs a running actix or tokio runtime.
 pub fn serve(config: Config) -> Result<(SocketAddr, Server), ServeError> {
+    serve_with(config, &Tasks::default())
+}
+
+fn serve_with(config: Config, tasks: &Tasks) -> Result<(SocketAddr, Server), ServeError> {
     let Config {
         listen,
         listen_anywhere,
@@ -104,15 +110,19 @@ pub fn serve(config: Config) -> Result<(SocketAddr, Server), ServeError> {
         signals: false,
         blocking_threads: STORE_THREADS,
     };
+    let listed = web::Data::new(tasks.clone());
     let server = orama_http::serve(listener, terms, move || {
         let gate = gate.clone();
         App::new()
             .app_data(state.clone())
+            .app_data(listed.clone())
+            .route(TASKS_PATH, web::get().to(move |request, tasks| node::tasks(request, tasks, address.ip())))
             .configure(api::routes)
             .wrap(from_fn(move |request, next| gate.clone().pass(request, next)))
     })
     .map_err(bind_error)?;
-    tokio::spawn(watch_over(Arc::downgrade(&watch)));
+    let (task, watch) = (tasks.add(Task::new("presence", Policy::UNTIL_DONE)), Arc::downgrade(&watch));
+    orama_runtime::spawn_send("presence", task.supervise(move || watch_over(watch.clone())));
     Ok((address, server))
 }
 
@@ -121,9 +131,7 @@ async fn watch_over(watch: Weak<Watch>) {
     loop {
         tokio::time::sleep(TICK).await;
         let Some(watch) = watch.upgrade() else { return };
-        if tokio::task::spawn_blocking(move || watch.tick()).await.is_err() {
-            tracing::error!("the presence check panicked");
-        }
+        orama_runtime::blocking(move || watch.tick()).await.unwrap_or_else(orama_runtime::rethrow);
     }
 }
 
@@ -145,9 +153,9 @@ impl Gate {
         mut request: ServiceRequest,
         next: Next<BoxBody>,
     ) -> Result<ServiceResponse<BoxBody>, actix_web::Error> {
-        let start = Instant::now();
+        let start = orama_runtime::now();
         let held = orama_http::HeldPayload::take_from(&mut request);
-        let is_probe = request.path() == crate::node::HEALTH_PATH;
+        let is_probe = request.path() == node::HEALTH_PATH;
         let response = match if is_probe { Ok(()) } else { self.admit(&request) } {
             Ok(()) => next.call(request).await?,
             Err(error) => request.into_response(error.error_response()),
@@ -165,7 +173,7 @@ impl Gate {
             method = %request.method(),
             path = ?request.path().get(..request.path().len().min(160)),
             status = response.status().as_u16(),
-            microseconds = start.elapsed().as_micros() as u64,
+            microseconds = orama_runtime::elapsed(start).as_micros() as u64,
             "request"
         );
         Ok(response)
@@ -184,3 +192,7 @@ impl Gate {
         })
     }
 }
+
+#[cfg(test)]
+#[path = "server_tests.rs"]
+mod tests;
