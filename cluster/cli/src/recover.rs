@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::Args;
 use orama_protocol::gateway::{DismissalText, LeaveRequest};
+use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::{Recovery, Replica, Survey};
 use orama_wallet::statement::Dismissal;
 use serde_json::json;
@@ -202,18 +203,17 @@ fn awaited(recovery: &Recovery, entry: &Entry) -> Result<Option<String>, Failure
         .next(format!("see `{}`", suggest::command(&["status"]))));
     }
     Ok(groups().find_map(|(group, epoch)| {
-        let is_synced = |node_id: &String| {
+        let is_synced = |node_id: &str| {
             group.state(node_id).is_some_and(|state| state.synced && state.epoch == group.epoch_number())
         };
-        let voters = group.voters();
-        let synced = voters.iter().filter(|node_id| is_synced(node_id)).count();
         let step = match group.epoch_number() < epoch.number && group.leader().is_none() {
             true => format!("waiting for the voters of {} to accept the plan", group.service),
             false => format!("copying {} from {}", group.service, epoch.source),
         };
         let stopped = epoch.voters.iter().find(|node_id| group.state(node_id).is_none());
         let stopped = stopped.map(|node_id| format!("; it is not running on {node_id}")).unwrap_or_default();
-        (synced <= voters.len() / 2).then(|| text::printable(&format!("{step}{stopped}"), 200))
+        let is_done = Quorum::new(group.voters(), is_synced).has_quorum();
+        (!is_done).then(|| text::printable(&format!("{step}{stopped}"), 200))
     }))
 }
 

@@ -3,6 +3,7 @@
 use crate::alarms::one_line;
 use crate::gateway::{CustodyReport, FleetReport, NodeReport};
 use crate::peers::VOTERS;
+use crate::quorum::Quorum;
 use crate::states::{Keeper, NodePhase, NodeRole};
 
 /// Hosts without an agent have no health of their own to report.
@@ -38,7 +39,7 @@ pub fn may_fail(report: &FleetReport) -> usize {
     let (all, well) = (control_plane().count(), control_plane().filter(|node| is_well(node)).count());
     let voters = all.min(VOTERS);
     // Assume that every unhealthy node is a voter.
-    let data = (voters + well).saturating_sub(all).saturating_sub(voters / 2 + 1);
+    let data = (voters + well).saturating_sub(all).saturating_sub(Quorum::majority_of(voters));
     let keys =
         nodes(report).filter_map(|node| node.custody.as_ref()).filter(|key| key.keeper == Keeper::Guardians);
     let keys = keys.map(|key| usize::from(key.reachable.saturating_sub(key.k)));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use orama_protocol::peers::VOTERS;
+use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey, Verdict};
 use serde_json::{Value, json};
 
@@ -124,7 +125,8 @@ impl<'a> Plan<'a> {
     pub fn needed_survivor(&self) -> Option<&String> {
         self.epochs().find_map(|(group, epoch)| {
             let survivors = (epoch.voters.len() + epoch.replicas.len()).min(VOTERS);
-            let are_enough = group.keeps_every_write(&self.lost) || 2 * epoch.voters.len() > survivors;
+            let are_enough =
+                group.keeps_every_write(&self.lost) || epoch.voters.len() >= Quorum::majority_of(survivors);
             epoch.replicas.first().filter(|_| !are_enough)
         })
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::agent::{ServiceState, ServiceStatus};
 use orama_protocol::peers::{PEERS_MAX, VOTERS};
+use orama_protocol::quorum::Quorum;
 use orama_protocol::states::NodePhase;
 
 use super::lease::{Disruption, Progress};
@@ -143,7 +144,7 @@ impl Group<'_> {
         };
         let mut missing: Vec<String> = nodes.iter().filter(|id| **id != target).filter_map(missing).collect();
         let (left, of) = (voters.saturating_sub(missing.len() + 1), voters - usize::from(is_leave));
-        let needed = of / 2 + 1;
+        let needed = Quorum::majority_of(of);
         if missing.is_empty() || left >= needed {
             return Ok(());
         }

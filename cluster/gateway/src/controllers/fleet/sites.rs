@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::NodeReport;
 use orama_protocol::peers::{CustodyStatus, PEERS_MAX};
+use orama_protocol::quorum::Quorum;
 use orama_protocol::sites::{Placement, SiteReport};
 use orama_protocol::states::Keeper;
 
@@ -41,7 +42,7 @@ pub fn report(members: &[Member<'_>]) -> Vec<SiteReport> {
     let (mut groups, mut keys) = (Vec::new(), Vec::new());
     for (service, voters) in BTreeSet::from_iter(members.iter().flat_map(|it| it.groups)) {
         let votes = |it: &Member| it.report.reachable && !it.report.unhealthy_services.contains(service);
-        groups.push((service, voters.len() / 2 + 1, serving(voters.iter().collect(), &votes)));
+        groups.push((service, Quorum::majority_of(voters.len()), serving(voters.iter().collect(), &votes)));
     }
     for (home, member) in by_id.values() {
         let Some(key) = member.custody.filter(|key| key.keeper == Keeper::Guardians) else { continue };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use orama_protocol::quorum::Quorum;
 use orama_protocol::rotate::STILL_VOTES;
 
 use crate::clients::agents::Agents;
@@ -52,7 +53,7 @@ pub(super) async fn obstacle(
 fn keeps_quorum(views: &[View], gets_secret: impl Fn(&str) -> bool) -> bool {
     let views = views.iter().filter(|view| !view.voters.is_empty());
     let best = views.max_by_key(|view| (!view.is_of_worker, view.is_healthy));
-    best.is_none_or(|view| 2 * view.voters.iter().filter(|id| gets_secret(id)).count() > view.voters.len())
+    best.is_none_or(|view| Quorum::new(&view.voters, gets_secret).has_quorum())
 }
 
 #[cfg(test)]
