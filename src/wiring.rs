@@ -3,7 +3,6 @@
 
 mod actors;
 
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,18 +10,16 @@ use std::time::{Duration, Instant};
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
 use orama_actors::enroll::{EnrollMode, EnrollSettings};
-use orama_actors::facts::Facts;
 use orama_actors::health::HealthActor;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
 use orama_actors::revisions::{self, MeshPeers};
-use orama_actors::secrets;
+use orama_actors::secrets::SecretsActor;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::socket::AgentSocket;
-use orama_actors::statements::{self, AcceptError};
+use orama_actors::statements::StatementsActor;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_config::network::Mode;
-use orama_config::statement::Authority;
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
 use orama_volume::Probe;
@@ -102,7 +99,7 @@ pub async fn run_on(
     };
     let (uplink, console) = (network.uplink.clone(), Arc::clone(&actors.console));
     keeper.start(&registry, volume.data.root(), uplink, console, timings.network_trial);
-    follow_decisions(&actors, owner, &system, timings);
+    start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone());
@@ -161,41 +158,20 @@ pub async fn run_on(
     end.ok_or_else(|| "cannot shut down: no reboot or power-off was requested".into())
 }
 
-/// What the owner decides after enrollment: statements, and when a release is final.
-fn follow_decisions(actors: &Actors, owner: Option<Address>, system: &System, timings: Timings) {
-    let (registry, volume_root) = (&actors.registry, actors.volume.root());
-    let (facts, record) = (&registry.facts, actors.record.clone());
-    facts.statements().attach_with(volume_root, move || {
-        let record = record.clone();
-        async move {
-            let door = record.door().await.map_err(|error| orama_actors::describe(&error))?;
-            Ok(door.map_or_else(|| Authority::of_node(owner, None), |door| door.authority().clone()))
-        }
+/// The owner's statements, finalizing, and the secrets that follow from them.
+fn start_decisions(actors: &Actors, owner: Option<Address>, system: &System, pause: Duration) {
+    let Registry { facts, finalizer, .. } = &actors.registry;
+    finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), actors.volume.root());
+    actors.start(
+        "statements",
+        facts.statements().link(),
+        move |Actors { registry, record, volume, .. }| {
+            StatementsActor::new(registry.facts, (record, owner), volume.root(), registry.finalizer, pause)
+        },
+    );
+    actors.start("secrets", facts.secrets().link(), move |Actors { registry, record, volume, .. }| {
+        SecretsActor::new(registry.facts, registry.services, record, volume.root(), pause)
     });
-    let (known, record) = (facts.clone(), actors.record.clone());
-    facts.statements().keep_successions_with(move |text| {
-        let (known, record) = (known.clone(), record.clone());
-        async move {
-            let written = record.write_successions(text.clone()).await;
-            let written = written.map_err(|error| AcceptError::Header(orama_actors::describe(&error)))?;
-            written.map_err(|error| AcceptError::Refused(error.into()))?;
-            known.set_successions(Some(text));
-            Ok(())
-        }
-    });
-    actix_rt::spawn(statements::ask_peers(
-        facts.statements().clone(),
-        member_addresses(facts),
-        timings.member_check,
-    ));
-    secrets::follow(facts, &registry.services, actors.record.clone(), volume_root, timings.member_check);
-    registry.finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), volume_root);
-    actix_rt::spawn(registry.finalizer.clone().soak(facts.clone()));
-}
-
-fn member_addresses(facts: &Facts) -> impl Fn() -> Vec<Ipv4Addr> + use<> {
-    let facts = facts.clone();
-    move || facts.node().members.iter().filter(|member| member.is_node).map(|member| member.wg_ip).collect()
 }
 
 /// Keeps the operating system new, and tells the others what this node has of it.

@@ -2,6 +2,8 @@
 //! path still works. Nothing else in this crate uses them.
 
 pub mod revisions;
+pub(crate) mod secrets;
+mod statements;
 
 pub(crate) mod boot {
     pub use crate::lifecycle::machine;
@@ -10,6 +12,10 @@ pub(crate) mod boot {
     pub mod event {
         pub use crate::lifecycle::BootEvent;
     }
+}
+
+pub(crate) mod roles {
+    pub use crate::custody::publish_machines as reread;
 }
 
 pub(crate) mod service {

@@ -24,6 +24,7 @@ use crate::supervise::Link;
 use crate::wg::{GetWireguard, WgActor};
 
 mod addresses;
+mod admissions;
 mod ask;
 mod check;
 pub mod checkpoint;
@@ -42,6 +43,7 @@ mod verify;
 mod withdraw;
 mod witness;
 
+pub use admissions::publish_machines;
 use ask::Asker;
 pub use check::CheckKey;
 use check::KeySource;
@@ -241,7 +243,7 @@ impl CustodyActor {
                 let candidates = (presence::candidates(state), committee::seats(volume.root(), state));
                 (owner, state.custody.clone(), candidates, members, state.peers_revision)
             });
-            let roles = crate::roles::reread(&facts, &record).await;
+            let roles = publish_machines(&facts, &record).await;
             (roles.and(look.await), record)
         };
         context.spawn(read.into_actor(self).map(|(read, record), actor, context| {

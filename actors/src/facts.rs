@@ -6,6 +6,7 @@ mod alarms;
 mod decided;
 mod machines;
 mod profiles;
+mod secrets;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -17,8 +18,11 @@ use orama_protocol::agent::{HeldStatus, ServiceStatus, UnlockStatus};
 use orama_protocol::peers::CustodyStatus;
 use tokio::sync::watch;
 
+pub(crate) use self::machines::Machine;
+pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub(crate) use self::profiles::Active;
 pub use self::profiles::Profiles;
+pub use self::secrets::Secrets;
 use crate::boot::machine::Phase;
 use crate::refusals::RefusalBook;
 use crate::service::Run;
@@ -40,7 +44,7 @@ struct Inner {
     operators: Mutex<Vec<Ipv4Addr>>,
     alarms: Mutex<alarms::Standing>,
     decided: decided::Decided,
-    machines: watch::Sender<crate::roles::Machines>,
+    machines: watch::Sender<Machines>,
     profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,

@@ -2,64 +2,26 @@
 //! and obeys the gateway's two commands only when that has ended or the owner has signed. Whether *every* node runs
 //! the release is the gateway's to know.
 
+mod machine;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_protocol::finalize::{Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
-use serde::{Deserialize, Serialize};
 
+pub use self::machine::FinalizeError;
+use self::machine::Progress;
 use crate::describe;
 use crate::facts::Facts;
-use crate::ports::{SlotFailure, Slots};
+use crate::ports::Slots;
 use crate::supervise::lock;
 
 const FILE: &str = "finalize.json";
 const FILE_LIMIT_BYTES: usize = 4096;
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
-
-#[derive(Debug, thiserror::Error)]
-pub enum FinalizeError {
-    #[error("cannot finalize: the volume is not open; unlock the node first")]
-    Locked,
-    #[error("cannot finalize release {asked}: this node runs {running}")]
-    OtherRelease { asked: String, running: String },
-    #[error(
-        "cannot finalize the release: it is on trial or soaking; the owner can run `orama release finalize`"
-    )]
-    NotDue,
-    #[error("cannot finalize the release: an older one still has a boot entry")]
-    Armed,
-    #[error("cannot read or remove the boot entries of older releases")]
-    Slots(#[from] SlotFailure),
-    #[error("cannot record that the release is final")]
-    Store(#[from] VaultError),
-}
-
-impl FinalizeError {
-    /// For an HTTP response.
-    pub fn status(&self) -> u16 {
-        match self {
-            Self::Locked => 503,
-            Self::OtherRelease { .. } | Self::NotDue | Self::Armed => 409,
-            Self::Slots(_) | Self::Store(_) => 500,
-        }
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-struct Progress {
-    /// The release that the next two members are about.
-    version: String,
-    /// The node was enrolled with it, so no older release has seen its data.
-    is_first: bool,
-    soaked_seconds: u64,
-    /// The latest release that was finalized here.
-    finalized: Option<String>,
-}
 
 impl Progress {
     /// The default if the file is missing or damaged.
@@ -80,7 +42,7 @@ pub(crate) fn keeps_secrets(volume_root: &Path) -> bool {
     progress.is_first || progress.finalized.is_some()
 }
 
-/// A handle. Every call blocks.
+/// A handle, for the statements actor. Every call blocks.
 #[derive(Clone, Default)]
 pub struct Finalizer(Arc<OnceLock<Node>>);
 
@@ -98,7 +60,11 @@ impl Finalizer {
         let file = volume_root.join(AGENT_DIRECTORY).join(FILE);
         self.0.get_or_init(|| Node { version: version.into(), slots, file, progress: Mutex::default() });
         let this = self.clone();
-        facts.on_volume_ready(move |facts| this.0.get().into_iter().for_each(|node| node.load(facts)));
+        facts.on_volume_ready(move |facts| this.load(facts));
+    }
+
+    pub(crate) fn load(&self, facts: &Facts) {
+        self.0.get().into_iter().for_each(|node| node.load(facts));
     }
 
     /// Counts the soak time until the release is final.
@@ -107,9 +73,9 @@ impl Finalizer {
             return;
         }
         while !facts.finalized() {
-            let (this, since) = (self.clone(), Instant::now());
+            let (this, since) = (self.clone(), orama_runtime::now());
             tokio::time::sleep(COUNT_EVERY).await;
-            let counted = tokio::task::spawn_blocking(move || this.count(since.elapsed())).await;
+            let counted = orama_runtime::blocking(move || this.count(orama_runtime::elapsed(since))).await;
             if let Ok(Err(error)) = counted {
                 tracing::warn!("cannot record the soak time: {}", describe(&error));
             }
@@ -149,22 +115,13 @@ impl Finalizer {
     /// Repeating a command is harmless.
     pub fn obey(&self, facts: &Facts, command: &FinalizeCommand) -> Result<(), FinalizeError> {
         let (release, node) = (self.release(facts)?, self.0.get().ok_or(FinalizeError::Locked)?);
-        if command.version != release.version {
-            return Err(FinalizeError::OtherRelease {
-                asked: command.version.clone(),
-                running: release.version,
-            });
-        }
-        match command.step {
-            _ if !release.is_due() => Err(FinalizeError::NotDue),
-            FinalizeStep::Disarm if release.can_roll_back => Ok(node.slots.disarm_older()?),
-            FinalizeStep::Disarm => Ok(()),
-            FinalizeStep::Commit if release.can_roll_back => Err(FinalizeError::Armed),
-            FinalizeStep::Commit if release.finalized => Ok(()),
-            FinalizeStep::Commit => {
+        match machine::obey(release, command)? {
+            None => Ok(()),
+            Some(FinalizeStep::Disarm) => Ok(node.slots.disarm_older()?),
+            Some(FinalizeStep::Commit) => {
                 let mut progress = lock(&node.progress);
                 let progress = progress.as_mut().ok_or(FinalizeError::Locked)?;
-                let next = Progress { finalized: Some(release.version), ..progress.clone() };
+                let next = Progress { finalized: Some(node.version.clone()), ..progress.clone() };
                 node.store(&next)?;
                 *progress = next;
                 facts.set_finalized(true);
@@ -179,18 +136,15 @@ impl Node {
     /// A damaged file starts the soak period again, which is the safe side.
     fn load(&self, facts: &Facts) {
         let stored = self.file.exists().then(|| Progress::read(&self.file));
-        let version = self.version.clone();
-        let progress = match stored.clone() {
-            Some(stored) if stored.version == version => stored,
-            Some(stored) => Progress { version, finalized: stored.finalized, ..Progress::default() },
-            // Releases that wrote no such file leave their boot entry behind.
-            None => {
-                let is_alone = self.slots.can_roll_back() == Ok(false);
-                let begins = facts.node().identity.is_some_and(|identity| identity.first == Some(true));
-                let finalized = (is_alone && begins).then(|| version.clone());
-                Progress { version, is_first: is_alone || facts.enrolled_now(), soaked_seconds: 0, finalized }
-            }
-        };
+        let progress = stored.clone().map(|stored| stored.booted(&self.version)).unwrap_or_else(|| {
+            let begins = facts.node().identity.is_some_and(|identity| identity.first == Some(true));
+            Progress::new(
+                &self.version,
+                self.slots.can_roll_back() == Ok(false),
+                begins,
+                facts.enrolled_now(),
+            )
+        });
         if stored.as_ref() != Some(&progress)
             && let Err(error) = self.store(&progress)
         {

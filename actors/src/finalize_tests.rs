@@ -9,7 +9,7 @@ use orama_release::{Manifest, ReadAt};
 
 use super::*;
 use crate::facts::Identity;
-use crate::ports::StandbySlot;
+use crate::ports::{SlotFailure, StandbySlot};
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 

@@ -1,67 +1,27 @@
 //! Which nodes are workers, and which secrets each node may hold. A node has the role of its admission until the owner's
-//! `roles` statement gives it another. What runs where follows from that in `revisions::placement`, and
+//! `roles` statement gives it another. What runs where follows from that in `settings::placement`, and
 //! `service::retire` takes a node out of what it no longer runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use orama_config::grant::{Credentials, Entitlement};
+use orama_policy::{Common, OtherNode, Policy};
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_volume::EarlyState;
-use orama_wallet::invite::is_for_worker;
+use orama_protocol::rotation::Rotation;
 
 use crate::admission::Door;
-use crate::custody::{Record, RecordProblem, newcomers};
-use crate::facts::Facts;
+pub use crate::compat::roles::reread;
+use crate::describe;
+use crate::facts::{Facts, Machine};
+pub use crate::facts::{GATEWAY, Machines, REGISTRY};
+use crate::keyring::credentials;
+use crate::ports::LaunchFailure;
 
-/// On a worker it only forwards connections.
-pub const GATEWAY: &str = "gateway";
-pub const REGISTRY: &str = "registry";
-
-/// The machines of the cluster, as far as roles depend on them.
-#[derive(Default)]
-pub struct Machines {
-    /// This node's WireGuard key.
-    pub(crate) own_key: Option<String>,
-    /// `None` in a cluster that the owner does not admit to: it has no workers.
-    door: Option<Door>,
-    /// The other nodes, by id.
-    others: BTreeMap<String, Machine>,
-}
-
-struct Machine {
-    public_key: String,
-    admission: Option<String>,
-    is_leaving: bool,
-}
-
-impl Machines {
-    /// The WireGuard key of another node.
-    pub(crate) fn key_of(&self, node_id: &str) -> Option<String> {
-        self.others.get(node_id).map(|machine| machine.public_key.clone())
-    }
-}
-
-impl Machine {
-    /// A list may replace the admission of a known peer with any text.
-    fn is_admitted(&self, node_id: &str, door: &Door) -> bool {
-        self.public_key.parse().is_ok_and(|key| door.admits(node_id, key, self.admission.as_deref()))
-    }
-
-    fn role(&self, node_id: &str, roles: &Roles) -> NodeRole {
-        let admitted = NodeRole::worker_if(self.admission.as_deref().is_some_and(is_for_worker));
-        roles.of(node_id, &self.public_key).unwrap_or(admitted)
-    }
-}
-
-/// Before WireGuard or anything else learns of new members, so that a worker never passes for a control-plane node.
-pub async fn reread(facts: &Facts, record: &Record) -> Result<(), RecordProblem> {
-    let others = record.with_state(|volume, state| others(volume.root(), state)).await?;
-    let door = record.door().await?;
+pub(crate) fn set_machines(facts: &Facts, others: BTreeMap<String, Machine>, door: Option<Door>) {
     facts.edit_machines(|it| (it.others, it.door) = (others, door));
     let own = facts.variables().map(|own| own.node_id).filter(|own| facts.is_worker(own));
     facts.set_workers(other_workers(facts).into_iter().chain(own).collect());
-    Ok(())
 }
 
 /// Whether the agent may send this service's password to that node. The member list alone does not decide, as this node
@@ -75,18 +35,53 @@ pub fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
         let admits = |door| machines.others.get(node_id).is_some_and(|it| it.is_admitted(node_id, door));
         machines.door.as_ref().is_none_or(admits)
     };
-    is_admitted && facts.runs_on(node_id, service) && crate::secrets::is_recipient(facts, node_id)
+    is_admitted && facts.runs_on(node_id, service) && is_recipient(facts, node_id)
 }
 
-fn others(volume_root: &Path, state: &EarlyState) -> BTreeMap<String, Machine> {
-    let admitted = newcomers::admitted(volume_root).into_iter();
-    let mut admissions: BTreeMap<_, _> = admitted.map(|peer| (peer.public_key, peer.admission)).collect();
-    let nodes = state.wireguard.peers.iter().filter(|peer| peer.node).filter_map(|peer| {
-        let (public_key, admission) =
-            (peer.public_key.clone(), admissions.remove(&peer.public_key).flatten());
-        Some((peer.node_id.clone()?, Machine { public_key, admission, is_leaving: peer.leaving }))
-    });
-    nodes.collect()
+/// After a rotation, only a machine that it lists may know this node's secrets, or one that has proven that it holds the
+/// new ones: an admission does not tell a node that joined since from a revoked one.
+fn is_recipient(facts: &Facts, node_id: &str) -> bool {
+    let epoch = facts.secrets().epoch();
+    let Some(rotation) = rotation(facts) else { return epoch == 0 };
+    // A node that is enrolled after a rotation has the secrets before the statements.
+    let knows_roles = epoch == 0 || rotation.epoch >= epoch && awaited(facts, &rotation).is_none();
+    knows_roles && stays(facts, &rotation, node_id)
+}
+
+pub(crate) fn stays(facts: &Facts, rotation: &Rotation, node_id: &str) -> bool {
+    let Some(key) = facts.machines().key_of(node_id) else { return false };
+    let proven = facts.secrets().0.proofs.borrow().get(&key).copied();
+    rotation.nodes.get(node_id) == Some(&key)
+        || proven.is_some_and(|it| rotation.issuer.parse().ok() == Some(it))
+}
+
+pub(crate) fn rotation(facts: &Facts) -> Option<Rotation> {
+    facts.statements().latest::<Rotation>().map(|accepted| accepted.body)
+}
+
+/// The kind of a statement that came before this rotation, and has not arrived.
+pub(crate) fn awaited<'a>(facts: &Facts, rotation: &'a Rotation) -> Option<&'a String> {
+    let held = |kind: &str| facts.statements().statement(kind).map_or(0, |held| held.sequence);
+    rotation.after.iter().find_map(|(kind, sequence)| (held(kind) < *sequence).then_some(kind))
+}
+
+/// What fills the private files of a service that starts now.
+pub fn of_service(
+    facts: &Facts,
+    volume_root: &Path,
+    policy: &Policy,
+    others: Vec<OtherNode>,
+) -> Result<Common, LaunchFailure> {
+    if facts.forwards_only(&policy.name) {
+        return Ok(Common::withholding(others));
+    }
+    let common = credentials(volume_root).map_err(|error| LaunchFailure(describe(&error)))?.common(others);
+    match common.lacks(policy) {
+        Some(name) => {
+            Err(LaunchFailure(format!("it waits for the secret of {name} from a control-plane node")))
+        }
+        None => Ok(common),
+    }
 }
 
 /// What a worker is enrolled with in place of the cluster secret.
@@ -106,8 +101,7 @@ pub(crate) fn own_appointment(facts: &Facts) -> Option<NodeRole> {
 
 /// Node ids, with this one's if it is a worker. A promoted node stays one for itself until it has the cluster secret.
 pub(crate) fn workers(facts: &Facts, volume_root: &Path) -> BTreeSet<String> {
-    let lacks_secret =
-        || crate::secrets::credentials(volume_root).is_ok_and(|it| it.cluster_secret().is_none());
+    let lacks_secret = || credentials(volume_root).is_ok_and(|it| it.cluster_secret().is_none());
     let is_worker = own_appointment(facts) == Some(NodeRole::Worker) || lacks_secret();
     let own = facts.variables().filter(|_| is_worker).map(|variables| variables.node_id);
     other_workers(facts).into_iter().chain(own).collect()

@@ -1,26 +1,64 @@
-//! The owner's statements that this node has accepted: the latest of each kind, verified here and stored in the volume
-//! before anyone hears of it. They arrive from a gateway, from the CLI or from a peer. Acts on none of them.
+//! StatementsActor: verifies the owner's statements and stores them in the ledger, one at a time. They arrive from a
+//! gateway, the CLI or a peer. It also finalizes the release, and acts on no other statement.
 
+mod machine;
 mod peers;
-mod store;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use actix::fut::wrap_future;
+use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler, Message};
+use futures_util::future::LocalBoxFuture;
 pub use orama_config::statement::Taken;
-use orama_config::statement::{self, Authority, Refusal};
-use orama_protocol::statement::{Body, NodeStatements, OwnerStatement, StatementHead};
+use orama_config::statement::{Authority, Refusal};
+use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
+use orama_protocol::statement::{Body, NodeStatements, OwnerStatement};
 use orama_volume::vault::VaultError;
+use orama_wallet::Address;
 pub use peers::ask_peers;
 pub(crate) use peers::for_peers;
-use tokio::sync::watch;
 
+use crate::custody::Record;
 use crate::describe;
-use crate::supervise::lock;
+use crate::facts::Facts;
+use crate::finalize::{FinalizeError, Finalizer};
+use crate::ledger::Ledger;
+use crate::ledger::store::Stored;
+pub use crate::ledger::{Accepted, Statements};
+use crate::supervise::{Link, Unavailable};
+
+#[derive(Message)]
+#[rtype(result = "Result<Taken, AcceptError>")]
+struct Accept(OwnerStatement);
+
+#[derive(Message)]
+#[rtype(result = "Result<(), AcceptError>")]
+struct MarkDone {
+    kind: &'static str,
+    sequence: u64,
+}
+
+#[derive(Message)]
+#[rtype(result = "Result<(), AcceptError>")]
+struct DropSecrets;
+
+#[derive(Message)]
+#[rtype(result = "Result<NodeStatements, AcceptError>")]
+struct GetReport {
+    full: bool,
+}
+
+/// `healthy` is left for the caller.
+#[derive(Message)]
+#[rtype(result = "Result<NodeRelease, FinalizeError>")]
+pub struct GetRelease;
+
+/// Repeating a command is harmless.
+#[derive(Message)]
+#[rtype(result = "Result<(), FinalizeError>")]
+pub struct ObeyFinalize(pub FinalizeCommand);
 
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
@@ -49,253 +87,209 @@ impl AcceptError {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Accepted<B> {
-    pub sequence: u64,
-    pub body: B,
-    /// [`Statements::mark_done`] was called for it, in this boot or an earlier one.
-    pub done: bool,
-}
-
-/// A handle; all clones see the same statements.
-#[derive(Clone, Default)]
-pub struct Statements(Arc<Inner>);
-
-#[derive(Default)]
-struct Inner {
-    attached: OnceLock<Attached>,
-    keep_successions: OnceLock<KeepSuccessions>,
-    ledger: Mutex<Ledger>,
-    /// Held from the check of a sequence number to the end of its write, so that readers never wait for the disk.
-    writing: Mutex<()>,
-    changes: watch::Sender<u64>,
-    /// On a worker.
-    refuses_secrets: AtomicBool,
-}
-
-type KeepSuccessions = Box<dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync>;
-
-struct Attached {
-    volume_root: PathBuf,
-    authority: Box<dyn Fn() -> BoxFuture<'static, Result<Authority, String>> + Send + Sync>,
-}
-
-#[derive(Default)]
-struct Ledger {
-    is_open: bool,
-    /// By kind.
-    held: BTreeMap<String, OwnerStatement>,
-    /// Kinds whose statement has been carried out.
-    done: BTreeSet<String>,
-    /// Kinds whose file cannot be read.
-    damaged: BTreeSet<String>,
-}
-
 impl Statements {
-    /// For a node whose authority never changes.
-    pub fn attach(&self, volume_root: impl AsRef<Path>, authority: Authority) {
-        self.attach_with(volume_root, move || std::future::ready(Ok(authority.clone())));
+    pub fn link(&self) -> &Link<StatementsActor> {
+        self.0.link.get()
     }
 
-    /// Once, before the volume is ready. The authority is read for each statement: a node learns its cluster id late.
-    pub fn attach_with<F: Future<Output = Result<Authority, String>> + Send + 'static>(
-        &self,
-        volume_root: impl AsRef<Path>,
-        authority: impl Fn() -> F + Send + Sync + 'static,
-    ) {
-        self.0.attached.get_or_init(|| Attached {
-            volume_root: volume_root.as_ref().into(),
-            authority: Box::new(move || authority().boxed()),
-        });
-    }
-
-    /// `keep` makes verified successions the authority. It runs before their statement is stored, so a power cut
-    /// between the two leaves a node that obeys the new owner and asks for the statement again.
-    pub fn keep_successions_with<F: Future<Output = Result<(), AcceptError>> + Send + 'static>(
-        &self,
-        keep: impl Fn(String) -> F + Send + Sync + 'static,
-    ) {
-        self.0.keep_successions.get_or_init(|| Box::new(move |text| keep(text).boxed()));
-    }
-
-    pub(crate) fn load(&self) {
-        let Some(attached) = self.0.attached.get() else { return };
-        let mut ledger = Ledger { is_open: true, ..Ledger::default() };
-        for (kind, stored) in store::read_all(&attached.volume_root) {
-            match stored {
-                Ok(stored) => {
-                    ledger.done.extend(stored.done.then(|| kind.clone()));
-                    ledger.held.insert(kind, stored.statement);
-                }
-                Err(why) => {
-                    tracing::error!("cannot read the {kind} statement: {why}; waiting for another copy");
-                    ledger.damaged.insert(kind);
-                }
-            }
-        }
-        *lock(&self.0.ledger) = ledger;
-        self.0.changes.send_modify(|count| *count += 1);
-    }
-
-    pub(crate) fn close(&self) {
-        lock(&self.0.ledger).is_open = false;
-    }
-
-    /// A worker stores statements without their secrets. Written by the placement.
-    pub(crate) fn take_secrets(&self, takes: bool) {
-        if self.0.refuses_secrets.swap(!takes, Ordering::SeqCst) == takes {
-            self.0.changes.send_modify(|count| *count += 1);
-        }
-    }
-
-    fn takes_secrets(&self) -> bool {
-        !self.0.refuses_secrets.load(Ordering::SeqCst)
-    }
-
-    /// Whether the held statement of this kind came without its secret, and this node has been promoted since.
-    fn misses_secret(&self, kind: &str) -> bool {
-        let is_missing = |held: OwnerStatement| held.secret_sha256.is_some() && held.secret.is_none();
-        self.takes_secrets() && self.statement(kind).is_some_and(is_missing)
-    }
-
-    /// After a demotion.
-    pub(crate) async fn drop_secrets(&self) -> Result<(), AcceptError> {
-        self.write(|this, volume_root| {
-            let (held, done) = {
-                let ledger = lock(&this.0.ledger);
-                (ledger.held.clone(), ledger.done.clone())
-            };
-            held.into_iter().filter(|(_, held)| held.secret.is_some()).try_for_each(|(kind, held)| {
-                this.put(volume_root, OwnerStatement { secret: None, ..held }, done.contains(&kind))
-            })
-        })
-        .await
-    }
-
-    /// Changes whenever a statement is loaded, accepted or done, and with this node's role.
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.0.changes.subscribe()
-    }
-
-    /// As it was signed, with its secret.
-    pub fn statement(&self, kind: &str) -> Option<OwnerStatement> {
-        lock(&self.0.ledger).held.get(kind).cloned()
-    }
-
-    /// `None` also for a body that this release cannot read.
-    pub fn latest<B: Body>(&self) -> Option<Accepted<B>> {
-        let ledger = lock(&self.0.ledger);
-        let held = ledger.held.get(B::KIND)?;
-        let body = statement::body(held).inspect_err(|error| tracing::warn!("{}", describe(error))).ok()?;
-        Some(Accepted { sequence: held.sequence, body, done: ledger.done.contains(B::KIND) })
-    }
-
-    /// Waits for a statement of this kind that is not done.
-    pub async fn next<B: Body>(&self) -> Accepted<B> {
-        let mut changes = self.changes();
-        loop {
-            if let Some(accepted) = self.latest().filter(|accepted| !accepted.done) {
-                return accepted;
-            }
-            // The sender lives as long as `self`.
-            let _ = changes.changed().await;
-        }
+    /// Verifies and stores a statement that came with the agent token.
+    pub async fn accept(&self, statement: OwnerStatement) -> Result<Taken, AcceptError> {
+        self.link().ask(Accept(statement)).await.map_err(unavailable)?
     }
 
     /// Records durably that the statement was carried out. Does nothing if a later one has replaced it.
     pub async fn mark_done<B: Body>(&self, sequence: u64) -> Result<(), AcceptError> {
-        self.write(move |this, volume_root| {
-            let held = this.statement(B::KIND).filter(|held| held.sequence == sequence);
-            held.map_or(Ok(()), |held| this.put(volume_root, held, true))
-        })
-        .await
+        self.link().ask(MarkDone { kind: B::KIND, sequence }).await.map_err(unavailable)?
     }
 
-    /// Verifies and stores a statement that came with the agent token.
-    pub async fn accept(&self, mut statement: OwnerStatement) -> Result<Taken, AcceptError> {
-        let authority = self.authority().await?;
-        if statement.kind == orama_wallet::owner::KIND {
-            authority.verify(&statement)?;
-            let keep = self.0.keep_successions.get().ok_or(Refusal::NoOwner)?;
-            keep(statement.body.clone()).await?;
-        }
-        self.write(move |this, volume_root| {
-            let (held, was_damaged) = {
-                let ledger = lock(&this.0.ledger);
-                (ledger.held.clone(), ledger.damaged.contains(&statement.kind))
-            };
-            let taken = if this.takes_secrets() {
-                authority.admit(&held, &statement)?
-            } else {
-                statement.secret = None;
-                authority.admit_without_secret(&held, &statement)?
-            };
-            if taken == Taken::Known && this.misses_secret(&statement.kind) {
-                let done = lock(&this.0.ledger).done.contains(&statement.kind);
-                return this.put(volume_root, statement, done).map(|()| taken);
-            }
-            if taken == Taken::New {
-                let (kind, sequence) = (statement.kind.clone(), statement.sequence);
-                // The lost file may have said that it was done, and the owner can repeat what was not.
-                this.put(volume_root, statement, was_damaged)?;
-                tracing::info!("accepted {kind} statement {sequence}");
-            }
-            Ok(taken)
-        })
-        .await
+    /// After a demotion.
+    pub(crate) async fn drop_secrets(&self) -> Result<(), AcceptError> {
+        self.link().ask(DropSecrets).await.map_err(unavailable)?
     }
 
     /// What is held; `full` adds the statements with their secrets.
     pub async fn report(&self, full: bool) -> Result<NodeStatements, AcceptError> {
-        let authority = self.authority().await?;
-        let ledger = lock(&self.0.ledger);
-        let pinned = ledger.held.values().next().map(|first| first.cluster.as_str());
-        let head = |(kind, held): (&String, &OwnerStatement)| {
-            let done = ledger.done.contains(kind);
-            (kind.clone(), StatementHead { sequence: held.sequence, sha256: held.sha256(), done })
-        };
-        Ok(NodeStatements {
-            cluster: authority.cluster().or(pinned).map(str::to_owned),
-            owner: authority.wallet().map(|wallet| wallet.to_string()),
-            held: ledger.held.iter().map(head).collect(),
-            statements: ledger.held.values().filter(|_| full).cloned().collect(),
-            ..NodeStatements::default()
+        self.link().ask(GetReport { full }).await.map_err(unavailable)?
+    }
+}
+
+fn unavailable(why: Unavailable) -> AcceptError {
+    if why == Unavailable::Closed { AcceptError::Panicked } else { AcceptError::Locked }
+}
+
+/// Where the node records who owns it.
+pub(crate) trait Header {
+    /// Read for each statement: a node learns its cluster id late.
+    fn authority(&self) -> LocalBoxFuture<'_, Result<Authority, String>>;
+    /// Makes verified successions the authority.
+    fn keep_successions(&self, text: String) -> LocalBoxFuture<'_, Result<(), AcceptError>>;
+}
+
+struct VolumeHeader {
+    record: Record,
+    facts: Facts,
+    /// The wallet that the image names.
+    wallet: Option<Address>,
+}
+
+impl Header for VolumeHeader {
+    fn authority(&self) -> LocalBoxFuture<'_, Result<Authority, String>> {
+        Box::pin(async {
+            let door = self.record.door().await.map_err(|error| describe(&error))?;
+            Ok(door.map_or_else(|| Authority::of_node(self.wallet, None), |door| door.authority().clone()))
         })
     }
 
-    async fn authority(&self) -> Result<Authority, AcceptError> {
-        let reading = (self.opened()?.authority)();
-        reading.await.map_err(AcceptError::Authority)
+    fn keep_successions(&self, text: String) -> LocalBoxFuture<'_, Result<(), AcceptError>> {
+        Box::pin(async move {
+            let written = self.record.write_successions(text.clone()).await;
+            written.map_err(|error| AcceptError::Header(describe(&error)))?.map_err(Refusal::from)?;
+            self.facts.set_successions(Some(text));
+            Ok(())
+        })
+    }
+}
+
+#[derive(Clone)]
+pub struct StatementsActor {
+    pub(crate) statements: Statements,
+    pub(crate) header: Rc<dyn Header>,
+    pub(crate) facts: Facts,
+    pub(crate) finalizer: Finalizer,
+    pub(crate) ask_every: Duration,
+}
+
+impl StatementsActor {
+    /// Call it before the volume is ready. `wallet` is the one that the image names.
+    pub fn new(
+        facts: Facts,
+        (record, wallet): (Record, Option<Address>),
+        volume_root: &Path,
+        finalizer: Finalizer,
+        ask_every: Duration,
+    ) -> Self {
+        let statements = facts.statements().clone();
+        statements.0.volume_root.get_or_init(|| volume_root.into());
+        // After a panic.
+        if facts.node().volume_ready {
+            statements.load();
+            finalizer.load(&facts);
+        }
+        let header = Rc::new(VolumeHeader { record, facts: facts.clone(), wallet });
+        Self { statements, header, facts, finalizer, ask_every }
     }
 
-    fn opened(&self) -> Result<&Attached, AcceptError> {
-        self.0.attached.get().filter(|_| lock(&self.0.ledger).is_open).ok_or(AcceptError::Locked)
-    }
-
-    /// `work` runs to its end even if the caller is cancelled.
-    async fn write<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Self, &Path) -> Result<T, AcceptError> + Send + 'static,
-    ) -> Result<T, AcceptError> {
+    /// The actor takes no other message until `work` has ended, even if the sender is gone.
+    fn in_turn<T: 'static>(&self, work: impl AsyncFnOnce(Self) -> T + 'static) -> AtomicResponse<Self, T> {
         let this = self.clone();
-        let done = tokio::task::spawn_blocking(move || {
-            let _alone = lock(&this.0.writing);
-            work(&this, &this.opened()?.volume_root)
-        });
-        done.await.unwrap_or(Err(AcceptError::Panicked))
+        AtomicResponse::new(Box::pin(wrap_future(async move { work(this).await })))
     }
 
-    fn put(&self, volume_root: &Path, statement: OwnerStatement, done: bool) -> Result<(), AcceptError> {
-        let stored = store::Stored { statement, done };
-        store::write(volume_root, &stored)?;
-        let (mut ledger, kind) = (lock(&self.0.ledger), stored.statement.kind.clone());
-        ledger.damaged.remove(&kind);
-        ledger.done.remove(&kind);
-        ledger.done.extend(done.then(|| kind.clone()));
-        ledger.held.insert(kind, stored.statement);
-        drop(ledger);
-        self.0.changes.send_modify(|count| *count += 1);
-        Ok(())
+    async fn authority(&self) -> Result<Authority, AcceptError> {
+        self.statements.open_volume().ok_or(AcceptError::Locked)?;
+        self.header.authority().await.map_err(AcceptError::Authority)
+    }
+
+    /// Stores what `decide` returns. A panic here is only an error, or a peer could exhaust the actor's restarts.
+    async fn write<T: Send + 'static, S: IntoIterator<Item = Stored>>(
+        self,
+        decide: impl FnOnce(&Ledger) -> Result<(T, S), Refusal> + Send + 'static,
+    ) -> Result<T, AcceptError> {
+        let statements = self.statements;
+        let written = orama_runtime::blocking(move || {
+            let volume_root = statements.open_volume().ok_or(AcceptError::Locked)?;
+            let (result, changed) = decide(&statements.ledger())?;
+            changed.into_iter().try_for_each(|stored| statements.put(volume_root, stored))?;
+            Ok(result)
+        });
+        written.await.unwrap_or(Err(AcceptError::Panicked))
+    }
+
+    fn finalizing<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Finalizer, &Facts) -> T + Send + 'static,
+    ) -> AtomicResponse<Self, T> {
+        self.in_turn(async move |Self { finalizer, facts, .. }| {
+            let done = orama_runtime::blocking(move || work(&finalizer, &facts)).await;
+            done.unwrap_or_else(|error| panic!("finalizing failed: {error}"))
+        })
+    }
+}
+
+impl Actor for StatementsActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, context: &mut Self::Context) {
+        let facts = self.facts.clone();
+        let nodes = move || facts.node().members.iter().filter(|it| it.is_node).map(|it| it.wg_ip).collect();
+        context.spawn(wrap_future(ask_peers(self.statements.clone(), nodes, self.ask_every)));
+        context.spawn(wrap_future(self.finalizer.clone().soak(self.facts.clone())));
+    }
+}
+
+impl Handler<Accept> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<Taken, AcceptError>>;
+
+    fn handle(&mut self, Accept(statement): Accept, _: &mut Self::Context) -> Self::Result {
+        self.in_turn(async move |this| {
+            let authority = this.authority().await?;
+            // The header first: after a power cut between the two, the node obeys the new owner and asks again.
+            if statement.kind == orama_wallet::owner::KIND {
+                authority.verify(&statement)?;
+                this.header.keep_successions(statement.body.clone()).await?;
+            }
+            let (kind, sequence) = (statement.kind.clone(), statement.sequence);
+            let taken = this.write(move |ledger| machine::accept(ledger, &authority, statement)).await?;
+            if taken == Taken::New {
+                tracing::info!("accepted {kind} statement {sequence}");
+            }
+            Ok(taken)
+        })
+    }
+}
+
+impl Handler<MarkDone> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<(), AcceptError>>;
+
+    fn handle(&mut self, MarkDone { kind, sequence }: MarkDone, _: &mut Self::Context) -> Self::Result {
+        self.in_turn(async move |this| {
+            this.write(move |it| Ok(((), machine::mark_done(it, kind, sequence)))).await
+        })
+    }
+}
+
+impl Handler<DropSecrets> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<(), AcceptError>>;
+
+    fn handle(&mut self, _: DropSecrets, _: &mut Self::Context) -> Self::Result {
+        self.in_turn(async |this| this.write(|ledger| Ok(((), machine::drop_secrets(ledger)))).await)
+    }
+}
+
+impl Handler<GetReport> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<NodeStatements, AcceptError>>;
+
+    fn handle(&mut self, GetReport { full }: GetReport, _: &mut Self::Context) -> Self::Result {
+        self.in_turn(async move |this| {
+            let authority = this.authority().await?;
+            Ok(machine::report(&this.statements.ledger(), &authority, full))
+        })
+    }
+}
+
+impl Handler<GetRelease> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<NodeRelease, FinalizeError>>;
+
+    fn handle(&mut self, _: GetRelease, _: &mut Self::Context) -> Self::Result {
+        self.finalizing(Finalizer::release)
+    }
+}
+
+impl Handler<ObeyFinalize> for StatementsActor {
+    type Result = AtomicResponse<Self, Result<(), FinalizeError>>;
+
+    fn handle(&mut self, ObeyFinalize(command): ObeyFinalize, _: &mut Self::Context) -> Self::Result {
+        self.finalizing(move |finalizer, facts| finalizer.obey(facts, &command))
     }
 }
 

@@ -4,7 +4,7 @@
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::GetStatus;
 use orama_actors::describe;
-use orama_actors::statements::Taken;
+use orama_actors::statements::{GetRelease, ObeyFinalize, Taken};
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
 use orama_protocol::statement::{OwnerStatement, STATEMENT_LIMIT_BYTES};
@@ -53,7 +53,7 @@ pub async fn list(
     if let Err(refusal) = gate.admit_change(&request) {
         return refusal.answer();
     }
-    let (facts, finalizer) = (node.registry.facts.clone(), node.registry.finalizer.clone());
+    let facts = &node.registry.facts;
     let mut report = match facts.statements().report(query.full).await {
         Ok(report) => report,
         Err(error) => return refuse(error.status(), describe(&error)),
@@ -66,7 +66,7 @@ pub async fn list(
     report.profiles = facts.profiles_in_use();
     report.secrets = facts.secrets().status();
     let healthy = node.registry.boot.ask(GetStatus).await.is_ok_and(|status| status.healthy);
-    match web::block(move || finalizer.release(&facts)).await {
+    match facts.statements().link().ask(GetRelease).await {
         Ok(Ok(release)) => report.release = Some(NodeRelease { healthy, ..release }),
         Ok(Err(error)) => tracing::debug!("{}", describe(&error)),
         Err(_) => {}
@@ -83,11 +83,10 @@ pub async fn finalize(
     if let Err(refusal) = gate.admit_change(&request) {
         return refusal.answer();
     }
-    let (facts, finalizer) = (node.registry.facts.clone(), node.registry.finalizer.clone());
-    match web::block(move || finalizer.obey(&facts, &command)).await {
+    match node.registry.facts.statements().link().ask(ObeyFinalize(command.into_inner())).await {
         Ok(Ok(())) => done("done"),
         Ok(Err(error)) => refuse(error.status(), describe(&error)),
-        Err(_) => refuse(500, "cannot finalize the release: a blocking call panicked; see the agent's log"),
+        Err(why) => refuse(503, format!("cannot finalize the release: {why}; see the agent's log")),
     }
 }
 

@@ -9,9 +9,8 @@ use orama_wallet::Address;
 use orama_wallet::owner::Owner;
 use tokio::sync::watch;
 
-use super::Facts;
-use crate::secrets::Secrets;
-use crate::statements::Statements;
+use super::{Facts, Secrets};
+use crate::ledger::Statements;
 use crate::supervise::lock;
 
 type Loader = Box<dyn Fn(&Facts) + Send>;
@@ -79,7 +78,7 @@ impl Facts {
         self.0.decided.finalized.subscribe()
     }
 
-    /// Written by the finalizer.
+    /// Written by the statements actor.
     pub fn set_finalized(&self, finalized: bool) {
         self.0.decided.finalized.send_if_modified(|known| std::mem::replace(known, finalized) != finalized);
     }

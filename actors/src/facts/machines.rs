@@ -1,10 +1,55 @@
-//! What [`crate::roles`] knows of the cluster's machines.
+//! The cluster's machines and their admissions, from which [`crate::roles`] derives their roles.
+
+use std::collections::BTreeMap;
 
 use orama_mesh::PublicKey;
+use orama_protocol::roles::{NodeRole, Roles};
+use orama_wallet::invite::is_for_worker;
 use tokio::sync::watch;
 
 use super::Facts;
-use crate::roles::Machines;
+use crate::admission::Door;
+
+/// On a worker it only forwards connections.
+pub const GATEWAY: &str = "gateway";
+pub const REGISTRY: &str = "registry";
+
+/// The machines of the cluster, as far as roles depend on them.
+#[derive(Default)]
+pub struct Machines {
+    /// This node's WireGuard key.
+    pub(crate) own_key: Option<String>,
+    /// `None` in a cluster that the owner does not admit to: it has no workers.
+    pub(crate) door: Option<Door>,
+    /// The other nodes, by id.
+    pub(crate) others: BTreeMap<String, Machine>,
+}
+
+pub(crate) struct Machine {
+    pub public_key: String,
+    pub admission: Option<String>,
+    pub is_leaving: bool,
+    pub is_dismissed: bool,
+}
+
+impl Machines {
+    /// The WireGuard key of another node, unless it was dismissed.
+    pub(crate) fn key_of(&self, node_id: &str) -> Option<String> {
+        self.others.get(node_id).filter(|it| !it.is_dismissed).map(|machine| machine.public_key.clone())
+    }
+}
+
+impl Machine {
+    /// A list may replace the admission of a known peer with any text.
+    pub fn is_admitted(&self, node_id: &str, door: &Door) -> bool {
+        self.public_key.parse().is_ok_and(|key| door.admits(node_id, key, self.admission.as_deref()))
+    }
+
+    pub fn role(&self, node_id: &str, roles: &Roles) -> NodeRole {
+        let admitted = NodeRole::worker_if(self.admission.as_deref().is_some_and(is_for_worker));
+        roles.of(node_id, &self.public_key).unwrap_or(admitted)
+    }
+}
 
 impl Facts {
     pub(crate) fn machines(&self) -> watch::Ref<'_, Machines> {

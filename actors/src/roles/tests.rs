@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use orama_config::grant::Keyring;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_policy::JoinAs;
 use orama_protocol::profiles::ReleaseProfile;
-use orama_protocol::rotation::Rotation;
+use orama_protocol::rotation::NodeSecrets;
 use orama_volume::vault::Vault;
 use orama_wallet::invite::{Invite, SignedInvite};
 use orama_wallet::statement::Admission;
@@ -47,7 +46,12 @@ fn machine(last: u8) -> Machine {
     } else {
         key(OWNER).sign(&admitted.to_string()).to_string()
     };
-    Machine { public_key: wireguard(last).to_string(), admission: Some(admission), is_leaving: false }
+    Machine {
+        public_key: wireguard(last).to_string(),
+        admission: Some(admission),
+        is_leaving: false,
+        is_dismissed: false,
+    }
 }
 
 struct Node {
@@ -140,9 +144,8 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
 
 #[actix::test]
 async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the_roles() {
-    let (node, secret) = (Node::new(), orama_config::grant::fresh_secret(1).unwrap());
-    let keyring = Keyring { current: Credentials::of_cluster(secret.expose()), next: None };
-    node.facts.secrets().publish(&keyring, None);
+    let node = Node::new();
+    node.facts.secrets().0.status.send_replace(Some(NodeSecrets { epoch: 1, ..NodeSecrets::default() }));
     let is_asked = || may_ask(&node.facts, &id(BY_OWNER), REGISTRY);
     assert!(!is_asked());
     let nodes = [(id(BY_OWNER), wireguard(BY_OWNER).to_string())].into();

@@ -26,7 +26,7 @@ pub(super) async fn follow(facts: Facts, services: Link<ServicesActor>) {
     while changes.wait_for(|services| !services.is_empty()).await.is_ok() {
         let is_raft =
             |name: &str| facts.policy(name).is_some_and(|policy| policy.cluster.membership.is_some());
-        let all = outdated.send_replace(BTreeSet::new());
+        let all = outdated.borrow().clone();
         let (first, rest): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| uses(&facts, it, is_raft));
         for name in &first {
             restart(&facts, &services, name).await;
@@ -52,6 +52,8 @@ fn uses(facts: &Facts, service: &str, secret: impl Fn(&str) -> bool) -> bool {
 
 /// A service that is not started yet, or was stopped, reads its secrets at its next start.
 async fn restart(facts: &Facts, services: &Link<ServicesActor>, name: &str) {
+    // Only now, so that an actor that is rebuilt after a panic continues with the other services.
+    facts.secrets().0.outdated.send_if_modified(|services| services.remove(name));
     loop {
         let state = facts.services().get(name).map(|status| status.state);
         if matches!(

@@ -2,12 +2,15 @@
 
 use std::fs;
 
+use futures_util::FutureExt as _;
+use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalize;
 use orama_volume::vault::Vault;
 use orama_wallet::SecretKey;
 
 use super::*;
+use crate::ledger::store;
 
 const CLUSTER: &str = "genesis-key";
 
@@ -42,11 +45,15 @@ fn volume(cluster_secret: &str) -> tempfile::TempDir {
     volume
 }
 
+fn parsed(answer: &[u8]) -> Vec<OwnerStatement> {
+    serde_json::from_slice(answer).unwrap()
+}
+
 fn held(statements: &Statements) -> Option<(u64, bool)> {
     statements.latest::<Finalize>().map(|accepted| (accepted.sequence, accepted.done))
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_replay_and_a_fork_are_refused_after_a_reboot_and_nothing_is_done_twice() {
     let volume = volume("secret");
     let node = boot(volume.path());
@@ -72,7 +79,7 @@ async fn a_replay_and_a_fork_are_refused_after_a_reboot_and_nothing_is_done_twic
     assert_eq!(node.accept(signed(CLUSTER, 4, "1.2", None)).await.unwrap_err().status(), 503);
 }
 
-#[tokio::test]
+#[actix::test]
 async fn of_two_statements_with_one_number_exactly_one_is_taken() {
     let volume = volume("secret");
     let node = boot(volume.path());
@@ -82,7 +89,7 @@ async fn of_two_statements_with_one_number_exactly_one_is_taken() {
     assert_eq!(boot(volume.path()).latest::<Finalize>(), node.latest());
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
     let volume = volume("secret");
     let (node, directory) = (boot(volume.path()), volume.path().join("agent/statements"));
@@ -100,7 +107,7 @@ async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
     assert_eq!(held(&node), Some((2, false)));
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_write_that_a_power_cut_interrupted_is_ignored_and_does_not_block_the_next() {
     let volume = volume("secret");
     boot(volume.path()).accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
@@ -115,7 +122,7 @@ async fn a_write_that_a_power_cut_interrupted_is_ignored_and_does_not_block_the_
     assert_eq!(held(&boot(volume.path())), Some((2, false)));
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
     let (first, second, third) = (volume("secret"), volume("secret"), volume("secret"));
     let secret =
@@ -124,23 +131,23 @@ async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
     demoted.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
     let whole = for_peers(first.path()).unwrap();
     worker.take_secrets(false);
-    worker.accept_from_peer(&whole).await;
+    worker.accept_from_peer(parsed(&whole)).await;
     assert_eq!((held(&worker), secret(&boot(second.path()))), (Some((1, false)), None));
 
     let control_plane = boot(third.path());
-    control_plane.accept_from_peer(&for_peers(second.path()).unwrap()).await;
+    control_plane.accept_from_peer(parsed(&for_peers(second.path()).unwrap())).await;
     assert_eq!(held(&control_plane), None, "a worker cannot make it miss the secret");
 
     worker.mark_done::<Finalize>(1).await.unwrap();
     worker.take_secrets(true);
-    worker.accept_from_peer(&whole).await;
+    worker.accept_from_peer(parsed(&whole)).await;
     assert_eq!((held(&worker), secret(&worker)), (Some((1, true)), Some("hunter2".into())));
 
     demoted.drop_secrets().await.unwrap();
     assert_eq!((held(&demoted), secret(&boot(first.path()))), (Some((1, false)), None));
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_cluster() {
     let (first, second, stranger) = (volume("secret"), volume("secret"), volume("other"));
     boot(first.path()).accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
@@ -153,17 +160,17 @@ async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_clust
         boot_as(second.path(), Authority::Gateway),
         boot_as(second.path(), Authority::of_node(wallet, None)),
     ] {
-        node.accept_from_peer(&answer).await;
+        node.accept_from_peer(parsed(&answer)).await;
         assert_eq!(held(&node), None);
     }
     let node = boot(second.path());
-    node.accept_from_peer(String::from_utf8_lossy(&answer).replace("1.0", "6.6").as_bytes()).await;
+    node.accept_from_peer(parsed(String::from_utf8_lossy(&answer).replace("1.0", "6.6").as_bytes())).await;
     assert_eq!(held(&node), None);
-    node.accept_from_peer(&answer).await;
+    node.accept_from_peer(parsed(&answer)).await;
     assert_eq!(node.statement(Finalize::KIND).unwrap().secret.unwrap().expose(), "hunter2");
 }
 
-#[tokio::test]
+#[actix::test]
 async fn a_node_that_is_behind_a_rotation_seals_no_secret_with_the_replaced_one() {
     let (behind, demoted) = (volume("secret"), volume("secret"));
     let node = boot(behind.path());
@@ -173,6 +180,28 @@ async fn a_node_that_is_behind_a_rotation_seals_no_secret_with_the_replaced_one(
     node.accept(rotation).await.unwrap();
     node.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
     let reader = boot(demoted.path());
-    reader.accept_from_peer(&for_peers(behind.path()).unwrap()).await;
+    reader.accept_from_peer(parsed(&for_peers(behind.path()).unwrap())).await;
     assert_eq!((reader.statement("rotation").is_some(), held(&reader)), (true, None));
+}
+
+#[actix::test]
+async fn after_a_panic_the_actor_continues_with_what_is_stored() {
+    let (volume, node) = (volume("secret"), Statements::default());
+    let calls = std::sync::atomic::AtomicUsize::new(0);
+    node.attach_with(volume.path(), move || {
+        assert_ne!(calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed), 1, "the header broke");
+        std::future::ready(Ok(Authority::owner(owner().public_key().address(), CLUSTER)))
+    });
+    node.load();
+    node.accept(signed(CLUSTER, 2, "1.0", None)).await.unwrap();
+    assert!(matches!(node.accept(signed(CLUSTER, 3, "1.1", None)).await, Err(AcceptError::Panicked)));
+    assert_eq!(held(&node), Some((2, false)), "readers do not depend on the actor");
+    let restarted = async {
+        while node.report(false).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), restarted).await.unwrap();
+    assert_eq!(node.accept(signed(CLUSTER, 1, "0.9", None)).await.unwrap_err().status(), 409);
+    assert_eq!(node.accept(signed(CLUSTER, 3, "1.1", None)).await.unwrap(), Taken::New);
 }

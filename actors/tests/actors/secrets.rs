@@ -1,6 +1,7 @@
 //! A rotation on real nodes: the CLI's grant, the grants between nodes, and the header.
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,10 @@ use actix_web::{App, HttpServer, web};
 use orama_actors::boot::machine::Phase;
 use orama_actors::custody::Record;
 use orama_actors::facts::{ApiToken, Facts, Member, Scope};
-use orama_actors::secrets::{self, SecretsError};
+use orama_actors::registry::Registry;
+use orama_actors::secrets::{self, SecretsActor, SecretsError};
+use orama_actors::statements::StatementsActor;
+use orama_actors::supervise::{INTENSITY, supervise};
 use orama_actors::unlock::NodeSetup;
 use orama_config::grant::{self, Applicant, Credentials, Entitlement};
 use orama_config::statement::{self, Authority};
@@ -25,6 +29,8 @@ use zeroize::Zeroizing;
 use crate::support::enrolled::{provision_as, setup};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with, until};
+
+const PAUSE: Duration = Duration::from_millis(200);
 
 fn ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, last)
@@ -45,7 +51,7 @@ struct Machine {
 struct Running {
     facts: Facts,
     volume: Arc<DirectoryVolume>,
-    _node: Node,
+    node: Node,
 }
 
 impl Machine {
@@ -66,18 +72,24 @@ impl Machine {
     }
 
     async fn boot(&self) -> Running {
+        self.boot_with(|registry, record, root| {
+            registry.facts.statements().attach(root, Authority::Gateway);
+            secrets::follow(&registry.facts, &registry.services, record, root, PAUSE);
+        })
+        .await
+    }
+
+    async fn boot_with(&self, start: impl FnOnce(&Registry, Record, &Path)) -> Running {
         let volume = Arc::new(DirectoryVolume::power_on(self.base.path()).unwrap());
         let node = power_on_with(volume.clone(), Options::without_gateway(self.guardians.port));
         let (facts, record) = (node.registry.facts.clone(), Record::new(volume.clone(), None));
-        facts.statements().attach(volume.root(), Authority::Gateway);
-        let pause = Duration::from_millis(200);
-        secrets::follow(&facts, &node.registry.services, record.clone(), volume.root(), pause);
+        start(&node.registry, record.clone(), volume.root());
         node.wait_for(Phase::Running, Duration::from_secs(30)).await;
         orama_actors::roles::reread(&facts, &record).await.unwrap();
         let peer = Member { wg_ip: ip(self.peer), node_id: node_id(ip(self.peer)), is_node: true };
         facts.set_members(vec![peer], Default::default());
         facts.set_finalized(true);
-        Running { facts, volume, _node: node }
+        Running { facts, volume, node }
     }
 
     async fn boot_and_serve(&self) -> Running {
@@ -150,7 +162,7 @@ impl Running {
 }
 
 #[actix::test]
-async fn a_second_node_prepares_and_switches_by_itself() {
+async fn a_secondnode_prepares_and_switches_by_itself() {
     let (one, two) = (Machine::enrolled(61, 62).await, Machine::enrolled(62, 61).await);
     let (first, second) = (one.boot_and_serve().await, two.boot_and_serve().await);
     let (secret, rotation, granted) = one.rotation(&first, 1).await;
@@ -198,7 +210,7 @@ async fn a_power_cut_after_the_grant_and_one_before_the_header_are_resumed() {
 }
 
 #[actix::test]
-async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new_secrets() {
+async fn anode_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new_secrets() {
     for (own, peer, is_worker) in [(65, 66, false), (67, 68, true)] {
         let (one, two) = (Machine::enrolled(own, peer).await, Machine::enrolled(peer, own).await);
         let (first, second) = (one.boot_and_serve().await, two.boot_and_serve().await);
@@ -229,7 +241,7 @@ async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_ne
 }
 
 #[actix::test]
-async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
+async fn anode_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
     let machine = Machine::enrolled(69, 70).await;
     let running = machine.boot().await;
     let (_, rotation, granted) = machine.rotation(&running, 1).await;
@@ -240,4 +252,38 @@ async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secr
     let progress = r#"{"version":"2","finalized":"1"}"#;
     std::fs::write(running.volume.root().join("agent/finalize.json"), progress).unwrap();
     secrets::accept(&running.facts, granted).await.unwrap();
+}
+
+/// As the agent's wiring does.
+fn start_actors(registry: &Registry, record: Record, root: &Path) {
+    let Registry { facts, restarts, .. } = registry;
+    let parts = (registry.clone(), record, root.to_owned());
+    let (all, record, root) = parts.clone();
+    drop(supervise("statements", facts.statements().link(), restarts, INTENSITY, drop, move |_| {
+        StatementsActor::new(all.facts.clone(), (record.clone(), None), &root, all.finalizer.clone(), PAUSE)
+    }));
+    let (all, record, root) = parts;
+    drop(supervise("secrets", facts.secrets().link(), restarts, INTENSITY, drop, move |_| {
+        SecretsActor::new(all.facts.clone(), all.services.clone(), record.clone(), &root, PAUSE)
+    }));
+}
+
+#[actix::test]
+async fn a_rotation_continues_after_a_panic_of_either_actor() {
+    let machine = Machine::enrolled(71, 72).await;
+    let running = machine.boot_with(start_actors).await;
+    let (secret, rotation, granted) = machine.rotation(&running, 1).await;
+    running.hears(&rotation).await;
+    secrets::accept(&running.facts, granted).await.unwrap();
+    for name in ["statements", "secrets"] {
+        let tasks = running.node.registry.restarts.tasks().all();
+        let task = tasks.iter().find(|task| task.name() == name).unwrap();
+        task.inject_panic();
+        let is_back = || (task.status().restarts, task.status().state) == (1, orama_runtime::State::Running);
+        until("the actor is rebuilt", is_back).await;
+    }
+    assert_eq!(running.facts.statements().report(false).await.unwrap().held[Rotation::KIND].sequence, 1);
+    assert_eq!(running.status().prepared, Some(1));
+    secrets::commit(&running.facts, 1).await.unwrap();
+    machine.has_switched(&running, &secret).await;
 }

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::describe;
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Stored {
+pub(crate) struct Stored {
     pub statement: OwnerStatement,
     #[serde(default)]
     pub done: bool,
@@ -22,7 +22,7 @@ fn directory(volume_root: &Path) -> PathBuf {
 }
 
 /// By kind.
-pub(super) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, String>> {
+pub(crate) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, String>> {
     let files = std::fs::read_dir(directory(volume_root)).into_iter().flatten().flatten();
     let read = |file: std::fs::DirEntry| {
         let kind = file.file_name().to_str()?.strip_suffix(".json")?.to_owned();

@@ -49,7 +49,7 @@ pub fn save(volume_root: &Path, keyring: &Keyring) -> Result<(), VaultError> {
 }
 
 /// Removes the enrollment's cluster secret once a keyring has replaced it.
-pub(super) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
+pub(crate) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
     match stored(volume_root)? {
         Some(_) => Vault::at(volume_root).remove_cluster_secret(),
         None => Ok(()),

@@ -1,0 +1,77 @@
+//! Starts the statements actor for a caller that supplies closures in place of the volume's header.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use orama_config::statement::{Authority, Refusal};
+
+use crate::statements::{AcceptError, Header, Statements, StatementsActor};
+use crate::supervise::{INTENSITY, supervise};
+
+type Keep = Box<dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync>;
+
+struct Closures<A>(A, Arc<OnceLock<Keep>>);
+
+impl<A: Fn() -> F, F: Future<Output = Result<Authority, String>> + 'static> Header for Closures<A> {
+    fn authority(&self) -> LocalBoxFuture<'_, Result<Authority, String>> {
+        Box::pin(self.0())
+    }
+
+    fn keep_successions(&self, text: String) -> LocalBoxFuture<'_, Result<(), AcceptError>> {
+        Box::pin(async move { self.1.get().ok_or(Refusal::NoOwner)?(text).await })
+    }
+}
+
+impl Statements {
+    /// For a node whose authority never changes.
+    pub fn attach(&self, volume_root: impl AsRef<Path>, authority: Authority) {
+        self.attach_with(volume_root, move || std::future::ready(Ok(authority.clone())));
+    }
+
+    /// Once, before the volume is ready. Outside an actix system, the actor gets a thread of its own.
+    pub fn attach_with<F: Future<Output = Result<Authority, String>> + Send + 'static>(
+        &self,
+        volume_root: impl AsRef<Path>,
+        authority: impl Fn() -> F + Send + Sync + 'static,
+    ) {
+        if self.0.volume_root.set(volume_root.as_ref().into()).is_err() {
+            return;
+        }
+        let statements = self.clone();
+        let start = move || {
+            let (header, link) =
+                (Rc::new(Closures(authority, statements.keep().clone())), statements.link().clone());
+            let (facts, finalizer, restarts) = Default::default();
+            let actor = StatementsActor { statements, header, facts, finalizer, ask_every: Duration::MAX };
+            drop(supervise("statements", &link, &restarts, INTENSITY, drop, move |_| actor.clone()));
+        };
+        if actix_rt::System::try_current().is_some() {
+            return start();
+        }
+        let (started, has_started) = std::sync::mpsc::channel();
+        let run = async move {
+            start();
+            let _ = started.send(());
+            std::future::pending::<()>().await;
+        };
+        orama_runtime::thread("statements", move || actix_rt::System::new().block_on(run))
+            .expect("a thread starts");
+        let _ = has_started.recv();
+    }
+
+    /// `keep` makes verified successions the authority. It runs before their statement is stored.
+    pub fn keep_successions_with<F: Future<Output = Result<(), AcceptError>> + Send + 'static>(
+        &self,
+        keep: impl Fn(String) -> F + Send + Sync + 'static,
+    ) {
+        self.keep().get_or_init(|| Box::new(move |text| keep(text).boxed()));
+    }
+
+    fn keep(&self) -> &Arc<OnceLock<Keep>> {
+        self.0.closures.get()
+    }
+}

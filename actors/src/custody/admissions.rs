@@ -1,0 +1,32 @@
+//! Publishes the header's peers with their admissions, from which `roles` derives what each may know.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use orama_volume::EarlyState;
+
+use super::newcomers;
+use super::record::{Record, RecordProblem};
+use crate::facts::{Facts, Machine};
+
+/// Before WireGuard or anything else learns of new members, so that a worker never passes for a control-plane node.
+pub async fn publish_machines(facts: &Facts, record: &Record) -> Result<(), RecordProblem> {
+    let others = record.with_state(|volume, state| others(volume.root(), state)).await?;
+    crate::roles::set_machines(facts, others, record.door().await?);
+    Ok(())
+}
+
+fn others(volume_root: &Path, state: &EarlyState) -> BTreeMap<String, Machine> {
+    let admitted = newcomers::admitted(volume_root).into_iter();
+    let mut admissions: BTreeMap<_, _> = admitted.map(|peer| (peer.public_key, peer.admission)).collect();
+    let nodes = state.wireguard.peers.iter().filter(|peer| peer.node).filter_map(|peer| {
+        let (public_key, admission) =
+            (peer.public_key.clone(), admissions.remove(&peer.public_key).flatten());
+        let is_dismissed = state.dismissed.iter().any(|machine| machine.public_key == public_key);
+        Some((
+            peer.node_id.clone()?,
+            Machine { public_key, admission, is_leaving: peer.leaving, is_dismissed },
+        ))
+    });
+    nodes.collect()
+}

@@ -1,0 +1,140 @@
+//! The owner's statements that this node has accepted, the latest of each kind, for everyone who reads them. They are
+//! loaded when the volume opens, before any service starts. From then on only the statements actor changes them.
+
+pub(crate) mod store;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use orama_config::statement;
+use orama_protocol::statement::{Body, OwnerStatement};
+use orama_volume::vault::VaultError;
+use tokio::sync::watch;
+
+use self::store::Stored;
+use crate::describe;
+use crate::opaque::Opaque;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Accepted<B> {
+    pub sequence: u64,
+    pub body: B,
+    /// [`Statements::mark_done`] was called for it, in this boot or an earlier one.
+    pub done: bool,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Ledger {
+    pub is_open: bool,
+    /// A worker stores statements without their secrets.
+    pub is_worker: bool,
+    /// By kind.
+    pub held: BTreeMap<String, OwnerStatement>,
+    /// Kinds whose statement has been carried out.
+    pub done: BTreeSet<String>,
+    /// Kinds whose file cannot be read.
+    pub damaged: BTreeSet<String>,
+}
+
+impl Ledger {
+    pub fn insert(&mut self, Stored { statement, done }: Stored) {
+        self.damaged.remove(&statement.kind);
+        self.done.remove(&statement.kind);
+        self.done.extend(done.then(|| statement.kind.clone()));
+        self.held.insert(statement.kind.clone(), statement);
+    }
+}
+
+/// A handle; all clones see the same statements. Its methods that write are messages to the actor, and are beside it.
+#[derive(Clone, Default)]
+pub struct Statements(pub(crate) Arc<Shared>);
+
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub volume_root: OnceLock<PathBuf>,
+    pub link: Opaque,
+    /// For `compat`.
+    pub closures: Opaque,
+    ledger: watch::Sender<Arc<Ledger>>,
+    changes: watch::Sender<u64>,
+}
+
+impl Statements {
+    /// Changes whenever a statement is loaded, accepted or done, and with this node's role.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.0.changes.subscribe()
+    }
+
+    /// As it was signed, with its secret.
+    pub fn statement(&self, kind: &str) -> Option<OwnerStatement> {
+        self.ledger().held.get(kind).cloned()
+    }
+
+    /// `None` also for a body that this release cannot read.
+    pub fn latest<B: Body>(&self) -> Option<Accepted<B>> {
+        let ledger = self.ledger();
+        let held = ledger.held.get(B::KIND)?;
+        let body = statement::body(held).inspect_err(|error| tracing::warn!("{}", describe(error))).ok()?;
+        Some(Accepted { sequence: held.sequence, body, done: ledger.done.contains(B::KIND) })
+    }
+
+    /// Waits for a statement of this kind that is not done.
+    pub async fn next<B: Body>(&self) -> Accepted<B> {
+        let mut changes = self.changes();
+        loop {
+            if let Some(accepted) = self.latest().filter(|accepted| !accepted.done) {
+                return accepted;
+            }
+            // The sender lives as long as `self`.
+            let _ = changes.changed().await;
+        }
+    }
+
+    pub(crate) fn ledger(&self) -> Arc<Ledger> {
+        Arc::clone(&self.0.ledger.borrow())
+    }
+
+    /// `None` while the volume is closed.
+    pub(crate) fn open_volume(&self) -> Option<&Path> {
+        self.0.volume_root.get().filter(|_| self.ledger().is_open).map(PathBuf::as_path)
+    }
+
+    pub(crate) fn load(&self) {
+        let Some(volume_root) = self.0.volume_root.get() else { return };
+        let mut loaded = Ledger { is_open: true, ..Ledger::default() };
+        for (kind, stored) in store::read_all(volume_root) {
+            match stored {
+                Ok(stored) => loaded.insert(stored),
+                Err(why) => {
+                    tracing::error!("cannot read the {kind} statement: {why}; waiting for another copy");
+                    loaded.damaged.insert(kind);
+                }
+            }
+        }
+        self.publish(|ledger| *ledger = Ledger { is_worker: ledger.is_worker, ..loaded });
+    }
+
+    pub(crate) fn close(&self) {
+        self.0.ledger.send_modify(|ledger| Arc::make_mut(ledger).is_open = false);
+    }
+
+    /// Written by the placement.
+    pub(crate) fn take_secrets(&self, takes: bool) {
+        if self.ledger().is_worker == takes {
+            self.publish(|ledger| ledger.is_worker = !takes);
+        }
+    }
+
+    /// Readers see the statement only once it is durable. Blocks.
+    pub(crate) fn put(&self, volume_root: &Path, stored: Stored) -> Result<(), VaultError> {
+        store::write(volume_root, &stored)?;
+        self.publish(|ledger| ledger.insert(stored));
+        Ok(())
+    }
+
+    fn publish(&self, change: impl FnOnce(&mut Ledger)) {
+        self.0.ledger.send_modify(|ledger| change(Arc::make_mut(ledger)));
+        self.0.changes.send_modify(|count| *count += 1);
+    }
+}
