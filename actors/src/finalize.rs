@@ -9,37 +9,30 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use orama_protocol::finalize::{Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
-use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
+use orama_volume::vault::VaultError;
 
 pub use self::machine::FinalizeError;
 use self::machine::Progress;
 use crate::describe;
 use crate::facts::Facts;
 use crate::ports::Slots;
+use crate::state_file::StateFile;
 use crate::supervise::lock;
 
-const FILE: &str = "finalize.json";
-const FILE_LIMIT_BYTES: usize = 4096;
+/// A damaged file starts the soak period again, which is the safe side.
+const FILE: StateFile<Progress> =
+    StateFile { name: "finalize.json", limit_bytes: 4096, if_damaged: Some(Progress::default) };
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
 
-impl Progress {
-    /// The default if the file is missing or damaged.
-    fn read(file: &Path) -> Self {
-        let bytes = read_bounded(file, FILE_LIMIT_BYTES).ok();
-        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
-    }
-}
-
 /// Whether this node has ever finalized a release. Until then its other slot may hold one from before finalizing existed.
 pub(crate) fn has_finalized_any(volume_root: &Path) -> bool {
-    Progress::read(&volume_root.join(AGENT_DIRECTORY).join(FILE)).finalized.is_some()
+    matches!(FILE.read(volume_root), Ok(Some(it)) if it.finalized.is_some())
 }
 
 /// Whether every release that this node can roll back to keeps rotated secrets. Those came with finalizing.
 pub(crate) fn keeps_secrets(volume_root: &Path) -> bool {
-    let progress = Progress::read(&volume_root.join(AGENT_DIRECTORY).join(FILE));
-    progress.is_first || progress.finalized.is_some()
+    matches!(FILE.read(volume_root), Ok(Some(it)) if it.is_first || it.finalized.is_some())
 }
 
 /// A handle, for the statements actor. Every call blocks.
@@ -49,7 +42,7 @@ pub struct Finalizer(Arc<OnceLock<Node>>);
 struct Node {
     version: String,
     slots: Arc<dyn Slots>,
-    file: PathBuf,
+    volume_root: PathBuf,
     /// `None` until the volume is open.
     progress: Mutex<Option<Progress>>,
 }
@@ -57,8 +50,13 @@ struct Node {
 impl Finalizer {
     /// Once, before the volume is ready.
     pub fn attach(&self, facts: &Facts, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
-        let file = volume_root.join(AGENT_DIRECTORY).join(FILE);
-        self.0.get_or_init(|| Node { version: version.into(), slots, file, progress: Mutex::default() });
+        let volume_root = volume_root.into();
+        self.0.get_or_init(|| Node {
+            version: version.into(),
+            slots,
+            volume_root,
+            progress: Mutex::default(),
+        });
         let this = self.clone();
         facts.on_volume_ready(move |facts| this.load(facts));
     }
@@ -87,7 +85,7 @@ impl Finalizer {
         let mut progress = lock(&node.progress);
         let Some(progress) = progress.as_mut() else { return Ok(()) };
         progress.soaked_seconds += elapsed.as_secs();
-        node.store(progress)
+        FILE.write(&node.volume_root, progress)
     }
 
     /// `healthy` is left for the caller.
@@ -122,7 +120,7 @@ impl Finalizer {
                 let mut progress = lock(&node.progress);
                 let progress = progress.as_mut().ok_or(FinalizeError::Locked)?;
                 let next = Progress { finalized: Some(node.version.clone()), ..progress.clone() };
-                node.store(&next)?;
+                FILE.write(&node.volume_root, &next)?;
                 *progress = next;
                 facts.set_finalized(true);
                 tracing::info!("release {} is finalized", node.version);
@@ -133,9 +131,13 @@ impl Finalizer {
 }
 
 impl Node {
-    /// A damaged file starts the soak period again, which is the safe side.
     fn load(&self, facts: &Facts) {
-        let stored = self.file.exists().then(|| Progress::read(&self.file));
+        let stored = match FILE.read(&self.volume_root) {
+            Ok(stored) => stored,
+            Err(error) => {
+                return tracing::error!("cannot finalize the release in this boot: {}", describe(&error));
+            }
+        };
         let progress = stored.clone().map(|stored| stored.booted(&self.version)).unwrap_or_else(|| {
             let begins = facts.node().identity.is_some_and(|identity| identity.first == Some(true));
             Progress::new(
@@ -146,16 +148,12 @@ impl Node {
             )
         });
         if stored.as_ref() != Some(&progress)
-            && let Err(error) = self.store(&progress)
+            && let Err(error) = FILE.write(&self.volume_root, &progress)
         {
             tracing::warn!("cannot record the start of the soak period: {}", describe(&error));
         }
         facts.set_finalized(progress.finalized.as_ref() == Some(&self.version));
         *lock(&self.progress) = Some(progress);
-    }
-
-    fn store(&self, progress: &Progress) -> Result<(), VaultError> {
-        write_atomically(&self.file, &serde_json::to_vec(progress).expect("plain data is JSON"), 0o600)
     }
 }
 

@@ -6,6 +6,7 @@ use orama_config::settings::Settings;
 use orama_config::statement::{Authority, draft};
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
+use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::*;
 use crate::facts::Identity;
@@ -152,6 +153,19 @@ fn a_power_cut_at_any_step_of_finalizing_leaves_it_to_be_repeated() {
     std::fs::write(&file, &committed[..committed.len() / 2]).unwrap();
     let boot = machine.boot("2", true);
     assert!(!boot.1.finalized() && !boot.is_due());
+}
+
+#[test]
+fn a_record_that_cannot_be_read_is_not_overwritten() {
+    let machine = Machine::new(false);
+    assert!(machine.boot("1", true).1.finalized());
+    let [file, aside] =
+        ["finalize.json", "aside"].map(|name| machine.0.path().join(AGENT_DIRECTORY).join(name));
+    std::fs::rename(&file, &aside).unwrap();
+    // No link is followed, so reading it fails.
+    std::os::unix::fs::symlink(&aside, &file).unwrap();
+    assert!(!machine.boot("1", true).1.finalized());
+    assert!(file.is_symlink());
 }
 
 #[tokio::test]

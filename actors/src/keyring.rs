@@ -9,7 +9,10 @@ use orama_volume::vault::{AGENT_DIRECTORY, AgentToken, Vault, VaultError, read_b
 use orama_wallet::SecretKey;
 use zeroize::Zeroizing;
 
-const KEYRING: &str = "credentials.json";
+use crate::state_file::StateFile;
+
+const KEYRING: StateFile<Keyring> =
+    StateFile { name: "credentials.json", limit_bytes: 3 * CREDENTIALS_LIMIT_BYTES, if_damaged: None };
 const NODE_KEY: &str = "node.key";
 
 /// What the node's services and its agent use now.
@@ -19,9 +22,9 @@ pub fn credentials(volume_root: &Path) -> Result<Credentials, VaultError> {
 
 /// The token that gateways present now.
 pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
-    match stored(volume_root)?.as_ref().and_then(|keyring| keyring.current.token()) {
+    match KEYRING.read(volume_root)?.as_ref().and_then(|keyring| keyring.current.token()) {
         Some(token) => AgentToken::parse(Zeroizing::new(token.into()))
-            .ok_or_else(|| damaged(volume_root, KEYRING, "an agent token")),
+            .ok_or_else(|| damaged(volume_root, KEYRING.name, "an agent token")),
         None => Vault::at(volume_root).agent_token(),
     }
 }
@@ -29,28 +32,28 @@ pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
 /// For the enrollment of a worker.
 pub fn provision(volume_root: &Path, credentials: &Credentials) -> Result<(), VaultError> {
     let current = Credentials::from_text(credentials.to_text().expose());
-    let current = current.map_err(|_| damaged(volume_root, KEYRING, "credentials of this size"))?;
+    let current = current.map_err(|_| damaged(volume_root, KEYRING.name, "credentials of this size"))?;
     save(volume_root, &Keyring { current, next: None })
 }
 
 pub fn load(volume_root: &Path) -> Result<Keyring, VaultError> {
-    match stored(volume_root)? {
+    match KEYRING.read(volume_root)? {
         Some(keyring) => Ok(keyring),
         None => match Vault::at(volume_root).cluster_secret() {
             Ok(secret) => Ok(Keyring { current: Credentials::of_cluster(&secret), next: None }),
             // The first keyring may have replaced it between the two reads.
-            Err(error) => stored(volume_root)?.ok_or(error),
+            Err(error) => KEYRING.read(volume_root)?.ok_or(error),
         },
     }
 }
 
 pub fn save(volume_root: &Path, keyring: &Keyring) -> Result<(), VaultError> {
-    write_atomically(&path(volume_root, KEYRING), keyring.to_text().expose().as_bytes(), 0o600)
+    write_atomically(&path(volume_root, KEYRING.name), keyring.to_text().expose().as_bytes(), 0o600)
 }
 
 /// Removes the enrollment's cluster secret once a keyring has replaced it.
 pub(crate) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
-    match stored(volume_root)? {
+    match KEYRING.read(volume_root)? {
         Some(_) => Vault::at(volume_root).remove_cluster_secret(),
         None => Ok(()),
     }
@@ -70,14 +73,6 @@ pub fn node_key(volume_root: &Path) -> Result<SecretKey, VaultError> {
     })?;
     write_atomically(&file, &*key.expose(), 0o600)?;
     Ok(key)
-}
-
-fn stored(volume_root: &Path) -> Result<Option<Keyring>, VaultError> {
-    // Not the parser's message, which can quote a secret.
-    let parse = |bytes: Zeroizing<Vec<u8>>| {
-        serde_json::from_slice(&bytes).map_err(|_| damaged(volume_root, KEYRING, "a node's credentials"))
-    };
-    read(&path(volume_root, KEYRING), 3 * CREDENTIALS_LIMIT_BYTES)?.map(parse).transpose()
 }
 
 fn read(file: &Path, limit: usize) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {

@@ -35,6 +35,7 @@ pub mod services;
 pub mod settings;
 pub mod shares;
 pub mod socket;
+mod state_file;
 pub mod statements;
 pub mod supervise;
 pub mod trials;

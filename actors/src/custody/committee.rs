@@ -3,27 +3,23 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use orama_keyshare::lifecycle::{Committee, Guardian, Seat};
 use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::sites::Placement;
 use orama_volume::EarlyState;
-use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
 
 use super::{Open, presence};
 use crate::describe;
-
-const FILE: &str = "placements.json";
-
-fn file(volume_root: &Path) -> PathBuf {
-    volume_root.join(AGENT_DIRECTORY).join(FILE)
-}
+use crate::state_file::StateFile;
 
 /// Without a usable file, sites are public networks until the next list.
+const FILE: StateFile<BTreeMap<String, Placement>> =
+    StateFile { name: "placements.json", limit_bytes: BODY_LIMIT_BYTES, if_damaged: Some(BTreeMap::new) };
+
 fn read(volume_root: &Path) -> BTreeMap<String, Placement> {
-    let text = read_bounded(&file(volume_root), BODY_LIMIT_BYTES).ok();
-    text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    FILE.read(volume_root).ok().flatten().unwrap_or_default()
 }
 
 /// Before the header takes the list's revision, so that a power cut has the list sent again. A full disk must not hold
@@ -32,8 +28,7 @@ pub(super) fn keep(volume_root: &Path, placements: &BTreeMap<String, Placement>)
     if read(volume_root) == *placements {
         return;
     }
-    let text = serde_json::to_vec(placements).unwrap_or_default();
-    if let Err(error) = write_atomically(&file(volume_root), &text, 0o600) {
+    if let Err(error) = FILE.write(volume_root, placements) {
         tracing::warn!("cannot store the sites of the guardians: {}", describe(&error));
     }
 }

@@ -3,20 +3,20 @@
 //! previous release would drop them from the header. Callers hold the record's lock.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::peers::PEERS_MAX;
-use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
+use orama_volume::vault::VaultError;
 use orama_volume::{Dismissed as Machine, EarlyState, PeerState};
 use serde::{Deserialize, Serialize};
 
 use crate::describe;
+use crate::state_file::StateFile;
 
-const FILE: &str = "share-owners.json";
-/// Both lists at their longest take half of it.
-const LIMIT_BYTES: usize = 512 * 1024;
+/// Both lists at their longest take half of the limit. After damage, guardians bind their identities again at a restart.
+const FILE: StateFile<Notes> =
+    StateFile { name: "share-owners.json", limit_bytes: 512 * 1024, if_damaged: Some(Notes::default) };
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -39,7 +39,7 @@ pub(crate) fn bind(
     }
     notes.bound.insert(identity, machine);
     notes.bound.retain(|identity, _| is_held(identity));
-    write(root, &notes)
+    FILE.write(root, &notes)
 }
 
 /// Before the header forgets them. A full disk must not hold up a list, which may carry a dismissal.
@@ -54,7 +54,7 @@ pub(super) fn note_dropped(root: &Path, before: &[PeerState], after: &[PeerState
         notes.dropped.retain(|machine| !dropped.contains(machine) && !dismissed.contains(machine));
         notes.dropped.extend(dropped);
         notes.dropped.drain(..notes.dropped.len().saturating_sub(PEERS_MAX));
-        write(root, &notes)
+        FILE.write(root, &notes)
     });
     if let Err(error) = noted {
         tracing::warn!("cannot note a dropped peer: {}", describe(&error));
@@ -91,22 +91,6 @@ fn named(peers: &[PeerState]) -> impl Iterator<Item = Machine> {
     })
 }
 
-fn file(root: &Path) -> PathBuf {
-    root.join(AGENT_DIRECTORY).join(FILE)
-}
-
 fn read(root: &Path) -> Result<Notes, VaultError> {
-    match read_bounded(&file(root), LIMIT_BYTES) {
-        Ok(text) => Ok(serde_json::from_slice(&text).unwrap_or_else(|_| {
-            // Guardians bind their identities again after a restart.
-            tracing::error!("ignoring {FILE}: it is damaged");
-            Notes::default()
-        })),
-        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(Notes::default()),
-        Err(error) => Err(error),
-    }
-}
-
-fn write(root: &Path, notes: &Notes) -> Result<(), VaultError> {
-    write_atomically(&file(root), &serde_json::to_vec(notes).unwrap_or_default(), 0o600)
+    FILE.read(root).map(Option::unwrap_or_default)
 }

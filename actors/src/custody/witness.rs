@@ -6,12 +6,13 @@ use std::io;
 use actix::{Handler, Message, ResponseFuture};
 use orama_mesh::PrivateKey;
 use orama_protocol::audit::{Advance, SEAL_INFO, Testimony, Witnessed};
-use orama_volume::vault::{AGENT_DIRECTORY, write_atomically};
 use orama_volume::{DataVolume, EarlyState};
 
 use super::CustodyActor;
+use crate::state_file::StateFile;
 
-const FILE: &str = "audit-head";
+/// Starting over after damage would hide a rewritten log.
+const FILE: StateFile<Witnessed> = StateFile { name: "audit-head", limit_bytes: 4096, if_damaged: None };
 
 #[derive(Message)]
 #[rtype(result = "Result<Testimony, WitnessProblem>")]
@@ -47,16 +48,11 @@ fn testify(
     state: &EarlyState,
     advance: &Advance,
 ) -> Result<Testimony, WitnessProblem> {
-    let folder = volume.root().join(AGENT_DIRECTORY);
-    let kept = match std::fs::read(folder.join(FILE)) {
-        // Without the folder the volume was closed meanwhile.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && folder.exists() => Witnessed::default(),
-        read => serde_json::from_slice(&read?).map_err(io::Error::from)?,
-    };
+    let kept = FILE.read(volume.root()).map_err(io::Error::other)?.unwrap_or_default();
     let now = kept.advanced(advance).ok_or(WitnessProblem::Malformed)?;
     let text = serde_json::to_vec(&now).map_err(io::Error::from)?;
     if now != kept {
-        write_atomically(&folder.join(FILE), &text, 0o600).map_err(io::Error::other)?;
+        FILE.write(volume.root(), &now).map_err(io::Error::other)?;
     }
     if now.rewrites > kept.rewrites {
         tracing::warn!(

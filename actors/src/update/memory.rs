@@ -1,15 +1,17 @@
 //! What a node remembers of its updates: a small file in its volume. Owns reading and writing it; decides nothing.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use orama_protocol::update::{Release, RolledBack};
-use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
+use orama_volume::vault::VaultError;
 use serde::{Deserialize, Serialize};
 
-const FILE: &str = "updates.json";
-/// Largest file that is read, bytes: eight failed releases of four boots with 20 lines of 494 bytes, each of which may take
-/// six as JSON.
-const LIMIT_BYTES: usize = 2 << 20;
+use crate::state_file::StateFile;
+
+/// The limit holds eight failed releases of four boots with 20 lines of 494 bytes, each of which may take six as JSON.
+/// After damage, what the file guards against is judged again.
+const FILE: StateFile<Memory> =
+    StateFile { name: "updates.json", limit_bytes: 2 << 20, if_damaged: Some(Memory::default) };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,28 +51,13 @@ pub struct Installed {
 }
 
 impl Memory {
-    /// A file that cannot be understood is as good as none: what it guards against is judged again.
     pub fn load(volume_root: &Path) -> Result<Self, VaultError> {
-        let path = file(volume_root);
-        if !path.exists() {
-            return Ok(Self::default());
-        }
-        let bytes = read_bounded(&path, LIMIT_BYTES)?;
-        Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-            tracing::warn!("{} is damaged ({error}) and will be recreated", path.display());
-            Self::default()
-        }))
+        FILE.read(volume_root).map(Option::unwrap_or_default)
     }
 
     pub fn store(&self, volume_root: &Path) -> Result<(), VaultError> {
-        // Plain data with text keys always becomes JSON.
-        let text = serde_json::to_vec(self).unwrap_or_default();
-        write_atomically(&file(volume_root), &text, 0o600)
+        FILE.write(volume_root, self)
     }
-}
-
-fn file(volume_root: &Path) -> PathBuf {
-    volume_root.join(AGENT_DIRECTORY).join(FILE)
 }
 
 #[cfg(test)]
@@ -81,12 +68,12 @@ mod tests {
     #[test]
     fn records_of_older_and_newer_agents_are_read() {
         let volume = tempfile::tempdir().unwrap();
-        std::fs::create_dir(volume.path().join(AGENT_DIRECTORY)).unwrap();
+        std::fs::create_dir(volume.path().join("agent")).unwrap();
         let release = r#"{"version":"1.1.0","sequence":2,"sha256":"ab"}"#;
         let installed = format!(r#"{{"release":{release},"root_hash":"cd","boot_id":"ef""#);
         for newer in ["", r#","more":[1]"#] {
             let text = format!(r#"{{"floor":1,"clock":5,"installed":{installed}{newer}}}{newer}}}"#);
-            std::fs::write(file(volume.path()), text).unwrap();
+            std::fs::write(volume.path().join("agent/updates.json"), text).unwrap();
             let memory = Memory::load(volume.path()).unwrap();
             assert_eq!((memory.floor, memory.clock, memory.clock_sequence), (1, 5, 0));
             assert_eq!(memory.installed.map(|installed| installed.sick), Some(vec![]));
