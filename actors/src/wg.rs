@@ -1,11 +1,12 @@
 //! WgActor: owns the node's WireGuard interface. Brings it up, sets and removes peers, reads its state. All backend
 //! calls block and run on a blocking thread. Decides nothing about who may be a peer.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use actix::{Actor, Context, Handler, Message, ResponseActFuture, WrapFuture};
+use actix::{Actor, ActorFutureExt, Context, Handler, Message, MessageResult, ResponseActFuture, WrapFuture};
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig, control};
 use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};
 use orama_protocol::mesh_control::{LINE_LIMIT_BYTES, MeshRequest, MeshResponse};
@@ -26,11 +27,14 @@ pub const INTERFACE: &str = "orama0";
 pub struct WgActor {
     mesh: Arc<dyn Mesh>,
     console: Arc<dyn Console>,
+    /// Where redirected peers were called before.
+    redirected: BTreeMap<PublicKey, SocketAddr>,
+    removed: BTreeSet<Ipv4Addr>,
 }
 
 impl WgActor {
     pub fn new(mesh: Arc<dyn Mesh>, console: Arc<dyn Console>) -> Self {
-        Self { mesh, console }
+        Self { mesh, console, redirected: BTreeMap::new(), removed: BTreeSet::new() }
     }
 }
 
@@ -57,6 +61,16 @@ pub struct RemovePeer(pub PublicKey);
 #[derive(Debug, Message)]
 #[rtype(result = "Result<usize, WgError>")]
 pub struct Redirect(pub Vec<(PublicKey, SocketAddr)>);
+
+/// Calls redirected peers that are still silent where they were called before.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<usize, WgError>")]
+pub(crate) struct UndoRedirects;
+
+/// The addresses of removed nodes that are peers only for a key share.
+#[derive(Debug, Message)]
+#[rtype(result = "BTreeSet<Ipv4Addr>")]
+pub(crate) struct GetRemoved;
 
 /// Replaces the limits on what single peers may reach.
 #[derive(Debug, Message)]
@@ -119,6 +133,7 @@ impl Handler<SetPeer> for WgActor {
 
     fn handle(&mut self, SetPeer(peer): SetPeer, _: &mut Self::Context) -> Self::Result {
         let key = peer.public_key;
+        self.redirected.remove(&key);
         let set = blocking(Arc::clone(&self.mesh), move |mesh| mesh.set_peer(&peer));
         Box::pin(
             async move { set.await.map_err(|source| WgError::SetPeer { peer: key, source }) }
@@ -143,12 +158,47 @@ impl Handler<Redirect> for WgActor {
     type Result = ResponseActFuture<Self, Result<usize, WgError>>;
 
     fn handle(&mut self, Redirect(endpoints): Redirect, _: &mut Self::Context) -> Self::Result {
-        let redirected = blocking(Arc::clone(&self.mesh), move |mesh| {
-            endpoints.iter().try_fold(0, |count, (peer, endpoint)| {
-                Ok(count + usize::from(mesh.redirect(peer, *endpoint)?))
-            })
-        });
-        Box::pin(async move { redirected.await.map_err(WgError::Redirect) }.into_actor(self))
+        Box::pin(redirect(Arc::clone(&self.mesh), endpoints).into_actor(self).map(|before, actor, _| {
+            let before = before?;
+            for (peer, endpoint) in before.iter().filter_map(|(peer, endpoint)| Some((*peer, (*endpoint)?))) {
+                actor.redirected.entry(peer).or_insert(endpoint);
+            }
+            Ok(before.len())
+        }))
+    }
+}
+
+impl Handler<UndoRedirects> for WgActor {
+    type Result = ResponseActFuture<Self, Result<usize, WgError>>;
+
+    fn handle(&mut self, _: UndoRedirects, _: &mut Self::Context) -> Self::Result {
+        let undone = redirect(Arc::clone(&self.mesh), Vec::from_iter(std::mem::take(&mut self.redirected)));
+        Box::pin(async move { Ok(undone.await?.len()) }.into_actor(self))
+    }
+}
+
+/// Returns the peers that it redirected, with their former endpoints.
+async fn redirect(
+    mesh: Arc<dyn Mesh>,
+    endpoints: Vec<(PublicKey, SocketAddr)>,
+) -> Result<Vec<(PublicKey, Option<SocketAddr>)>, WgError> {
+    let redirected = blocking(mesh, move |mesh| {
+        let (mut before, peers) = (Vec::new(), mesh.read()?.peers);
+        for (key, endpoint) in endpoints {
+            if mesh.redirect(&key, endpoint)? {
+                before.push((key, peers.iter().find(|it| it.public_key == key).and_then(|it| it.endpoint)));
+            }
+        }
+        Ok(before)
+    });
+    redirected.await.map_err(WgError::Redirect)
+}
+
+impl Handler<GetRemoved> for WgActor {
+    type Result = MessageResult<GetRemoved>;
+
+    fn handle(&mut self, _: GetRemoved, _: &mut Self::Context) -> Self::Result {
+        MessageResult(self.removed.clone())
     }
 }
 
@@ -156,6 +206,7 @@ impl Handler<Restrict> for WgActor {
     type Result = ResponseActFuture<Self, Result<(), WgError>>;
 
     fn handle(&mut self, Restrict(peers): Restrict, _: &mut Self::Context) -> Self::Result {
+        self.removed = peers.iter().filter(|(_, it)| *it == Reach::GuardianOnly).map(|(ip, _)| *ip).collect();
         let restricted = blocking(Arc::clone(&self.mesh), move |mesh| mesh.restrict(&peers));
         Box::pin(async move { restricted.await.map_err(WgError::Restrict) }.into_actor(self))
     }

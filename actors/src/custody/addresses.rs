@@ -4,25 +4,26 @@
 //! What others say only redirects WireGuard; the header changes only after a handshake.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use futures_util::future::join_all;
 use orama_mesh::PublicKey;
 use orama_protocol::agent::WireguardStatus;
-use orama_protocol::peers::{Endpoints, HEARD_PATH, Peer, is_heard};
+use orama_protocol::peers::{Endpoints, Peer, is_heard};
+use orama_protocol::routes::HEARD;
 use orama_volume::PeerState;
 use tokio::sync::Mutex;
 
 use super::{Record, presence};
 use crate::describe;
-use crate::shares::GUARDIAN_TIMEOUT;
+use crate::peers::request;
 use crate::supervise::Link;
-use crate::wg::{GetWireguard, Redirect, WgActor};
+use crate::wg::{GetRemoved, GetWireguard, Redirect, UndoRedirects, WgActor};
 
 /// Peers that are asked in one round. They take turns, so a liar is soon contradicted.
 const ASKED: usize = 3;
-/// Largest answer, bytes: 250 peers take 30 kB.
-const ANSWER_LIMIT_BYTES: usize = 64 * 1024;
+/// Every so many rounds the hints are undone, or a liar that alone is heard would keep two nodes apart for good.
+const UNDO_EVERY: usize = 5;
 /// Former endpoints that are remembered of one peer.
 const FORMER_MAX: usize = 8;
 
@@ -74,29 +75,24 @@ pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn
 
 /// Asks some of the peers that are heard where they hear the others, and calls those there.
 pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize) {
+    if round.is_multiple_of(UNDO_EVERY) {
+        // The next time tries again.
+        return drop(wg.ask(UndoRedirects).await);
+    }
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
     if own.peers.iter().all(|peer| is_heard(peer) || peer.endpoint.is_none()) {
         return;
     }
-    let heard = presence::heard(&own);
+    let Ok(removed) = wg.ask(GetRemoved).await else { return };
+    let heard = &presence::heard(&own) - &removed;
     let asked = heard.iter().cycle().skip(round % heard.len().max(1)).take(ASKED.min(heard.len()));
-    let answers = join_all(asked.map(|peer| heard_by(*peer, guardian_port))).await;
-    let found = elsewhere(&own, &Vec::from_iter(answers.into_iter().flatten()));
+    let answers = join_all(asked.map(|peer| request(*peer, HEARD).on_port(guardian_port).send())).await;
+    let found = elsewhere(&own, &Vec::from_iter(answers.into_iter().flatten().flatten()));
     if !found.is_empty() {
         tracing::info!("other nodes hear {} unreachable peers at new addresses", found.len());
         // The next round tries again.
         let _ = wg.ask(Redirect(found)).await;
     }
-}
-
-/// None: it has no guardian, or one that does not tell.
-async fn heard_by(peer: Ipv4Addr, port: u16) -> Option<Endpoints> {
-    let client = awc::Client::builder().timeout(GUARDIAN_TIMEOUT).disable_redirects().finish();
-    let answer = async {
-        let mut response = client.get(format!("http://{peer}:{port}{HEARD_PATH}")).send().await.ok()?;
-        response.json().limit(ANSWER_LIMIT_BYTES).await.ok()
-    };
-    tokio::time::timeout(GUARDIAN_TIMEOUT, answer).await.ok()?
 }
 
 fn elsewhere(own: &WireguardStatus, answers: &[Endpoints]) -> Vec<(PublicKey, SocketAddr)> {

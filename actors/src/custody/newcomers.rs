@@ -1,93 +1,189 @@
-//! How a node hears of others when no gateway reaches it: one that was off while another joined does not know who calls, and that one may
-//! lead the cluster by then. So it asks the nodes that it knows, now and then, whom the owner has admitted. Their word counts for nothing
-//! and his signature for all, so they may be asked without a token. This adds peers; only a gateway's list takes one away.
+//! How a node that was off learns from its peers who joined and who was dismissed; a new node may lead the cluster by then.
+//! Each node keeps the owner's signatures and serves them at `/members`, which needs no token.
+//! The owner's own signature counts from any peer. An invite's admission does not prove that its machine ever joined,
+//! since it is countersigned before the enrollment ends, so it also needs a peer that may vouch for it.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use orama_protocol::peers::Peer;
-use orama_protocol::update::RELEASE_PORT;
-use orama_volume::PeerState;
+use actix::Message;
+use orama_protocol::peers::{Dismissal, PEERS_MAX, Peer, PeerList};
+use orama_protocol::routes::MEMBERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
+use orama_wallet::invite::is_for_worker;
+use serde::{Deserialize, Serialize};
 
-use super::Meet;
+use super::PeersProblem;
+use super::peers::{Merged, as_listed};
+use crate::admission::{Door, is_by_invite};
+use crate::describe;
+use crate::facts::Facts;
+use crate::peers::{RoundRobin, request};
 use crate::registry::Registry;
-use crate::update::get;
-use crate::{describe, update};
 
-/// Inside the volume: the others with the owner's signatures, which the header has no room for.
+/// Inside the volume: the owner's signatures, which the header has no room for.
 const FILE: &str = "admitted.json";
-/// [`orama_protocol::peers::PEERS_MAX`] invited nodes take a quarter of it.
+/// [`PEERS_MAX`] invited nodes and as many dismissals take a third of it, and more under several wallets.
 const LIMIT_BYTES: usize = orama_protocol::BODY_LIMIT_BYTES;
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Between two questions, each to another node.
 pub const ASK_EVERY: Duration = Duration::from_secs(30);
+
+/// Dismissals that a peer presented, the latest first.
+#[derive(Message)]
+#[rtype(result = "Result<(), PeersProblem>")]
+pub(super) struct PeerDismissals(pub Vec<Dismissal>);
+
+/// Members that a peer named.
+#[derive(Message)]
+#[rtype(result = "Result<(), PeersProblem>")]
+pub(super) struct PeerMembers(pub Vec<Peer>, pub Informant);
+
+/// A member, or a dismissed machine. Earlier releases skip the latter, as it is marked as leaving.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Entry {
+    #[serde(flatten)]
+    peer: Peer,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dismissal: Option<String>,
+}
+
+impl Entry {
+    fn dismissal(&self) -> Option<Dismissal> {
+        let (Peer { node_id, public_key, .. }, signature) = (self.peer.clone(), self.dismissal.clone()?);
+        Some(Dismissal { node_id, public_key, signature })
+    }
+}
+
+/// Who names a member.
+pub(super) enum Informant {
+    /// By node id. It holds this node's token, so it could as well send a list.
+    ControlPlane(String),
+    /// A worker, when every control-plane node that this node knew is gone.
+    LastWorker,
+    Other,
+}
+
+impl Informant {
+    fn of(facts: &Facts, node_id: &str) -> Self {
+        let members = facts.node().members;
+        let mut control_plane = members.iter().filter(|it| it.is_node && !facts.is_worker(&it.node_id));
+        if control_plane.clone().next().is_none() && facts.is_worker(node_id) {
+            Self::LastWorker
+        } else if control_plane.any(|it| it.node_id == node_id) {
+            Self::ControlPlane(node_id.to_owned())
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Keeps each key once, and invited machines only if this peer may vouch for them.
+    pub fn retain_credible(&self, named: &mut Vec<Peer>, volume_root: &Path, has_gateway: bool) {
+        let (stored, mut keys) = (admitted(volume_root), BTreeSet::new());
+        let vouches = |admission: &str| match self {
+            _ if has_gateway => false,
+            // A worker whose admission could not be stored passes for a control-plane node.
+            Self::ControlPlane(id) => stored.iter().any(|peer| peer.node_id == *id),
+            Self::LastWorker => !is_for_worker(admission),
+            Self::Other => false,
+        };
+        // Parsing an invite costs a key recovery.
+        named.truncate(PEERS_MAX);
+        named.retain(|peer| {
+            let is_new = !peer.leaving && keys.insert(peer.public_key.clone());
+            is_new && peer.admission.as_deref().is_some_and(|text| vouches(text) || !is_by_invite(text))
+        });
+    }
+}
 
 fn file(volume_root: &Path) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join(FILE)
 }
 
-/// Before the header gains a peer, since its admission gives it its role. The admissions of `known` peers that the list
-/// omits stay, marked as leaving.
-pub(super) fn keep(volume_root: &Path, listed: &[Peer], known: &[PeerState]) {
-    let listed = listed.iter().filter(|peer| peer.admission.is_some());
-    let is_known = |peer: &Peer| known.iter().any(|known| known.public_key == peer.public_key);
-    let is_omitted =
-        |peer: &Peer| is_known(peer) && listed.clone().all(|it| it.public_key != peer.public_key);
-    let omitted =
-        admitted(volume_root).into_iter().filter(is_omitted).map(|peer| Peer { leaving: true, ..peer });
-    store(volume_root, listed.clone().cloned().chain(omitted).collect());
-}
-
-/// Adds those of `named` that become peers. It must name each key once, so that the entry is the verified one.
-pub(super) fn add(volume_root: &Path, named: &[Peer], newcomers: &[PeerState]) {
-    let is_new = |peer: &Peer| newcomers.iter().any(|new| new.public_key == peer.public_key);
-    let before = admitted(volume_root).into_iter().filter(|peer| !is_new(peer));
-    store(volume_root, before.chain(named.iter().filter(|peer| is_new(peer)).cloned()).collect());
-}
-
-fn store(volume_root: &Path, admitted: Vec<Peer>) {
-    let text = serde_json::to_vec(&admitted).unwrap_or_default();
-    if let Err(error) = write_atomically(&file(volume_root), &text, 0o600) {
+/// Stores the signatures for the peers and dismissals of `merged`. One from `offered` is taken only if it is valid.
+pub(super) fn keep(volume_root: &Path, door: &Door, offered: &PeerList, merged: &Merged) {
+    let stored = read(volume_root);
+    let dismissals = merged.dismissed.iter().rev().filter_map(|machine| {
+        let (node_id, public_key) = (machine.node_id.clone(), machine.public_key.clone());
+        let is_it = |id: &String, key: &String| *id == node_id && *key == public_key;
+        let known = stored.iter().filter(|it| is_it(&it.peer.node_id, &it.peer.public_key));
+        let signature = known.filter_map(|it| it.dismissal.clone()).next().or_else(|| {
+            let new = offered.dismissals.iter().find(|it| is_it(&it.node_id, &it.public_key))?;
+            let is_valid = door.dismisses(&node_id, public_key.parse().ok()?, Some(&new.signature));
+            is_valid.then(|| new.signature.clone())
+        })?;
+        let wg_ip = node_id.strip_prefix("node-")?.to_owned();
+        let (guardian, leaving, node) = (false, true, true);
+        let peer =
+            Peer { node_id, wg_ip, public_key, endpoint: None, guardian, leaving, node, admission: None };
+        Some(Entry { peer, dismissal: Some(signature) })
+    });
+    let members = merged.peers.iter().filter_map(as_listed).filter_map(|peer| {
+        let of = |other: &Peer| (other.public_key == peer.public_key).then(|| other.admission.clone())?;
+        let (known, key) = (stored.iter().find_map(|it| of(&it.peer)), peer.public_key.parse().ok()?);
+        let is_better =
+            |new: &String| Some(new) != known.as_ref() && door.admits(&peer.node_id, key, Some(new));
+        let admission = offered.peers.iter().find_map(of).filter(is_better).or(known)?;
+        Some(Entry { peer: Peer { admission: Some(admission), ..peer }, dismissal: None })
+    });
+    // Members last: earlier releases take the last entry of a key.
+    let entries: Vec<Entry> = dismissals.chain(members).collect();
+    let write =
+        || write_atomically(&file(volume_root), &serde_json::to_vec(&entries).unwrap_or_default(), 0o600);
+    // A full disk must not hold up a dismissal. The next list tries again.
+    if entries != stored
+        && let Err(error) = write()
+    {
         tracing::warn!("cannot store the admissions of the other nodes: {}", describe(&error));
     }
 }
 
-/// None if the file cannot be read.
-pub(crate) fn admitted(volume_root: &Path) -> Vec<Peer> {
+/// Empty if the file cannot be read.
+fn read(volume_root: &Path) -> Vec<Entry> {
     kept(volume_root).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// What another node is told that asks.
+/// The peers whose admission is stored.
+pub(crate) fn admitted(volume_root: &Path) -> Vec<Peer> {
+    read(volume_root).into_iter().map(|entry| entry.peer).filter(|peer| peer.admission.is_some()).collect()
+}
+
+/// The body of `/members`.
 pub(crate) fn kept(volume_root: &Path) -> Result<Vec<u8>, VaultError> {
     read_bounded(&file(volume_root), LIMIT_BYTES).map(|text| text.to_vec())
 }
 
 /// Goes on for as long as the agent lives.
 pub async fn ask(registry: Registry, every: Duration) {
-    let client = awc::Client::builder().timeout(ANSWER_LIMIT).disable_redirects().finish();
-    // From a random place, or after a power outage all nodes would ask the same one at a time.
-    for turn in getrandom::u32().unwrap_or(0) as usize.. {
+    let mut turn = RoundRobin::new();
+    loop {
         tokio::time::sleep(every).await;
         let mut nodes = registry.facts.node().members;
         nodes.retain(|member| member.is_node);
-        let Some(asked) = turn.checked_rem(nodes.len()).and_then(|place| nodes.get(place)) else { continue };
-        let url = format!("http://{}:{RELEASE_PORT}{}", asked.wg_ip, update::MEMBERS_PATH);
-        let told = match get(&client, &url, ANSWER_LIMIT, LIMIT_BYTES).await {
-            Ok(Some(text)) => serde_json::from_slice(&text).map_err(|error| format!("{url}: {error}")),
-            Ok(None) => continue,
-            Err(why) => Err(why),
-        };
-        let met = match told {
-            Ok(peers) => registry.custody.ask(Meet(peers)).await.map_err(|error| error.to_string()),
-            Err(why) => Err(why),
-        };
-        match met {
-            Ok(Ok(())) => {}
-            Ok(Err(problem)) => {
-                tracing::debug!("cannot use the member list of {}: {}", asked.node_id, describe(&problem))
-            }
-            Err(why) => tracing::debug!("cannot query a peer for new members: {why}"),
+        if let Some(asked) = turn.next(&nodes, 1).pop()
+            && let Err(why) = learn(&registry, asked.wg_ip, &asked.node_id).await
+        {
+            tracing::debug!("cannot use the member list of {}: {why}", asked.node_id);
         }
     }
+}
+
+/// Dismissals first: one may be the informant's own.
+async fn learn(registry: &Registry, address: Ipv4Addr, from: &str) -> Result<(), String> {
+    let reply = request(address, MEMBERS).send::<Vec<Entry>>().await;
+    let Some(entries) = reply.map_err(|error| describe(&error))? else { return Ok(()) };
+    let Registry { facts, custody, .. } = registry;
+    let mut dismissals: Vec<Dismissal> =
+        entries.iter().filter_map(Entry::dismissal).take(PEERS_MAX).collect();
+    if !matches!(Informant::of(facts, from), Informant::ControlPlane(_)) {
+        // A leaving node needs the mesh until it has handed over its vote and its pins.
+        let departed = facts.node().departed;
+        dismissals.retain(|machine| !departed.contains_key(&machine.node_id));
+    }
+    let taken = custody.ask(PeerDismissals(dismissals)).await;
+    taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))?;
+    let members = entries.into_iter().map(|entry| entry.peer).filter(|peer| !peer.leaving).collect();
+    let taken = custody.ask(PeerMembers(members, Informant::of(facts, from))).await;
+    taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))
 }

@@ -1,7 +1,6 @@
-//! Judges a list of peers from the gateway and joins it with what the node has. Pure. Peers without a node id (the
-//! gateway's, an operator's) stay, and so do guardians of the node's key until it names others, so that no mistake of a
-//! gateway locks the node out. An entry that would take an address of theirs is left out; the rest of the list counts. Where the owner
-//! admits each node, the gateway's word that one leaves or has left counts only with his.
+//! Merges a peer list with the node's peers. Pure. Peers without a node id (the gateway's, an operator's) stay, and so do
+//! the guardians of the node's key until it has reshared, so that no gateway locks the node out. An entry that would take
+//! one of their addresses is left out. In an owner's cluster, a node that has been a guardian stays until it is dismissed.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -106,7 +105,7 @@ fn merged_without(
     let is = |peer: &Peer, machine: &Dismissed| {
         peer.public_key == machine.public_key && peer.node_id == machine.node_id
     };
-    let proven = door.as_ref().map(|door| dismissed(state, list, door)).unwrap_or_default();
+    let proven = door.as_ref().map(|door| dismissed(state, &list.dismissals, door)).unwrap_or_default();
     let (on_their_way, left): (Vec<_>, Vec<_>) =
         proven.into_iter().partition(|machine| list.peers.iter().any(|peer| is(peer, machine)));
     if let Some(door) = &mut door {
@@ -154,7 +153,8 @@ fn merged_without(
             was.node && was.node_id.as_ref() == Some(&peer.node_id) && was.public_key == peer.public_key
         });
         let node = peer.node || was.is_some();
-        let lets_go = cluster.is_none() || !node || on_their_way.iter().any(|machine| is(peer, machine));
+        let is_dismissed = was.is_some_and(|was| was.leaving) || on_their_way.iter().any(|it| is(peer, it));
+        let lets_go = cluster.is_none() || !node || is_dismissed;
         let leaving = peer.leaving && lets_go;
         let peer = PeerState {
             guardian: peer.guardian || was.is_some_and(|was| was.guardian && !leaving),
@@ -254,20 +254,6 @@ fn gone(own: &String, dismissed: &[Dismissed], peers: &[PeerState]) -> Vec<Strin
     ids.into_iter().filter(|id| !is_taken(id)).cloned().collect()
 }
 
-/// The peers that the node has, without this one. None: that is not its owner's word.
-pub(super) fn without(
-    state: &EarlyState,
-    machine: Dismissal,
-    owner: Option<Address>,
-) -> Result<Option<Merged>, ListProblem> {
-    let stays = |peer: &&PeerState| peer.public_key != machine.public_key && !peer.leaving;
-    let peers = state.wireguard.peers.iter().filter(stays).filter_map(as_listed);
-    let (peers, key) = (peers.collect(), machine.public_key.clone());
-    let list = PeerList { peers, dismissals: vec![machine], ..PeerList::default() };
-    let merged = merged(state, &list, owner)?;
-    Ok(merged.dismissed.iter().any(|machine| machine.public_key == key).then_some(merged))
-}
-
 /// The peers that the node has, without these machines.
 pub(super) fn expelling(
     state: &EarlyState,
@@ -287,7 +273,7 @@ pub(super) fn expelling(
     merged_without(state, &PeerList { peers, gone, ..PeerList::default() }, owner, machines)
 }
 
-fn as_listed(peer: &PeerState) -> Option<Peer> {
+pub(super) fn as_listed(peer: &PeerState) -> Option<Peer> {
     Some(Peer {
         node_id: peer.node_id.clone()?,
         wg_ip: peer.allowed_ips.first()?.strip_suffix("/32")?.to_owned(),
@@ -306,9 +292,9 @@ pub(super) fn own_key(state: &EarlyState) -> Result<PublicKey, String> {
     key.map(|key| key.public()).map_err(|error| format!("private key: {error}"))
 }
 
-/// The others of the list whom the owner dismissed, the latest last, without those that are known.
-fn dismissed(state: &EarlyState, list: &PeerList, door: &Door) -> Vec<Dismissed> {
-    let new = list.dismissals.iter().rev().filter_map(|Dismissal { node_id, public_key, signature }| {
+/// The other machines whose dismissal is valid and new, the latest last.
+pub(super) fn dismissed(state: &EarlyState, dismissals: &[Dismissal], door: &Door) -> Vec<Dismissed> {
+    let new = dismissals.iter().rev().filter_map(|Dismissal { node_id, public_key, signature }| {
         let key: PublicKey = public_key.parse().ok()?;
         // In a full header it would only push out a later one.
         let is_remembered = state.dismissed.len() >= PEERS_MAX && door.removed().covers(node_id, public_key);
@@ -368,8 +354,8 @@ fn checked(index: usize, peer: &Peer, own: Ipv4Net) -> Result<(Ipv4Addr, PublicK
     Ok((address, key))
 }
 
-/// Guardians of the node's key that the list does not expel. Those that it leaves out leave, as if it had said so, and their
-/// shares can still be fetched.
+/// Peers that stay even if the list omits them: guardians of the node's key that it does not expel, which then count as
+/// leaving, and in an owner's cluster all nodes that have been guardians, or one list could partition the cluster for good.
 fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec<PeerState> {
     let mut guardians = state.custody.guardians();
     if state.custody.begun() > state.custody.generation() {
@@ -380,7 +366,6 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
         let at = |address: Ipv4Addr| peer.allowed_ips.contains(&format!("{address}/32"));
         peer.node_id.is_some() && guardians.iter().any(|guardian| at(guardian.wg_ip))
     };
-    let peers = state.wireguard.peers.iter().filter(keeps);
     // Where the owner admits each node, no gateway has one expelled or its shares moved without him.
     let has_left = |peer: &PeerState| {
         let dismissed = |door: &Door, node_id: &String| {
@@ -388,7 +373,10 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
         };
         !peer.node || door.is_none_or(|door| peer.node_id.as_ref().is_some_and(|id| dismissed(door, id)))
     };
-    let needed = peers.filter(|peer| !(list.expelled.contains(&peer.public_key) && has_left(peer)));
+    let needed = state.wireguard.peers.iter().filter(|peer| match has_left(peer) {
+        true => keeps(peer) && !list.expelled.contains(&peer.public_key),
+        false => keeps(peer) || peer.guardian,
+    });
     needed.map(|peer| PeerState { leaving: has_left(peer), ..peer.clone() }).collect()
 }
 

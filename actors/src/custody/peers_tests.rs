@@ -280,9 +280,9 @@ fn where_the_owner_admits_nodes_one_leaves_by_his_word_only_and_for_good() {
         let again = told(vec![member(4, leaving), member(5, false)], vec![]);
         assert_eq!(again, (vec![(five.clone(), false)], vec![four.clone()]));
     }
-    // Another machine may have its place.
+    // Another machine may have its place. The node that the list omits was not dismissed, and stays.
     let machine = Peer { admission: Some(self::word(4, 10, &wallet)), ..entry(4, 10) };
-    assert_eq!(told(vec![machine], vec![]), (vec![(four, false)], nobody()));
+    assert_eq!(told(vec![machine], vec![]), (both(false), nobody()));
 }
 
 /// With a list of three friends, and without a word of the owner.

@@ -2,33 +2,27 @@
 //! a write that failed the disk is read again, and what it says is believed only with the volume's own MAC.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use orama_keyshare::lifecycle::Custody;
 use orama_keyshare::{ShareSet, VolumeKey};
 use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
-use orama_protocol::checkpoint::Checkpoint;
-use orama_protocol::peers::{Dismissal, Endpoints, Peer, PeerList};
 use orama_volume::vault::{Vault, VaultError};
 use orama_volume::{
-    DataVolume, Dismissed, EarlyState, MacKey, MacMismatch, OpenError, PeerState, Probe, ProbeError,
-    WriteStateError,
+    DataVolume, EarlyState, MacKey, MacMismatch, OpenError, PeerState, Probe, ProbeError, WriteStateError,
 };
 use orama_wallet::Address;
 use orama_wallet::owner::{Owner, OwnerError};
 use tokio::sync::Mutex;
 
 use super::addresses::Former;
-use super::peers::{self, Merged};
-use super::{PeersProblem, machines, newcomers};
+use super::peers;
 use crate::admission::{Door, DoorSource};
 use crate::describe;
 
+mod members;
 pub(super) mod rekey;
-
-/// How far a list's revision may be ahead of the clock, seconds.
-const REVISION_AHEAD_MAX: u64 = 24 * 3600;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecordProblem {
@@ -62,6 +56,8 @@ struct Kept {
     state: EarlyState,
     mac_key: MacKey,
     former: Former,
+    /// When a peer list was last accepted.
+    listed_at: Option<Instant>,
 }
 
 /// What a list of peers changed.
@@ -165,142 +161,6 @@ impl Record {
                 change(volume, kept, |state| state.successions = Some(text))?;
             }
             Ok(is_new.map(drop))
-        })
-        .await
-    }
-
-    /// Takes a list of peers; `None` when it is the one that is there already.
-    pub(super) async fn write_peers(&self, mut list: PeerList) -> Result<Option<PeersChange>, PeersProblem> {
-        if let Some(text) = list.successions.take()
-            && let Err(error) = self.write_successions(text).await.map_err(PeersProblem::Record)?
-        {
-            tracing::warn!("ignoring the successions in a list of peers: {error}");
-        }
-        let owner = self.owner;
-        let written = self.blocking(move |volume, kept| {
-            let mut now = take(volume, kept)?;
-            let (known, revision) = (now.state.peers_revision, list.revision);
-            if revision > known {
-                now.former.correct(&mut list.peers, &now.state.wireguard.peers);
-            }
-            let merged = peers::merged(&now.state, &list, owner);
-            let begins = list.begins.as_ref() == Some(&now.state.node_id);
-            *kept = Some(now);
-            if revision < known {
-                return Ok(Err(PeersProblem::Older { revision, known }));
-            }
-            if revision == known {
-                return Ok(Ok(None));
-            }
-            // They begin at the time in seconds, and rise with each change.
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            if revision > now.saturating_add(REVISION_AHEAD_MAX) {
-                return Ok(Err(PeersProblem::Future { revision }));
-            }
-            let merged = match merged {
-                Ok(merged) => merged,
-                Err(problem) => return Ok(Err(PeersProblem::List(problem))),
-            };
-            if merged.cluster.is_some() {
-                newcomers::keep(volume.root(), &list.peers, &merged.peers);
-            }
-            super::committee::keep(volume.root(), &list.placements);
-            let changed = change_peers(volume, kept, merged, |state| {
-                state.peers_revision = revision;
-                state.first = state.first.map(|first| first || begins);
-            })?;
-            Ok(Ok(Some(changed)))
-        });
-        written.await.map_err(PeersProblem::Record)?
-    }
-
-    /// Takes those whom the owner admitted and who are not known; `None` when there is nobody.
-    pub(super) async fn write_newcomers(
-        &self,
-        mut named: Vec<Peer>,
-    ) -> Result<Option<PeersChange>, PeersProblem> {
-        let (owner, mut keys) = (self.owner, std::collections::BTreeSet::new());
-        named.retain(|peer| !peer.leaving && keys.insert(peer.public_key.clone()));
-        let written = self.blocking(move |volume, kept| {
-            let now = take(volume, kept)?;
-            let before = now.state.wireguard.peers.clone();
-            let newcomers = peers::newcomers(&now.state, &named, owner);
-            *kept = Some(now);
-            let newcomers = match newcomers {
-                Ok(newcomers) if newcomers.is_empty() => return Ok(Ok(None)),
-                Ok(newcomers) => newcomers,
-                Err(problem) => return Ok(Err(PeersProblem::List(problem))),
-            };
-            for node_id in newcomers.iter().filter_map(|peer| peer.node_id.as_ref()) {
-                tracing::info!("{node_id} is a member: a peer presented the owner's signature for it");
-            }
-            newcomers::add(volume.root(), &named, &newcomers);
-            let after = [before.clone(), newcomers].concat();
-            let peers = after.clone();
-            change(volume, kept, |state| state.wireguard.peers = peers)?;
-            Ok(Ok(Some(PeersChange { before, after })))
-        });
-        written.await.map_err(PeersProblem::Record)?
-    }
-
-    /// Takes the owner's word that this machine is gone.
-    pub(super) async fn write_dismissal(
-        &self,
-        machine: Dismissal,
-    ) -> Result<Option<PeersChange>, PeersProblem> {
-        let owner = self.owner;
-        let written = self.blocking(move |volume, kept| {
-            let now = take(volume, kept)?;
-            let merged = peers::without(&now.state, machine, owner);
-            *kept = Some(now);
-            match merged {
-                Ok(Some(merged)) => Ok(Ok(Some(change_peers(volume, kept, merged, |_| ())?))),
-                Ok(None) => Ok(Err(PeersProblem::NotDismissed)),
-                Err(problem) => Ok(Err(PeersProblem::List(problem))),
-            }
-        });
-        written.await.map_err(PeersProblem::Record)?
-    }
-
-    /// Removes these machines as if they were dismissed.
-    pub(super) async fn write_expulsion(
-        &self,
-        machines: Vec<Dismissed>,
-    ) -> Result<Option<PeersChange>, PeersProblem> {
-        let owner = self.owner;
-        let written = self.blocking(move |volume, kept| {
-            let now = take(volume, kept)?;
-            let merged = peers::expelling(&now.state, machines, owner);
-            *kept = Some(now);
-            match merged {
-                Ok(merged) => Ok(Ok(Some(change_peers(volume, kept, merged, |_| ())?))),
-                Err(problem) => Ok(Err(PeersProblem::List(problem))),
-            }
-        });
-        written.await.map_err(PeersProblem::Record)?
-    }
-
-    /// Adds the checkpoint to what the header remembers. Returns whether one of its machines is still a peer.
-    pub(super) async fn write_checkpoint(&self, checkpoint: Checkpoint) -> Result<bool, RecordProblem> {
-        self.blocking(move |volume, kept| {
-            let now = take(volume, kept)?;
-            let mut all = Checkpoint { removed: now.state.removed.clone() };
-            all.absorb(&checkpoint);
-            let is_new = now.state.cluster.is_some() && all.removed != now.state.removed;
-            *kept = Some(now);
-            if is_new { change(volume, kept, |state| state.removed = all.removed) } else { Ok(()) }
-        })
-        .await?;
-        self.look(|state| !peers::missed_dismissals(state).is_empty()).await
-    }
-
-    /// Records the peers that are heard from another address than the header has.
-    pub(super) async fn write_endpoints(&self, heard: Endpoints) -> Result<(), RecordProblem> {
-        self.blocking(move |volume, kept| {
-            let mut now = take(volume, kept)?;
-            let has_moved = now.former.follow(&mut now.state.wireguard.peers, &heard);
-            *kept = Some(now);
-            if has_moved { change(volume, kept, |_| ()) } else { Ok(()) }
         })
         .await
     }
@@ -438,30 +298,7 @@ fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, Record
     {
         tracing::error!("cannot seal the early state to the TPM: {}", describe(&error));
     }
-    Ok(Kept { state, mac_key, former: Former::default() })
-}
-
-fn change_peers(
-    volume: &dyn DataVolume,
-    kept: &mut Option<Kept>,
-    merged: Merged,
-    edit: impl FnOnce(&mut EarlyState),
-) -> Result<PeersChange, RecordProblem> {
-    let Merged { peers: after, left_out, cluster, gone, dismissed, removed } = merged;
-    for conflict in left_out {
-        tracing::warn!("ignoring a reported peer: {conflict}");
-    }
-    let mut before = after.clone();
-    change(volume, kept, |state| {
-        if cluster.is_some() {
-            machines::note_dropped(volume.root(), &state.wireguard.peers, &after, &dismissed);
-        }
-        std::mem::swap(&mut state.wireguard.peers, &mut before);
-        (state.cluster, state.gone, state.dismissed) = (cluster, gone, dismissed);
-        state.removed = removed.removed;
-        edit(state);
-    })?;
-    Ok(PeersChange { before, after })
+    Ok(Kept { state, mac_key, former: Former::default(), listed_at: None })
 }
 
 fn change(

@@ -1,16 +1,18 @@
 //! Takes a list of peers: to the disk first, then to WireGuard, then to the machine of the key's life and to the services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::{ActorFutureExt, Handler, ResponseActFuture, ResponseFuture, WrapFuture};
 use orama_keyshare::lifecycle::Seat;
-use orama_mesh::{PeerConfig, PublicKey};
+use orama_mesh::PublicKey;
 use orama_protocol::agent::ClusterSecret;
+use orama_protocol::peers::is_heard;
 use orama_volume::{DataVolume, Dismissed, EarlyState, PeerState};
 
 use super::checkpoint::Remember;
 use super::committee;
+use super::newcomers::{Informant, PeerDismissals, PeerMembers};
 use super::presence::{self, Candidates};
 use super::record::{PeersChange, Record};
 use super::{CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
@@ -38,7 +40,33 @@ impl Handler<Dismiss> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
 
     fn handle(&mut self, Dismiss(machine): Dismiss, _: &mut Self::Context) -> Self::Result {
-        self.take(async move |record: &Record| record.write_dismissal(machine).await)
+        self.take(async move |record: &Record| {
+            let key = machine.public_key.clone();
+            let written = record.write_dismissals(vec![machine]).await?;
+            let is_dismissed =
+                record.look(move |state| state.dismissed.iter().any(|it| it.public_key == key));
+            is_dismissed
+                .await
+                .map_err(PeersProblem::Record)?
+                .then_some(written)
+                .ok_or(PeersProblem::NotDismissed)
+        })
+    }
+}
+
+impl Handler<PeerDismissals> for CustodyActor {
+    type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
+
+    fn handle(&mut self, PeerDismissals(all): PeerDismissals, _: &mut Self::Context) -> Self::Result {
+        self.take(async move |record: &Record| record.write_dismissals(all).await)
+    }
+}
+
+impl Handler<PeerMembers> for CustodyActor {
+    type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
+
+    fn handle(&mut self, PeerMembers(named, from): PeerMembers, _: &mut Self::Context) -> Self::Result {
+        self.take(async move |record: &Record| record.write_newcomers(named, from).await)
     }
 }
 
@@ -68,7 +96,7 @@ impl Handler<Meet> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<(), PeersProblem>>;
 
     fn handle(&mut self, Meet(named): Meet, _: &mut Self::Context) -> Self::Result {
-        self.take(async move |record: &Record| record.write_newcomers(named).await)
+        self.take(async move |record: &Record| record.write_newcomers(named, Informant::Other).await)
     }
 }
 
@@ -88,12 +116,12 @@ impl CustodyActor {
             match written {
                 Some(change) if !*behind => {
                     *behind = true;
-                    apply(&wg, &change.before, &change.after).await?;
+                    apply(&wg, Some(&change.before), &change.after).await?;
                 }
-                Some(change) => apply_all(&wg, &change.after).await?,
+                Some(change) => apply(&wg, None, &change.after).await?,
                 None if *behind => {
                     let peers = record.look(|state| state.wireguard.peers.clone()).await;
-                    apply_all(&wg, &peers.map_err(PeersProblem::Record)?).await?;
+                    apply(&wg, None, &peers.map_err(PeersProblem::Record)?).await?;
                 }
                 None => {}
             }
@@ -154,36 +182,29 @@ impl Handler<MayLeave> for CustodyActor {
     }
 }
 
-/// Brings WireGuard from one set of peers to another. Those that are the same in both are not touched.
-async fn apply(wg: &Link<WgActor>, before: &[PeerState], after: &[PeerState]) -> Result<(), PeersProblem> {
-    let configs = |peers| mesh_state::peer_configs(peers).map_err(PeersProblem::WireGuard);
-    let (before, after) = (configs(before)?, configs(after)?);
-    let stays: BTreeSet<_> = after.iter().map(|peer| peer.public_key).collect();
-    let gone = before.iter().map(|peer| peer.public_key).filter(|key| !stays.contains(key));
-    let changed = after.iter().filter(|peer| !before.contains(peer)).cloned();
-    change_interface(wg, gone.collect(), changed.collect()).await
-}
-
-/// Brings WireGuard to this set of peers, whatever it has.
-async fn apply_all(wg: &Link<WgActor>, after: &[PeerState]) -> Result<(), PeersProblem> {
-    let after = mesh_state::peer_configs(after).map_err(PeersProblem::WireGuard)?;
-    let status = wg.ask(GetWireguard).await.map_err(|error| wireguard(&error))?;
-    let status = status.map_err(|error| wireguard(&error))?;
-    let found: Vec<PublicKey> = status.peers.iter().filter_map(|peer| peer.public_key.parse().ok()).collect();
-    let gone = found.into_iter().filter(|key| after.iter().all(|peer| peer.public_key != *key));
-    change_interface(wg, gone.collect(), after.clone()).await
-}
-
-async fn change_interface(
+/// Brings WireGuard to the peers `after`. With `before`, it touches only those that differ. A peer that is heard keeps its
+/// endpoint: the handshake proves more than a list.
+async fn apply(
     wg: &Link<WgActor>,
-    gone: Vec<PublicKey>,
-    set: Vec<PeerConfig>,
+    before: Option<&[PeerState]>,
+    after: &[PeerState],
 ) -> Result<(), PeersProblem> {
-    for key in gone {
+    let configs = |peers| mesh_state::peer_configs(peers).map_err(PeersProblem::WireGuard);
+    let status = wg.ask(GetWireguard).await.map_err(|error| wireguard(&error))?;
+    let live = status.map_err(|error| wireguard(&error))?.peers;
+    let (unchanged, after) = (configs(before.unwrap_or_default())?, configs(after)?);
+    let present: Vec<PublicKey> = match before {
+        Some(_) => unchanged.iter().map(|peer| peer.public_key).collect(),
+        None => live.iter().filter_map(|peer| peer.public_key.parse().ok()).collect(),
+    };
+    for key in present.into_iter().filter(|key| after.iter().all(|peer| peer.public_key != *key)) {
         let removed = wg.ask(RemovePeer(key)).await.map_err(|error| wireguard(&error))?;
         removed.map_err(|error| wireguard(&error))?;
     }
-    for peer in set {
+    for mut peer in after.into_iter().filter(|peer| !unchanged.contains(peer)) {
+        let key = peer.public_key.to_string();
+        let heard = live.iter().find(|it| it.public_key == key && is_heard(it));
+        peer.endpoint = heard.and_then(|it| it.endpoint.as_ref()?.parse().ok()).or(peer.endpoint);
         let done = wg.ask(SetPeer(peer)).await.map_err(|error| wireguard(&error))?;
         done.map_err(|error| wireguard(&error))?;
     }

@@ -55,6 +55,7 @@ async fn a_new_address_survives_a_stale_list_and_a_power_cut() {
     assert_eq!(recorded(&volume, 12).as_deref(), Some(OLD), "it was never heard there");
     assert_eq!(recorded(&volume, 254), None, "an operator calls from anywhere");
 
+    in_wireguard(&node, 13, |peer| peer.last_handshake = None);
     let mut stale = holders();
     stale[2].endpoint = Some("203.0.113.13:51820".into());
     tell(&node, 1, stale).await;

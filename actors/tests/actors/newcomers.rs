@@ -16,6 +16,8 @@ use orama_wallet::SecretKey;
 use orama_wallet::statement::Admission;
 use zeroize::Zeroizing;
 
+mod liars;
+
 const SOON: Duration = Duration::from_secs(20);
 
 fn key(byte: u8) -> String {

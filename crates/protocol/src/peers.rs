@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{WireguardPeerStatus, WireguardStatus};
 use crate::enroll::Admission;
+use crate::gateway::{Decision, LeaveWait};
 use crate::sites::Placement;
 use crate::states::{CustodyState, Keeper};
 
@@ -16,6 +17,11 @@ use crate::states::{CustodyState, Keeper};
 pub const PEERS_MAX: usize = 250;
 /// Number of voters for the services' replicated state, so that two may fail. The other nodes are replicas.
 pub const VOTERS: usize = 5;
+
+/// How often a gateway repeats a list that a node already reports, which replaces a forged one of that revision.
+pub const LIST_INTERVAL: Duration = Duration::from_secs(60);
+/// Revisions begin at the time in seconds. One that is further ahead of the clock than this does not outrank a list.
+pub const REVISION_SKEW_SECONDS: u64 = 60;
 
 /// How long a leaving node waits for its services to give up their votes.
 pub const LEAVE_SERVICES_LIMIT: Duration = Duration::from_secs(10);
@@ -41,7 +47,7 @@ pub enum Reach {
 /// `PUT /v1/agent/peers`: all members of the cluster except the node itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerList {
-    /// Increases with every change. A node rejects an older list.
+    /// Increases with every change. A node rejects an older list, unless it brings a dismissal.
     pub revision: u64,
     pub peers: Vec<Peer>,
     /// Public keys of revoked peers, which a node drops even if they hold a share of its key. Any other guardian
@@ -79,6 +85,23 @@ pub struct Dismissal {
     pub public_key: String,
     /// 65 bytes in hex.
     pub signature: String,
+}
+
+/// The response to `POST /v1/node/revoke`: every node that answers has dropped the revoked one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Revocation {
+    #[serde(flatten)]
+    pub decision: Decision,
+    /// Nodes that did not answer. They drop it when they are back.
+    #[serde(default)]
+    pub unreachable: Vec<LeaveWait>,
+}
+
+impl Revocation {
+    pub fn new(decision: Decision, unreachable: Vec<LeaveWait>) -> Self {
+        Self { decision, unreachable }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
