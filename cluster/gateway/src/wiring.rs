@@ -102,7 +102,7 @@ impl Wiring {
             identity,
             changed.clone(),
         );
-        let fleet = Arc::new(fleet.with_alarms(named_alarms).with_standby(degraded));
+        let fleet = Arc::new(fleet.with_alarms(named_alarms.clone()).with_standby(degraded));
         let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
         let enrollment =
             Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
@@ -120,7 +120,7 @@ impl Wiring {
             budget,
             counters,
             enrollment: Arc::new(enrollment.with_standby(standby)),
-            membership: Arc::new(membership),
+            membership: Arc::new(membership.with_alarms(named_alarms)),
             notifier: Arc::new(notifier),
             rollouts,
             rotations: Arc::new(rotations),

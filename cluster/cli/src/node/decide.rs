@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use orama_protocol::gateway::{Decision, DecisionRequest};
+use orama_protocol::peers::Revocation;
 
 use super::{dismissal, leave};
 use crate::connection::Connection;
@@ -55,15 +56,27 @@ pub fn revoke(
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
         gateway.post("/v1/node/revoke", &request)
     };
-    show(dismissal::order((node, &node_id), None, wallet, gateway, output, give)?, &doing, output)?;
+    match dismissal::order((node, &node_id), None, wallet, gateway, output, give)? {
+        Err(error @ CallError::Status { status: 409, .. }) => {
+            let next = "fix that and run this command again; `orama cluster rotate` need not wait for it";
+            return Err(error.into_failure(&doing).next(next));
+        }
+        answer => show(answer, &doing, output)?,
+    }
     rotate::offer(&node_id, gateway, wallet, output)
 }
 
 fn show(answer: Result<Vec<u8>, CallError>, doing: &str, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| error.into_failure(doing);
     let body = answer.map_err(failed)?;
-    let decision: Decision = gateway::decode("the gateway", &body).map_err(failed)?;
+    let Revocation { decision, unreachable, .. } = gateway::decode("the gateway", &body).map_err(failed)?;
     output.pass(&body, || render(&decision));
+    for node in unreachable {
+        let (other, revoked) = (printable(&node.node_id, 64), printable(&decision.node_id, 64));
+        output.warning(&format!(
+            "{other} is unreachable and may still have {revoked} as a peer; when it is back, run this command again"
+        ));
+    }
     Ok(())
 }
 

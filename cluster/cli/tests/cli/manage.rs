@@ -581,3 +581,20 @@ fn completion_and_manual_know_the_commands() {
             .contains("rolling")
     );
 }
+
+#[test]
+fn a_revocation_names_the_nodes_that_may_still_have_the_peer() {
+    let revoke = ["node", "revoke", "--yes", "node-10.0.0.4"];
+    let gateway =
+        FakeGateway::answering(ok(r#"{"status":"revoked","node_id":"node-10.0.0.4","guardians":[],
+            "unreachable":[{"node_id":"node-10.0.0.5","why":"timeout"}]}"#));
+    let ran = Orama::new().at(&gateway, &revoke);
+    assert!(ran.code == 0 && ran.err.contains("node-10.0.0.5 is unreachable"), "{ran:?}");
+    let gateway =
+        FakeGateway::answering(error(409, "node-10.0.0.4 is revoked, but still a peer of node-10.0.0.6"));
+    let ran = Orama::new().at(&gateway, &revoke);
+    assert!(
+        ran.code == 1 && ran.err.contains("10.0.0.6") && ran.err.contains("run this command again"),
+        "{ran:?}"
+    );
+}

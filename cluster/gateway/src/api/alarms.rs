@@ -2,13 +2,15 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
-use orama_protocol::gateway::{AlarmList, Decision, DecisionRequest};
+use orama_protocol::gateway::{AlarmList, Decision, DecisionRequest, LeaveWait};
+use orama_protocol::peers::Revocation;
 
-use super::{ApiError, dismissal, leave, lookup, request};
+use super::{ApiError, dismissal, lookup, request};
 use crate::clients::agents::Agents;
 use crate::controllers::alarms::{Alarms, DecisionError, OwnerProblem};
 use crate::controllers::fleet::Fleet;
-use crate::controllers::membership::Membership;
+use crate::controllers::membership::revoke::Remaining;
+use crate::controllers::membership::{ListError, Membership};
 use crate::registry::Registry;
 
 pub async fn list(_: request::NoQuery, fleet: web::Data<Fleet>) -> Result<HttpResponse, ApiError> {
@@ -61,30 +63,57 @@ pub async fn revoked(
     alarms: &web::Data<Alarms>,
     agents: web::Data<Agents>,
     asked: DecisionRequest,
-) -> Result<Decision, ApiError> {
-    let node = lookup::find_former(registry, asked.node_id).await?;
+) -> Result<Revocation, ApiError> {
+    let node = lookup::find_revocable(registry, membership, asked.node_id).await?;
     dismissal::take(membership, &node, asked.dismissal).await?;
+    membership.record_former(&node).await?;
     let (node_id, membership, alarms) = (node.node_id.clone(), membership.clone(), alarms.clone());
-    // A task of its own: who asked may hang up.
-    let task =
-        actix_web::rt::spawn(
-            async move { alarms.revoke(&node, leave::send_lists(&membership, &agents)).await },
-        );
-    let guardians =
-        task.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match &error {
-            DecisionError::Owner(_) => {
-                let what = format!("{node_id} is out of the mesh, but its shares are not deleted: {error}");
-                ApiError::new(StatusCode::CONFLICT, what)
-            }
-            DecisionError::Mesh(_) => {
-                let what = format!(
-                    "{node_id} is revoked, but still a WireGuard peer here; removal will be retried: {error}"
-                );
-                ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
-            }
-            DecisionError::Store(error) => ApiError::of_store(error),
-        })?;
-    Ok(Decision { status: "revoked".into(), node_id, guardians })
+    // A task of its own: the caller may hang up.
+    let task = actix_web::rt::spawn(async move {
+        let mut remaining = None;
+        let drop_everywhere = async || membership.drop_everywhere(&agents, &node).await;
+        let guardians = alarms.revoke(&node, async { remaining = Some(drop_everywhere().await) }).await;
+        match (remaining, guardians) {
+            (Some(remaining), guardians) => Ok((remaining, guardians)),
+            (None, Err(DecisionError::Store(error))) => Err(ApiError::of_store(&error)),
+            // Without a dismissal, the guardians did not have to wait for the lists.
+            (None, guardians) => Ok((drop_everywhere().await, guardians)),
+        }
+    });
+    let (remaining, guardians) = task.await.map_err(|error| ApiError::internal(&error))??;
+    let Remaining { unreachable, refusing } = remaining.map_err(|error| match &error {
+        ListError::Store(error) => ApiError::of_store(error),
+        _ => {
+            let what = format!(
+                "{node_id} is revoked, but the nodes are not notified yet; this will be retried: {error}"
+            );
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
+        }
+    })?;
+    if !refusing.is_empty() {
+        // The reasons last, as the CLI shortens a long message.
+        let ids = |nodes: &[LeaveWait]| Vec::from_iter(nodes.iter().map(|it| it.node_id.as_str())).join(", ");
+        let mut what = format!("{node_id} is revoked, but still a peer of {}", ids(&refusing));
+        if !unreachable.is_empty() {
+            what += &format!(", and perhaps of the unreachable {}", ids(&unreachable));
+        }
+        what.extend(refusing.iter().map(|it| format!(". {}: {}", it.node_id, it.why)));
+        return Err(ApiError::new(StatusCode::CONFLICT, what));
+    }
+    let guardians = guardians.map_err(|error| match &error {
+        DecisionError::Owner(_) => {
+            let what = format!("{node_id} is out of the mesh, but its shares are not deleted: {error}");
+            ApiError::new(StatusCode::CONFLICT, what)
+        }
+        DecisionError::Mesh(_) => {
+            let what = format!(
+                "{node_id} is revoked, but still a WireGuard peer here; removal will be retried: {error}"
+            );
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
+        }
+        DecisionError::Store(error) => ApiError::of_store(error),
+    })?;
+    Ok(Revocation::new(Decision { status: "revoked".into(), node_id, guardians }, unreachable))
 }
 
 fn refused(error: DecisionError) -> ApiError {

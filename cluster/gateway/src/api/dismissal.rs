@@ -22,7 +22,9 @@ pub async fn show(
 ) -> Result<HttpResponse, ApiError> {
     let asked: NodeQuery = request::query(&request)?;
     let node = match asked.node_id {
-        Some(node_id) if asked.wg_ip.is_none() => lookup::find_former(&registry, node_id).await?,
+        Some(node_id) if asked.wg_ip.is_none() => {
+            lookup::find_revocable(&registry, &membership, node_id).await?
+        }
         node_id => lookup::find_any(&registry, node_id, asked.wg_ip).await?,
     };
     Ok(HttpResponse::Ok().json(DismissalText { statement: membership.dismissal_text(&node).await? }))

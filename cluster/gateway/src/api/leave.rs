@@ -117,7 +117,7 @@ async fn shut_out(
     }
 }
 
-pub(super) async fn send_lists(membership: &web::Data<Membership>, agents: &Agents) {
+async fn send_lists(membership: &web::Data<Membership>, agents: &Agents) {
     if let Err(error) = membership.send_lists(agents).await {
         tracing::warn!(%error, "cannot send peer lists yet");
     }

@@ -4,6 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::web;
 
 use super::ApiError;
+use crate::controllers::membership::Membership;
 use crate::registry::{Blocking as _, Node, NodeKey, Registry, Role};
 
 /// Longest node id.
@@ -55,7 +56,22 @@ pub async fn find_former(registry: &web::Data<Registry>, node_id: String) -> Res
     }
 }
 
-/// The same, or a host.
+/// The same, or a machine that only nodes know. That one comes before a node that has left, as it is still a peer.
+pub async fn find_revocable(
+    registry: &web::Data<Registry>,
+    membership: &Membership,
+    node_id: String,
+) -> Result<Node, ApiError> {
+    let Some(unknown) = membership.unknown_peer(&node_id).await else {
+        return find_former(registry, node_id).await;
+    };
+    match find_any(registry, Some(node_id.clone()), None).await {
+        Err(error) if error.status == StatusCode::NOT_FOUND => Ok(unknown),
+        Ok(_) | Err(_) => find_former(registry, node_id).await,
+    }
+}
+
+/// An enrolled node or a host.
 pub async fn find_any(
     registry: &web::Data<Registry>,
     node_id: Option<String>,

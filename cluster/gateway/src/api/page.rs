@@ -197,7 +197,7 @@ async fn approve(
     let form = Form::read(&request, payload).await?;
     let (order, asked) = admit("/v1/node/approve", &request, node.into_inner(), &form).await?;
     let decision = audit::finish(order, alarms::approved(&registry, &alarms, asked).await).await?;
-    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision)))
+    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision, &[])))
 }
 
 async fn ask_to_revoke(
@@ -207,7 +207,7 @@ async fn ask_to_revoke(
     request: HttpRequest,
 ) -> Answer {
     session::operator(&request).await?;
-    let node = lookup::find_former(&registry, node_id.clone()).await?;
+    let node = lookup::find_revocable(&registry, &membership, node_id.clone()).await?;
     let statement = membership.dismissal_text(&node).await.map_err(ApiError::from)?;
     let cluster = cluster(&registry).await?;
     Ok(page(StatusCode::OK, Some(&cluster), view::revoke(&node_id, &cluster.name, statement)))
@@ -227,7 +227,8 @@ async fn revoke(
         return Err(ApiError::bad_request(format!("nothing was revoked: you did not type {node}")).into());
     }
     let (order, asked) = admit("/v1/node/revoke", &request, node.into_inner(), &form).await?;
-    let decision =
+    let revoked =
         audit::finish(order, alarms::revoked(&registry, &membership, &alarms, agents, asked).await).await?;
-    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view::decision(&decision)))
+    let view = view::decision(&revoked.decision, &revoked.unreachable);
+    Ok(page(StatusCode::OK, cluster(&registry).await.ok().as_ref(), view))
 }

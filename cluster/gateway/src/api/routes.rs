@@ -20,6 +20,7 @@ use orama_protocol::keys::{
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
 use orama_protocol::owner::{OWNER_PATH, OWNER_SIGNED_PATH, SignedTexts, Successions};
+use orama_protocol::peers::Revocation;
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ReleaseProfile};
 use orama_protocol::recovery::{
     EnrollmentState, RECEIPT_PATH, RECOVERY_PATH, RecoveryReceipt, SEALING_KEY_PATH, SealingKeyChoice,
@@ -158,7 +159,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Release a held key
     POST "/v1/node/approve", OWN, alarms::approve(DecisionRequest) -> [Decision];
     /// Revoke a node and delete the shares of its key
-    POST "/v1/node/revoke", OWN, alarms::revoke(DecisionRequest) -> [Decision];
+    POST "/v1/node/revoke", OWN, alarms::revoke(DecisionRequest) -> [Revocation];
     /// Replace a node's labels
     POST LABEL_PATH, OPERATE, label::set(NodeLabels) -> [NodeLabels];
     /// Add and remove labels atomically

@@ -1,4 +1,4 @@
-//! Sends every node its peer list after each change of membership, until its status shows that revision.
+//! Sends every node its peer list after each change of membership, until its status shows that revision, and again each minute.
 //! Also adopts nodes and finishes leaves. `list` decides who is in the list, and `book` when each node is visited.
 
 pub mod adopt;
@@ -10,8 +10,10 @@ mod interface;
 pub mod leave;
 mod list;
 mod restored;
+pub mod revoke;
 pub mod room;
 mod seen;
+mod unknown;
 mod visit;
 mod whereabouts;
 mod witnesses;
@@ -23,10 +25,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use orama_protocol::agent::Status;
-use orama_protocol::peers::PeerList;
+use orama_protocol::peers::{LIST_INTERVAL, PeerList};
 
 use super::Wake;
 use super::last_seen::LastSeen;
+use super::named_alarms::NamedAlarms;
 use super::rollout::Rollouts;
 use crate::clients::agents::Agents;
 use crate::clients::mesh::{MeshControl, MeshError, OwnInterface};
@@ -37,8 +40,9 @@ use crate::config::{ControlPlane, Overlay};
 use crate::registry::{Blocking as _, Node, Registry};
 use book::{Book, Outcome};
 use cluster::Cluster;
-use list::OwnHost;
+use list::Everybody;
 use seen::{Seen, Visits};
+use unknown::UnknownPeers;
 use visit::visit;
 use whereabouts::Whereabouts;
 use witnesses::Witnesses;
@@ -63,6 +67,8 @@ struct Memory {
     /// Some key named a guardian that was removed by force.
     missed_guardians: bool,
     witnesses: Witnesses,
+    /// When a node's revision last raised the registry's. Each raise has every node write its header.
+    caught_up: Option<Instant>,
 }
 
 pub struct Membership {
@@ -82,6 +88,8 @@ pub struct Membership {
     finishing: tokio::sync::Mutex<()>,
     /// By WireGuard key: why a leaving node stayed for the sake of a pin, at its last check.
     held_back: tokio::sync::Mutex<BTreeMap<String, String>>,
+    unknown: tokio::sync::Mutex<UnknownPeers>,
+    alarms: Arc<NamedAlarms>,
 }
 
 impl Membership {
@@ -106,7 +114,14 @@ impl Membership {
             visits: Visits::default(),
             finishing: tokio::sync::Mutex::default(),
             held_back: tokio::sync::Mutex::default(),
+            unknown: tokio::sync::Mutex::default(),
+            alarms: Arc::default(),
         }
+    }
+
+    #[must_use]
+    pub fn with_alarms(self, alarms: Arc<NamedAlarms>) -> Self {
+        Self { alarms, ..self }
     }
 
     /// Starts the next round of visits now.
@@ -158,25 +173,37 @@ impl Membership {
         let known = cluster.agents().map(|node| (node.node_id.as_str(), node.confirmed_at.is_some()));
         book.plan(cluster.revision, known, Instant::now());
         let due = book.due(Instant::now());
+        let accounted = self.accounted(&interface, &cluster).await?;
         if !due.is_empty() {
-            let everybody = cluster.everybody(&self.own_host(&interface, &cluster)?);
+            let everybody = self.everybody(&interface, &cluster)?;
             let whereabouts = &Whereabouts::new(&interface, &cluster.nodes, &self.visits.all());
+            let repeated = Vec::from_iter(due.iter().filter(|id| book.repeats(id, Instant::now())));
             let visits = cluster.agents().filter(|node| due.contains(&node.node_id)).map(|node| {
                 let list = cluster.list_for(&node.node_id, &everybody);
-                async move { (node, visit(agents, node, list, whereabouts).await) }
+                let repeat = repeated.contains(&&node.node_id);
+                async move { (node, visit(agents, node, list, whereabouts, repeat).await) }
             });
             let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
             while let Some((node, (outcome, status))) = visits.next().await {
                 note(book, node, &outcome);
                 let interface = status.as_ref().and_then(|status| status.wireguard.as_ref());
                 memory.witnesses.record(&node.node_id, interface);
-                let moving =
+                let mut awaited =
                     status.as_ref().and_then(|status| status.custody.as_ref()).is_some_and(is_moving);
-                self.learn(node, &outcome, status, cluster.revision).await?;
-                if moving {
+                let is_current = status.as_ref().is_some_and(|it| it.peers_revision >= cluster.revision);
+                if let Some(view) = interface.filter(|_| is_current) {
+                    awaited |=
+                        self.unknown.lock().await.record(&node.node_id, view, &accounted, Instant::now());
+                }
+                self.learn(node, &outcome, status, cluster.revision, &mut memory.caught_up).await?;
+                if awaited {
                     book.hurry(&node.node_id, Instant::now());
                 }
             }
+        }
+        match self.unknown.lock().await.alarm(&cluster.nodes, &accounted, Instant::now()) {
+            Some(text) => self.alarms.set(unknown::ALARM, &text),
+            None => self.alarms.clear(unknown::ALARM),
         }
         self.follow_moves(&mut memory.witnesses, &cluster).await?;
         let misses = cluster.misses_guardians();
@@ -229,14 +256,12 @@ impl Membership {
     /// What this node is told of its peers now.
     fn list_for(&self, node_id: &str) -> Result<PeerList, ListError> {
         let (cluster, own) = (self.cluster()?, self.mesh.as_ref().ok_or(ListError::NoMesh)?.show()?);
-        Ok(cluster.list_for(node_id, &cluster.everybody(&self.own_host(&own, &cluster)?))?)
+        Ok(cluster.list_for(node_id, &self.everybody(&own, &cluster)?)?)
     }
 
-    fn own_host(&self, own: &OwnInterface, cluster: &Cluster) -> Result<OwnHost, ListError> {
+    fn everybody(&self, own: &OwnInterface, cluster: &Cluster) -> Result<Everybody, ListError> {
         let address = self.overlay.address;
-        let endpoint =
-            self.control_plane.endpoint(address, &cluster.nodes).ok_or(ListError::Unknown(address))?;
-        Ok(OwnHost { address, public_key: own.public_key.clone(), endpoint: endpoint.to_string() })
+        cluster.everybody(self.control_plane, address, &own.public_key).ok_or(ListError::Unknown(address))
     }
 
     /// Keeps what the visit showed, and what follows from it for the store.
@@ -246,6 +271,7 @@ impl Membership {
         outcome: &Outcome,
         status: Option<Status>,
         revision: u64,
+        caught_up: &mut Option<Instant>,
     ) -> Result<(), SqlError> {
         let node_id = node.node_id.clone();
         self.rollouts.see(&node_id, status.as_ref());
@@ -280,6 +306,7 @@ impl Membership {
                 "a node reports a peer list revision that was never issued"
             );
         }
+        let behind = behind && caught_up.is_none_or(|at| at.elapsed() >= LIST_INTERVAL);
         if custody.is_none() && !guardian && !confirmed && !behind {
             return Ok(());
         }
@@ -295,7 +322,8 @@ impl Membership {
                 this.registry.confirm(&node_id, now())?;
             }
             // A command may have sent a newer list since this round read the registry.
-            if behind && this.registry.peers_revision()? < known.cast_unsigned() {
+            let raises = behind && this.registry.peers_revision()? < known.cast_unsigned();
+            if raises {
                 tracing::warn!(
                     node_id,
                     "a node has a newer peer list than the registry, which may have been restored"
@@ -303,9 +331,11 @@ impl Membership {
                 // Past what others may know, but not as far as a wrong clock: nodes reject lists of the future.
                 this.registry.raise_peers_revision(now().min(known.saturating_add(REVISIONS_UNSEEN)))?;
             }
-            Ok(())
+            Ok(raises)
         });
-        stored.await?;
+        if stored.await? {
+            *caught_up = Some(Instant::now());
+        }
         if guardian || confirmed || behind {
             self.changed.notify_one();
         }

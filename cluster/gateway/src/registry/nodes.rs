@@ -74,6 +74,14 @@ impl Registry {
         rows.into_iter().next().map(|row| self.read_node(row)).transpose()
     }
 
+    /// Records a machine that has no row as one that has left. An id that is known keeps its machine.
+    pub(crate) fn add_former(&self, node: &Node) -> Result<(), SqlError> {
+        let sql = "INSERT OR IGNORE INTO former_nodes (node_id, wg_ip, public_key)
+                   SELECT ?1, ?2, ?3 WHERE NOT EXISTS (SELECT 1 FROM wireguard_peers WHERE node_id = ?1)";
+        let values = [&node.node_id, &node.wg_ip.to_string(), &node.public_key];
+        self.execute(sql, values.map(|text| text.as_str().into()).into()).map(drop)
+    }
+
     /// Adds or replaces a host that exists without enrollment; an enrolled node is never replaced (false).
     pub fn put_peer(&self, peer: &Node) -> Result<bool, SqlError> {
         let changed = self.execute(

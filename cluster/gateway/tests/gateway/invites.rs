@@ -200,6 +200,19 @@ async fn one_timely_use_is_countersigned_and_its_recovery_file_waits_for_the_own
 }
 
 #[actix_web::test]
+async fn an_open_invite_ends_when_a_machine_is_dismissed_under_its_node_id() {
+    let gateway = cluster().await;
+    let (invite, token) = invite(&gateway).await;
+    gateway.sql(&format!(
+        "INSERT INTO dismissals VALUES ('{}', '{}', '00', 1)",
+        public_key(5),
+        invite.invite().node
+    ));
+    let _node = FakeNode::waiting(&gateway, "ABCD2345", 4).await;
+    refused(enroll(&gateway, (&invite, &token), HOLDER, ("ABCD2345", 4)).await, 409, "reserved");
+}
+
+#[actix_web::test]
 async fn a_node_may_not_commit_if_its_recovery_file_cannot_be_stored() {
     let gateway = cluster().await;
     let (invite, token) = invite(&gateway).await;

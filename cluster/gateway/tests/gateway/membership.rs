@@ -12,6 +12,8 @@ use orama_protocol::peers::Dismissal;
 use orama_wallet::SecretKey;
 use serde_json::json;
 
+mod revoking;
+
 /// A gateway that finds these nodes in its store when it starts, each with an agent; none of them a guardian.
 async fn cluster(lasts: &[u8]) -> (Gateway, Vec<Member>) {
     let mut gateway = Gateway::start().await;

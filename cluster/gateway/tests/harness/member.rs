@@ -29,6 +29,8 @@ struct State {
     /// It waits for its key.
     locked: bool,
     interface: Option<WireguardStatus>,
+    /// Its WireGuard peers, by key. As in released agents, only a list of a higher revision expels one.
+    peers: BTreeMap<String, Ipv4Addr>,
     endpoints: Vec<PeerEndpoint>,
     /// Version and `os_update`; none: an agent from before updates.
     update: Option<(String, Value)>,
@@ -120,6 +122,14 @@ impl Member {
     /// It knows a list of this revision from somewhere else.
     pub fn knows(&self, revision: u64) {
         self.state.lock().unwrap().lists.push(PeerList { revision, ..PeerList::default() });
+    }
+
+    pub fn has_peer(&self, address: Ipv4Addr, public_key: &str) {
+        self.state.lock().unwrap().peers.insert(public_key.into(), address);
+    }
+
+    pub fn peers(&self) -> usize {
+        self.state.lock().unwrap().peers.len()
     }
 
     pub fn lists(&self) -> Vec<PeerList> {
@@ -225,6 +235,7 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
                 return HttpResponse::Conflict().json(json!({ "error": format!("{revision} is known") }));
             }
             let accepted = PeersAccepted { status: "accepted".into(), revision: list.revision };
+            state.peers.retain(|key, _| list.revision == revision || !list.expelled.contains(key));
             if state.moves_shares {
                 let staying = list.peers.iter().filter(|peer| peer.guardian && !peer.leaving);
                 let holders: Vec<Ipv4Addr> = staying.map(|peer| peer.wg_ip.parse().unwrap()).collect();
@@ -248,6 +259,13 @@ fn status(state: &State, revision: u64) -> Value {
         "healthy": true, "uptime_seconds": 77, "slot": "a", "wireguard": null, "unlock": null, "alarms": [],
         "services": services, "update": "",
         "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
+    if !state.peers.is_empty() {
+        let peers = state.peers.iter().map(|(key, address)| {
+            json!({ "public_key": key, "allowed_ips": [format!("{address}/32")], "rx_bytes": 0, "tx_bytes": 0,
+                "last_handshake_seconds": 1 })
+        });
+        status["wireguard"] = json!({ "address": "", "public_key": "", "peers": Vec::from_iter(peers) });
+    }
     if state.locked {
         (status["phase"], status["wireguard"]) = (json!("waiting-for-peers"), json!(state.interface));
     }

@@ -4,7 +4,7 @@
 use maud::{DOCTYPE, Markup, html};
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, span, verdict};
-use orama_protocol::gateway::{Alarm, Decision, FleetReport, NodeReport, OperatorRole};
+use orama_protocol::gateway::{Alarm, Decision, FleetReport, LeaveWait, NodeReport, OperatorRole};
 use orama_protocol::roles::NodeRole;
 use orama_protocol::states::AlarmKind;
 use orama_protocol::troubles::{self, Kind};
@@ -184,10 +184,11 @@ pub fn revoke(node_id: &str, cluster: &str, statement: Option<String>) -> Markup
     }
 }
 
-pub fn decision(Decision { status, node_id, guardians }: &Decision) -> Markup {
+pub fn decision(Decision { status, node_id, guardians }: &Decision, unreachable: &[LeaveWait]) -> Markup {
     html! {
         h1 { (node_id) " is " (status) }
         ul { @for guardian in guardians { li.bad[!guardian.done] { (guardian.node_id) ": " (guardian.answer) } } }
+        @for node in unreachable { p.bad { (node.node_id) " is unreachable, and drops it when it is back" } }
         a href="/" { "Back to the fleet" }
     }
 }

@@ -134,6 +134,10 @@ impl Enrollment {
                 && stored.invite == signature.signed_invite().to_string()
         });
         let StoredInvite { sealed_operator_key, .. } = stored.ok_or(AttemptError::ForeignInvite)?;
+        // A machine was dismissed under this id since, so every node would reject this one.
+        if self.registry.open_dismissals()?.iter().any(|it| it.node_id == node_id) {
+            return Err(AttemptError::NotReserved(node_id));
+        }
         let (Ok(wireguard), Ok(cluster_key)) = (public_key.parse(), cluster.parse()) else {
             return Err(AttemptError::ForeignInvite);
         };

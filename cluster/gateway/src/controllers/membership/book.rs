@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
+use orama_protocol::peers::LIST_INTERVAL;
+
 /// A node that has the newest list is looked at this often: whether it lost the list, and for its custody, by which others
 /// are judged when it goes down. As often as a node itself looks who is there.
 pub const SETTLED: Duration = Duration::from_secs(15);
@@ -39,6 +41,8 @@ struct Entry {
     failing: bool,
     unknown_route: bool,
     confirmed: bool,
+    /// When it last took a list. None after a failure or a reboot, when anybody may have sent it one.
+    told: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +64,7 @@ impl Book {
                 failing: false,
                 unknown_route: false,
                 confirmed,
+                told: None,
             };
             let mut entry = before.remove(node_id).unwrap_or_else(fresh);
             if entry.confirmed != confirmed {
@@ -76,6 +81,11 @@ impl Book {
         self.entries.iter().filter(|(_, entry)| entry.due <= now).map(|(id, _)| id.clone()).collect()
     }
 
+    /// Whether the node is sent its list even if it reports that revision.
+    pub fn repeats(&self, node_id: &str, now: Instant) -> bool {
+        self.entries.get(node_id).and_then(|entry| entry.told).is_none_or(|at| now >= at + LIST_INTERVAL)
+    }
+
     /// When somebody is due next.
     pub fn next(&self) -> Option<Instant> {
         self.entries.values().map(|entry| entry.due).min()
@@ -88,6 +98,9 @@ impl Book {
         entry.failing = matches!(outcome, Outcome::Failed(_));
         entry.unknown_route = *outcome == Outcome::UnknownRoute;
         entry.tries = if *outcome == Outcome::Settled { 0 } else { entry.tries.saturating_add(1) };
+        if *outcome != Outcome::Settled {
+            entry.told = (*outcome == Outcome::Told).then_some(now);
+        }
         entry.due = now
             + match outcome {
                 Outcome::Settled => SETTLED,
@@ -140,6 +153,18 @@ mod tests {
         assert_eq!(book.due(start), [NODE]);
         book.plan(2, [].into_iter(), start);
         assert_eq!((book.due(start + SETTLED), book.next()), (vec![], None));
+    }
+
+    #[test]
+    fn a_list_is_repeated_each_minute_and_after_a_reboot() {
+        let (mut book, start) = (Book::default(), Instant::now());
+        book.plan(1, [(NODE, true)].into_iter(), start);
+        assert!(book.repeats(NODE, start));
+        book.record(NODE, &Outcome::Told, start);
+        book.record(NODE, &Outcome::Settled, start + SETTLED);
+        assert!(!book.repeats(NODE, start + SETTLED) && book.repeats(NODE, start + LIST_INTERVAL));
+        book.record(NODE, &Outcome::Locked, start + SETTLED);
+        assert!(book.repeats(NODE, start + SETTLED));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! A snapshot of the registry for one round of visits.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use orama_protocol::peers::{CustodyHolder, Dismissal, PEERS_MAX, PeerList};
 use orama_protocol::sites::Placement;
@@ -48,7 +49,11 @@ impl Cluster {
         // A machine that was enrolled anew belongs to the cluster.
         expelled.retain(|key| nodes.iter().all(|node| node.public_key != *key));
         let (begins, last) = (registry.begins_on_control_plane()?, registry.custody_seen()?);
-        let (admissions, dismissals) = (registry.admissions()?, registry.dismissals()?);
+        let (admissions, mut dismissals) = (registry.admissions()?, registry.dismissals()?);
+        // Not before its leave is recorded: any node could show it to the others, which would drop the node at once.
+        let stays =
+            |key: &String| nodes.iter().any(|it| it.public_key == *key && !leaving.contains_key(&it.node_id));
+        dismissals.retain(|dismissal| !stays(&dismissal.public_key));
         Ok(Self {
             revision,
             nodes,
@@ -69,8 +74,17 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.role == Role::Agent)
     }
 
-    pub fn everybody(&self, own: &OwnHost) -> Everybody {
-        Everybody::new(&self.nodes, &self.leaving.keys().cloned().collect(), own)
+    /// `None` if this gateway's own node is not in the registry yet.
+    pub fn everybody(&self, control_plane: ControlPlane, address: Ipv4Addr, key: &str) -> Option<Everybody> {
+        let own = match control_plane.endpoint(address, &self.nodes) {
+            Some(endpoint) => {
+                Some(OwnHost { address, public_key: key.into(), endpoint: endpoint.to_string() })
+            }
+            // The leader's own node was revoked. The others must hear of it, which also ends its lease.
+            None if self.gone.contains(&orama_protocol::node_id(address)) => None,
+            None => return None,
+        };
+        Some(Everybody::new(&self.nodes, &self.leaving.keys().cloned().collect(), own.as_ref()))
     }
 
     /// What this node is told.

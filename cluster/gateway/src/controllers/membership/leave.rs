@@ -141,7 +141,7 @@ impl Membership {
             return Ok(());
         }
         let own = self.blocking(move |_| Ok::<_, ListError>(mesh.show()?)).await?;
-        let everybody = cluster.everybody(&self.own_host(&own, &cluster)?);
+        let everybody = self.everybody(&own, &cluster)?;
         let nodes = cluster.agents().filter(|node| node.confirmed_at.is_some());
         let lists = nodes.filter_map(|node| Some((node, cluster.list_for(&node.node_id, &everybody).ok()?)));
         let send = |(node, list)| async move { drop(visit::tell(agents, node, &list).await) };
@@ -337,6 +337,18 @@ mod tests {
         assert_eq!(waits(17, &[2, 5, 6, 7, 8]), 1);
         assert_eq!(waits(17, &[4, 5, 6, 7]), 1, "too few to spare");
         assert_eq!(waits(16, &[4, 5, 6, 7, 8]), 1, "every guardian may have a share");
+    }
+
+    #[test]
+    fn a_leader_whose_own_node_was_revoked_sends_lists_without_it() {
+        let (mut cluster, own) =
+            (cluster(vec![Node::example(3), Node::example(4)], Leave::Orderly), Node::example(2));
+        let everybody =
+            |it: &Cluster| it.everybody(crate::config::ControlPlane::SelfHosted, own.wg_ip, &own.public_key);
+        assert!(everybody(&cluster).is_none(), "it is not adopted");
+        cluster.gone.push(own.node_id.clone());
+        let peers = everybody(&cluster).unwrap().but("node-10.0.0.3").unwrap();
+        assert_eq!(Vec::from_iter(peers.iter().map(|peer| &peer.node_id)), ["node-10.0.0.4"]);
     }
 
     fn host() -> Node {

@@ -26,10 +26,11 @@ pub struct Everybody(Vec<Peer>);
 
 impl Everybody {
     /// Nodes that are still enrolling are among them: they store their first shares with the others' guardians.
-    pub fn new(nodes: &[Node], leaving: &BTreeSet<String>, own: &OwnHost) -> Self {
+    /// `own` is `None` on a node that was removed.
+    pub fn new(nodes: &[Node], leaving: &BTreeSet<String>, own: Option<&OwnHost>) -> Self {
         let mut hosts: Vec<(Ipv4Addr, Peer)> =
             nodes.iter().map(|node| (node.wg_ip, peer(node, leaving.contains(&node.node_id), own))).collect();
-        if !hosts.iter().any(|(address, _)| *address == own.address) {
+        if let Some(own) = own.filter(|own| hosts.iter().all(|(address, _)| *address != own.address)) {
             let host = Peer {
                 node_id: orama_protocol::node_id(own.address),
                 wg_ip: own.address.to_string(),
@@ -55,16 +56,15 @@ impl Everybody {
     }
 }
 
-fn peer(node: &Node, leaving: bool, own: &OwnHost) -> Peer {
+fn peer(node: &Node, leaving: bool, own: Option<&OwnHost>) -> Peer {
     Peer {
         node_id: node.node_id.clone(),
         wg_ip: node.wg_ip.to_string(),
         public_key: node.public_key.clone(),
         // Whatever was written down for addresses behind our own key, this is where we listen.
-        endpoint: Some(if node.public_key == own.public_key {
-            own.endpoint.clone()
-        } else {
-            format!("{}:{}", node.public_ip, node.wg_port)
+        endpoint: Some(match own {
+            Some(own) if node.public_key == own.public_key => own.endpoint.clone(),
+            Some(_) | None => format!("{}:{}", node.public_ip, node.wg_port),
         }),
         guardian: node.keeps_shares(),
         leaving,
@@ -95,7 +95,7 @@ mod tests {
         let enrolling = Node { confirmed_at: None, ..node(4, Role::Agent, true) };
         let nodes = [behind, node(2, Role::Agent, true), node(3, Role::Agent, false), enrolling];
         let leaving = BTreeSet::from(["node-10.0.0.3".to_owned()]);
-        let peers = Everybody::new(&nodes, &leaving, &own()).but("node-10.0.0.2").unwrap();
+        let peers = Everybody::new(&nodes, &leaving, Some(&own())).but("node-10.0.0.2").unwrap();
         let shown: Vec<_> = peers
             .iter()
             .map(|peer| {
@@ -116,14 +116,14 @@ mod tests {
     #[test]
     fn the_gateway_host_is_listed_once_also_when_it_was_added_as_peer() {
         let nodes = [node(1, Role::Peer, true)];
-        let peers = Everybody::new(&nodes, &BTreeSet::new(), &own()).but("x").unwrap();
+        let peers = Everybody::new(&nodes, &BTreeSet::new(), Some(&own())).but("x").unwrap();
         assert_eq!((peers.len(), peers[0].guardian), (1, true));
     }
 
     #[test]
     fn a_list_never_exceeds_what_a_node_takes() {
         let nodes: Vec<Node> = (1..=251).map(|last| node(last, Role::Agent, false)).collect();
-        let all = Everybody::new(&nodes, &BTreeSet::new(), &own());
+        let all = Everybody::new(&nodes, &BTreeSet::new(), Some(&own()));
         assert_eq!(all.but("node-10.0.0.7").unwrap().len(), PEERS_MAX);
         assert_eq!(all.but("somebody else"), Err(TooMany(251)));
     }

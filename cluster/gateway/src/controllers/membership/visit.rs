@@ -5,25 +5,30 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use orama_protocol::agent::Status;
-use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList};
+use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
 use orama_protocol::states::NodePhase;
 
 use super::book::Outcome;
 use super::list;
 use super::whereabouts::Whereabouts;
-use crate::clients::agents::{Agents, Ask};
+use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::status;
+use crate::clock::now;
 use crate::node::Node;
 
 /// How long one request of a visit may take.
 pub const VISIT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Looks first: a node that has the list already is not told again.
+/// A revision that outbids a forged one is at least this far above the registry's, which must not reach it by chance.
+const OUTBID_BY: u64 = 3600;
+
+/// A node that reports the list's revision is sent it only if it is due to be repeated.
 pub async fn visit(
     agents: &Agents,
     node: &Node,
     list: Result<PeerList, list::TooMany>,
     whereabouts: &Whereabouts,
+    repeat: bool,
 ) -> (Outcome, Option<Status>) {
     let status = match status::agent(agents, node, VISIT_LIMIT).await {
         Ok(status) => status,
@@ -37,8 +42,17 @@ pub async fn visit(
     }
     let outcome = match list {
         _ if is_locked(&status) => Outcome::Locked,
-        Ok(list) if list.revision == status.peers_revision => Outcome::Settled,
-        Ok(list) => tell(agents, node, &list).await,
+        Ok(list) if list.revision == status.peers_revision && !repeat => Outcome::Settled,
+        Ok(list) => {
+            let is_forged =
+                status.peers_revision > list.revision.max(now().unsigned_abs() + REVISION_SKEW_SECONDS);
+            match send(agents, node, &list).await {
+                Ok(reply) if reply.status == StatusCode::CONFLICT && is_forged => {
+                    outbid(agents, node, &list, status.peers_revision).await
+                }
+                sent => outcome(sent),
+            }
+        }
         Err(error) => Outcome::Failed(error.to_string()),
     };
     (outcome, Some(status))
@@ -63,11 +77,24 @@ async fn redirect(agents: &Agents, node: &Node, endpoints: Vec<PeerEndpoint>) {
 }
 
 pub async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
-    let body = match serde_json::to_vec(list) {
-        Ok(body) => Bytes::from(body),
-        Err(error) => return Outcome::Failed(error.to_string()),
+    outcome(send(agents, node, list).await)
+}
+
+/// Older agents obey a forged revision. Only this node is sent a higher one, so that a liar affects no other.
+pub async fn outbid(agents: &Agents, node: &Node, list: &PeerList, forged: u64) -> Outcome {
+    let Some(above) = forged.checked_add(1) else {
+        return Outcome::Failed("it reports an impossible peer list revision; revoke it".into());
     };
-    match agents.ask(node, Ask::Put("/v1/agent/peers", body), Some(VISIT_LIMIT)).await {
+    tell(agents, node, &PeerList { revision: above.max(list.revision + OUTBID_BY), ..list.clone() }).await
+}
+
+pub async fn send(agents: &Agents, node: &Node, list: &PeerList) -> Result<Reply, AskError> {
+    let body = Bytes::from(serde_json::to_vec(list).unwrap_or_default());
+    agents.ask(node, Ask::Put("/v1/agent/peers", body), Some(VISIT_LIMIT)).await
+}
+
+pub fn outcome(sent: Result<Reply, AskError>) -> Outcome {
+    match sent {
         Ok(reply) if reply.status.is_success() => Outcome::Told,
         Ok(reply) if matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => {
             Outcome::UnknownRoute
