@@ -9,6 +9,8 @@ mod grammar;
 #[expect(dead_code, reason = "shared with host_one_service")]
 #[path = "host_one_service/links.rs"]
 mod links;
+#[path = "host_rqlite_upgrade/open_transaction.rs"]
+mod open_transaction;
 #[path = "../../services/program.rs"]
 mod program;
 #[expect(dead_code, reason = "shared with host_sql")]
@@ -84,10 +86,14 @@ async fn run(cluster: &Cluster, node: u8, program: &Path) {
 }
 
 async fn start(cluster: &Cluster, node: u8, program: &Path, joins: Option<JoinAs>) {
+    launch(cluster, node, program, joins);
+    until_ready(cluster, node).await;
+}
+
+fn launch(cluster: &Cluster, node: u8, program: &Path, joins: Option<JoinAs>) {
     let _absent = fs::remove_file(cluster.program());
     std::os::unix::fs::symlink(program, cluster.program()).unwrap();
     cluster.start(node, joins, &[]);
-    until_ready(cluster, node).await;
 }
 
 async fn until_ready(cluster: &Cluster, node: u8) {
@@ -226,58 +232,35 @@ async fn a_leader_that_crashes_into_the_previous_release_has_the_same_data() {
     assert_eq!(common_digest(&cluster, &[1]).await, digest);
 }
 
-const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
-    execute ["CREATE TABLE a (id INTEGER PRIMARY KEY, parent REFERENCES a DEFERRABLE INITIALLY DEFERRED)"] => ok
-    load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists
-    execute ["INSERT INTO a VALUES (1, 1)"] => ok
-    query ["SELECT count(*) FROM a"] => [[0]]"#;
-
 #[actix_rt::test]
-async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_leads() {
-    let cluster = started(165, &[&OLD, &OLD, &OLD]).await;
-    check(&cluster, 1, STUCK).await;
-    // How the gateway finds that a backup would be incomplete.
-    check(&cluster, 1, r#"execute?transaction ["SELECT 1"] => !within a transaction"#).await;
-    run(&cluster, 2, &NEW).await;
-    for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
-        assert!(call(&cluster, 2, path, body).await.unwrap().contains("transaction open"), "{path}");
+async fn until_the_release_is_finalized_a_crash_or_an_absent_follower_gives_the_same_data() {
+    let cluster = started(170, &[]).await;
+    cluster.is_finalized.set(false);
+    start_empty(&cluster, &[&NEW, &OLD]).await;
+    cluster.cut(2);
+    // A new leader has not heard which release the follower runs.
+    run(&cluster, 1, &NEW).await;
+    let counters = r#"execute ["CREATE TABLE counted (id); INSERT INTO counted VALUES (1)"] => ok
+        execute ["INSERT INTO counted VALUES (last_insert_rowid())"] => ok"#;
+    for section in sections().filter(|section| is_strict(section)) {
+        differences(&cluster, 1, section).await;
     }
-    run(&cluster, 1, &NEW).await;
-    let repaired = r#"query ["SELECT count(*) FROM a"] => [[1]]
-        execute ["INSERT INTO a VALUES (2, 9)"] => !FOREIGN KEY"#;
-    check(&cluster, 1, repaired).await;
-    common_digest(&cluster, &[1, 2, 3]).await;
-    cluster.stop(1);
-    run(&cluster, 1, &NEW).await;
-    check(&cluster, 1, repaired).await;
-}
-
-/// The steps in upgrading.md. With an empty WAL, the released program takes a snapshot that lacks the open transaction.
-#[actix_rt::test]
-async fn rows_that_a_released_snapshot_lacks_are_kept_by_a_commit_and_another_snapshot() {
-    let cluster = started(168, &[&OLD]).await;
-    for step in [
-        r#"execute ["CREATE TABLE a (id)"] => ok"#,
-        r#"load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists
-            execute ["INSERT INTO a VALUES (1)"] => ok"#,
-        r#"execute ["COMMIT"] => ok"#,
-    ] {
-        check(&cluster, 1, step).await;
-        assert_eq!(call(&cluster, 1, "/snapshot", Some("")).await.unwrap(), "");
-    }
-    run(&cluster, 1, &NEW).await;
-    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[1]]"#).await;
+    check(&cluster, 1, counters).await;
+    let digest = common_digest(&cluster, &[1]).await;
+    run(&cluster, 1, &OLD).await;
+    run(&cluster, 2, &OLD).await;
+    assert_eq!(common_digest(&cluster, &[1, 2]).await, digest);
 }
 
 #[actix_rt::test]
-async fn a_recovery_keeps_acknowledged_rows_even_if_they_violate_a_deferred_key() {
-    let cluster = started(166, &[&OLD]).await;
-    check(&cluster, 1, STUCK).await;
-    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (2, 9)"] => ok"#).await;
-    let peers = serde_json::json!([{ "id": cluster.id(1), "address": format!("{}:4002", cluster.ip(1)) }]);
-    fs::write(cluster.volume(1).join("rqlite/raft/peers.json"), peers.to_string()).unwrap();
-    run(&cluster, 1, &NEW).await;
-    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+async fn an_endless_write_ends_on_both_releases() {
+    let cluster = started(171, &[&NEW, &OLD]).await;
+    let writes = r#"execute ["CREATE TABLE t (id)"] => ok
+        execute ["WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i FROM n) INSERT INTO t SELECT max(i) FROM n"] => !execute timeout
+        execute ["INSERT INTO t VALUES (2)"] => ok"#;
+    check(&cluster, 1, writes).await;
+    until_ready(&cluster, 2).await;
+    common_digest(&cluster, &[1, 2]).await;
 }
 
 #[actix_rt::test]

@@ -1,6 +1,6 @@
 //! The nodes of a test, and one service of theirs.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -38,6 +38,8 @@ pub struct Cluster {
     /// None: all share loopback.
     links: Option<Rc<Links>>,
     members: RefCell<Vec<u8>>,
+    /// Whether rqlited starts as after its agent has reported the release as finalized.
+    pub is_finalized: Cell<bool>,
 }
 
 impl Cluster {
@@ -51,7 +53,16 @@ impl Cluster {
         mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing).unwrap();
         mount(Some(&folder.path().join("hosts")), "/etc/hosts", nothing, MsFlags::MS_BIND, nothing).unwrap();
         let (running, members) = (RefCell::default(), RefCell::default());
-        Self { service, program, folder, network, running, members, links: None }
+        Self {
+            service,
+            program,
+            folder,
+            network,
+            running,
+            members,
+            links: None,
+            is_finalized: Cell::new(true),
+        }
     }
 
     /// Each node with a link of its own. Nobody has an address before.
@@ -114,6 +125,9 @@ impl Cluster {
         let (policy, variables) = (self.policy(node), self.variables(node, joins));
         let data = policy.data_dir().unwrap();
         fs::create_dir_all(data).unwrap();
+        if self.service == "rqlite" && self.is_finalized.get() && !data.join("finalized").exists() {
+            File::create(data.join("finalized")).unwrap();
+        }
         let others =
             self.members.borrow().iter().filter(|other| **other != node).copied().collect::<Vec<_>>();
         let other = |node: u8| OtherNode { node_id: self.id(node), wg_ip: self.ip(node).into() };
@@ -149,7 +163,7 @@ impl Cluster {
         assert!(self.running.borrow_mut().insert(node, process).is_none(), "it runs already");
     }
 
-    fn log(&self, node: u8) -> String {
+    pub fn log(&self, node: u8) -> String {
         format!("{TEMPORARY}/{}-{}.log", self.service, self.ip(node))
     }
 

@@ -127,7 +127,10 @@ impl Peers {
 
     async fn ask(&self, client: &awc::Client, node_id: &str) -> Result<Report, Replica> {
         let url = self.url(node_id, "/replica").ok_or(Replica::Unreachable)?;
-        let mut answer = client.get(url).force_close().send().await.map_err(|_| Replica::Unreachable)?;
+        // Lets the service write what an older release could not apply.
+        let is_finalized = self.facts.finalized() && node_id == self.node_id();
+        let request = client.get(url).insert_header(("Orama-Finalized", is_finalized.to_string()));
+        let mut answer = request.force_close().send().await.map_err(|_| Replica::Unreachable)?;
         if answer.status().is_server_error() || answer.status() == 429 {
             return Err(Replica::Down);
         }

@@ -1,0 +1,214 @@
+//! Databases in which a failed script has left a released rqlited inside a transaction.
+
+use std::fs;
+
+use orama_policy::JoinAs;
+
+use super::cluster::Cluster;
+use super::transcript::{call, check, common_digest};
+use super::{NEW, OLD, OLDEST, launch, run, start, start_empty, started, until_ready};
+
+const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
+    execute ["CREATE TABLE a (id INTEGER PRIMARY KEY, parent REFERENCES a DEFERRABLE INITIALLY DEFERRED)"] => ok
+    load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists
+    execute ["INSERT INTO a VALUES (1, 1)"] => ok
+    query ["SELECT count(*) FROM a"] => [[0]]"#;
+
+#[actix_rt::test]
+async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_leads() {
+    let cluster = started(165, &[&OLD, &OLD, &OLD]).await;
+    check(&cluster, 1, STUCK).await;
+    // How the gateway finds that a backup would be incomplete.
+    check(&cluster, 1, r#"execute?transaction ["SELECT 1"] => !within a transaction"#).await;
+    run(&cluster, 2, &NEW).await;
+    for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
+        assert!(call(&cluster, 2, path, body).await.unwrap().contains("transaction open"), "{path}");
+    }
+    run(&cluster, 1, &NEW).await;
+    let repaired = r#"query ["SELECT count(*) FROM a"] => [[1]]
+        execute ["INSERT INTO a VALUES (2, 9)"] => !FOREIGN KEY"#;
+    check(&cluster, 1, repaired).await;
+    common_digest(&cluster, &[1, 2, 3]).await;
+    cluster.stop(1);
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, repaired).await;
+}
+
+#[actix_rt::test]
+async fn a_recovery_keeps_acknowledged_rows_even_if_they_violate_a_deferred_key() {
+    let cluster = started(166, &[&OLD]).await;
+    check(&cluster, 1, STUCK).await;
+    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (2, 9)"] => ok"#).await;
+    let peers = serde_json::json!([{ "id": cluster.id(1), "address": format!("{}:4002", cluster.ip(1)) }]);
+    fs::write(cluster.volume(1).join("rqlite/raft/peers.json"), peers.to_string()).unwrap();
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+}
+
+const TABLE: &str = r#"execute ["CREATE TABLE a (id); INSERT INTO a VALUES (0)"] => ok"#;
+const FAILS: &str = "load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists";
+const REFUSED: &str = r#"execute?transaction ["INSERT INTO a VALUES (-1)"] => !within a transaction"#;
+const ROWS: usize = 50;
+
+async fn insert_rows(cluster: &Cluster) {
+    for _ in 0..ROWS {
+        check(cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    }
+}
+
+async fn has_rows(cluster: &Cluster, node: u8, rows: usize) {
+    let query = format!(r#"query?level=strong ["SELECT count(*) - 1, sum(id) FROM a"] => [[{rows},{rows}]]"#);
+    check(cluster, node, &query).await;
+}
+
+/// The log keeps `trailing` entries, or the usual 10,240 for 0.
+async fn snapshot(cluster: &Cluster, nodes: &[u8], trailing: u8) {
+    // Raft takes no snapshot while the last entry is a change of members.
+    call(cluster, 1, "/db/query?level=strong", Some(r#"["SELECT 1"]"#)).await.unwrap();
+    for node in nodes {
+        if nodes.len() > 1 {
+            until_ready(cluster, *node).await;
+        }
+        let path = format!("/snapshot?trailing_logs={trailing}");
+        assert_eq!(call(cluster, *node, &path, Some("")).await.unwrap(), "");
+    }
+}
+
+/// Ends with a snapshot of an empty WAL, which lacks the rows.
+async fn get_stuck(cluster: &Cluster, nodes: &[u8]) {
+    check(cluster, 1, TABLE).await;
+    snapshot(cluster, nodes, 0).await;
+    check(cluster, 1, FAILS).await;
+    insert_rows(cluster).await;
+    snapshot(cluster, nodes, 0).await;
+}
+
+#[actix_rt::test]
+async fn rows_that_a_released_snapshot_lacks_are_restored_from_the_log() {
+    let cluster = started(168, &[]).await;
+    for old in [&**OLD, &**OLDEST] {
+        for (then, rows) in [
+            (REFUSED, ROWS),
+            (r#"execute ["COMMIT", "INSERT INTO a VALUES (1)"] => ok | ok"#, ROWS + 1),
+            (r#"execute ["INSERT INTO a VALUES (1)", "ROLLBACK"] => ok | ok"#, 0),
+        ] {
+            println!("{}: {then}", old.display());
+            start_empty(&cluster, &[old]).await;
+            get_stuck(&cluster, &[1]).await;
+            check(&cluster, 1, then).await;
+            cluster.stop(1);
+            // Also after a power cut, and after a rollback.
+            for program in [&**NEW, &**NEW, old] {
+                run(&cluster, 1, program).await;
+                has_rows(&cluster, 1, rows).await;
+            }
+        }
+    }
+}
+
+#[actix_rt::test]
+async fn the_transaction_may_have_begun_before_the_last_snapshot_with_data() {
+    let cluster = started(172, &[&OLD]).await;
+    check(&cluster, 1, &[TABLE, FAILS].join("\n")).await;
+    snapshot(&cluster, &[1], 0).await;
+    insert_rows(&cluster).await;
+    check(&cluster, 1, REFUSED).await;
+    snapshot(&cluster, &[1], 0).await;
+    run(&cluster, 1, &NEW).await;
+    has_rows(&cluster, 1, ROWS).await;
+}
+
+#[actix_rt::test]
+async fn three_voters_keep_the_rows_through_a_rolling_update() {
+    let cluster = started(173, &[&OLD]).await;
+    cluster.set_members(&[1, 2, 3]);
+    for node in [2, 3] {
+        start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
+    }
+    get_stuck(&cluster, &[1, 2, 3]).await;
+    for node in [2, 1, 3] {
+        cluster.stop(node);
+        start(&cluster, node, &NEW, Some(JoinAs::Voter)).await;
+        check(&cluster, node, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    }
+    has_rows(&cluster, 1, ROWS + 3).await;
+    common_digest(&cluster, &[1, 2, 3]).await;
+}
+
+#[actix_rt::test]
+async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
+    let cluster = started(174, &[&OLD]).await;
+    // On a second run it would fail, and leave its transaction open.
+    check(&cluster, 1, "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok").await;
+    insert_rows(&cluster).await;
+    snapshot(&cluster, &[1], 0).await;
+    for _ in 0..ROWS {
+        check(&cluster, 1, r#"execute ["DELETE FROM a WHERE id = 2"] => ok"#).await;
+    }
+    snapshot(&cluster, &[1], 0).await;
+    run(&cluster, 1, &NEW).await;
+    has_rows(&cluster, 1, ROWS).await;
+}
+
+#[actix_rt::test]
+async fn writes_that_followed_a_loss_on_the_released_program_stay_as_they_are() {
+    let cluster = started(175, &[&OLD]).await;
+    get_stuck(&cluster, &[1]).await;
+    run(&cluster, 1, &OLD).await;
+    check(&cluster, 1, r#"execute?transaction ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    run(&cluster, 1, &NEW).await;
+    has_rows(&cluster, 1, 1).await;
+}
+
+#[actix_rt::test]
+async fn rows_that_no_log_has_come_from_the_nodes_that_still_run() {
+    let cluster = started(176, &[]).await;
+    // If no row is left in the log, only the leader shows that some are missing, and the node restarts.
+    for (trailing, fails_again) in [(10, false), (1, false), (1, true)] {
+        start_empty(&cluster, &[&OLD]).await;
+        cluster.set_members(&[1, 2, 3]);
+        for node in [2, 3] {
+            start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
+        }
+        get_stuck(&cluster, &[1, 2, 3]).await;
+        snapshot(&cluster, &[1, 2, 3], trailing).await;
+        if fails_again {
+            check(&cluster, 1, "load BEGIN; => !within a transaction").await;
+        }
+        cluster.stop(1);
+        if trailing == 1 {
+            until_ready(&cluster, 2).await;
+            exits(&cluster, 1, "exiting to get it at the next start").await;
+        }
+        start(&cluster, 1, &NEW, Some(JoinAs::Voter)).await;
+        for node in [2, 3] {
+            cluster.stop(node);
+            start(&cluster, node, &NEW, Some(JoinAs::Voter)).await;
+        }
+        has_rows(&cluster, 1, ROWS).await;
+        common_digest(&cluster, &[1, 2, 3]).await;
+    }
+}
+
+async fn exits(cluster: &Cluster, node: u8, reason: &str) {
+    launch(cluster, node, &NEW, None);
+    cluster.wait("its exit", async || cluster.has_exited(node).then_some(())).await;
+    cluster.cut(node);
+    let log = fs::read_to_string(cluster.log(node)).unwrap();
+    assert!(log.lines().last().unwrap().contains(reason), "{log}");
+}
+
+#[actix_rt::test]
+async fn a_single_node_whose_log_lacks_the_rows_does_not_start_until_the_loss_is_accepted() {
+    let cluster = started(177, &[&OLD]).await;
+    get_stuck(&cluster, &[1]).await;
+    snapshot(&cluster, &[1], 10).await;
+    cluster.stop(1);
+    for _ in 0..2 {
+        exits(&cluster, 1, "cannot restore them").await;
+    }
+    run(&cluster, 1, &OLD).await;
+    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    run(&cluster, 1, &NEW).await;
+    has_rows(&cluster, 1, 1).await;
+}
