@@ -93,7 +93,7 @@ impl Bucket {
     /// A warning if deleted objects stay as versions, and no lifecycle rule is known to expire them.
     pub fn versions_warning(&self) -> Option<String> {
         let read = |name| {
-            let request = Request { query: &[(name, "")], ..Request::default() };
+            let request = Request { query: &[(name, "")], is_optional: true, ..Request::default() };
             self.call(Method::Get, request, |reply| Some(reply.text().into_owned())).unwrap_or_default()
         };
         let expires = |rule: &str| {

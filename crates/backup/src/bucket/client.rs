@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use md5::{Digest as _, Md5};
 use rusty_s3::Method;
 
-use super::reply::{Failure, Reply};
+use super::reply::{Failure, Reply, element};
 use super::{Bucket, PIECE_BYTES};
 
 /// For one request: a piece at 28 KiB/s.
@@ -19,7 +19,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(300);
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(20);
-/// For an endpoint that has never answered, and so is probably wrong.
+/// For an endpoint that has never answered, and so is probably wrong, and for optional requests.
 const FIRST_RETRIES: u32 = 4;
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// Smaller differences from the server's clock explain no refusal.
@@ -39,6 +39,8 @@ pub struct Request<'a> {
     pub body: Option<&'a [u8]>,
     /// Asks for the piece at this offset.
     pub offset: Option<u64>,
+    /// The caller can do without the response.
+    pub is_optional: bool,
 }
 
 /// What earlier requests have shown.
@@ -74,6 +76,9 @@ impl Bucket {
                 Err((error, None)) => return Err(error),
             };
             let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
+            if request.is_optional && (retries >= FIRST_RETRIES || asked > PAUSE_MAX) {
+                return Err(error);
+            }
             let is_unknown = !answered.load(Relaxed) && retries >= FIRST_RETRIES;
             if is_unknown || gave_up.load(Relaxed) || (waited + asked).as_secs() > self.patience.as_secs() {
                 gave_up.store(true, Relaxed);
@@ -100,6 +105,8 @@ impl Bucket {
             // S3 can report a failure after it has sent 200.
             200..300 if request.offset.is_some() || !reply.text().contains("</Error>") => return Ok(reply),
             416 if request.offset == Some(0) => return Ok(Reply { status: 200, ..Reply::default() }),
+            // A proxy's own page says nothing about what is behind it.
+            502 | 504 if element(&reply.text(), "Code").is_none() => {}
             _ => self.observed.answered.store(true, Relaxed),
         }
         // Servers have many codes for a signature that is out of date, including a plain AccessDenied.
@@ -117,7 +124,7 @@ impl Bucket {
     fn send(
         &self,
         method: Method,
-        Request { key, query, header, body, offset }: Request<'_>,
+        Request { key, query, header, body, offset, .. }: Request<'_>,
         now: Timestamp,
     ) -> std::result::Result<Reply, ureq::Error> {
         // Lets the server refuse a damaged piece. Buckets with Object Lock require it.

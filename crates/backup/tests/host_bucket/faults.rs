@@ -158,6 +158,24 @@ fn a_wait_of_minutes_can_be_cancelled_and_hopeless_requests_fail_at_once() {
 }
 
 #[test]
+fn a_wrong_endpoint_and_the_check_for_versions_are_retried_only_a_few_times() {
+    let (_folder, server) = start();
+    let attempts = |reply: Vec<u8>, call: fn(&Bucket)| {
+        let count = Arc::new(AtomicUsize::new(0));
+        let counted = count.clone();
+        // The sixth attempt ends the retries in any case.
+        call(&proxy::bucket(server.address, move |_| match counted.fetch_add(1, Relaxed) {
+            ..5 => reply.clone(),
+            _ => error(403, "", "AccessDenied"),
+        }));
+        count.load(Relaxed)
+    };
+    let list = |bucket: &Bucket| assert!(bucket.list("", &mut |_| Ok(())).is_err());
+    assert_eq!(attempts(response(502, "", "<html>Bad Gateway</html>"), list), 5);
+    assert_eq!(attempts(error(500, "", "InternalError"), |it| assert_eq!(it.versions_warning(), None)), 5);
+}
+
+#[test]
 fn a_download_that_keeps_breaking_continues_where_it_broke() {
     let ((_folder, server), mut read) = (start(), Vec::new());
     let bucket =
