@@ -44,6 +44,7 @@ async fn every_kind_of_pin_is_restored_while_garbage_is_collected() {
         upload(&cluster, "add?inline=true&inline-limit=128&cid-version=1", [b'x'; 128]),
         upload(&cluster, "add?pin=false", content("direct, with links")),
         upload(&cluster, "block/put", "direct and raw"),
+        upload(&cluster, "block/put?allow-big-block=true", vec![7; 5 << 20]),
     ];
     for cid in &cids[4..] {
         kubo(&cluster, &format!("pin/add?recursive=false&arg={cid}"));

@@ -158,30 +158,37 @@ impl Peer {
         formatted.map(str::to_owned).ok_or_else(|| Error::other("a CID is malformed"))
     }
 
-    /// Returns the pinned anchor that keeps the content from garbage collection. An oversized block gets none.
-    fn import(&self, pin: &Pin, content: &mut dyn Read) -> Result<Option<Pin>> {
+    /// Returns the pinned anchor that keeps the content from garbage collection.
+    fn import(&self, pin: &Pin, content: &mut dyn Read) -> Result<Pin> {
         // kubo stores blocks by their hash alone, and does not follow the links of a raw one.
         let codec = if pin.direct { "&mc=raw" } else { "" };
-        let target = self.format_cid(pin, &format!("&f=%25S&v=1&b=base16{codec}"))?;
-        let target = base16ct::lower::decode_vec(target).map_err(|_| Error::other("a CID is malformed"))?;
-        let Anchor { cid, mut car } = Anchor::new(&target)?;
-        if pin.direct {
-            let mut block = Vec::new();
-            if content.take(BLOCK_LIMIT_BYTES).read_to_end(&mut block)? as u64 == BLOCK_LIMIT_BYTES {
-                let format = self.format_cid(pin, "&f=%25h+%25L")?;
-                let (hash, length) = format.split_once(' ').unwrap_or_default();
-                let path = url("/api/v0/block/put", [("mhtype", hash.into()), ("mhlen", length.into())]);
-                return self.upload(&path, &mut block.chain(content)).map(|_| None);
-            }
+        let hex = self.format_cid(pin, &format!("&f=%25S&v=1&b=base16{codec}"))?;
+        let target = base16ct::lower::decode_vec(&hex).map_err(|_| Error::other("a CID is malformed"))?;
+        let (Anchor { cid, mut car }, mut block, mut interim) = (Anchor::new(&target)?, Vec::new(), None);
+        if !pin.direct {
+            anchor::skip_header(content)?;
+        } else if (content.take(BLOCK_LIMIT_BYTES).read_to_end(&mut block)? as u64) < BLOCK_LIMIT_BYTES {
             car.extend(anchor::section(&[&target, &block]));
         } else {
-            anchor::skip_header(content)?;
+            let raw = Pin { cid: format!("f{hex}"), ..Pin::default() };
+            interim = self.put_block(raw, &mut block.chain(&mut *content))?;
         }
-        let answer = self.upload("/api/v0/dag/import?pin-roots=true", &mut car.chain(content))?;
+        let answer = self.upload("/api/v0/dag/import?pin-roots=true", &mut car.chain(content));
+        interim.map(|raw| self.rpc_text("pin/rm", &raw, "")).transpose()?;
+        let answer = answer?;
         match serde_json::from_str::<Value>(&answer)?["Root"]["PinErrorMsg"].as_str() {
-            Some("") => Ok(Some(Pin { cid, ..Pin::default() })),
+            Some("") => Ok(Pin { cid, ..Pin::default() }),
             _ => Err(Error::other(format!("cannot pin it: {:.500}", answer.replace(char::is_control, " ")))),
         }
+    }
+
+    /// Stores and pins a block in one step. Returns the pin, unless a client has it already.
+    fn put_block(&self, raw: Pin, block: &mut dyn Read) -> Result<Option<Pin>> {
+        let is_ours = !self.has_local_pin(&raw, "recursive")? && !self.has_local_pin(&raw, "direct")?;
+        let format = self.format_cid(&raw, "&f=%25h+%25L")?;
+        let (hash, length) = format.split_once(' ').unwrap_or_default();
+        let options = [("mhtype", hash.into()), ("mhlen", length.into()), ("pin", is_ours.to_string())];
+        self.upload(&url("/api/v0/block/put", options), block).map(|_| is_ours.then_some(raw))
     }
 
     fn upload(&self, path: &str, content: &mut dyn Read) -> Result<String> {
@@ -216,9 +223,7 @@ impl Peer {
             let name = if direct { "" } else { STAGED };
             self.rpc_text("pin/add", pin, &format!("&recursive={}&name={name}", !pin.direct))?;
         }
-        if let Some(anchor) = anchor {
-            self.rpc_text("pin/rm", &anchor, "")?;
-        }
+        self.rpc_text("pin/rm", &anchor, "")?;
         std::io::copy(&mut self.export(pin)?, &mut std::io::sink()).map(drop)
     }
 
