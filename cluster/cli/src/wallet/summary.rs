@@ -43,9 +43,9 @@ impl Verifiers<'_> {
         match self {
             Self::Any => Ok(Some("older releases must verify this text".into())),
             Self::Gateway(gateway) => match gateway.get(SIGNING_PATH) {
-                // It has the route, and the damaged registry is what a restore replaces.
-                Ok(_) | Err(CallError::Status { status: 500.., .. }) => Ok(None),
-                Err(error) => Err(error),
+                // An older gateway can fail before it finds that it lacks the route.
+                Err(error @ CallError::Status { status: 500.., .. }) => Ok(Some(error.to_string())),
+                response => response.map(|_| None),
             },
             Self::Cluster(gateway) => {
                 Ok(decode::<Signing>(SIGNING_PATH, &gateway.get(SIGNING_PATH)?)?.obstacle)
@@ -62,3 +62,7 @@ impl Verifiers<'_> {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "summary_tests.rs"]
+mod tests;

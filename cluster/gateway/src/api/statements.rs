@@ -3,6 +3,7 @@
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::rotation::Rotation;
+use orama_protocol::signing::Signing;
 use orama_protocol::statement::{Body as _, OwnerStatement, STATEMENT_LIMIT_BYTES, SettingsHistory};
 
 use super::{ApiError, request};
@@ -61,7 +62,9 @@ pub async fn signing(
     statements: web::Data<Statements>,
     agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(statements.signing(&agents).await?))
+    // A restore, which replaces a damaged registry, needs only the proof that this gateway has the route.
+    let unknown = |error| Signing::new(Some(format!("cannot read the registry: {error}")));
+    Ok(HttpResponse::Ok().json(statements.signing(&agents).await.unwrap_or_else(unknown)))
 }
 
 pub async fn history(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {

@@ -114,6 +114,10 @@ async fn summaries_wait_until_no_node_can_run_a_release_that_rejects_them() {
     let old = NodeRelease { version: "old".into(), finalized: true, ..NodeRelease::default() };
     start_agent(&gateway, 6, Some(1)).lock().unwrap().1 = old;
     assert!(obstacle().await.contains("too old"));
+
+    let store = rusqlite::Connection::open(&gateway.config.store).unwrap();
+    store.execute_batch("DROP TABLE wireguard_peers").unwrap();
+    assert!(obstacle().await.contains("cannot read the registry"));
 }
 
 #[actix_web::test]
