@@ -55,7 +55,7 @@ pub enum Image {
     SignedNext,
     /// No services, for a disk with sectors of 4096 bytes.
     LargeSectors,
-    /// The small one as the previous release made it: programs and profiles of an earlier commit.
+    /// The small one with the programs and profiles of the previous release, 5761bc7.
     Previous,
     /// Guardian, gateway and registry. As the published image, it names no owner, gateway or update server.
     Generic,
@@ -63,6 +63,8 @@ pub enum Image {
     GenericNext,
     /// The small one with longer Raft timeouts, for several emulated machines on few processors.
     Patient,
+    /// The small one with the programs and profiles of 9ed1074.
+    Oldest,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +82,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 23] = [
+    pub const ALL: [Image; 24] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -104,6 +106,7 @@ impl Image {
         Image::Generic,
         Image::GenericNext,
         Image::Patient,
+        Image::Oldest,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -117,6 +120,7 @@ impl Image {
             | Image::Keeper
             | Image::BadPolicy
             | Image::Previous
+            | Image::Oldest
             | Image::Next
             | Image::Broken => 320,
             Image::Cluster
@@ -176,6 +180,7 @@ impl Artifacts {
             Image::SignedNext => "signed-next.img",
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",
+            Image::Oldest => "oldest.img",
             Image::Generic => "generic.img",
             Image::GenericNext => "generic-next.img",
         })

@@ -140,15 +140,15 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let debug = compiled(Purpose::Test)?;
     let is_release = |kind: &Kind| match kind {
         Kind::Shipped => true,
-        Kind::Abuse | Kind::Previous => false,
+        Kind::Abuse | Kind::Previous | Kind::Oldest => false,
         _ => optimised,
     };
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
     for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
         let options = options(workspace, &artifacts, kind)?;
-        let image = if kind == Kind::Previous {
-            // The hosts around a node of the previous release run today's programs.
-            Previous::export(workspace)?.compile(workspace)?;
+        let image = if let Some(previous) = Previous::export(workspace, kind)? {
+            // The hosts around a node of an earlier release run today's programs.
+            previous.compile(workspace)?;
             build(&artifacts, kind, &options, &Parts::prepare(&options)?)?
         } else {
             build(
@@ -216,7 +216,7 @@ fn payload(kernel: &[u8]) -> Option<&[u8]> {
 fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<ImageOptions, ImagesError> {
     let out = artifacts.image_path(kind).with_extension("");
     let policies = out.with_extension("policies");
-    let previous = (kind == Kind::Previous).then(|| Previous::export(workspace)).transpose()?;
+    let previous = Previous::export(workspace, kind)?;
     let from = previous.as_ref().map_or(&workspace.root, |previous| &previous.source).join("policies");
     let services = match kind {
         Kind::Node | Kind::Twins => None,
@@ -229,6 +229,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Small
         | Kind::Patient
         | Kind::Previous
+        | Kind::Oldest
         | Kind::Shipped
         | Kind::BadPolicy
         | Kind::Next
@@ -261,13 +262,14 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
+        | Kind::Oldest
         | Kind::UnsignedNext
         | Kind::SignedNext => {}
     }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
         Kind::Generic | Kind::GenericNext => &[],
-        Kind::Previous => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
+        Kind::Previous | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
         Kind::Small
         | Kind::Patient
         | Kind::Shipped

@@ -52,5 +52,6 @@ mod update;
 mod update_from_peers;
 mod update_unwell;
 mod upgrade;
+mod upgrade_9ed1074;
 mod verity;
 mod worker;

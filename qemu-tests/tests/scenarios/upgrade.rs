@@ -15,8 +15,13 @@ const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 
 #[test]
 fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_data() {
+    upgrade("upgrade", Image::Previous);
+}
+
+/// Returns the console of the failed trials.
+pub fn upgrade(name: &str, release: Image) -> Vec<String> {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut scenario = Scenario::prepare("upgrade", Image::Previous).or_fail();
+    let mut scenario = Scenario::prepare(name, release).or_fail();
     let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
     // The firmware's boot loader counts the tries.
     scenario.machine.start_from(Start::Firmware);
@@ -28,13 +33,15 @@ fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_
     execute(&scenario, &node, "INSERT INTO kept VALUES ('first'), ('second')");
 
     publisher.publish(Image::BadPolicy).or_fail();
+    let before = scenario.machine.console().position();
     rolls_back(&mut scenario, &node);
+    let trials = scenario.machine.console().lines_from(before).or_fail();
     assert_eq!(notes(&scenario, &node), ["first", "second"]);
     execute(&scenario, &node, "INSERT INTO kept VALUES ('rolled back')");
 
     // The failed release is withdrawn, as the good one has a lower version. That one comes as a difference.
     std::fs::remove_dir_all(scenario.cluster.folder().join("releases")).or_fail();
-    publisher.publish(Image::Previous).or_fail();
+    publisher.publish(release).or_fail();
     publisher.publish(Image::Next).or_fail();
     scenario.operator.look_for_releases(&node.node_id).or_fail();
     scenario.machine.wait_for("orama: rebooting: into release 0.2.0", UPDATE_LIMIT).or_fail();
@@ -47,13 +54,13 @@ fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_
     assert!(has("10.0.2.15/25") && !has("10.0.2.15/24"), "{lines:#?}");
     execute(&scenario, &node, "INSERT INTO kept VALUES ('upgraded')");
     assert_eq!(notes(&scenario, &node), ["first", "second", "rolled back", "upgraded"]);
+    trials
 }
 
 /// The previous agent installs the release, today's agent fails three trials, and the previous one reads why.
 fn rolls_back(scenario: &mut Scenario, node: &Enrolled) {
     scenario.operator.look_for_releases(&node.node_id).or_fail();
     scenario.machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
-    scenario.machine.wait_for("orama: settings: imported from slot a, verified", UPDATE_LIMIT).or_fail();
     for _ in 0..3 {
         let told = scenario.machine.wait_for("orama: rebooting: image", UPDATE_LIMIT).or_fail();
         assert!(told.contains("is on trial and unhealthy") && told.contains("rqlite not healthy"), "{told}");

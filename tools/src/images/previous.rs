@@ -1,4 +1,4 @@
-//! The previous release, from git: its programs, profiles, image files and patched rqlite, for today's image builder to
+//! An earlier release, from git: its programs, profiles, image files and patched rqlite, for today's image builder to
 //! assemble. The kernel, the boot loader and the system tools are today's.
 
 use std::fs;
@@ -6,38 +6,45 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use qemu_tests::artifacts::Image as Kind;
 use xtask::build;
 
 use crate::image::ImageOptions;
 use crate::workspace::Workspace;
 
-/// The same as that of the fixtures in `tests/compatibility`.
-const COMMIT: &str = "9ed1074";
 const VERSION: &str = "0.1.0";
 const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama"];
 
 #[derive(Debug, thiserror::Error)]
 pub enum PreviousError {
-    #[error("cannot export commit {COMMIT}, which a shallow clone lacks until `git fetch --unshallow`")]
-    Export(#[source] io::Error),
-    #[error("cannot compile commit {COMMIT}")]
-    Compile(#[source] io::Error),
+    #[error("cannot export commit {0}, which a shallow clone lacks until `git fetch --unshallow`")]
+    Export(&'static str, #[source] io::Error),
+    #[error("cannot compile commit {0}")]
+    Compile(&'static str, #[source] io::Error),
 }
 
 /// Its sources and what was built of them, kept in the target directory by commit.
 pub struct Previous {
+    commit: &'static str,
     pub source: PathBuf,
     target: PathBuf,
 }
 
 impl Previous {
-    pub fn export(workspace: &Workspace) -> Result<Self, PreviousError> {
-        let folder = workspace.target.join("previous").join(COMMIT);
+    /// `None` for an image of today's code. The commits are those of the fixtures in `tests/compatibility`.
+    pub fn export(workspace: &Workspace, kind: Kind) -> Result<Option<Self>, PreviousError> {
+        let commit = match kind {
+            Kind::Previous => "5761bc7",
+            Kind::Oldest => "9ed1074",
+            _ => return Ok(None),
+        };
+        let folder = workspace.target.join("previous").join(commit);
+        let failed = |error| PreviousError::Export(commit, error);
         if !folder.exists() {
-            export(workspace, &folder).map_err(PreviousError::Export)?;
+            export(workspace, commit, &folder).map_err(failed)?;
         }
-        copy_build_facts(&workspace.root, &folder.join("source")).map_err(PreviousError::Export)?;
-        Ok(Self { source: folder.join("source"), target: folder.join("target") })
+        copy_build_facts(&workspace.root, &folder.join("source")).map_err(failed)?;
+        Ok(Some(Self { commit, source: folder.join("source"), target: folder.join("target") }))
     }
 
     /// These options, with its sources and programs in place of today's.
@@ -56,20 +63,37 @@ impl Previous {
         if done.exists() {
             return Ok(());
         }
+        let compiled = self.cargo(workspace).and_then(|mut cargo| run(&mut cargo));
+        compiled
+            .and_then(|()| fs::write(done, ""))
+            .map_err(|error| PreviousError::Compile(self.commit, error))
+    }
+
+    fn cargo(&self, workspace: &Workspace) -> io::Result<Command> {
         let mut cargo = build::cargo(workspace, "build");
         // The test is there for the features that dev-dependencies turn on in the shared dependencies.
         cargo.current_dir(&self.source).args(["--locked", "--test", "layers"]);
         cargo.args(PROGRAMS.iter().flat_map(|name| ["--bin", name]));
         cargo.env("CARGO_BUILD_BUILD_DIR", &workspace.target).env("CARGO_TARGET_DIR", &self.target);
-        // Cargo would take today's crates for these, as their names and versions are the same. It keeps those
-        // apart that were compiled through a wrapper.
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", "/usr/bin/env").env("CARGO_INCREMENTAL", "0");
-        cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
-        run(&mut cargo).and_then(|()| fs::write(done, "")).map_err(PreviousError::Compile)
+        // With the commit's own profiles, every dependency would be compiled again.
+        let mut manifest: toml::Table =
+            fs::read_to_string(workspace.root.join("Cargo.toml"))?.parse().map_err(io::Error::other)?;
+        manifest.retain(|key, _| key == "profile");
+        let profiles = self.target.join("profiles.toml");
+        fs::write(&profiles, manifest.to_string())?;
+        cargo.arg("--config").arg(profiles);
+        // Our crates have the same names and versions in every commit, so cargo would reuse one commit's for another.
+        // It keeps them apart by the path of the compiler's wrapper.
+        let wrapper = self.target.join("env");
+        if !wrapper.is_symlink() {
+            std::os::unix::fs::symlink("/usr/bin/env", &wrapper)?;
+        }
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("CARGO_INCREMENTAL", "0");
+        Ok(cargo)
     }
 }
 
-/// That commit has them in its Rust code, and today's builder reads them from files.
+/// Today's builder reads them from files, and 9ed1074 has them in its Rust code.
 fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from.join("services"))? {
         let name = Path::new("services").join(entry?.file_name());
@@ -81,7 +105,7 @@ fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The folder appears whole or not at all.
-fn export(workspace: &Workspace, folder: &Path) -> io::Result<()> {
+fn export(workspace: &Workspace, commit: &str, folder: &Path) -> io::Result<()> {
     let draft = folder.with_extension("new");
     if draft.exists() {
         fs::remove_dir_all(&draft)?;
@@ -90,10 +114,9 @@ fn export(workspace: &Workspace, folder: &Path) -> io::Result<()> {
     fs::create_dir_all(&source)?;
     run(Command::new("git")
         .current_dir(&workspace.root)
-        .args(["archive", COMMIT, "--output"])
+        .args(["archive", commit, "--output"])
         .arg(&archive))?;
-    // With the commit's times, cargo would find what it compiled of another commit up to date.
-    run(Command::new("tar").current_dir(&source).args(["--extract", "--touch", "--file"]).arg(&archive))?;
+    run(Command::new("tar").current_dir(&source).args(["--extract", "--file"]).arg(&archive))?;
     fs::remove_file(archive)?;
     // Downloads are shared with today's images.
     fs::create_dir_all(draft.join("target/image/cache"))?;
