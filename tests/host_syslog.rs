@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use actix_web::{App, HttpResponse, HttpServer, web};
@@ -10,6 +10,8 @@ use orama_actors::facts::{Facts, Identity};
 use orama_actors::service::log::Logs;
 use orama_agent::agent_log::AgentLog;
 use orama_config::settings::Settings;
+use orama_testing::Process;
+use orama_testing::wait::{matching, until};
 use serde_json::{Value, json};
 
 /// Gives the way to write to a service's log.
@@ -30,14 +32,6 @@ fn rsyslogd() -> Command {
     let mut command = Command::new(root.join("usr/sbin/rsyslogd"));
     command.env("LD_LIBRARY_PATH", &libraries).arg("-M").arg(libraries.join("rsyslog"));
     command
-}
-
-struct Rsyslog(Child);
-
-impl Drop for Rsyslog {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
 }
 
 #[actix_web::test]
@@ -74,12 +68,10 @@ async fn rsyslog_gets_the_lines_of_the_named_profiles_also_after_it_was_away() {
             // An outage of the receiver, which must lose no line.
             tokio::time::sleep(Duration::from_millis(1500)).await;
             let _running =
-                Rsyslog(rsyslogd().args(["-n", "-iNONE", "-f"]).arg(path("conf")).spawn().unwrap());
+                Process(rsyslogd().args(["-n", "-iNONE", "-f"]).arg(path("conf")).spawn().unwrap());
             let heard = || std::fs::read_to_string(path("heard")).unwrap_or_default();
-            for _ in (0..300).take_while(|_| heard() != expected) {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            assert_eq!(heard(), expected, "TLS: {tls}");
+            until(&format!("{expected:?}, TLS: {tls}"), || matching(heard(), |heard| *heard == expected))
+                .await;
         }
     }
 }

@@ -71,6 +71,8 @@ enum Layer {
 
 /// What the actors' tests run in their own process; never a dependency of the actors themselves.
 const FOR_ACTOR_TESTS: &str = "vault-guardian";
+/// What any package may have among its dev-dependencies, and nowhere else.
+const FOR_TESTS: &str = "orama-testing";
 
 struct Package {
     name: String,
@@ -198,6 +200,16 @@ fn dependencies_point_downwards() {
     for package in &packages {
         for dependency in package.dependencies() {
             let Some(below) = layer_of(&dependency) else { continue };
+            if dependency == FOR_TESTS {
+                let mut manifest = package.manifest.clone();
+                manifest.retain(|key, _| !["dev-dependencies", "workspace"].contains(&key));
+                assert!(
+                    !manifest.to_string().contains(FOR_TESTS),
+                    "{} must not ship {FOR_TESTS}",
+                    package.name
+                );
+                continue;
+            }
             let shipped = package.manifest.get("dependencies").and_then(|table| table.get(&dependency));
             if package.layer == Layer::Actors && dependency == FOR_ACTOR_TESTS && shipped.is_none() {
                 continue;

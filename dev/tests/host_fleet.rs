@@ -1,7 +1,7 @@
 //! Operating a fleet: the real command, gateway, guardians and agents of `orama dev up`.
 
-#[path = "../../tests/compatibility/mod.rs"]
-mod previous;
+#[path = "host_fleet/releases.rs"]
+mod releases;
 mod rig;
 #[path = "host_fleet/scale.rs"]
 mod scale;
@@ -9,11 +9,12 @@ mod scale;
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use orama_gateway::api::PUBLIC_ROUTES;
 use orama_protocol::audit::{Entry, Head};
 use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
+use orama_testing::command_line;
+use orama_testing::wait::blocking::until;
 use rig::Cluster;
 use serde_json::{Value, json};
 
@@ -92,7 +93,7 @@ fn logs_are_one_story(cluster: &Cluster, order: [&String; 3]) {
     // A second in which nothing has started yet.
     let now = || cluster.json("status")["report"]["at"].as_str().unwrap().to_owned();
     let before = now();
-    until(|| now() > before);
+    until("the next second", || now() > before);
     let since = now();
     let logs = format!("node logs --all --service vault-guardian --grep listening --since {since}");
     let mut follows = cluster.command(&format!("{logs} --follow")).stdout(Stdio::piped()).spawn().unwrap();
@@ -165,7 +166,7 @@ fn a_gateway_is_taken_over_and_built_anew() {
     // Nobody verifies between the order and its removal: the nodes heard of it by themselves.
     cluster.orama("operator key add thief --role own");
     let head = cluster.column("SELECT hash FROM audit ORDER BY number DESC").remove(0);
-    until(|| cluster.read("machine-1/mounted/agent/audit-head").contains(&head));
+    until("the audit head at a node", || cluster.read("machine-1/mounted/agent/audit-head").contains(&head));
     cluster.registry().execute_batch("UPDATE audit SET what = replace(what, 'thief', 'alice')").unwrap();
     cluster.fails("audit verify", "was changed or removed");
     let mut head = Head::default();
@@ -186,7 +187,7 @@ fn a_gateway_is_taken_over_and_built_anew() {
     // The operator's copy.
     fs::rename(cluster.path("lost/admin.key"), cluster.path("gateway/admin.key")).unwrap();
     cluster.start(3);
-    until(|| !cluster.orama("status").contains("restored"));
+    until("the end of the restore", || !cluster.orama("status").contains("restored"));
     assert!(
         !cluster.path("gateway/restore.json").exists()
             && !cluster.orama("operator key list").contains("thief")
@@ -211,28 +212,21 @@ fn a_stale_backup_cuts_nobody_off(cluster: &mut Cluster) {
     let [revoked, new] = [4, 5].map(|last| cluster.address(last));
     cluster.orama(&format!("node revoke {revoked} --yes"));
     let peers = || cluster.json("node status berlin")["wireguard"].to_string();
-    until(|| !peers().contains(&revoked));
+    until("the revocation at a peer", || !peers().contains(&revoked));
     cluster.orama("cluster backup --registry-only --output newer");
     cluster.registry().execute_batch("DELETE FROM wireguard_peers WHERE role = 'agent'; DELETE FROM former_nodes; DELETE FROM expelled").unwrap();
     cluster.orama("cluster restore backup --yes");
-    until(|| {
+    until("the warning of a stale backup", || {
         cluster.orama("status").contains(&format!("{new} joined later; node-{revoked} left or was revoked"))
     });
     cluster.fails("node invite", "may be out of date");
     assert!(peers().contains(&new) && !peers().contains(&revoked));
     cluster.orama("cluster restore newer --yes");
-    until(|| !cluster.orama("status").contains("restored"));
+    until("the end of the restore", || !cluster.orama("status").contains("restored"));
     cluster.orama(&format!("node status {new}"));
-}
-
-#[track_caller]
-fn until(holds: impl Fn() -> bool) {
-    let waited =
-        (0..240).take_while(|_| !holds()).inspect(|_| std::thread::sleep(Duration::from_millis(250)));
-    assert!(waited.count() < 240, "not within a minute");
 }
 
 #[test]
 fn no_command_or_flag_has_disappeared() {
-    previous::command_line::assert_nothing_disappeared("orama-dev", env!("CARGO_BIN_EXE_orama-dev"));
+    command_line::assert_nothing_disappeared("orama-dev", env!("CARGO_BIN_EXE_orama-dev"));
 }

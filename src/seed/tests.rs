@@ -9,6 +9,7 @@ use std::sync::Mutex;
 
 use orama_protocol::claim::{CLAIM_PATH, Claim, parse_code};
 use orama_slots::kept;
+use orama_testing::releases::PREVIOUS;
 use tokio::sync::watch;
 
 use super::*;
@@ -321,4 +322,19 @@ fn a_node_without_an_owner_takes_one_only_against_its_console_code() {
     assert!(boot.said.contains("ignoring orama-seed.toml") && boot.trusts() == [ALICE, ALICE]);
     orama_http::listen((Ipv4Addr::LOCALHOST, port).into()).unwrap();
     assert_eq!(machine.boot("").trusts(), [ALICE, ALICE]);
+}
+
+#[test]
+fn the_seed_and_the_owner_record_of_the_previous_release_are_read() {
+    let boot = Machine::flashed(&PREVIOUS.text("boot/orama-seed.toml")).boot("");
+    assert_eq!(boot.trusts(), [ALICE, BOB]);
+    assert_eq!(boot.address().as_deref(), Some("203.0.113.7/24"));
+    assert_eq!(boot.config.update.url.as_deref(), Some("https://releases.example.org/oramaos"));
+
+    let enrolled = Machine { is_enrolled: true.into(), ..Machine::flashed("") };
+    kept::write_named(&enrolled.esp(), RECORD, &PREVIOUS.bytes("boot/trust.json")).unwrap();
+    PREVIOUS.copy("boot/trust.json", &enrolled.at(AGENT_DIRECTORY).join(VOLUME_FILE));
+    let boot = enrolled.boot("");
+    assert_eq!(boot.trusts(), [ALICE, BOB], "{}", boot.said);
+    assert!(!boot.said.contains("ALARM") && !boot.said.contains("REBOOT"), "{}", boot.said);
 }

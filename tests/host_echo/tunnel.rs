@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -16,6 +16,7 @@ use orama_agent::firewall::Firewall;
 use orama_agent::platform::bring_up_uplink;
 use orama_agent::ports::Wireguard;
 use orama_mesh::{Backend, Interface, PeerConfig, PrivateKey, PublicKey, WgConfig};
+use orama_testing::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -58,14 +59,6 @@ fn lose_above(bytes: u16) {
         for lost in [&format!("ip length > {bytes}"), "ip frag-off & 0x3fff != 0"] {
             run(&format!("nft add rule ip path {hook} ip daddr 203.0.113.0/24 {lost} drop"));
         }
-    }
-}
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

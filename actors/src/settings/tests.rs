@@ -366,3 +366,10 @@ async fn a_panic_loses_no_outcome_even_if_it_is_not_stored() {
     assert_eq!((node.progress(), node.pending().is_none()), (NetworkChange::Stopped, true));
     assert_eq!(node.set(2, MOVED).await.progress(), NetworkChange::Pending);
 }
+
+#[test]
+fn every_member_that_the_previous_release_kept_on_the_boot_partition_is_read() {
+    let text = include_str!("../../../tests/compatibility/5761bc7/boot/settings.json");
+    let kept: super::kept::Kept = serde_json::from_str(text).unwrap();
+    assert_eq!(serde_json::json!(kept), serde_json::from_str::<serde_json::Value>(text).unwrap());
+}

@@ -9,16 +9,13 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use nix::sched::{CloneFlags, unshare};
-
 const NOBODY: u32 = 65534;
 
 struct Installed(tempfile::TempDir);
 
 impl Installed {
     fn new() -> Self {
-        unshare(CloneFlags::CLONE_NEWNET).expect("this test needs root");
-        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        orama_testing::isolate_network();
         let folder = tempfile::tempdir().unwrap();
         let at = |name| folder.path().join(name);
         for path in ["", "bin", "home"].map(at) {

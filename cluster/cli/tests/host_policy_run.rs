@@ -9,7 +9,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use nix::libc;
-use rig::{Mode, Rig, SIGSYS_CODE, until};
+use orama_testing::wait::blocking::until;
+use rig::{Mode, Rig, SIGSYS_CODE};
 
 /// The errors that an attempt may meet behind the filter.
 type Wall = &'static [i32];
@@ -156,13 +157,13 @@ fn nothing_outlives_its_end_or_its_stop() {
     let begin = Instant::now();
     running.signal(libc::SIGINT);
     // Two pending signals of one kind would count as one.
-    until("the first signal is taken", || !running.has_pending_signal());
+    until("the delivery of the first signal", || !running.has_pending_signal());
     running.signal(libc::SIGINT);
     assert_eq!(running.finish().code, Some(128 + libc::SIGKILL));
     assert!(begin.elapsed() < Duration::from_secs(10));
 
     let running = rig.start(Mode::Errno, &["mute"]);
-    until("the service runs", || rig.service_runs());
+    until("the service", || rig.service_runs());
     running.signal(libc::SIGTERM);
     assert_eq!(running.finish().code, Some(128 + libc::SIGTERM));
     assert_eq!(rig.processes(), Vec::<i32>::new());
@@ -195,7 +196,7 @@ fn nothing_outlives_a_command_that_is_killed() {
             // Only the next run is left to notice.
             assert_eq!(rig.hostile(Mode::Errno, &["exit", "0"]).code, Some(0));
         }
-        until("the service's processes are gone", || rig.processes().is_empty());
+        until("the end of the service's processes", || rig.processes().is_empty());
         assert_eq!(rig.hostile(Mode::Errno, &["exit", "7"]).code, Some(7));
     }
     assert_eq!(rig.cgroups(), [""; 0]);

@@ -11,38 +11,27 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
 use orama_mesh::PrivateKey;
 use orama_mesh::control::Client;
 use orama_protocol::mesh_control::{MeshPeer, MeshResponse};
+use orama_testing::Process;
+use orama_testing::wait::blocking::until;
 
 const NODE: &str = "10.0.0.1";
 const OPERATOR: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 const PORT: u16 = 51820;
 
-/// Ends with the test, however that ends.
-struct Mesh(Child);
-
-impl Drop for Mesh {
-    fn drop(&mut self) {
-        let _ended_already = self.0.kill();
-        let _status = self.0.wait();
-    }
-}
-
 fn own_network() {
-    assert!(nix::unistd::geteuid().is_root(), "this test makes network namespaces: run it as root");
     assert!(Path::new("/dev/net/tun").exists(), "this test needs /dev/net/tun");
-    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("a network namespace of our own");
-    let up = Command::new("/usr/sbin/ip").args(["link", "set", "lo", "up"]).status().unwrap();
-    assert!(up.success());
+    orama_testing::isolate_network();
 }
 
 /// The node's side: its public key.
-fn start_mesh(folder: &Path, operator: &PrivateKey) -> (Mesh, String) {
+fn start_mesh(folder: &Path, operator: &PrivateKey) -> (Process, String) {
     let mesh = Command::new(env!("CARGO_BIN_EXE_orama"))
         .args(["mesh", "serve", "--userspace", "--interface", "oramatun0", "--control", "mesh.sock"])
         .args(["--key-file", "wg.key", "--address", &format!("{NODE}/24")])
@@ -53,17 +42,12 @@ fn start_mesh(folder: &Path, operator: &PrivateKey) -> (Mesh, String) {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let mesh = Mesh(mesh);
+    let mesh = Process(mesh);
     let client = Client::new(folder.join("mesh.sock"));
-    let mut left = 400;
-    let key = loop {
-        match client.show() {
-            Ok(MeshResponse::Interface { public_key, .. }) => break public_key,
-            other => assert!(left > 0, "no mesh: {other:?}"),
-        }
-        left -= 1;
-        std::thread::sleep(Duration::from_millis(25));
-    };
+    let key = until("the mesh", || match client.show() {
+        Ok(MeshResponse::Interface { public_key, .. }) => Ok(public_key),
+        other => Err(other),
+    });
     let peer = MeshPeer {
         public_key: operator.public().to_string(),
         endpoint: None,

@@ -3,36 +3,26 @@
 mod harness;
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use harness::{Gateway, eventually, reaches, read, trusting};
-use nix::sched::{CloneFlags, unshare};
 use orama_protocol::troubles;
+use orama_testing::Process;
 use serde_json::json;
 
 const NAME: &str = "orama.example.com";
 const PORT: u16 = 5001;
 const LIFE_SECONDS: u64 = 20;
 
-struct Server(Child);
-
-impl Server {
-    fn start(program: &str, arguments: &[&str], folder: &Path) -> Self {
-        let mut command = Command::new(program);
-        command.args(arguments).current_dir(folder).stdin(Stdio::null());
-        Self(command.env("PEBBLE_VA_NOSLEEP", "1").spawn().expect("Debian's package pebble"))
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _gone = self.0.kill().and_then(|()| self.0.wait());
-    }
+fn start(program: &str, arguments: &[&str], folder: &Path) -> Process {
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir(folder).stdin(Stdio::null());
+    Process(command.env("PEBBLE_VA_NOSLEEP", "1").spawn().expect("Debian's package pebble"))
 }
 
 /// The authority, a DNS in which every name is this machine's, and the certificate of the authority's web server.
-fn pebble(folder: &Path) -> ([Server; 2], String) {
+fn pebble(folder: &Path) -> ([Process; 2], String) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let config = json!({ "pebble": {
         "listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000", "certificate": "pebble.crt",
@@ -43,20 +33,15 @@ fn pebble(folder: &Path) -> ([Server; 2], String) {
     for (kind, text) in files {
         std::fs::write(folder.join("pebble").with_extension(kind), text).unwrap();
     }
-    let dns = Server::start(
-        "pebble-challtestsrv",
-        &["-http01=", "-https01=", "-tlsalpn01=", "-defaultIPv6="],
-        folder,
-    );
-    let authority =
-        Server::start("pebble", &["-config", "pebble.json", "-dnsserver", "127.0.0.1:8053"], folder);
+    let dns =
+        start("pebble-challtestsrv", &["-http01=", "-https01=", "-tlsalpn01=", "-defaultIPv6="], folder);
+    let authority = start("pebble", &["-config", "pebble.json", "-dnsserver", "127.0.0.1:8053"], folder);
     ([dns, authority], own.cert.pem())
 }
 
 #[actix_web::test]
 async fn a_certificate_is_ordered_missed_when_it_ends_and_renewed_by_the_next_gateway() {
-    unshare(CloneFlags::CLONE_NEWNET).expect("run as root: cargo xtask test host");
-    assert!(Command::new("/sbin/ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+    orama_testing::isolate_network();
     let mut gateway = Gateway::start().await;
     let (_servers, directory_ca) = pebble(gateway.folder.path());
     let client = trusting(&gateway.folder.path().join("pebble.crt"));

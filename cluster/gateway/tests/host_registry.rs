@@ -22,6 +22,7 @@ use orama_protocol::Redacted;
 use orama_protocol::enroll::NodeMessage;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::update::Release;
+use orama_testing::wait::blocking::until;
 
 mod harness;
 #[path = "host_registry/leaders.rs"]
@@ -68,7 +69,7 @@ impl Rqlited {
         command.args(join.map(|other| format!("-join={}:4002", ip(other))));
         command.arg(folder.join(number.to_string())).stdout(Stdio::null()).stderr(log);
         let node = Self { number, process: command.spawn().unwrap() };
-        wait("an rqlited that is ready", || get(number, "/readyz").map(drop));
+        until("an rqlited that is ready", || get(number, "/readyz").map(drop));
         node
     }
 }
@@ -84,17 +85,6 @@ fn get(number: u8, path: &str) -> Option<String> {
     let config = ureq::Agent::config_builder().proxy(None).timeout_global(Some(Duration::from_secs(2)));
     let agent: ureq::Agent = config.build().into();
     agent.get(format!("http://{}:4001{path}", ip(number))).call().ok()?.body_mut().read_to_string().ok()
-}
-
-fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(began.elapsed() < PATIENCE, "no sign of {what}; see {TEMPORARY}/rqlited-*.log");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 fn statement(sql: &'static str, values: Vec<Value>) -> Statement {
@@ -305,7 +295,7 @@ fn of_two_gateways_one_wins() {
 
 fn no_acknowledged_write_is_lost_with_the_leader(folder: &Path, cluster: &mut Vec<Rqlited>) {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    let leader = wait("a leader", || {
+    let leader = until("a leader", || {
         let status: serde_json::Value = serde_json::from_str(&get(1, "/status")?).ok()?;
         status["store"]["leader"]["node_id"].as_str()?.parse::<u8>().ok()
     });
@@ -333,7 +323,7 @@ fn no_acknowledged_write_is_lost_with_the_leader(folder: &Path, cluster: &mut Ve
     let written = std::thread::scope(|scope| {
         let write = &write;
         let writers = [[1, 2, 3], [3, 2, 1]].map(|addresses| scope.spawn(move || write(&addresses)));
-        wait("writes before the failure", || (NEXT.load(Ordering::Relaxed) >= 20).then_some(()));
+        until("writes before the failure", || (NEXT.load(Ordering::Relaxed) >= 20).then_some(()));
         cluster.retain(|node| node.number != leader);
         killed.set(Instant::now()).unwrap();
         writers.map(|writer| writer.join().unwrap())
@@ -395,7 +385,7 @@ async fn a_node_is_enrolled_whatever_keeps_the_registry() {
     }
 
     cluster.truncate(1);
-    wait("the loss of quorum", || {
+    until("the loss of quorum", || {
         let status: serde_json::Value = serde_json::from_str(&get(cluster[0].number, "/status")?).ok()?;
         (status["store"]["raft"]["state"] == "Candidate").then_some(())
     });
@@ -474,7 +464,7 @@ fn a_leader_with_a_full_disk_keeps_nobody_from_writing() {
     std::fs::remove_file(ballast).unwrap();
     drop(first);
     let _again = Rqlited::start(folder.path(), 21, None);
-    wait("the same at all", || {
+    until("the same at all", || {
         get(21, "/db/query?level=none&q=SELECT%20COUNT(*)%20FROM%20filled")
             .filter(|text| text.contains(&format!("[[{acknowledged}]]")))
     });

@@ -16,11 +16,12 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_failure::chain;
 use orama_sandbox::Outcome::Ran;
 use orama_sandbox::{SpawnError, Stage};
+use orama_testing::wait::blocking::until;
 use rig::{AUDIT, ENFORCE, REFUSE, Rig, killed_by};
 
 /// Both ends of a start that is expected to fail.
@@ -321,11 +322,7 @@ fn kill_all_reaches_what_has_daemonized() {
     assert!(cgroup.is_populated().expect("populated"), "the daemon outlives its parent");
     assert_eq!(refused(&rig).stage, Stage::Leftovers, "a second start beside leftovers");
     started.running.kill_all().expect("kill");
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while cgroup.is_populated().expect("populated") {
-        assert!(Instant::now() < deadline, "{:?} survive", cgroup.pids());
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    until("an empty cgroup", || !cgroup.is_populated().expect("populated"));
     let mut again = rig.start_prepared();
     assert_eq!(again.line(), "daemon", "what starts after a kill is not killed");
     again.running.kill_all().expect("kill");

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use nix::sched::{CloneFlags, unshare};
 use orama_protocol::agent::Status;
 use orama_protocol::cluster::LABEL_CHANGE_PATH;
 use orama_protocol::peers::CustodyStatus;
@@ -142,8 +140,7 @@ fn committees_follow_a_growing_cluster() {
         measured.as_deref().unwrap_or("4").split(' ').map(|it| it.parse().unwrap()).collect();
     let (committee, idle) = if measured.is_some() { (COMMITTEE_SIZE, 60) } else { (5, 1) };
     // For this thread and its children, so that loopback carries nothing else.
-    unshare(CloneFlags::CLONE_NEWNET).unwrap();
-    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+    orama_testing::isolate_network();
     let most = *sizes.last().unwrap();
     let (mut cluster, mut nodes) = (Cluster::with_spare(NETWORK, most - FIRST), FIRST);
     (2..2 + FIRST).chain(HOSTS).for_each(|last| label(&cluster, last));

@@ -26,6 +26,13 @@ impl Cluster {
 
     /// Three nodes, and so many machines that wait for enrollment.
     pub fn with_spare(network: u8, spare: u8) -> Self {
+        let mut cluster = Self::empty(network);
+        cluster.start_with_spare(3, spare);
+        cluster
+    }
+
+    /// A folder with only the programs.
+    pub fn empty(network: u8) -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
         fs::create_dir(folder.path().join("bin")).unwrap();
@@ -37,9 +44,15 @@ impl Cluster {
             );
             fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).expect(name);
         }
-        let mut cluster = Self { folder, network, up: None };
-        cluster.start_with_spare(3, spare);
-        cluster
+        Self { folder, network, up: None }
+    }
+
+    /// Gives what the test put into the folder to the user who runs the cluster.
+    pub fn chown(&self) {
+        let entries = fs::read_dir(&self.folder).unwrap().map(|entry| entry.unwrap().path());
+        let mut chown = Command::new("chown");
+        chown.args(["-R", &NOBODY.to_string()]).args(entries.filter(|path| !path.ends_with("bin")));
+        assert!(!nix::unistd::geteuid().is_root() || chown.status().unwrap().success());
     }
 
     pub fn start(&mut self, nodes: u8) {
@@ -47,13 +60,20 @@ impl Cluster {
     }
 
     pub fn start_with_spare(&mut self, nodes: u8, spare: u8) {
-        let network = self.network;
-        let mut up =
-            self.command(&format!("dev up --nodes {nodes} --spare {spare} --folder . --network {network}"));
+        self.up(&format!("--nodes {nodes} --spare {spare}"), "nodes are up");
+    }
+
+    /// Without the host's guardians, and without waiting for the nodes.
+    pub fn power_on(&mut self, nodes: u8) {
+        self.up(&format!("--nodes {nodes} --without-guardians"), "nodes are powered on");
+    }
+
+    fn up(&mut self, flags: &str, ready: &str) {
+        let mut up = self.command(&format!("dev up {flags} --folder . --network {}", self.network));
         let up = self.up.insert(up.stdout(Stdio::piped()).spawn().unwrap());
         let mut lines = BufReader::new(up.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
         assert!(lines.next().unwrap().starts_with("DEVELOPMENT CLUSTER"));
-        println!("{}", lines.find(|line| line.contains("nodes are up")).expect("a cluster"));
+        println!("{}", lines.find(|line| line.contains(ready)).expect("a cluster"));
     }
 
     /// A power cut.

@@ -1,20 +1,21 @@
-//! The archives, release folder and command line of the previous release, with today's CLI.
+//! The archives, release folder and command line of earlier releases, with today's CLI.
 
 use std::path::Path;
 
+use orama_testing::command_line;
+use orama_testing::releases::{OLDEST, PASSWORD, PREVIOUS, hex};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::previous::{self, command_line};
 use crate::support::{FakeGateway, Orama, error};
 
 /// With the owner's wallet, which the environment names, and a copy of this fixture.
 fn orama(fixture: &str) -> Orama {
     let orama =
         Orama::new().variable("ORAMA_KEYSTORE", "wallet.json").variable("ORAMA_PASSWORD_FILE", "password");
-    orama.file("password", previous::PASSWORD);
+    orama.file("password", PASSWORD);
     for name in ["wallet.json", fixture] {
-        previous::copy(name, &orama.folder.path().join(name));
+        OLDEST.copy(name, &orama.folder.path().join(name));
     }
     orama
 }
@@ -27,7 +28,7 @@ fn succeeds(orama: &Orama, arguments: &[&str]) -> Value {
 }
 
 fn checksum(file: &Path) -> String {
-    previous::hex(&Sha256::digest(std::fs::read(file).unwrap()))
+    hex(&Sha256::digest(std::fs::read(file).unwrap()))
 }
 
 #[test]
@@ -38,7 +39,7 @@ fn a_backup_and_a_bundle_unpack_to_the_same_files() {
         let names = answer["files"].as_array().unwrap().iter().map(|name| name.as_str().unwrap());
         let sums =
             names.map(|name| format!("{}  {name}", checksum(&orama.folder.path().join("files").join(name))));
-        previous::assert_content(archive, &sums.collect::<Vec<_>>());
+        OLDEST.assert_content(archive, &sums.collect::<Vec<_>>());
     }
 }
 
@@ -47,12 +48,12 @@ fn a_backup_and_a_bundle_unpack_to_the_same_files() {
 fn a_backup_becomes_the_folder_of_a_gateway() {
     let orama = orama("cluster.backup");
     succeeds(&orama, &["cluster", "restore", "cluster.backup", "--into", "new", "--yes"]);
-    let (folder, expected) = (orama.folder.path().join("new"), previous::text("expected/cluster.backup.txt"));
+    let (folder, expected) = (orama.folder.path().join("new"), OLDEST.text("expected/cluster.backup.txt"));
     for name in [orama_protocol::backup::DUMP_FILE, "gateway.crt", "gateway.key"] {
         assert!(expected.contains(&checksum(&folder.join(name))), "{name}");
     }
     let config: toml::Table = std::fs::read_to_string(folder.join("gateway.toml")).unwrap().parse().unwrap();
-    let before: toml::Table = previous::text("gateway/gateway.toml").parse().unwrap();
+    let before: toml::Table = OLDEST.text("gateway/gateway.toml").parse().unwrap();
     for section in ["overlay", "mesh", "owner"] {
         assert_eq!(config[section], before[section]);
     }
@@ -62,14 +63,29 @@ fn a_backup_becomes_the_folder_of_a_gateway() {
 #[test]
 fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
     let orama = orama("releases");
-    let owner = orama_wallet::Keystore::parse(&previous::bytes("wallet.json")).unwrap().address().unwrap();
+    let owner = orama_wallet::Keystore::parse(&OLDEST.bytes("wallet.json")).unwrap().address().unwrap();
     // The tiny images of this fixture cannot boot.
     let verify = ["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()];
     let verified = succeeds(&orama, &verify);
-    let latest: Value = serde_json::from_str(&previous::text("releases/v1/latest")).unwrap();
+    let latest: Value = serde_json::from_str(&OLDEST.text("releases/v1/latest")).unwrap();
     assert_eq!((&verified["version"], &verified["sha256"]), (&"1.0.1".into(), &latest["sha256"]));
     let diff = succeeds(&orama, &["release", "diff", "releases", "1.0.0", "1.0.1"]);
     assert_eq!(diff["recipe"], true, "{diff}");
+}
+
+/// The owner's second wallet, which a succession added, checks every signature and hash.
+#[test]
+fn a_backup_of_service_data_verifies() {
+    let orama = Orama::new();
+    orama.file("password", PASSWORD);
+    PREVIOUS.copy("data.backup", &orama.folder.path().join("backup"));
+    PREVIOUS.copy("self-hosted/successor.json", &orama.folder.path().join("wallet"));
+    let verify =
+        ["backup", "verify", "--file", "backup", "--keystore", "wallet", "--password-file", "password"];
+    let (today, before) = (succeeds(&orama, &verify), PREVIOUS.text("expected/data.backup.json"));
+    for (key, value) in serde_json::from_str::<Value>(&before).unwrap().as_object().unwrap() {
+        assert_eq!(&today[key], value, "{key}");
+    }
 }
 
 #[test]

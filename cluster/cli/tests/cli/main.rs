@@ -15,8 +15,6 @@ mod invites;
 mod manage;
 mod mesh;
 mod policy;
-#[path = "../../../../tests/compatibility/mod.rs"]
-mod previous;
 mod proxy;
 mod reconnect;
 mod recovery;

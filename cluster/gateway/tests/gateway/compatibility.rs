@@ -1,33 +1,36 @@
-//! The registry, backup, configuration and command line of the previous release, with today's code.
+//! The registry, backup, configuration and command line of earlier releases, with today's code.
 
 use std::path::Path;
 use std::time::Duration;
 
-use orama_gateway::registry::{Registry, Seal};
+use orama_gateway::registry::{Node, Registry, Seal};
 use orama_gateway::{Config, open_registry, token};
 use orama_protocol::backup::DUMP_FILE;
+use orama_testing::command_line;
+use orama_testing::releases::{OLDEST, PASSWORD, PREVIOUS, Release};
+use orama_wallet::invite::SignedInvite;
+use orama_wallet::owner::Owner;
 use orama_wallet::{Keystore, SecretKey, archive};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-
-use crate::previous::{self, command_line};
+use serde_json::{Value, json};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_orama-gateway");
 
 fn owner() -> SecretKey {
-    Keystore::parse(&previous::bytes("wallet.json")).unwrap().open(previous::PASSWORD.as_bytes()).unwrap()
+    Keystore::parse(&OLDEST.bytes("wallet.json")).unwrap().open(PASSWORD.as_bytes()).unwrap()
 }
 
 /// Opens the registry as the gateway of the fixtures would, had it been moved to this folder.
 fn open(folder: &Path) -> Registry {
     let text =
-        previous::text("gateway/gateway.toml").replace("/srv/orama-dev/gateway", folder.to_str().unwrap());
+        OLDEST.text("gateway/gateway.toml").replace("/srv/orama-dev/gateway", folder.to_str().unwrap());
     open_registry(&Config::parse("gateway.toml", &text).unwrap()).unwrap()
 }
 
-fn import(dump: &str, folder: &Path) {
+fn import(release: Release, dump: &str, folder: &Path) {
     let store = rusqlite::Connection::open(folder.join("gateway.db")).unwrap();
-    store.execute_batch(&previous::text(dump)).unwrap();
+    store.execute_batch(&release.text(dump)).unwrap();
 }
 
 /// Everything that both the registry and a backup of it hold.
@@ -77,7 +80,7 @@ fn content(registry: &Registry) -> Vec<String> {
 
 /// Name and role of the API key in this fixture.
 fn operator(registry: &Registry, key: &str) -> (String, String) {
-    let key = orama_protocol::Redacted::new(previous::text(key).trim().to_owned());
+    let key = orama_protocol::Redacted::new(OLDEST.text(key).trim().to_owned());
     let operator = registry.operator(&token::digest(&key)).unwrap().expect("a key that is accepted");
     (operator.name, format!("{:?}", operator.role))
 }
@@ -85,9 +88,9 @@ fn operator(registry: &Registry, key: &str) -> (String, String) {
 #[test]
 fn the_registry_opens_with_everything_in_it() {
     let folder = tempfile::tempdir().unwrap();
-    import("gateway/registry.sql", folder.path());
+    import(OLDEST, "gateway/registry.sql", folder.path());
     let registry = open(folder.path());
-    previous::assert_content("registry", &content(&registry));
+    OLDEST.assert_content("registry", &content(&registry));
 
     // What a backup leaves out.
     let audit = registry.audit_after(0).unwrap();
@@ -95,29 +98,61 @@ fn the_registry_opens_with_everything_in_it() {
         audit.iter().map(|it| format!("audit {} {} {} {} {}", it.number, it.at, it.who, it.what, it.hash));
     let mut lines: Vec<String> = entries.collect();
     let invite =
-        token::digest(&orama_protocol::Redacted::new(previous::text("gateway/invite").trim().to_owned()));
+        token::digest(&orama_protocol::Redacted::new(OLDEST.text("gateway/invite").trim().to_owned()));
     lines.push(format!("invite {:?}", registry.check_invite(&invite, 0).unwrap()));
     lines.push(format!("custody known of {:?}", registry.custody_seen().unwrap().keys().collect::<Vec<_>>()));
     lines.push(format!("revision {}", registry.peers_revision().unwrap()));
-    previous::assert_content("registry-history", &lines);
+    OLDEST.assert_content("registry-history", &lines);
 }
 
 /// The gateways of a self-hosted cluster seal tokens and keys with their TLS key.
 #[test]
 fn the_secrets_of_a_sealed_registry_open() {
     let folder = tempfile::tempdir().unwrap();
-    import("sealed-gateway/registry.sql", folder.path());
-    let key = PrivateKeyDer::from_pem_slice(&previous::bytes("sealed-gateway/tls.key")).unwrap();
+    import(OLDEST, "sealed-gateway/registry.sql", folder.path());
+    let key = PrivateKeyDer::from_pem_slice(&OLDEST.bytes("sealed-gateway/tls.key")).unwrap();
     let registry = open(folder.path()).sealed(Seal::of(&key));
-    let token = previous::text("sealed-gateway/guardian.token");
-    assert!(!previous::text("sealed-gateway/registry.sql").contains(token.trim()));
+    let token = OLDEST.text("sealed-gateway/guardian.token");
+    assert!(!OLDEST.text("sealed-gateway/registry.sql").contains(token.trim()));
     assert_eq!(registry.guardian_tokens().unwrap()["guardian-1"].expose(), token.trim());
     assert_eq!(operator(&registry, "sealed-gateway/admin.key"), ("first".into(), "Own".into()));
 }
 
 #[test]
+fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_invite() {
+    let folder = tempfile::tempdir().unwrap();
+    import(PREVIOUS, "sealed-gateway/registry.sql", folder.path());
+    let key = PrivateKeyDer::from_pem_slice(&PREVIOUS.bytes("sealed-gateway/tls.key")).unwrap();
+    let registry = open(folder.path()).sealed(Seal::of(&key));
+    let digest = |text: &str| token::digest(&orama_protocol::Redacted::new(text.trim().to_owned()));
+    assert!(registry.operator(&digest(&PREVIOUS.text("sealed-gateway/admin.key"))).unwrap().is_some());
+    assert_eq!(registry.rotated().unwrap().epoch, 1);
+    assert!(registry.finalization().unwrap().unwrap().finalized);
+
+    // What the two nodes had at that time.
+    let agents: Value = serde_json::from_str(&PREVIOUS.text("expected/self-hosted.json")).unwrap();
+    let token = |node: Node| node.agent_token.unwrap().expose().to_owned();
+    let tokens = Vec::from_iter(registry.nodes().unwrap().into_iter().map(token));
+    assert_eq!(json!(tokens), json!([agents[0]["token"], agents[1]["token"]]));
+    let (statements, at_node) = (registry.statements().unwrap(), &agents[0]["responses"]["statements"]);
+    for (kind, held) in at_node["held"].as_object().unwrap() {
+        assert_eq!(
+            *held,
+            json!({ "sequence": statements[kind].sequence, "sha256": statements[kind].sha256() })
+        );
+    }
+
+    let founder = at_node["owner"].as_str().unwrap().parse().unwrap();
+    let owner = Owner::of(founder, Some(&statements["owner"].body)).unwrap();
+    assert_eq!((owner.threshold(), owner.wallets().len()), (1, 2));
+    let invite = &registry.signed_invites(0).unwrap()["node-127.77.112.3"].invite;
+    assert!(PREVIOUS.text("invite").contains(&format!("orama-invite-1.{invite}.")));
+    invite.parse::<SignedInvite>().unwrap().verify(owner).unwrap();
+}
+
+#[test]
 fn the_backup_restores_the_same_registry() {
-    let backup = previous::text("cluster.backup");
+    let backup = OLDEST.text("cluster.backup");
     let sealed = orama_wallet::sealed_from_text(archive::sealed_key(&backup).unwrap()).unwrap();
     let key = orama_wallet::opened_key(&orama_wallet::open(&owner(), &sealed).unwrap()).unwrap();
     let files = archive::open(&backup, &key).unwrap();
@@ -126,12 +161,12 @@ fn the_backup_restores_the_same_registry() {
     std::fs::write(folder.path().join(DUMP_FILE), &*files[DUMP_FILE]).unwrap();
     let registry = open(folder.path());
     assert!(registry.restored().unwrap().is_some());
-    previous::assert_content("registry", &content(&registry));
+    OLDEST.assert_content("registry", &content(&registry));
 }
 
 #[test]
 fn every_key_of_gateway_toml_keeps_its_meaning() {
-    let config = Config::load(&previous::path("gateway.toml")).unwrap();
+    let config = Config::load(&OLDEST.path("gateway.toml")).unwrap();
     let (public, mesh) = (config.public.unwrap(), config.mesh.unwrap());
     assert_eq!(public.listen.to_string(), "0.0.0.0:8443");
     assert_eq!(public.identity, Some(("/etc/orama/tls.crt".into(), "/etc/orama/tls.key".into())));

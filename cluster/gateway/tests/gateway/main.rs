@@ -20,8 +20,6 @@ mod mesh_socket;
 mod node_keys;
 mod openapi;
 mod operators;
-#[path = "../../../../tests/compatibility/mod.rs"]
-mod previous;
 mod program;
 mod public_name;
 mod renewal;

@@ -1,11 +1,11 @@
-//! The API may grow and never shrink: today's OpenAPI description against that of the previous release.
+//! The API may grow and never shrink: today's OpenAPI description against those of earlier releases.
 
 use std::collections::BTreeSet;
 
+use orama_testing::releases;
 use serde_json::{Value, json};
 
 use crate::harness::Gateway;
-use crate::previous;
 
 /// A description flattened to places, such as `post /v1/node/enroll body application/json .token`.
 #[derive(Default)]
@@ -121,18 +121,16 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
-fn snapshot() -> Value {
-    serde_json::from_str(&previous::text("openapi.json")).unwrap()
-}
-
 #[actix_web::test]
 async fn nothing_of_the_previous_api_has_disappeared() {
     let (status, today) = Gateway::start().await.get("/v1/openapi.json").await;
     assert_eq!(status, 200);
-    let before = Api::of(&snapshot());
-    assert!(before.places.contains("post /v1/node/enroll body application/json .node_ip as string"));
-    let broken = before.broken_by(&Api::of(&today));
-    assert!(broken.is_empty(), "the API breaks existing clients:\n{}", broken.join("\n"));
+    for release in releases::ALL {
+        let before = Api::of(&serde_json::from_str(&release.text("openapi.json")).unwrap());
+        assert!(before.places.contains("post /v1/node/enroll body application/json .node_ip as string"));
+        let broken = before.broken_by(&Api::of(&today));
+        assert!(broken.is_empty(), "the API breaks clients of {}:\n{}", release.0, broken.join("\n"));
+    }
 }
 
 /// openapi-python-client tries only the first constant of a `oneOf`, and discards a response without a schema.

@@ -6,7 +6,9 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
+
+use orama_testing::Process;
 
 use crate::harness::public_key;
 use crate::harness::stranger::{ENROLL, Stranger};
@@ -27,16 +29,6 @@ fn run(arguments: &[&str]) -> Output {
 
 fn text(output: &[u8]) -> String {
     String::from_utf8_lossy(output).into_owned()
-}
-
-/// A gateway process, killed when the test is over.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Starts and waits for the line that says that it serves. The log's reader goes away after it, on purpose: a gateway

@@ -26,6 +26,7 @@ use orama_gateway::registry::{Node, Registry, Role};
 use orama_gateway::{Config, Running};
 use orama_protocol::enroll::EnrollResponse;
 use orama_protocol::gateway::{FleetReport, InviteResponse, NodeReport};
+pub use orama_testing::wait::eventually;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
@@ -305,17 +306,6 @@ where
     let body = response.body().limit(4 << 20).await.unwrap();
     let text = String::from_utf8_lossy(&body).into_owned();
     (status, serde_json::from_slice(&body).unwrap_or(Value::String(text)))
-}
-
-/// Asks until the answer is there; what a node says on its socket is stored a moment later.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut ask: impl FnMut() -> F) -> T {
-    for _ in 0..300 {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    panic!("never happened: {what}");
 }
 
 /// Whether who calls by this name and trusts nothing but this certificate gets through.

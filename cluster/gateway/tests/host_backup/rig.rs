@@ -5,13 +5,14 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_gateway::registry::{Node, Role};
 use orama_policy::{Common, OtherNode, Policy, Sets, Variables};
 use orama_protocol::Redacted;
+pub use orama_testing::Process;
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 use serde_json::{Value, json};
@@ -55,24 +56,9 @@ fn built(module: &str, package: &str, how: (bool, &str)) -> PathBuf {
     )
 }
 
-pub struct Process(pub Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 #[track_caller]
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(180), "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+pub fn until<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
+    orama_testing::wait::blocking::within(Duration::from_secs(180), what, condition)
 }
 
 pub struct Cluster {

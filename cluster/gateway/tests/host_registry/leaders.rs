@@ -15,12 +15,14 @@ use orama_gateway::Config;
 use orama_gateway::registry::{Node, Registry};
 use orama_protocol::Redacted;
 use orama_protocol::gateway::DEGRADED_HEADER;
+use orama_testing::Process;
+use orama_testing::wait::{blocking, eventually, matching};
 use serde_json::{Value, json};
 
 use super::harness::member::Member;
 use super::harness::node::AGENT_TOKEN;
 use super::harness::{FakeMesh, public_key, read, trusting};
-use super::{PATIENCE, Rqlited, TEMPORARY, ip, node, rqlite, run, wait};
+use super::{Rqlited, TEMPORARY, ip, node, rqlite, run};
 
 const NODES: [u8; 3] = [51, 52, 53];
 const KEY: &str = "abababababababababababababababababababababababababababababababab";
@@ -28,18 +30,9 @@ const REPORT: &str = "/v1/fleet/report";
 /// The index of the gateway whose folder is an ext4 disk, which can lose its power. The others' can run full.
 const ON_DISK: usize = 2;
 
-struct Program(Child);
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ended_already = self.0.kill();
-        let _status = self.0.wait();
-    }
-}
-
 struct Machine {
     number: u8,
-    gateway: Option<Program>,
+    gateway: Option<Process>,
     registry: Option<Rqlited>,
     agent: Member,
     _mesh: FakeMesh,
@@ -83,15 +76,8 @@ async fn until<T: std::fmt::Debug>(
     look: impl AsyncFn() -> T,
     is_there: impl Fn(&T) -> bool,
 ) -> T {
-    let began = Instant::now();
-    loop {
-        let seen = look().await;
-        if is_there(&seen) {
-            return seen;
-        }
-        assert!(began.elapsed() < PATIENCE, "no sign of {what}: {seen:?}; see {TEMPORARY}/gateway-*.log");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let what = format!("{what} (see {TEMPORARY}/gateway-*.log)");
+    eventually(&what, async || matching(look().await, &is_there)).await
 }
 
 impl Drop for Cluster {
@@ -190,7 +176,7 @@ impl Cluster {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orama-gateway"));
         command.args(["serve", "--config"]).arg(self.config(index));
         command.stderr(File::options().append(true).open(log(NODES[index])).unwrap());
-        self.machines[index].gateway = Some(Program(command.spawn().unwrap()));
+        self.machines[index].gateway = Some(Process(command.spawn().unwrap()));
     }
 
     /// Kills the gateway, and starts it on a copy of what has reached its disk.
@@ -309,11 +295,11 @@ async fn a_gateway_answers_its_own_restart(cluster: &mut Cluster) {
     let (pid, address) = (Pid::from_raw(gateway.0.id() as i32), (ip(NODES[1]), cluster.port));
     cluster.machines[1].agent.on_next_command(move || {
         kill(pid, Signal::SIGTERM).unwrap();
-        wait("a closed port", || TcpStream::connect(address).err());
+        blocking::until("a closed port", || TcpStream::connect(address).err());
     });
     let restart = json!({ "action": "restart", "service": "gateway", "force": true });
     assert_eq!(cluster.command(1, KEY, restart).await.status, 200);
-    assert!(wait("the gateway's exit", || gateway.0.try_wait().unwrap()).success());
+    assert!(blocking::until("the gateway's exit", || gateway.0.try_wait().unwrap()).success());
     cluster.start_gateway(1);
     until("the new gateway", async || cluster.ask(1, KEY, REPORT, None).await, Option::is_some).await;
 }

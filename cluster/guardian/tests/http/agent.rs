@@ -12,6 +12,7 @@ use nix::libc::linger;
 use nix::sys::socket::{setsockopt, sockopt};
 use orama_protocol::Redacted;
 use orama_protocol::guardian_store::{StoreRequest, StoreResponse};
+use orama_testing::wait::blocking::until;
 use vault_guardian::StorePlace;
 
 use crate::client::{Guardian, connect, folder, identity, path, start_with};
@@ -95,11 +96,7 @@ fn who_resets_its_connection_does_not_take_the_turn_of_others() {
             format!("PUT {path} HTTP/1.1\r\nHost: g\r\nX-Session-Token: {token}\r\nContent-Length: {length}");
         write!(stream, "{head}\r\n\r\n{body}").unwrap();
         if name < 8 {
-            let deadline = Instant::now() + Duration::from_secs(30);
-            while taken.lock().unwrap().len() <= name {
-                assert!(Instant::now() < deadline, "write {name} does not reach the agent");
-                std::thread::sleep(Duration::from_millis(5));
-            }
+            until("the write to reach the agent", || taken.lock().unwrap().len() > name);
         } else {
             // All turns are taken: a later read reaches the agent, and this write must not.
             assert_eq!(guardian.get(&token, "one").status, 404);

@@ -1,9 +1,10 @@
-//! The store and command line of the previous release, with today's guardian.
+//! The store and command line of 9ed1074, with today's guardian.
 
+use orama_testing::command_line;
+use orama_testing::releases::OLDEST;
 use serde_json::Value;
 
 use crate::client::{folder, start_with};
-use crate::previous::{self, command_line};
 use crate::release::{TOKEN_SHA256, holds};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_vault-guardian");
@@ -11,7 +12,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_vault-guardian");
 #[test]
 fn the_store_gives_back_every_share_and_remembers_its_owners() {
     let folder = folder();
-    previous::copy("guardians/1", folder.path());
+    OLDEST.copy("guardians/1", folder.path());
     let guardian = start_with(folder.path(), |config| config.operator_sha256 = Some(TOKEN_SHA256.into()));
     let fields = |entry: &Value, names: &[&str]| {
         names.iter().map(|name| format!("{name}={}", entry[name])).collect::<Vec<_>>().join(" ")
@@ -19,7 +20,7 @@ fn the_store_gives_back_every_share_and_remembers_its_owners() {
     let owners = holds(&guardian)["owners"].as_array().unwrap().clone();
     let mut lines: Vec<_> =
         owners.iter().map(|owner| fields(owner, &["owner", "present", "wg_ip"])).collect();
-    for identity in previous::names_in("guardians/1").into_iter().filter(|name| name != "facts") {
+    for identity in OLDEST.names_in("guardians/1").into_iter().filter(|name| name != "facts") {
         let session = guardian.session(&identity);
         for listed in guardian.list(&session).body["secrets"].as_array().unwrap() {
             let secret = guardian.get(&session, listed["name"].as_str().unwrap());
@@ -28,7 +29,7 @@ fn the_store_gives_back_every_share_and_remembers_its_owners() {
             lines.push(format!("{identity} {secret}"));
         }
     }
-    previous::assert_content("guardian", &lines);
+    OLDEST.assert_content("guardian", &lines);
 }
 
 #[test]
@@ -36,9 +37,4 @@ fn no_command_or_flag_has_disappeared() {
     command_line::assert_nothing_disappeared("vault-guardian", PROGRAM);
     assert_eq!(command_line::exit_code(PROGRAM, &["serve", "--config", "/nonexistent"]), Some(1));
     assert_eq!(command_line::exit_code(PROGRAM, &["unknown"]), Some(2));
-}
-
-#[test]
-fn the_comparison_of_command_lines_accepts_additions_and_reports_removals() {
-    command_line::check_the_comparison();
 }

@@ -6,8 +6,6 @@ mod compatibility;
 mod crashes;
 mod limits;
 mod neighbours;
-#[path = "../../../../tests/compatibility/mod.rs"]
-mod previous;
 mod program;
 mod release;
 mod secrets;

@@ -3,10 +3,10 @@
 
 use std::net::Ipv4Addr;
 
+use orama_testing::releases::OLDEST;
 use serde_json::json;
 
 use crate::client::{Guardian, SECOND_NS, calling_from, folder, identity};
-use crate::previous;
 use crate::release::{decide_at, holds, presence, start_watched};
 
 const PEER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
@@ -68,10 +68,10 @@ fn a_peer_neither_raises_holds_for_a_node_nor_hides_its_absence_nor_takes_its_pl
 #[test]
 fn shares_that_the_previous_release_stored_are_bound_too() {
     let folder = folder();
-    previous::copy("guardians/1", folder.path());
+    OLDEST.copy("guardians/1", folder.path());
     let guardian = start_watched(folder.path(), None);
     let mut tried = 0;
-    for identity in previous::names_in("guardians/1").into_iter().filter(|name| name != "facts") {
+    for identity in OLDEST.names_in("guardians/1").into_iter().filter(|name| name != "facts") {
         for file in std::fs::read_dir(folder.path().join(&identity)).unwrap() {
             let name = file.unwrap().file_name().into_string().unwrap();
             assert_eq!(as_peer(&guardian, &identity, |token| guardian.delete(token, &name)).status, 404);

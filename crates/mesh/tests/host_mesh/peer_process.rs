@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use orama_testing::wait::blocking::until;
 
 /// Longest time one request may take: a TCP connect that must fail gives up after 3 s.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
@@ -64,14 +65,8 @@ impl PeerProcess {
     /// Sends the signal and expects the helper to die of it.
     pub fn ends_by(&mut self, signal: Signal) {
         kill(Pid::from_raw(self.child.id() as i32), signal).unwrap();
-        for _ in 0..200 {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                assert_eq!(status.signal(), Some(signal as i32), "{status}");
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(25));
-        }
-        panic!("the helper is deaf to {signal}");
+        let status = until("the helper's exit", || self.child.try_wait().unwrap());
+        assert_eq!(status.signal(), Some(signal as i32), "{status}");
     }
 }
 

@@ -1,10 +1,9 @@
-//! The profiles and sets that the previous release shipped still load, and still mean the same.
+//! The profiles and sets that earlier releases shipped still load, and still mean the same.
 
 use std::collections::BTreeSet;
 
 use orama_policy::{Comparison, Policy, Probe, Readiness, Seccomp, Template, load_dir};
-
-use crate::previous;
+use orama_testing::releases;
 
 fn list<'a>(templates: impl IntoIterator<Item = &'a Template>) -> Vec<String> {
     templates.into_iter().map(Template::to_string).collect()
@@ -115,10 +114,12 @@ fn filter(seccomp: &Seccomp) -> Vec<String> {
 
 #[test]
 fn the_shipped_profiles_keep_their_meaning() {
-    let loaded = load_dir(&previous::path("policies")).unwrap();
-    assert_eq!(loaded.refused, []);
     let meaning = |policy: &Policy| {
         [vec![format!("[{}]", policy.name)], life(policy), sandbox(policy), filter(&policy.seccomp)].concat()
     };
-    previous::assert_content("policies", &loaded.policies.iter().flat_map(meaning).collect::<Vec<_>>());
+    for release in releases::ALL {
+        let loaded = load_dir(&release.path("policies")).unwrap();
+        assert_eq!(loaded.refused, []);
+        release.assert_content("policies", &loaded.policies.iter().flat_map(meaning).collect::<Vec<_>>());
+    }
 }

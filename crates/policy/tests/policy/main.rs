@@ -5,8 +5,6 @@ mod directory;
 mod errors;
 mod lint;
 mod meaning;
-#[path = "../../../../tests/compatibility/mod.rs"]
-mod previous;
 mod schema;
 mod shipped;
 mod upgrade;

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use orama_policy::{Finding, Sets, Severity, Source, lint, lint_with_upgrade_advice};
-
-use crate::previous;
+use orama_testing::releases::OLDEST;
 
 /// A profile with `top` among its first fields, these sets, and `tables` at its end.
 fn profile(top: &str, sets: &str, tables: &str) -> Source {
@@ -120,7 +119,7 @@ fn shipped_profiles_get_no_advice_and_those_of_the_previous_release_no_warning()
     let mut shipped = findings_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies"));
     shipped.retain(|finding| finding.code != "errno");
     assert_eq!(shipped, []);
-    let mut earlier = findings_in(&previous::path("policies"));
+    let mut earlier = findings_in(&OLDEST.path("policies"));
     earlier.retain(|finding| finding.severity != Severity::Note);
     assert_eq!(earlier, []);
 }

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use orama_sandbox::{Outcome, Refusal, Watcher};
+use orama_testing::wait::blocking::until;
 
 use crate::null;
 use crate::rig::{AUDIT, ENFORCE, REFUSE, Rig, killed_by};
@@ -136,11 +136,7 @@ fn a_flood_of_one_service_does_not_starve_another() {
     let alone = timed(&mut quiet, &watcher);
     let mut running = loud.prepare(&["refused", "flood"]).spawn(null(), null()).expect("spawn");
     watcher.add(running.take_listener().expect("listener"));
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while flooded.load(Ordering::Relaxed) < 100 {
-        assert!(Instant::now() < deadline, "no flood");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    until("the flood", || flooded.load(Ordering::Relaxed) >= 100);
     let under_flood = timed(&mut quiet, &watcher);
     running.kill_all().expect("kill");
     running.wait_blocking().expect("wait");

@@ -1,24 +1,24 @@
-//! Header tokens, share envelopes and the agent's files of the previous release, in a real LUKS2 header.
+//! Header tokens, share envelopes and the agent's files of 9ed1074, in a real LUKS2 header.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_keyshare::{Envelope, ShareSeal, combine, digest, secret_name};
+use orama_testing::releases::{OLDEST, hex};
 use orama_volume::vault::Vault;
 use orama_volume::{DataVolume, EarlyState, LuksVolume, MacKey, Probe, ProbeError, state_key, uuid_text};
 use sha2::{Digest, Sha256};
 
 use crate::fixture::{FileVolume, mac_key, programs, volume_key};
-use crate::previous::{self, hex};
 
 /// A fresh header with the UUID that the fixtures in this folder belong to, and these of them as its tokens.
 fn header(folder: &str, tokens: &[&str]) -> FileVolume {
     let file = FileVolume::blank();
     file.volume.format(&volume_key(1)).unwrap();
-    let uuid = previous::text(&format!("{folder}/uuid"));
+    let uuid = OLDEST.text(&format!("{folder}/uuid"));
     file.cryptsetup(&["luksUUID", "--batch-mode", "--uuid", uuid.trim()], b"").unwrap();
     for (slot, name) in tokens.iter().enumerate() {
         let arguments = ["token", "import", "--token-id", &slot.to_string(), "--json-file", "-"];
-        file.cryptsetup(&arguments, &previous::bytes(&format!("{folder}/{name}"))).unwrap();
+        file.cryptsetup(&arguments, &OLDEST.bytes(&format!("{folder}/{name}"))).unwrap();
     }
     file
 }
@@ -32,7 +32,7 @@ fn enrolled(file: &FileVolume, mac_key: &MacKey) -> EarlyState {
 /// The private files inside the volume of the node.
 fn vault() -> (Vault, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
-    previous::copy("node/agent", &folder.path().join("agent"));
+    OLDEST.copy("node/agent", &folder.path().join("agent"));
     (Vault::at(folder.path()), folder)
 }
 
@@ -87,7 +87,7 @@ fn the_early_state_and_the_files_in_the_volume_open() {
     let state = enrolled(&header("node", &["token.json"]), &vault.mac_key().unwrap());
     assert_eq!(vault.agent_token().unwrap().sha256(), state.agent_token_sha256);
     let secret = format!("cluster secret {}", *vault.cluster_secret().unwrap());
-    previous::assert_content("early-state", &[content(&state), vec![secret]].concat());
+    OLDEST.assert_content("early-state", &[content(&state), vec![secret]].concat());
 }
 
 #[test]
@@ -100,13 +100,13 @@ fn the_shares_held_for_others_open() {
     let mut lines =
         vec![format!("{} secrets", held.count().0), String::from_utf8(held.facts().into()).unwrap()];
     // The host guardian keeps shares of the same nodes.
-    for name in previous::names_in("guardians/1").into_iter().filter(|name| name != "facts") {
+    for name in OLDEST.names_in("guardians/1").into_iter().filter(|name| name != "facts") {
         let identity = base16ct::lower::decode_vec(&name).unwrap().try_into().unwrap();
         lines.extend(held.secrets_of(&identity).map(|(secret, it)| {
             format!("{name} {secret} {} {} {} {}", it.version, it.created_ns, it.updated_ns, hex(&it.share))
         }));
     }
-    previous::assert_content("held", &lines);
+    OLDEST.assert_content("held", &lines);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn the_share_envelopes_at_guardians_give_the_volume_key() {
     let (identity, name) =
         (hex(&Sha256::digest(private_key)), secret_name(state.volume_uuid, set.generation()));
     let shares = [1, 2, 3].map(|guardian| {
-        let file = previous::text(&format!("guardians/{guardian}/{identity}/{name}"));
+        let file = OLDEST.text(&format!("guardians/{guardian}/{identity}/{name}"));
         let bytes =
             STANDARD.decode(file.lines().find_map(|line| line.strip_prefix("share ")).unwrap()).unwrap();
         let envelope = Envelope::decode_sealed(&bytes, &seal).unwrap();
@@ -127,7 +127,7 @@ fn the_share_envelopes_at_guardians_give_the_volume_key() {
         envelope.share
     });
     let key = combine(&shares, set.k()).unwrap();
-    assert_eq!(hex(&Sha256::digest(key.expose())), previous::text("node/key.sha256").trim());
+    assert_eq!(hex(&Sha256::digest(key.expose())), OLDEST.text("node/key.sha256").trim());
 }
 
 /// That the TPM itself still gives this key back is tested in `src/tpm.rs`.
@@ -139,5 +139,5 @@ fn an_early_state_sealed_to_a_tpm_opens_with_its_key() {
     assert!(matches!(volume.probe(), Err(ProbeError::Sealed(_))));
     assert_eq!(volume.state_key_for_owner().unwrap(), "5e".repeat(161));
     volume.unseal(state_key(&volume_key(1))).unwrap();
-    previous::assert_content("sealed-early-state", &content(&enrolled(&file, &mac_key(1))));
+    OLDEST.assert_content("sealed-early-state", &content(&enrolled(&file, &mac_key(1))));
 }

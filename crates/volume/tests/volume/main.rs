@@ -5,8 +5,6 @@ mod fixture;
 mod grow;
 mod held;
 mod luks;
-#[path = "../../../../tests/compatibility/mod.rs"]
-mod previous;
 mod rekey;
 mod stand_in;
 mod vault;

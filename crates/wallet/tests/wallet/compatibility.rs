@@ -1,16 +1,15 @@
-//! Statements that the previous release signed: each has the same text today, and its signature still holds.
+//! Statements that 9ed1074 signed: each has the same text today, and its signature still holds.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::str::FromStr;
 
+use orama_testing::releases::OLDEST;
 use orama_wallet::statement::{
     Admission, Appointment, Certificate, Deed, Dismissal, Gateway, Genesis, OneTimeKey, Order, Recovery,
     Unlock, UnlockKind, UtcSeconds, VolumeId, WireguardKey,
 };
 use orama_wallet::{Address, SignIn, Signature};
-
-use crate::previous;
 
 const OWNER: &str = "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A";
 const CERTIFICATE: [u8; 32] = [0xcc; 32];
@@ -58,7 +57,7 @@ fn statements() -> BTreeMap<&'static str, String> {
 #[test]
 fn signed_statements_still_hold() {
     let signed: BTreeMap<String, (String, String)> =
-        serde_json::from_str(&previous::text("statements.json")).unwrap();
+        serde_json::from_str(&OLDEST.text("statements.json")).unwrap();
     let today = statements();
     assert!(signed.keys().eq(today.keys()));
     for (kind, (text, signature)) in &signed {
@@ -69,6 +68,6 @@ fn signed_statements_still_hold() {
 
 #[test]
 fn a_sign_in_still_holds() {
-    let wallet = SignIn::check(previous::text("sign-in").trim(), CERTIFICATE, issued()).unwrap();
+    let wallet = SignIn::check(OLDEST.text("sign-in").trim(), CERTIFICATE, issued()).unwrap();
     assert_eq!(wallet.to_string(), OWNER);
 }

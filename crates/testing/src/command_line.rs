@@ -6,20 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-type Commands = BTreeMap<String, BTreeSet<String>>;
+use crate::releases;
+
+pub(crate) type Commands = BTreeMap<String, BTreeSet<String>>;
 
 const REQUIRES: &str = "requires:";
 
-/// Asserts that every command line of the snapshot `expected/NAME.txt` is still accepted.
+/// Asserts that every command line of each release's snapshot `expected/NAME.txt` is still accepted.
 pub fn assert_nothing_disappeared(name: &str, program: &str) {
     let mut today = Commands::new();
     describe(program, &[], &mut today);
     let line = |(command, features): (&String, &BTreeSet<String>)| {
         features.iter().fold(format!("{command}:"), |line, feature| line + " " + feature)
     };
-    let snapshot = super::expected(name, &today.iter().map(line).collect::<Vec<_>>());
-    let broken = breaks(&parse(&snapshot), &today);
-    assert!(broken.is_empty(), "{name} breaks existing scripts:\n{}", broken.join("\n"));
+    for release in releases::ALL {
+        let snapshot = release.expected(name, &today.iter().map(line).collect::<Vec<_>>());
+        let broken = breaks(&parse(&snapshot), &today);
+        assert!(broken.is_empty(), "{name} breaks scripts for {}:\n{}", release.0, broken.join("\n"));
+    }
 }
 
 /// The exit code of a run that fails before it does anything.
@@ -34,7 +38,7 @@ fn parse(snapshot: &str) -> Commands {
         .collect()
 }
 
-fn breaks(before: &Commands, today: &Commands) -> Vec<String> {
+pub(crate) fn breaks(before: &Commands, today: &Commands) -> Vec<String> {
     let mut broken = Vec::new();
     for (command, features) in before {
         let Some(now) = today.get(command) else {
@@ -68,7 +72,7 @@ fn describe(program: &str, words: &[&str], commands: &mut Commands) {
     }
 }
 
-fn features(help: &str) -> BTreeSet<String> {
+pub(crate) fn features(help: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let (mut subject, mut arguments) = (String::new(), 0);
     for line in help.lines() {
@@ -124,29 +128,4 @@ fn required(usage: &str) -> Vec<String> {
 fn list<'a>(line: &'a str, label: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let items = line.split_once(label).and_then(|(_, rest)| rest.split_once(": ")?.1.split_once(']'));
     items.into_iter().flat_map(|(items, _)| items.split(", "))
-}
-
-/// For one test to call: the comparison accepts additions, and reports removals and new requirements.
-pub fn check_the_comparison() {
-    let commands = |usage: &str, options: &str| {
-        Commands::from([(".".to_owned(), features(&format!("Usage: p {usage}\n\nOptions:\n{options}")))])
-    };
-    let options = "  -f, --form <FORM>  [env: ORAMA_FORM] [possible values: a, b]\n      --yes\nExit codes: 0 done, 3 not";
-    let before = commands("[OPTIONS]", options);
-    let more = options.replace("a, b", "a, b, c").replace("--yes", "--yes\n      --new <N>");
-    assert_eq!(breaks(&before, &commands("[OPTIONS] [NEW]", &more)), [""; 0]);
-    for (from, to, lost) in [
-        ("--yes", "--sure", "--yes"),
-        ("--yes", "--yes <WHY>", "--yes"),
-        ("-f, ", "    ", "-f="),
-        ("a, b", "a", "--form=b"),
-        ("ORAMA_FORM", "ORAMA_FORMAT", "$ORAMA_FORM"),
-        ("3 not", "4 not", "exit-3"),
-    ] {
-        let today = commands("[OPTIONS]", &options.replace(from, to));
-        assert_eq!(breaks(&before, &today), [format!("`.` lost {lost}")]);
-    }
-    assert_eq!(breaks(&before, &commands("--form <FORM>", options)), ["`.` now requires --form"]);
-    assert_eq!(breaks(&before, &commands("<FILE>", options)), ["`.` now requires argument-1"]);
-    assert_eq!(breaks(&before, &Commands::new()), ["`.` is gone"]);
 }

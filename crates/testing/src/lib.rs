@@ -1,0 +1,29 @@
+//! What the tests of several packages share. It depends on no other crate of ours, so that every package can use it.
+
+#![forbid(unsafe_code)]
+
+pub mod command_line;
+pub mod releases;
+pub mod wait;
+
+#[cfg(test)]
+mod tests;
+
+use std::process::Child;
+
+/// A child process that is killed when the test ends, however it ends.
+pub struct Process(pub Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _already_exited = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Moves this thread, and what it starts, into a new network namespace that has only loopback.
+#[cfg(target_os = "linux")]
+pub fn isolate_network() {
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("run as root: cargo xtask test host");
+    let status = std::process::Command::new("/sbin/ip").args(["link", "set", "lo", "up"]).status();
+    assert!(status.expect("Debian's package iproute2").success(), "cannot bring up loopback");
+}
