@@ -49,7 +49,6 @@ use machine::{Action, Denied, Event, Look, Machine, Running};
 use memory::Memory;
 pub use rollback::{RollBack, RollbackRefused};
 use select::Chosen;
-pub(crate) use serve::MEMBERS_PATH;
 pub use serve::{serve, serve_node};
 pub use source::{Source, client, get};
 pub use store::Store;

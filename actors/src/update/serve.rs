@@ -20,8 +20,6 @@ use crate::ports::Slots;
 
 /// Bytes a second for all of them together.
 const PACE: f64 = (16 << 20) as f64;
-/// Of the nodes that the cluster's owner admitted.
-pub(crate) const MEMBERS_PATH: &str = "/members";
 const JSON: &str = "application/json";
 
 /// When the next piece may go out. Who waits for it is served in turn.
