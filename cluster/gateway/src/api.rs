@@ -55,6 +55,7 @@ pub use access::Access;
 pub(crate) use degraded::{Fallback, dispatch};
 pub use error::ApiError;
 pub(crate) use local::Local;
+pub(crate) use local::tasks;
 pub(crate) use middleware::count;
 pub use routes::{PUBLIC_ROUTES, Route};
 
@@ -97,6 +98,7 @@ pub fn local(config: &mut web::ServiceConfig) {
         ("POST", "/v1/node/health", web::post().to(local::health)),
         ("GET", "/healthz", web::get().to(local::alive)),
         ("GET", "/readyz", web::get().to(local::ready)),
+        ("GET", orama_runtime::TASKS_PATH, web::get().to(tasks)),
     ];
     for (method, path, handler) in routes {
         let others = web::to(move || wrong_method(method.to_owned()));

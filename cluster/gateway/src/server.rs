@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
-use actix_web::rt::spawn;
 use actix_web::{App, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_runtime::Tasks;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
@@ -82,8 +82,9 @@ pub struct Running {
     /// Where the admin key was written, when this start made it.
     pub admin_key: Option<PathBuf>,
     servers: Vec<(ServerHandle, JoinHandle<std::io::Result<()>>)>,
-    /// What runs beside the listeners.
-    tasks: Vec<JoinHandle<()>>,
+    /// The loops on this thread, which end with the listeners.
+    loops: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     /// Owns the public listener of a gateway that does not always lead.
     roles: Option<JoinHandle<Result<(), StartError>>>,
     stop_roles: Arc<Notify>,
@@ -93,6 +94,11 @@ pub struct Running {
 }
 
 impl Running {
+    /// The supervised loops of this gateway.
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
     /// Lets running requests end, for a few seconds.
     pub async fn stop(self) {
         self.stop_roles.notify_one();
@@ -124,13 +130,13 @@ impl Running {
             }
         }
         self.store.iter().for_each(|store| store.stop_waiting());
-        self.tasks.iter().for_each(JoinHandle::abort);
+        self.loops.iter().for_each(JoinHandle::abort);
         self.under_way.drain().await;
         outcome
     }
 
     fn add(&mut self, server: Server) {
-        self.servers.push((server.handle(), spawn(server)));
+        self.servers.push((server.handle(), orama_runtime::spawn("listener", server)));
     }
 }
 
@@ -211,24 +217,26 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     let registry = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&sql))))?);
     let store = Arc::new(Retrying::new(Arc::clone(&sql)));
     let retrying = Arc::new(seal(&config, Registry::migrated(Box::new(Arc::clone(&store))))?);
-    let (servers, tasks, stop_roles, under_way) = Default::default();
+    let (servers, loops, stop_roles, under_way) = Default::default();
+    let tasks = Tasks::default();
     let mut running = Running {
         public: None,
         local: None,
         certificate: None,
         admin_key,
         servers,
-        tasks,
+        loops,
+        tasks: tasks.clone(),
         roles: None,
         stop_roles,
         under_way,
         store: Some(store),
     };
     let Some(public) = &config.public else {
-        let wiring = Wiring::new(config, retrying, Connections::new(CONNECTIONS), None, None);
+        let wiring = Wiring::new(config, retrying, Connections::new(CONNECTIONS), None, None, tasks);
         serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
         if wiring.config.control_plane() != ControlPlane::Detached {
-            running.tasks = wiring.run();
+            running.loops = wiring.run();
         }
         return Ok(running);
     };
@@ -240,7 +248,8 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     running.public = Some(address);
     let (sha256, certificate) = (tls.fingerprint.clone(), tls.certificate.clone());
     let has_standby = is_elected || !config.rqlite.is_empty();
-    let site = Site::new(Arc::clone(&config), Arc::clone(&registry), tls, address.port(), has_standby)?;
+    let site =
+        Site::new(Arc::clone(&config), Arc::clone(&registry), tls, address.port(), has_standby, tasks)?;
     let is_waiting = is_elected || outage.is_some();
     match (site.fallback.clone().filter(|_| is_waiting), outage) {
         (Some((standby, _)), Some(error)) if !standby.is_usable() => return Err(error),
@@ -256,11 +265,13 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
             serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
             site.prepare_to_lead(&registry);
             running.add(site.serve(&wiring, socket, true)?);
-            running.tasks = site.run(&wiring);
+            running.loops = site.run(&wiring);
         }
     }
     if let Some((standby, _)) = site.fallback {
-        running.tasks.push(spawn(standby.run(registry, Arc::clone(&site.identity.certificates))));
+        let certificates = Arc::clone(&site.identity.certificates);
+        let refresh = move || standby.clone().run(registry.clone(), certificates.clone());
+        running.loops.push(site.tasks.forever("standby", refresh));
     }
     tracing::info!(%address, sha256, certificate = %certificate.display(), "serving operators and nodes");
     Ok(running)
@@ -275,7 +286,7 @@ fn serve_local(
     let Some(address) = wiring.config.local else { return Ok(local) };
     let socket = listener::bind(address)?;
     let address = socket.local_addr().map_err(StartError::Serve)?;
-    let data = web::Data::from(Arc::clone(&local));
+    let (data, tasks) = (web::Data::from(Arc::clone(&local)), web::Data::new(running.tasks.clone()));
     let connections = Connections::new(LOCAL_CONNECTIONS);
     let terms = Terms { connections, tls: None, signals: true, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
@@ -283,6 +294,7 @@ fn serve_local(
             .wrap(api::headers())
             .wrap(from_fn(orama_http::hold_body))
             .app_data(data.clone())
+            .app_data(tasks.clone())
             .configure(api::local)
     })
     .map_err(StartError::Serve)?;

@@ -2,16 +2,17 @@
 //! receives just the ones it uses.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix_web::dev::Extensions;
-use actix_web::rt::spawn;
 use actix_web::web::{Data, ServiceConfig};
 use orama_http::Connections;
+use orama_runtime::Tasks;
 use tokio::task::JoinHandle;
 
 use crate::clients::agents::Agents;
 use crate::clients::mesh::MeshControl;
-use crate::config::Config;
+use crate::config::{Config, ControlPlane};
 use crate::controllers::Wake;
 use crate::controllers::alarms::Alarms;
 use crate::controllers::audit::AuditLog;
@@ -33,6 +34,9 @@ use crate::controllers::standby::Standby;
 use crate::controllers::statements::Statements;
 use crate::registry::Registry;
 
+const TASKS_ALARM: &str = "gateway-tasks";
+const CHECK_TASKS_EVERY: Duration = Duration::from_secs(1);
+
 pub struct Wiring {
     pub config: Arc<Config>,
     pub registry: Arc<Registry>,
@@ -47,10 +51,12 @@ pub struct Wiring {
     counters: Arc<Counters>,
     enrollment: Arc<Enrollment>,
     membership: Arc<Membership>,
+    named_alarms: Arc<NamedAlarms>,
     notifier: Arc<Notifier>,
     rollouts: Arc<Rollouts>,
     rotations: Arc<Rotations>,
     statements: Arc<Statements>,
+    tasks: Tasks,
 }
 
 impl Wiring {
@@ -62,6 +68,7 @@ impl Wiring {
         connections: Arc<Connections>,
         identity: Option<Arc<Identity>>,
         standby: Option<Arc<Standby>>,
+        tasks: Tasks,
     ) -> Self {
         let (plane, overlay, own) = (config.control_plane(), config.overlay, config.overlay.address);
         let mesh = config.mesh.as_ref().map(|mesh| orama_mesh::control::Client::new(&mesh.control));
@@ -120,11 +127,13 @@ impl Wiring {
             budget,
             counters,
             enrollment: Arc::new(enrollment.with_standby(standby)),
-            membership: Arc::new(membership.with_alarms(named_alarms)),
+            membership: Arc::new(membership.with_alarms(named_alarms.clone())),
+            named_alarms,
             notifier: Arc::new(notifier),
             rollouts,
             rotations: Arc::new(rotations),
             statements,
+            tasks,
         }
     }
 
@@ -136,6 +145,7 @@ impl Wiring {
             .app_data(Data::new(self.operators(identity)))
             .app_data(Data::from(config.clone()))
             .app_data(Data::new(forwarders))
+            .app_data(Data::new(self.tasks.clone()))
             .app_data(Data::from(identity.clone()))
             .app_data(Data::from(registry.clone()))
             .app_data(Data::from(self.alarms.clone()))
@@ -169,17 +179,39 @@ impl Wiring {
 
     /// Starts the background loops. Only the gateway that leads a cluster runs them.
     pub fn run(&self) -> Vec<JoinHandle<()>> {
-        let agents = || Agents::new(&self.config);
-        vec![
-            spawn(self.alarms.clone().run()),
-            spawn(self.enrollment.clone().run()),
-            spawn(self.notifier.clone().run(agents())),
-            spawn(self.audit.clone().run(agents())),
-            spawn(self.rollouts.clone().run(agents())),
-            spawn(self.membership.clone().run(agents())),
-            spawn(self.statements.clone().run(agents())),
-            spawn(self.rotations.clone().run(agents())),
-            spawn(self.backup_jobs.clone().run(agents())),
-        ]
+        let mut loops = vec![
+            self.supervise("alarms", &self.alarms, |alarms, _| alarms.run()),
+            self.supervise("enrollment", &self.enrollment, |enrollment, _| enrollment.run()),
+            self.supervise("notifier", &self.notifier, Notifier::run),
+            self.supervise("audit", &self.audit, AuditLog::run),
+            self.supervise("rollout", &self.rollouts, Rollouts::run),
+            self.supervise("membership", &self.membership, Membership::run),
+            self.supervise("statements", &self.statements, Statements::run),
+            self.supervise("backup", &self.backup_jobs, BackupJobs::run),
+        ];
+        if self.config.control_plane() == ControlPlane::SelfHosted {
+            loops.push(self.supervise("rotation", &self.rotations, Rotations::run));
+        }
+        let (tasks, alarms) = (self.tasks.clone(), self.named_alarms.clone());
+        loops.push(self.tasks.forever("task-alarm", async move || {
+            loop {
+                match tasks.failing() {
+                    Some(what) => alarms.set(TASKS_ALARM, &format!("{what}; read the gateway's log")),
+                    None => alarms.clear(TASKS_ALARM),
+                }
+                tokio::time::sleep(CHECK_TASKS_EVERY).await;
+            }
+        }));
+        loops
+    }
+
+    fn supervise<C: 'static, F: Future<Output = ()> + 'static>(
+        &self,
+        name: &str,
+        controller: &Arc<C>,
+        run: fn(Arc<C>, Agents) -> F,
+    ) -> JoinHandle<()> {
+        let (controller, config) = (Arc::clone(controller), Arc::clone(&self.config));
+        self.tasks.forever(name, move || run(Arc::clone(&controller), Agents::new(&config)))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::agent::HealthReport;
+use orama_runtime::Tasks;
 use tokio::sync::watch;
 
 use super::{ApiError, request};
@@ -61,6 +62,11 @@ pub async fn ready(local: web::Data<Local>) -> HttpResponse {
         }
     };
     HttpResponse::ServiceUnavailable().content_type("text/plain").body(why)
+}
+
+/// For the agent's doctor and metrics.
+pub async fn tasks(tasks: web::Data<Tasks>) -> HttpResponse {
+    HttpResponse::Ok().json(tasks.report())
 }
 
 pub async fn alive() -> HttpResponse {

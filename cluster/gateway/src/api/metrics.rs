@@ -4,6 +4,7 @@ use actix_web::{HttpResponse, web};
 use orama_protocol::gateway::{FleetReport, NodeReport};
 use orama_protocol::states::{Keeper, NodePhase, NodeRole};
 use orama_protocol::troubles::{self, Kind};
+use orama_runtime::Tasks;
 
 use super::ApiError;
 use super::request::NoQuery;
@@ -35,11 +36,13 @@ pub async fn of_fleet(
     fleet: web::Data<Fleet>,
     counters: web::Data<Counters>,
     agents: web::Data<Agents>,
+    tasks: web::Data<Tasks>,
 ) -> Result<HttpResponse, ApiError> {
     let report = fleet.report(&agents).await?;
+    let tasks = orama_runtime::metrics("orama_gateway_task", &[("gateway", tasks.report())]);
     Ok(HttpResponse::Ok()
         .content_type("text/plain; version=0.0.4; charset=utf-8")
-        .body(render(&report) + &counters.render()))
+        .body(render(&report) + &counters.render() + &tasks))
 }
 
 fn render(report: &FleetReport) -> String {

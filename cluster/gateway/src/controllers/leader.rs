@@ -100,6 +100,7 @@ impl Seen {
     }
 }
 
+#[derive(Clone)]
 pub struct Election {
     pub registry: Arc<Registry>,
     /// This node's mesh address, and the public port of all gateways.

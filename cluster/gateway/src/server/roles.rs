@@ -7,15 +7,16 @@
 //! ```
 //! Whenever it does not lead, a connection is forwarded to the leader or, if none takes it, served by the standby.
 
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::net::{SocketAddrV4, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actix_web::dev::ServerHandle;
-use actix_web::rt::spawn;
 use futures_util::future::LocalBoxFuture;
+use orama_runtime::{Ending, Intensity, Policy, Task, spawn};
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, Semaphore, watch};
@@ -37,6 +38,17 @@ const FORWARDED_MAX: usize = 256;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Between two attempts to prepare the registry. One that is full or damaged refuses at once.
 const PREPARE_PAUSE: Duration = Duration::from_millis(500);
+/// A leader with a failing loop waits this long after releasing the lease, so that another gateway takes it.
+const RESIGN_PAUSE: Duration = Duration::from_secs(3);
+/// It resigns at most this often. A fault that all gateways share must not take the API away from the operator.
+const RESIGN_EVERY: Duration = Duration::from_secs(600);
+const CHECK_TASKS_EVERY: Duration = Duration::from_millis(500);
+/// If the cycle itself keeps failing, the gateway exits, and is restarted as a whole.
+const CYCLE_POLICY: Policy = Policy {
+    ending: Ending::Finished,
+    intensity: Intensity { restarts: 5, within: Duration::from_secs(60) },
+    gives_up: true,
+};
 
 pub struct Roles {
     pub site: Site,
@@ -64,8 +76,16 @@ struct Term {
     store: Arc<Retrying>,
     fence: Option<Arc<Fence>>,
     server: ServerHandle,
-    served: JoinHandle<std::io::Result<()>>,
     loops: actix_rt::Arbiter,
+}
+
+/// What outlives a restart of the cycle.
+#[derive(Default)]
+struct Terms {
+    current: Cell<Option<Term>>,
+    /// This gateway does not take the lease until the step-down has finished.
+    stepping_down: RefCell<Option<JoinHandle<()>>>,
+    resigned: Cell<Option<Instant>>,
 }
 
 impl Roles {
@@ -76,15 +96,22 @@ impl Roles {
         let mut interrupted = signal(SignalKind::interrupt()).map_err(StartError::Serve)?;
         let own = SocketAddrV4::new(self.site.config.overlay.address, self.site.port);
         let election = self.is_elected.then(|| Election { registry: Arc::clone(&self.site.registry), own });
-        Ok(spawn(async move {
-            let mut term = None;
+        let task = self.site.tasks.add(Task::new("leader-lease", CYCLE_POLICY));
+        Ok(spawn("roles", async move {
+            let (terms, ended) = (Terms::default(), Cell::new(Ok(())));
+            let cycle = || async {
+                ended.set(self.cycle(&front, election.as_ref(), &terms).await.map(|never| match never {}));
+            };
             let outcome = tokio::select! {
-                failure = self.cycle(&front, election.as_ref(), &mut term) => failure.map(|never| match never {}),
+                supervised = task.supervise(cycle) => match supervised {
+                    Ok(()) => ended.replace(Ok(())),
+                    Err(gave_up) => Err(StartError::Serve(std::io::Error::other(gave_up))),
+                },
                 () = stop.notified() => Ok(()),
                 _ = terminated.recv() => Ok(()),
                 _ = interrupted.recv() => Ok(()),
             };
-            if let Some(term) = term {
+            if let Some(term) = terms.current.take() {
                 self.role.send_replace(Role::Alone);
                 self.meanwhile(&front, term.end()).await;
                 if let Some(election) = election {
@@ -117,16 +144,19 @@ impl Roles {
         &self,
         front: &Front,
         election: Option<&Election>,
-        current: &mut Option<Term>,
+        terms: &Terms,
     ) -> Result<Infallible, StartError> {
+        // A panic may have left a term behind.
+        self.step_down(terms, None);
         let (config, sql) = (Arc::clone(&self.site.config), Arc::clone(&self.sql));
         self.meanwhile(front, self.insist(move || prepare(&config, Arc::clone(&sql)).map(drop))).await?;
-        let mut former: Option<JoinHandle<()>> = None;
         loop {
             let ready = async {
                 if let Some(election) = election {
                     election
-                        .acquire(&self.role, || former.as_ref().is_none_or(JoinHandle::is_finished))
+                        .acquire(&self.role, || {
+                            terms.stepping_down.borrow().as_ref().is_none_or(JoinHandle::is_finished)
+                        })
                         .await;
                     self.reseal().await?;
                 }
@@ -141,19 +171,47 @@ impl Roles {
                     .map_err(StartError::from)
             };
             self.meanwhile(front, ready).await?;
-            let term = current.insert(self.lead()?);
+            let served = self.lead(terms)?;
             let lost = async {
                 let Some(election) = election else { return std::future::pending().await };
                 election.keep(&self.role).await
             };
-            let why = tokio::select! { why = lost => why, _ = &mut term.served => "the listener failed" };
+            let (why, resigns) = tokio::select! {
+                why = lost => (why.to_owned(), None),
+                _ = served => ("the listener failed".to_owned(), None),
+                why = self.failing(terms), if election.is_some() => (why, election.cloned()),
+            };
             tracing::warn!("{why}: stepping down");
-            // The term's server ends before a call to the registry gives up: requests that wait for one go on without it.
-            self.standby.set_outage(true);
-            self.role.send_replace(Role::Alone);
-            self.local.report_to(&self.degraded.fleet);
-            former = current.take().map(|term| self.under_way.spawn(term.step_down()));
+            self.step_down(terms, resigns);
         }
+    }
+
+    /// Returns when a loop keeps failing and this gateway should let another one lead.
+    async fn failing(&self, terms: &Terms) -> String {
+        loop {
+            sleep(CHECK_TASKS_EVERY).await;
+            let may_resign = terms.resigned.get().is_none_or(|at| orama_runtime::elapsed(at) >= RESIGN_EVERY);
+            if let Some(why) = self.site.tasks.failing().filter(|_| may_resign) {
+                terms.resigned.set(Some(orama_runtime::now()));
+                return why;
+            }
+        }
+    }
+
+    /// Ends the current term, if there is one. With `resigns`, the lease is then left to the other gateways.
+    fn step_down(&self, terms: &Terms, resigns: Option<Election>) {
+        let Some(term) = terms.current.take() else { return };
+        // The term's server ends before a call to the registry gives up: requests that wait for one go on without it.
+        self.standby.set_outage(true);
+        self.role.send_replace(Role::Alone);
+        self.local.report_to(&self.degraded.fleet);
+        terms.stepping_down.replace(Some(self.under_way.spawn(async move {
+            term.step_down().await;
+            if let Some(election) = resigns {
+                election.release().await;
+                sleep(RESIGN_PAUSE).await;
+            }
+        })));
     }
 
     /// Before every term, since a recovery can take the registry back to before a rotation.
@@ -179,7 +237,10 @@ impl Roles {
     ) -> Result<(), StartError> {
         let (work, mut logged) = (Arc::new(work), String::new());
         loop {
-            let Err(error) = work.blocking(|work| work()).await else { return Ok(()) };
+            // In a task of its own a panic is an error, so the standby keeps serving.
+            let work = Arc::clone(&work);
+            let done = spawn("registry", async move { work.blocking(|work| work()).await }).await;
+            let Err(error) = done.map_err(|error| StartError::Serve(error.into()))? else { return Ok(()) };
             // The operator needs status and logs also when the registry is damaged.
             let can_wait = error.is_outage() || (error.of_registry().is_some() && self.standby.is_usable());
             if !can_wait {
@@ -193,7 +254,8 @@ impl Roles {
         }
     }
 
-    fn lead(&self) -> Result<Term, StartError> {
+    /// Begins a term, and returns the task of its listener.
+    fn lead(&self, terms: &Terms) -> Result<JoinHandle<std::io::Result<()>>, StartError> {
         let config = &self.site.config;
         let store = Arc::new(Retrying::new(Arc::clone(&self.sql)));
         let fence = self.is_elected.then(|| Fence::new(store.clone(), config.overlay.address));
@@ -208,7 +270,8 @@ impl Roles {
         let loops = actix_rt::Arbiter::new();
         loops.spawn_fn(move || drop(site.run(&wiring)));
         self.role.send_replace(Role::Leading);
-        Ok(Term { store, fence, server: server.handle(), served: spawn(server), loops })
+        terms.current.set(Some(Term { store, fence, server: server.handle(), loops }));
+        Ok(spawn("listener", server))
     }
 
     /// Accepts connections until `work` is done. Those that were accepted go on.

@@ -9,9 +9,9 @@ use actix_service::ServiceFactory;
 use actix_web::body::BoxBody;
 use actix_web::dev::{Server, ServiceRequest, ServiceResponse};
 use actix_web::middleware::from_fn;
-use actix_web::rt::spawn;
 use actix_web::{App, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_runtime::Tasks;
 use rustls::ServerConfig;
 use tokio::task::JoinHandle;
 
@@ -35,6 +35,7 @@ pub struct Site {
     pub identity: Arc<Identity>,
     pub connections: Arc<Connections>,
     pub port: u16,
+    pub tasks: Tasks,
     /// Neither fenced nor waiting for an outage to end.
     pub registry: Arc<Registry>,
     /// The standby, and the controllers on its copy. None where the registry cannot lose quorum.
@@ -48,6 +49,7 @@ impl Site {
         tls: Tls,
         port: u16,
         has_standby: bool,
+        tasks: Tasks,
     ) -> Result<Self, StartError> {
         let (connections, identity) = (Connections::new(CONNECTIONS), tls.identity);
         let mut fallback = None;
@@ -56,18 +58,25 @@ impl Site {
             let own = (config.control_plane() == ControlPlane::SelfHosted).then_some(config.overlay.address);
             let standby = Arc::new(Standby::open(copy, config.data_folder(), own));
             let (copy, identity) = (standby.copy.clone(), Some(identity.clone()));
-            let wiring =
-                Wiring::new(config.clone(), copy, connections.clone(), identity, Some(standby.clone()));
+            let wiring = Wiring::new(
+                config.clone(),
+                copy,
+                connections.clone(),
+                identity,
+                Some(standby.clone()),
+                tasks.clone(),
+            );
             fallback = Some((standby, Arc::new(wiring)));
         }
-        Ok(Self { config, tls: tls.config, identity, connections, port, registry, fallback })
+        Ok(Self { config, tls: tls.config, identity, connections, port, tasks, registry, fallback })
     }
 
     /// New controllers for a leader.
     pub fn wiring(&self, registry: Arc<Registry>) -> Arc<Wiring> {
         let identity = Some(self.identity.clone());
         let standby = self.fallback.as_ref().map(|(standby, _)| standby.clone());
-        Arc::new(Wiring::new(self.config.clone(), registry, self.connections.clone(), identity, standby))
+        let (connections, tasks) = (self.connections.clone(), self.tasks.clone());
+        Arc::new(Wiring::new(self.config.clone(), registry, connections, identity, standby, tasks))
     }
 
     /// For a gateway that has just reached the registry. Blocks.
@@ -88,11 +97,13 @@ impl Site {
 
     /// Starts a leader's background loops on this thread.
     pub fn run(&self, wiring: &Wiring) -> Vec<JoinHandle<()>> {
-        let mut tasks = vec![spawn(acme::renew(wiring.registry.clone(), self.identity.certificates.clone()))];
+        let (registry, certificates) = (wiring.registry.clone(), self.identity.certificates.clone());
+        let renew = move || acme::renew(registry.clone(), certificates.clone());
+        let mut loops = vec![self.tasks.forever("certificates", renew)];
         if self.config.control_plane() != ControlPlane::Detached {
-            tasks.extend(wiring.run());
+            loops.extend(wiring.run());
         }
-        tasks
+        loops
     }
 
     /// Starts a leader's server.

@@ -1,13 +1,15 @@
 //! The listeners of a worker's gateway, which only forwards. It opens no store and writes no file.
 
 use std::net::{SocketAddr, SocketAddrV4};
+use std::sync::Arc;
 
 use actix_web::middleware::from_fn;
-use actix_web::rt::spawn;
 use actix_web::{App, HttpResponse, web};
 use orama_http::{Connections, Terms};
+use orama_runtime::{TASKS_PATH, Tasks};
 
 use super::{LOCAL_CONNECTIONS, Running, StartError};
+use crate::api;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::leader::{UnderWay, Worker};
 use crate::listener;
@@ -30,16 +32,19 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
         orama_http::prepare(&public)?;
         public.set_nonblocking(true)?;
         let address = public.local_addr()?;
-        let public = tokio::net::TcpListener::from_std(public)?;
+        let public = Arc::new(tokio::net::TcpListener::from_std(public)?);
         let worker = Worker::new(SocketAddrV4::new(config.overlay.address, address.port()), HOSTS.into());
-        let under_way = UnderWay::default();
+        let (under_way, tasks) = (UnderWay::default(), Tasks::default());
+        let (connections, counted) = (Connections::new(CONNECTIONS), under_way.clone());
+        let forward = move || worker.clone().run(public.clone(), connections.clone(), counted.clone());
         let mut running = Running {
             public: Some(address),
             local: Some(local.local_addr()?),
             certificate: None,
             admin_key: None,
             servers: Vec::new(),
-            tasks: vec![spawn(worker.run(public, Connections::new(CONNECTIONS), under_way.clone()))],
+            loops: vec![tasks.forever("forwarding", forward)],
+            tasks: tasks.clone(),
             under_way,
             store: None,
             roles: None,
@@ -48,8 +53,12 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
         let connections = Connections::new(LOCAL_CONNECTIONS);
         let terms = Terms { connections, tls: None, signals: true, blocking_threads: 1 };
         // Ready even without a control plane, which is not this node's fault. Health reports have no reader here.
-        running.add(orama_http::serve(local, terms, || {
-            App::new().wrap(from_fn(orama_http::hold_body)).default_service(web::to(HttpResponse::Ok))
+        running.add(orama_http::serve(local, terms, move || {
+            App::new()
+                .wrap(from_fn(orama_http::hold_body))
+                .app_data(web::Data::new(tasks.clone()))
+                .route(TASKS_PATH, web::get().to(api::tasks))
+                .default_service(web::to(HttpResponse::Ok))
         })?);
         tracing::info!(%address, "this node is a worker: forwarding to the control plane");
         Ok(running)

@@ -4,6 +4,7 @@
 mod cases;
 mod cluster;
 mod enrollment;
+mod loops;
 mod store;
 
 use std::collections::BTreeSet;

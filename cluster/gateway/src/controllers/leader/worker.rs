@@ -1,6 +1,7 @@
 //! What a worker's gateway does: it has no key and no registry, and passes each connection, still encrypted, to a
 //! control-plane node. That node serves it or forwards it to the leader.
 
+use std::borrow::Borrow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -48,12 +49,12 @@ impl Worker {
     /// Never returns.
     pub async fn run(
         self: Arc<Self>,
-        listener: TcpListener,
+        listener: impl Borrow<TcpListener>,
         connections: Arc<Connections>,
         under_way: UnderWay,
     ) {
         loop {
-            let (caller, peer) = match listener.accept().await {
+            let (caller, peer) = match listener.borrow().accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
