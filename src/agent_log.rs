@@ -122,7 +122,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         event.record(&mut text);
         let level = *event.metadata().level();
         let target = event.metadata().target();
-        let stamp = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ");
+        let stamp = orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ");
         let message = text.finish();
         self.log.push(format!("{stamp} [{:.3}] {level} {target}: {message}", uptime_seconds()));
         if level <= Level::WARN {

@@ -122,7 +122,7 @@ impl Clock {
 
     fn floor_offset(&self) -> f64 {
         let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        seconds(self.floor) - seconds(SystemTime::now())
+        seconds(self.floor) - seconds(orama_runtime::system_time())
     }
 
     fn correct(&self, offsets: Vec<f64>) -> Result<String, ClockError> {

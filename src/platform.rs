@@ -168,7 +168,7 @@ pub fn bring_up_uplink(
                 None => facts.clear_alarm(OVERLAP_ALARM),
             }
             let (mesh, mtu) = (Arc::clone(&mesh), lease.mtu);
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || mesh.fit(mtu)).await {
+            if let Ok(Err(error)) = orama_runtime::blocking(move || mesh.fit(mtu)).await {
                 tracing::warn!("{error}");
             }
         }

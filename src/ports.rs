@@ -40,7 +40,7 @@ impl Console for Screen {
         self.terminal.print(text);
         self.log.push(format!(
             "{} [{:.3}] {text}",
-            jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ"),
+            orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ"),
             uptime_seconds()
         ));
     }

@@ -63,7 +63,7 @@ impl Queue {
             if self.bytes < QUEUE_BYTES || (service == AGENT && self.bytes < 2 * QUEUE_BYTES) {
                 let text = plain(&String::from_utf8_lossy(begun.trim_ascii_end())).replace('\t', " ");
                 self.bytes += text.len() + OVERHEAD_BYTES;
-                self.lines.push(Line { at: Timestamp::now(), service: service.into(), text });
+                self.lines.push(Line { at: orama_runtime::timestamp(), service: service.into(), text });
             } else {
                 self.dropped += 1;
             }
@@ -74,7 +74,7 @@ impl Queue {
     fn take(&mut self) -> Vec<Line> {
         if self.dropped > 0 {
             let text = format!("{} lines were not shipped: `orama node logs` may have them", self.dropped);
-            self.lines.push(Line { at: Timestamp::now(), service: AGENT.into(), text });
+            self.lines.push(Line { at: orama_runtime::timestamp(), service: AGENT.into(), text });
         }
         (self.bytes, self.dropped) = (0, 0);
         std::mem::take(&mut self.lines)

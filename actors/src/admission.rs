@@ -1,8 +1,6 @@
 //! Whom a node takes as a peer, and whom it lets go, where the owner's wallet says so for each node of the cluster: no gateway, and nobody
 //! who took one over, lets a machine in or has one erased.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use orama_config::statement::Authority;
 use orama_mesh::{PeerConfig, PublicKey};
 use orama_protocol::checkpoint::{Checkpoint, INVITE_SECONDS_MAX, REMEMBERED_MAX};
@@ -83,7 +81,7 @@ impl Door {
     /// may exist for its id stay void.
     pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = orama_runtime::unix_seconds();
         let excess = self.dismissed.len().saturating_sub(PEERS_MAX);
         for Dismissed { node_id, public_key, .. } in self.dismissed.drain(..excess) {
             if self.removed.machines() < REMEMBERED_MAX && !self.removed.covers(&node_id, &public_key) {

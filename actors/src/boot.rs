@@ -230,7 +230,7 @@ impl Handler<Leave> for BootActor {
         let mark = async move {
             // A node whose record cannot be read leaves all the same, and says what it could not do.
             let _ = tokio::time::timeout(OPEN_LIMIT, until_answered(|| custody.ask(UntilOpen))).await;
-            tokio::task::spawn_blocking(move || volume.mark_leaving()).await
+            orama_runtime::blocking(move || volume.mark_leaving()).await
         };
         let marked = mark.into_actor(self).map(|marked, actor, context| {
             let problem = match marked {

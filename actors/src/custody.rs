@@ -197,7 +197,7 @@ impl CustodyActor {
             console,
             settings,
             sweep_pause: SWEEP_PAUSE,
-            started: Instant::now(),
+            started: orama_runtime::now(),
             open: None,
             opened: Arc::default(),
             address_rounds: 0,
@@ -210,7 +210,7 @@ impl CustodyActor {
     }
 
     fn now(&self) -> Duration {
-        self.started.elapsed()
+        orama_runtime::elapsed(self.started)
     }
 
     /// Waits for the volume to be open, or not any more.
@@ -313,7 +313,7 @@ impl CustodyActor {
             let (Some(open), Ok(Ok(status))) = (actor.open.as_mut(), status) else { return };
             open.seat_committee(actor.links.facts.settings().guardian.committee);
             let mut heard = presence::heard(&status);
-            open.signs.strike_mute(&mut heard, Instant::now());
+            open.signs.strike_mute(&mut heard, orama_runtime::now());
             let members = open.last_heard.members(&open.candidates, &heard, now);
             actor.feed(Event::Members(members), context);
         }));
@@ -416,7 +416,7 @@ impl CustodyActor {
                 if let Some(custody) = open.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().clone())
                     && generation % PRUNE_EVERY == 0
                 {
-                    actix::spawn(asker.clone().prune(guardian.clone(), custody));
+                    orama_runtime::spawn("prune-shares", asker.clone().prune(guardian.clone(), custody));
                 }
                 self.answered(context, async move {
                     let answer = match envelope {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, SpawnHandle, WrapFuture};
 use actix_web::dev::ServerHandle;
 use ipnet::Ipv4Net;
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use orama_mesh::{MESH_NETWORK, PrivateKey, WgConfig};
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeMessage, RegistrationCode};
@@ -210,7 +210,7 @@ impl EnrollActor {
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
-        let jitter = getrandom::u32().unwrap_or(0);
+        let jitter = orama_runtime::jitter();
         let (state, actions) = machine::step(self.state, event, jitter);
         self.state = state;
         if before != state.phase {
@@ -242,7 +242,7 @@ impl EnrollActor {
 
     /// Gives the network a moment, so that the console can say where the code is shown.
     fn open(&mut self, asked: Instant, context: &mut Context<Self>) {
-        if (self.settings.addresses)().is_empty() && asked.elapsed() < ADDRESS_WAIT {
+        if (self.settings.addresses)().is_empty() && orama_runtime::elapsed(asked) < ADDRESS_WAIT {
             context.run_later(ADDRESS_LOOK, move |actor, context| actor.open(asked, context));
         } else {
             self.apply(Event::Open, context);
@@ -261,7 +261,7 @@ impl EnrollActor {
                 return;
             }
         };
-        let until = Timestamp::now()
+        let until = orama_runtime::timestamp()
             + SignedDuration::try_from(code::LIFETIME).unwrap_or(SignedDuration::from_hours(1));
         let shown = RegistrationCode {
             code,
@@ -318,7 +318,7 @@ impl EnrollActor {
         match page::serve(self.settings.listen, page) {
             Ok((_, handle, server)) => {
                 self.server = Some(handle);
-                actix_rt::spawn(server);
+                orama_runtime::spawn("enrollment-server", server);
             }
             Err(error) => {
                 tracing::warn!("cannot listen on {}: {error}", self.settings.listen);
@@ -477,7 +477,7 @@ impl Actor for EnrollActor {
     fn stopped(&mut self, _: &mut Self::Context) {
         if let Some(server) = self.server.take() {
             // A panic ends here: the next generation must be able to bind the port.
-            actix_rt::spawn(async move { server.stop(false).await });
+            orama_runtime::spawn("enrollment-stop", async move { server.stop(false).await });
         }
     }
 }
@@ -486,7 +486,7 @@ impl Handler<OpenEnrollment> for EnrollActor {
     type Result = ();
 
     fn handle(&mut self, _: OpenEnrollment, context: &mut Self::Context) {
-        self.open(Instant::now(), context);
+        self.open(orama_runtime::now(), context);
     }
 }
 

@@ -248,7 +248,7 @@ impl Facts {
     /// Who keeps the volume key, once the record was found genuine, and the revision of the list of peers.
     pub fn custody(&self) -> Option<(CustodyStatus, u64)> {
         let fact = lock(&self.0.custody).clone()?;
-        let now = Instant::now();
+        let now = orama_runtime::now();
         let next_try_seconds = fact.next_try.map(|at| at.saturating_duration_since(now).as_secs());
         Some((CustodyStatus { next_try_seconds, ..fact.status }, fact.peers_revision))
     }
@@ -275,12 +275,12 @@ impl Facts {
 
     /// Whether the node was enrolled in this boot, and at most this long ago.
     pub fn enrolled_within(&self, limit: Duration) -> bool {
-        self.0.enrolled_at.get().is_some_and(|at| at.elapsed() <= limit)
+        self.0.enrolled_at.get().is_some_and(|at| orama_runtime::elapsed(at) <= limit)
     }
 
     /// Written by the unlock actor, once.
     pub fn set_enrolled_now(&self) {
-        self.0.enrolled_at.get_or_init(Instant::now);
+        self.0.enrolled_at.get_or_init(orama_runtime::now);
     }
 
     /// Mesh addresses of the peers that node and recovery files connect as. Written by the unlock actor.
@@ -299,7 +299,7 @@ impl Facts {
         let runs = lock(&self.0.runs);
         for (name, status) in &mut services {
             let run = runs.get(name).filter(|run| run.step.is_none());
-            status.uptime_seconds = run.map(|run| run.since.elapsed().as_secs());
+            status.uptime_seconds = run.map(|run| orama_runtime::elapsed(run.since).as_secs());
             status.refusals = self.0.refusals.total(name);
             status.revision = self.active(name).and_then(|active| active.revision);
         }

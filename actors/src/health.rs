@@ -58,10 +58,10 @@ impl HealthActor {
         Some(HealthReport {
             node_id: node.identity?.node_id,
             version: self.version.clone(),
-            uptime_seconds: self.started.elapsed().as_secs(),
+            uptime_seconds: orama_runtime::elapsed(self.started).as_secs(),
             healthy: services.values().all(|healthy| *healthy),
             services,
-            timestamp: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
+            timestamp: orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         })
     }
 

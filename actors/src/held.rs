@@ -157,7 +157,7 @@ impl HeldShares {
             return Ok(look(kept.held.as_deref()));
         }
         let volume = Arc::clone(&self.0.volume);
-        let read = tokio::task::spawn_blocking(move || volume.read_held()).await;
+        let read = orama_runtime::blocking(move || volume.read_held()).await;
         let read = read.map_err(|_| HeldProblem::Panicked)?.map_err(HeldProblem::Read)?;
         let held = read.map(|(held, _)| Arc::new(held));
         let seen = look(held.as_deref());
@@ -263,7 +263,7 @@ impl HeldShares {
     /// The token that operators present is made from the agent's own; its digest must be known at the next boot too.
     async fn know_operators(&self) -> Result<(), HeldProblem> {
         let volume = Arc::clone(&self.0.volume);
-        let digest = tokio::task::spawn_blocking(move || {
+        let digest = orama_runtime::blocking(move || {
             crate::secrets::agent_token(volume.root()).map(|token| token.operator_sha256())
         });
         let digest = digest.await.map_err(|_| HeldProblem::Panicked)?.map_err(HeldProblem::Files)?;

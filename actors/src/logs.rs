@@ -88,8 +88,11 @@ impl Logs {
         let mut file = lock(file);
         let unfinished = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|_| file.in_line);
         let (rest, lines) = bytes.split_at(unfinished.map_or(0, <[u8]>::len));
-        let stamp =
-            if lines.is_empty() { String::new() } else { format!("{STAMP}{:.3} ", jiff::Timestamp::now()) };
+        let stamp = if lines.is_empty() {
+            String::new()
+        } else {
+            format!("{STAMP}{:.3} ", orama_runtime::timestamp())
+        };
         file.append(&[rest, stamp.as_bytes(), lines].concat())
     }
 
@@ -152,7 +155,7 @@ impl Logs {
     /// The same on a thread that may block. A line that cannot be written is dropped, as the service's own output is.
     pub async fn note_soon(&self, service: &str, text: &'static str) {
         let (logs, service) = (self.clone(), service.to_owned());
-        let _ = tokio::task::spawn_blocking(move || logs.note(&service, text)).await;
+        let _ = orama_runtime::blocking(move || logs.note(&service, text)).await;
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) struct RoundRobin(usize);
 
 impl RoundRobin {
     pub fn new() -> Self {
-        Self(getrandom::u32().unwrap_or(0) as usize)
+        Self(orama_runtime::jitter() as usize)
     }
 
     /// The next `count` of `peers`, each at most once.

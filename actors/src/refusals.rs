@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use jiff::Timestamp;
 use nix::errno::Errno;
 use orama_policy::{Call, Consequence, Observed, Policy, Verdict, patch};
 use orama_protocol::refusals::{Refusal, Refusals};
@@ -90,7 +89,7 @@ impl RefusalBook {
     /// Called on the watcher's thread for every refused call, before the caller is answered or killed. Never waits.
     pub fn record(&self, service: &str, call: Call, action: Consequence) {
         let mut ledger = lock(&self.0.ledger);
-        let news = ledger.record(service, call, action, Timestamp::now());
+        let news = ledger.record(service, call, action, orama_runtime::timestamp());
         let text = match (news, ledger.page(service)) {
             (News::NewKind, Some(page)) => page.kinds().last().map(|kind| self.describe(service, kind)),
             (News::Full, _) => Some(
@@ -225,7 +224,7 @@ async fn announce(news: &mut mpsc::UnboundedReceiver<Line>, logs: &Logs) {
             tracing::warn!(service, "{text}");
         }
         let (logs, name) = (logs.clone(), service.clone());
-        match tokio::task::spawn_blocking(move || logs.note(&name, &text)).await {
+        match orama_runtime::blocking(move || logs.note(&name, &text)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(service, "cannot write to the service's log: {error}"),
             Err(error) => tracing::warn!(service, "cannot write to the service's log: {error}"),

@@ -35,7 +35,7 @@ impl Run {
         Self {
             child: Arc::from(child),
             step,
-            since: Instant::now(),
+            since: orama_runtime::now(),
             ready: Arc::new(AtomicBool::new(false)),
             output,
             before,

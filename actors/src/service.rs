@@ -137,7 +137,7 @@ impl ServiceActor {
             links: links.into(),
             launch,
             console,
-            started: Instant::now(),
+            started: orama_runtime::now(),
             state: State::default(),
             run: None,
             readiness_probe: None,
@@ -159,9 +159,9 @@ impl ServiceActor {
         }
         self.follow_profile(&event);
         // Even a failed random number is only jitter lost.
-        let jitter = getrandom::u32().unwrap_or(0);
+        let jitter = orama_runtime::jitter();
         let (state, actions) =
-            machine::step(&self.plan.rules, &self.state, event, self.started.elapsed(), jitter);
+            machine::step(&self.plan.rules, &self.state, event, orama_runtime::elapsed(self.started), jitter);
         let previous = std::mem::replace(&mut self.state, state);
         if self.state.phase != before {
             for probe in [self.readiness_probe.take(), self.liveness_probe.take()].into_iter().flatten() {
@@ -226,7 +226,7 @@ impl ServiceActor {
                 if let Some(run) = &self.run {
                     run.ready.store(true, Ordering::Release);
                     let child = Arc::clone(&run.child);
-                    tokio::task::spawn_blocking(move || child.became_ready());
+                    orama_runtime::blocking(move || child.became_ready());
                 }
             }
             Action::Report(why) => self.report_failure(&why),

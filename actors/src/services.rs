@@ -333,7 +333,9 @@ impl Handler<StartAll> for ServicesActor {
         if self.links.contains_key(EARLY_SERVICE) {
             // Brings its early log to the volume, where the last line is one of the boot before.
             let logs = self.launch.logs().clone();
-            actix_rt::spawn(async move { logs.note_soon(EARLY_SERVICE, "the volume is open").await });
+            orama_runtime::spawn("log-note", async move {
+                logs.note_soon(EARLY_SERVICE, "the volume is open").await
+            });
         }
         self.starts.set(self.starts.get().wrapping_add(1));
         self.starting = Some(Starting::default());
@@ -455,7 +457,7 @@ impl Handler<TailLog> for ServicesActor {
             if !ready && message.name != EARLY_SERVICE {
                 return Err(TailError::Locked);
             }
-            let read = tokio::task::spawn_blocking(move || log::tail(&path, lines, message.timestamps)).await;
+            let read = orama_runtime::blocking(move || log::tail(&path, lines, message.timestamps)).await;
             read.unwrap_or_else(|_| Err(std::io::Error::other("the reader panicked")))
                 .map_err(|source| TailError::Read { name: message.name, source })
         };

@@ -90,7 +90,7 @@ impl AgentSocket {
                 }
             }
             let answer = Rc::clone(&answer);
-            actix_rt::spawn(async move {
+            orama_runtime::spawn("socket-request", async move {
                 if let Err(error) = converse(stream, line_limit, &*answer).await {
                     tracing::warn!("a service's connection ended: {error}");
                 }

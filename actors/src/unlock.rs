@@ -180,7 +180,7 @@ impl Handler<Mount> for UnlockActor {
     fn handle(&mut self, Mount { sealed }: Mount, _: &mut Self::Context) -> Self::Result {
         let volume = Arc::clone(&self.volume);
         let recovered = self.recovered.take();
-        let mounted = tokio::task::spawn_blocking(move || {
+        let mounted = orama_runtime::blocking(move || {
             let mounted = mount(&*volume, &sealed, recovered.as_ref());
             (mounted, recovered)
         });
@@ -233,7 +233,7 @@ impl Handler<Close> for UnlockActor {
     fn handle(&mut self, _: Close, _: &mut Self::Context) -> Self::Result {
         self.links.facts.set_volume_ready(false);
         let volume = Arc::clone(&self.volume);
-        let closed = tokio::task::spawn_blocking(move || volume.unmount_and_close());
+        let closed = orama_runtime::blocking(move || volume.unmount_and_close());
         Box::pin(closed.into_actor(self).map(|result, _, _| match result {
             Ok(result) => result.map_err(CloseProblem::Close),
             Err(_) => Err(CloseProblem::Panicked),

@@ -218,8 +218,10 @@ impl Handler<GetWireguard> for WgActor {
     fn handle(&mut self, _: GetWireguard, _: &mut Self::Context) -> Self::Result {
         let read = blocking(Arc::clone(&self.mesh), |mesh| mesh.read());
         Box::pin(
-            async move { read.await.map(|status| to_wire(&status, SystemTime::now())).map_err(WgError::Read) }
-                .into_actor(self),
+            async move {
+                read.await.map(|status| to_wire(&status, orama_runtime::system_time())).map_err(WgError::Read)
+            }
+            .into_actor(self),
         )
     }
 }
@@ -274,7 +276,7 @@ async fn blocking<T: Send + 'static>(
     mesh: Arc<dyn Mesh>,
     call: impl FnOnce(&dyn Mesh) -> Result<T, MeshFailure> + Send + 'static,
 ) -> Result<T, MeshFailure> {
-    match tokio::task::spawn_blocking(move || call(&*mesh)).await {
+    match orama_runtime::blocking(move || call(&*mesh)).await {
         Ok(result) => result,
         Err(_) => Err(MeshFailure("the WireGuard backend panicked".into())),
     }

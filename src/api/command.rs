@@ -108,7 +108,7 @@ async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
     }
     // To its end, whoever hangs up: the gateway on this node loses its registry by the first step, and its connections with that.
     let node = node.clone();
-    let leaves = actix_web::rt::spawn(async move {
+    let leaves = orama_runtime::spawn("leave", async move {
         node.common.let_go_of_this_node().await;
         node.registry.boot.ask(Leave { why: "the gateway lets this node leave".into() }).await
     });

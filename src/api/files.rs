@@ -35,7 +35,7 @@ pub async fn files(
         return refusal.answer();
     }
     // To its end, whoever hangs up: a service that was stopped must be started again.
-    let step = actix_web::rt::spawn(async move {
+    let step = orama_runtime::spawn("service-files", async move {
         let _turn = turn.0.try_lock().map_err(|_| Error::other("another copy is being made; try again"))?;
         let query = query.into_inner();
         Folder::of(&node, &query.service)?.step(query, piece).await
@@ -156,7 +156,7 @@ impl<'a> Folder<'a> {
                 false => Ok(()),
             }
         };
-        let done = web::block(move || {
+        let done = orama_runtime::blocking(move || {
             go_on()?;
             work(&archive, &go_on).map_err(|error| match error.kind() {
                 ErrorKind::NotFound => {

@@ -155,7 +155,7 @@ async fn respond<T: serde::Serialize + Send + 'static>(
     if service.as_ref().is_some_and(|name| name != AGENT && !known_service(&node, name)) {
         return refuse_name(&node);
     }
-    match web::block(move || read(Selection { node, sources, service })).await {
+    match orama_runtime::blocking(move || read(Selection { node, sources, service })).await {
         Ok(Ok(body)) => HttpResponse::Ok().json(body),
         Ok(Err(error @ TailError::Unknown(_))) => refuse(404, describe(&error)),
         Ok(Err(error @ TailError::Locked)) => refuse(503, describe(&error)),

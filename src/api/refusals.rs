@@ -22,7 +22,7 @@ pub async fn refusals(node: web::Data<Node>, query: web::Query<Query>) -> HttpRe
     };
     let book = node.registry.facts.refusals().clone();
     // Milliseconds of text when the ledger is full: not on the thread that serves everybody.
-    match web::block(move || book.read(service.as_deref())).await {
+    match orama_runtime::blocking(move || book.read(service.as_deref())).await {
         Ok(answer) => HttpResponse::Ok().json(answer),
         Err(error) => refuse(503, error.to_string()),
     }

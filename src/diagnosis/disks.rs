@@ -3,7 +3,7 @@
 
 use std::ffi::CStr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use nix::dir::Dir;
@@ -40,16 +40,16 @@ pub fn measure(sources: &Sources, node: &Node, notes: &mut Vec<String>) -> io::R
     folders.retain(|name| name != Path::new(DATA));
     folders.extend(sources.services().map(|service| Path::new(DATA).join(service)));
     folders.sort();
-    let end = Instant::now() + WALK_LIMIT;
+    let end = orama_runtime::now() + WALK_LIMIT;
     for (index, folder) in folders.iter().enumerate() {
         let Ok(open) = Dir::open(&root.join(folder), FOLDER, Mode::empty()) else { continue };
         // Half of the time that is left, so that one huge folder leaves some for the others.
         let share = if index + 1 == folders.len() { 1 } else { 2 };
-        let deadline = Instant::now() + end.saturating_duration_since(Instant::now()) / share;
+        let deadline = orama_runtime::now() + end.saturating_duration_since(orama_runtime::now()) / share;
         let name = format!("volume/{}", folder.display());
         let mut used = DiskUse { name, used_bytes: 0, total_bytes: None, used_inodes: 0, total_inodes: None };
         // An open folder would keep the volume from being unmounted.
-        if !walk(&open, DEPTH_MAX, &mut used, &|| Instant::now() < deadline && is_open()) {
+        if !walk(&open, DEPTH_MAX, &mut used, &|| orama_runtime::now() < deadline && is_open()) {
             notes.push(format!(
                 "{} is too large or too deep to count, and uses at least this much; see the metric orama_service_disk_bytes",
                 used.name

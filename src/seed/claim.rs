@@ -50,7 +50,7 @@ pub async fn wait(listen: SocketAddr, console: &dyn Console) -> Result<Address, 
             .route(CLAIM_PATH, web::post().to(claim))
             .default_service(web::to(async || refuse(UNCLAIMED_STATUS, UNCLAIMED)))
     })?;
-    let (handle, serving) = (server.handle(), actix_rt::spawn(server));
+    let (handle, serving) = (server.handle(), orama_runtime::spawn("claim-server", server));
     let owner = loop {
         console.line(&format!(
             "no owner yet (port {port}): `orama node enroll` asks for the console code {shown}"

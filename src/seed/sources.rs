@@ -80,7 +80,7 @@ impl Seeds {
             return seeds;
         }
         let (sender, receiver) = mpsc::channel();
-        let searching = std::thread::Builder::new().spawn(move || drop(sender.send(search(&devices))));
+        let searching = orama_runtime::thread("config-drive", move || drop(sender.send(search(&devices))));
         match searching.ok().and_then(|_| receiver.recv_timeout(SEARCH_LIMIT).ok()) {
             Some(Some(Found { kind, device, user_data, network })) => {
                 let name = |file| format!("{file} on {} ({})", device.display(), kind.label);

@@ -9,7 +9,6 @@ use orama_actors::enroll::Pin;
 use orama_config::logs::{Logs, Receiver};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::Line;
@@ -87,7 +86,7 @@ impl Sender {
 }
 
 async fn connect(host: &str, port: u16, tls: Option<&TlsConnector>) -> io::Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect((host, port)).await?;
+    let stream = orama_runtime::connect((host, port)).await?;
     Ok(match tls {
         None => Box::new(stream),
         Some(tls) => {

@@ -30,7 +30,7 @@ pub(crate) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 impl BootActor {
     pub(super) fn probe(&self, context: &mut Context<Self>) {
         let volume = Arc::clone(&self.volume);
-        let probe = async move { tokio::task::spawn_blocking(move || volume.probe()).await };
+        let probe = async move { orama_runtime::blocking(move || volume.probe()).await };
         context.spawn(probe.into_actor(self).map(|result, actor, context| match result {
             Ok(result) => context.notify(Probed(result)),
             Err(_) => {
@@ -177,7 +177,7 @@ impl BootActor {
     pub(super) fn erase(&self, context: &mut Context<Self>) {
         let volume = Arc::clone(&self.volume);
         let erase = async move {
-            match tokio::task::spawn_blocking(move || volume.erase()).await {
+            match orama_runtime::blocking(move || volume.erase()).await {
                 // Not marked: it was erased by a generation of this actor that did not live to hear it.
                 Ok(Ok(()) | Err(LeaveError::NotMarked { .. })) => Event::Erased,
                 Ok(Err(error)) => Event::EraseFailed { why: describe(&error) },

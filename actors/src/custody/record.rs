@@ -234,7 +234,7 @@ impl Record {
     /// The key, if it opens the volume.
     pub(super) async fn tested(&self, key: VolumeKey) -> Option<VolumeKey> {
         let volume = Arc::clone(&self.volume);
-        let test = tokio::task::spawn_blocking(move || {
+        let test = orama_runtime::blocking(move || {
             let tested = volume.test_key(&key);
             (key, tested)
         });
@@ -258,7 +258,7 @@ impl Record {
     ) -> Result<T, RecordProblem> {
         let mut kept = Arc::clone(&self.kept).lock_owned().await;
         let volume = Arc::clone(&self.volume);
-        let done = tokio::task::spawn_blocking(move || work(&*volume, &mut kept));
+        let done = orama_runtime::blocking(move || work(&*volume, &mut kept));
         done.await.unwrap_or(Err(RecordProblem::Panicked))
     }
 }

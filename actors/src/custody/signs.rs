@@ -102,7 +102,7 @@ impl CustodyActor {
     fn take_answers(&mut self, answers: Vec<(Guardian, Result<bool, Failure>)>) {
         let Some(open) = self.open.as_mut() else { return };
         for (guardian, answer) in answers {
-            open.signs.answered(&guardian, answer, Instant::now());
+            open.signs.answered(&guardian, answer, orama_runtime::now());
         }
     }
 }
@@ -115,7 +115,7 @@ impl Open {
         // Taken out only while the machine makes a step, which waits for nothing.
         let holders = self.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().guardians());
         self.signs.mute.retain(|guardian, _| self.candidates.contains_key(guardian));
-        let holders = self.signs.wanted_by(holders.unwrap_or_default(), Instant::now());
+        let holders = self.signs.wanted_by(holders.unwrap_or_default(), orama_runtime::now());
         let asker = self.asker.clone();
         async move {
             let asked = holders.into_iter().map(|guardian| {

@@ -15,7 +15,7 @@ pub const LIFETIME: Duration = Duration::from_secs(3600);
 /// 8 random characters, 40 bits.
 pub fn registration_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; CODE_CHARS];
-    getrandom::fill(&mut random)?;
+    orama_runtime::fill_random(&mut random)?;
     // 32 divides 256, so every character is equally likely.
     Ok(random.iter().map(|byte| char::from(ALPHABET[usize::from(byte % 32)])).collect())
 }
@@ -23,7 +23,7 @@ pub fn registration_code() -> Result<String, getrandom::Error> {
 /// 20 random lowercase hex characters, 80 bits.
 pub fn sealed_push_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; SEALED_CODE_BYTES];
-    getrandom::fill(&mut random)?;
+    orama_runtime::fill_random(&mut random)?;
     Ok(base16ct::lower::encode_string(&random))
 }
 

@@ -2,7 +2,7 @@
 //! one-time key goes the way of one from a gateway. Judging it is `genesis_check`, the HTTP is `page`.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use actix::{Context, Handler, Message};
 use orama_mesh::{PrivateKey, WgConfig};
@@ -143,7 +143,7 @@ impl EnrollActor {
         }
         let one_time_key = self.one_time_key.as_ref().ok_or(GenesisRefused::NotNow)?;
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = orama_runtime::system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let expected = Expected {
             owner,
             one_time_key,

@@ -56,15 +56,19 @@ pub struct OtherClock {
 
 impl OtherClock {
     pub fn says(now: SystemTime) -> Self {
-        Self { said: now, at: Instant::now() }
+        Self { said: now, at: orama_runtime::now() }
     }
 
     /// By how much this machine's clock differs, and in which direction.
     fn skew(self) -> Option<(Duration, &'static str)> {
-        Some(match SystemTime::now().duration_since(self.said.checked_add(self.at.elapsed())?) {
-            Ok(ahead) => (ahead, "ahead"),
-            Err(behind) => (behind.duration(), "behind"),
-        })
+        Some(
+            match orama_runtime::system_time()
+                .duration_since(self.said.checked_add(orama_runtime::elapsed(self.at))?)
+            {
+                Ok(ahead) => (ahead, "ahead"),
+                Err(behind) => (behind.duration(), "behind"),
+            },
+        )
     }
 }
 
@@ -139,14 +143,14 @@ impl Handshake {
 
     /// With any peer: only the enrolling gateway, or the operator's machine, knows the node yet.
     pub async fn wait(&self, wg: &Link<WgActor>) -> Result<(), String> {
-        let (end, mut has_called) = (Instant::now() + HANDSHAKE_LIMIT, false);
+        let (end, mut has_called) = (orama_runtime::now() + HANDSHAKE_LIMIT, false);
         loop {
             let status = wg.ask(GetWireguard).await.map_err(|error| format!("wireguard actor: {error}"))?;
             let peers = status.map_err(|error| describe(&error))?.peers;
             if peers.iter().any(|peer| peer.last_handshake_seconds.is_some()) {
                 return Ok(());
             }
-            if Instant::now() > end {
+            if orama_runtime::now() > end {
                 let whom = if self.called.is_empty() { "the operator's machine" } else { "the cluster" };
                 return Err(format!(
                     "no WireGuard handshake with {whom} in {} s, so nothing was formatted; allow UDP port {} in the \

@@ -2,7 +2,7 @@
 //! and answered through the gateway, sealed between this node's WireGuard key and the operator's.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use ipnet::Ipv4Net;
 use orama_mesh::{PeerConfig, PrivateKey, PublicKey as WireguardPublic};
@@ -76,7 +76,7 @@ pub(super) struct Expected {
 
 impl Expected {
     pub fn now(owner: Option<Address>, overlay: Ipv4Net) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = orama_runtime::system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { owner, overlay, now_unix_seconds: now.as_secs(), successions: None }
     }
 }

@@ -52,7 +52,7 @@ impl Seal {
     /// Seals an answer under a fresh random nonce.
     pub fn close(&self, plain: &[u8]) -> Result<String, SealError> {
         let mut nonce = [0; NONCE_BYTES];
-        getrandom::fill(&mut nonce).map_err(SealError::Random)?;
+        orama_runtime::fill_random(&mut nonce).map_err(SealError::Random)?;
         let sealed = self.cipher.encrypt((&nonce).into(), plain).map_err(|_| SealError::Seal)?;
         Ok(STANDARD.encode([nonce.as_slice(), &sealed].concat()))
     }

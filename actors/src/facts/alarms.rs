@@ -23,7 +23,7 @@ impl Facts {
 
     /// As [`Self::set_alarm`], for an event: it clears by itself unless it is set again.
     pub fn set_alarm_for(&self, name: &str, text: &str, lasts: Duration) {
-        self.put_alarm(NamedAlarm::new(name, text), Instant::now().checked_add(lasts));
+        self.put_alarm(NamedAlarm::new(name, text), orama_runtime::now().checked_add(lasts));
     }
 
     pub fn clear_alarm(&self, name: &str) {
@@ -33,7 +33,7 @@ impl Facts {
 
     /// The alarms that stand, oldest first.
     pub fn alarms(&self) -> Vec<NamedAlarm> {
-        let now = Instant::now();
+        let now = orama_runtime::now();
         self.clear_alarms(|_, until| until.is_some_and(|until| until <= now));
         lock(&self.0.alarms).iter().map(|(alarm, _)| alarm.clone()).collect()
     }

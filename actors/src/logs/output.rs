@@ -81,7 +81,7 @@ pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
         output.saw(&buffer);
         let (logs, service, taken) = (logs.clone(), service.clone(), log.take());
         let read_bytes = buffer.len();
-        let written = tokio::task::spawn_blocking(move || {
+        let written = orama_runtime::blocking(move || {
             let file = match taken.filter(|file| logs.is_current(&service, file)) {
                 Some(file) => file,
                 None => logs.open(&service)?,

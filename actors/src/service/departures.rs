@@ -181,15 +181,15 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
         for service in &mut services {
             // `retire` takes it out, so it must not ask for a vote.
             if now.identity.as_ref().is_some_and(|own| !facts.runs_on(&own.node_id, &service.policy.name)) {
-                (service.due, service.vacant, service.rises) = (Some(Instant::now()), None, false);
+                (service.due, service.vacant, service.rises) = (Some(orama_runtime::now()), None, false);
                 continue;
             }
             let mut replica = replicas.iter_mut().find(|replica| replica.name() == service.policy.name);
             if replica.as_mut().is_some_and(|replica| replica.take_changed()) || is_new {
-                service.due = Some(Instant::now());
+                service.due = Some(orama_runtime::now());
             }
             let is_alone = now.members.is_empty() && now.departed.is_empty();
-            let is_due = service.due.is_some_and(|due| due <= Instant::now());
+            let is_due = service.due.is_some_and(|due| due <= orama_runtime::now());
             if is_alone || !is_due || replica.as_ref().is_some_and(|replica| replica.is_rebuilding()) {
                 continue;
             }
@@ -197,7 +197,7 @@ pub async fn follow(common: CommonServices, agree_limit: Option<Duration>, resta
             let client = client(&volume_root, &service.policy.name, PATIENCE);
             let outcome = service.update(&client, &facts, agree_limit, peers_file).await;
             let is_settled = service.conclude(outcome, &facts, &restart).await;
-            service.due = (!is_settled).then(|| Instant::now() + AGAIN);
+            service.due = (!is_settled).then(|| orama_runtime::now() + AGAIN);
         }
         let hurries = replicas.iter().any(|replica| replica.is_leaderless() || replica.is_rebuilding());
         let pause = if hurries { LOOK_EVERY_LEADERLESS } else { LOOK_EVERY };
@@ -311,7 +311,7 @@ impl Service {
             self.stuck = None;
             return Ok(Outcome::Settled);
         };
-        let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
+        let stuck = self.stuck.get_or_insert_with(orama_runtime::now).elapsed();
         // Who is only on its way out still has a voice.
         let gone = |node_id: &str| departed.get(node_id) == Some(&Departure::Gone);
         let Some(raft) = raft.as_ref().filter(|_| peers_file_after.is_some_and(|limit| stuck > limit)) else {
@@ -374,7 +374,7 @@ impl Service {
         }
         let before =
             others.filter(|other| other.node_id < *own && !voters.contains_key(&other.node_id)).count();
-        let vacant = self.vacant.get_or_insert_with(Instant::now).elapsed();
+        let vacant = self.vacant.get_or_insert_with(orama_runtime::now).elapsed();
         if vacant < turn * u32::try_from(before).unwrap_or(u32::MAX) {
             return Ok(Outcome::Later);
         }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-
 /// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -36,7 +34,7 @@ pub async fn check(target: &Target, limit: Duration) -> Result<(), ProbeError> {
     let (Target::Tcp(name) | Target::Http(name)) = target;
     let attempt = async {
         match target {
-            Target::Tcp(address) => match TcpStream::connect(address).await {
+            Target::Tcp(address) => match orama_runtime::connect(address).await {
                 Ok(_) => Ok(()),
                 Err(error) => Err(ProbeError::Connect(address.clone(), error.to_string())),
             },

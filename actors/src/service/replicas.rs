@@ -65,7 +65,7 @@ pub(super) struct OwnReplica {
 }
 
 fn is_due(last: Option<Instant>, pause: Duration) -> bool {
-    last.is_none_or(|last| last.elapsed() >= pause)
+    last.is_none_or(|last| orama_runtime::elapsed(last) >= pause)
 }
 
 impl OwnReplica {
@@ -182,7 +182,7 @@ impl OwnReplica {
             true => self.peers.all().await,
             false => self.peers.voters_and(POLLED_OTHERS, self.polls).await,
         };
-        (self.polled, self.polls) = (Some(Instant::now()), self.polls.wrapping_add(1));
+        (self.polled, self.polls) = (Some(orama_runtime::now()), self.polls.wrapping_add(1));
         if self.follow(&poll, restart).await? {
             return Ok(());
         }
@@ -195,7 +195,7 @@ impl OwnReplica {
 
     /// For longer than an election takes.
     fn has_lost_leader(&self) -> bool {
-        self.leaderless.is_some_and(|since| since.elapsed() >= self.patience)
+        self.leaderless.is_some_and(|since| orama_runtime::elapsed(since) >= self.patience)
     }
 
     fn note(&mut self, report: Option<Report>) {
@@ -216,14 +216,15 @@ impl OwnReplica {
             (self.leaderless, self.unsupported) = (None, false);
             self.alarm("quorum", None);
         } else {
-            self.leaderless.get_or_insert_with(Instant::now);
+            self.leaderless.get_or_insert_with(orama_runtime::now);
         }
         self.report = report;
     }
 
     async fn restart(&mut self, restart: &impl Restart) {
         restart(self.name()).await;
-        (self.restarted, self.leaderless, self.changed) = (Some(Instant::now()), Some(Instant::now()), true);
+        (self.restarted, self.leaderless, self.changed) =
+            (Some(orama_runtime::now()), Some(orama_runtime::now()), true);
     }
 
     /// Commits the record, and restarts the service with it.
@@ -241,7 +242,7 @@ impl OwnReplica {
         let is_recent = state.checks.last().is_some_and(|check| check.age_seconds < COMPARE_EVERY.as_secs());
         let Some(leader) = state.leader.as_ref().filter(|_| state.synced && !is_recent) else { return };
         if is_due(self.asked_to_compare, ASK_TO_COMPARE_EVERY) {
-            self.asked_to_compare = Some(Instant::now());
+            self.asked_to_compare = Some(orama_runtime::now());
             if let Err(why) = self.peers.compare(leader, true).await {
                 tracing::debug!("cannot compare the replicas of {}: {why}", self.policy.name);
             }

@@ -57,7 +57,7 @@ impl ServiceActor {
             if before.phase == Phase::Running {
                 self.count_crash(&cause);
             }
-            let at = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+            let at = orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
             self.last_restart = Some(LastRestart { cause, requested: before.phase == Phase::Stopping, at });
         }
         match (&before.unready, &self.state.unready) {
@@ -74,7 +74,7 @@ impl ServiceActor {
     }
 
     fn count_crash(&mut self, cause: &str) {
-        let now = self.started.elapsed();
+        let now = orama_runtime::elapsed(self.started);
         self.crashes.retain(|at| now.saturating_sub(*at) < CRASH_WINDOW);
         self.crashes.push(now);
         if self.crashes.len() >= CRASHES {

@@ -48,8 +48,10 @@ impl Retirement {
             placed.mark_unchanged();
             let Some(own) = self.facts.variables() else { return };
             let problem = self.retire(&own).await.err();
-            stuck = problem.as_ref().map(|_| stuck.unwrap_or_else(Instant::now));
-            match problem.filter(|_| stuck.is_some_and(|since| since.elapsed() >= self.patience)) {
+            stuck = problem.as_ref().map(|_| stuck.unwrap_or_else(orama_runtime::now));
+            match problem
+                .filter(|_| stuck.is_some_and(|since| orama_runtime::elapsed(since) >= self.patience))
+            {
                 Some(why) => self.facts.set_alarm(ALARM, &format!("{why}; bring back the nodes that run it")),
                 None => self.facts.clear_alarm(ALARM),
             }
@@ -159,8 +161,8 @@ impl Retirement {
             is_settled &= !members.is_empty();
             for node_id in members.into_keys().filter(|node_id| !self.facts.runs_on(node_id, name)) {
                 let key = (name.clone(), node_id);
-                let first_seen = before.get(&key).copied().unwrap_or_else(Instant::now);
-                if first_seen.elapsed() >= self.patience {
+                let first_seen = before.get(&key).copied().unwrap_or_else(orama_runtime::now);
+                if orama_runtime::elapsed(first_seen) >= self.patience {
                     match take_out(&client, &policy.expand(&membership.remove, own), &key.1).await {
                         Ok(()) => tracing::info!("removed the worker {} from the members of {name}", key.1),
                         Err(why) => tracing::info!("cannot remove a worker from {name}: {why}"),

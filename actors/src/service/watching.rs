@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 
@@ -43,13 +43,15 @@ impl ServiceActor {
             return;
         };
         let waiting = async move {
-            let began = Instant::now();
+            let began = orama_runtime::now();
             loop {
-                let asked = Instant::now();
+                let asked = orama_runtime::now();
                 match probe::check(&target, READY_TIMEOUT).await {
                     Ok(()) => return Event::Ready,
-                    Err(error) if began.elapsed() >= overdue => return Event::Overdue(error.to_string()),
-                    Err(_) => tokio::time::sleep(pause_after(asked.elapsed())).await,
+                    Err(error) if orama_runtime::elapsed(began) >= overdue => {
+                        return Event::Overdue(error.to_string());
+                    }
+                    Err(_) => tokio::time::sleep(pause_after(orama_runtime::elapsed(asked))).await,
                 }
             }
         };
@@ -69,7 +71,7 @@ impl ServiceActor {
             probe::check(&target, READY_TIMEOUT).await
         };
         let applied = probed.into_actor(self).map(move |result, actor, context| {
-            let is_lost = readiness.is_lost(result.is_ok(), actor.started.elapsed());
+            let is_lost = readiness.is_lost(result.is_ok(), orama_runtime::elapsed(actor.started));
             match result {
                 Ok(()) if actor.state.unready.is_some() => actor.apply(Event::Ready, context),
                 Err(error) if is_lost => actor.apply(Event::Unready(error.to_string()), context),
@@ -120,7 +122,7 @@ impl ServiceActor {
                 if !verdict.has_started() && was_ready.load(Ordering::Acquire) {
                     verdict.passed();
                 }
-                let (began, cpu_before) = (Instant::now(), cpu());
+                let (began, cpu_before) = (orama_runtime::now(), cpu());
                 tokio::time::sleep(liveness.interval).await;
                 let Err(error) = probe::check(&target, liveness.timeout).await else {
                     verdict.passed();
@@ -129,7 +131,7 @@ impl ServiceActor {
                 let failure = Failure {
                     timed_out: matches!(error, ProbeError::TimedOut(_)),
                     cpu: cpu().zip(cpu_before).map(|(now, before)| now.saturating_sub(before)),
-                    during: began.elapsed(),
+                    during: orama_runtime::elapsed(began),
                 };
                 if let Some(failures) = verdict.failed(failure) {
                     return format!("liveness probe failed {failures} times, last: {error}");

@@ -62,7 +62,7 @@ impl Line {
     fn begin(&mut self) {
         if let Some(left) = self.left.checked_sub(1) {
             self.left = left;
-            self.next = Some(Ahead(actix_rt::spawn(connect(self.guardian))));
+            self.next = Some(Ahead(orama_runtime::spawn("guardian-connect", connect(self.guardian))));
         }
     }
 }
@@ -72,14 +72,11 @@ impl Line {
 pub static CALLS_FROM: std::sync::OnceLock<std::net::Ipv4Addr> = std::sync::OnceLock::new();
 
 async fn connect(guardian: SocketAddr) -> io::Result<TcpStream> {
-    let socket = tokio::net::TcpSocket::new_v4()?;
     #[cfg(feature = "loopback")]
     if let Some(own) = CALLS_FROM.get() {
-        socket.bind((*own, 0).into())?;
+        return orama_runtime::connect_with(guardian, |socket| socket.bind((*own, 0).into())).await;
     }
-    let stream = socket.connect(guardian).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    orama_runtime::connect_with(guardian, |_| Ok(())).await
 }
 
 #[cfg(test)]

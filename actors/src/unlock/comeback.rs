@@ -20,7 +20,7 @@ pub(super) async fn somebody(wg: &Link<WgActor>, unlock: &UnlockStatus, asked: I
         tokio::time::sleep(LOOK_EVERY).await;
         // A mesh that cannot be read now is read again; the pause ends by itself all the same.
         if let Ok(Ok(status)) = wg.ask(GetWireguard).await
-            && let Some(address) = heard_since(&status, &missing, asked.elapsed())
+            && let Some(address) = heard_since(&status, &missing, orama_runtime::elapsed(asked))
         {
             return address;
         }

@@ -2,7 +2,7 @@
 //! when there are enough good shares. Publishes every answer; the key lives only from combining to opening.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use orama_keyshare::collector::Collector;
@@ -62,13 +62,13 @@ impl Gathering {
         // Asked and not yet heard of when there were enough shares.
         let mut late = Asks::new();
         let (mut machine, mut todo) = State::start();
-        let mut asked = Instant::now();
+        let mut asked = orama_runtime::now();
         loop {
             let mut event = None;
             for action in todo {
                 event = match action {
                     Action::Ask => {
-                        asked = Instant::now();
+                        asked = orama_runtime::now();
                         let (event, left) = self.ask(&client, &name, &mut collector, machine.attempts).await;
                         late = left;
                         Some(event)
@@ -90,7 +90,10 @@ impl Gathering {
                     }
                     Action::Done => {
                         let status = collector.status(machine.attempts, None);
-                        actix_rt::spawn(hear_out(self.facts().clone(), fresh, status, late));
+                        orama_runtime::spawn(
+                            "late-guardians",
+                            hear_out(self.facts().clone(), fresh, status, late),
+                        );
                         return;
                     }
                 };
@@ -267,7 +270,7 @@ pub(super) async fn open_volume(
     // Held by the blocking call itself: one that nobody waits for any more is under way all the same.
     let turn = Arc::clone(opening).lock_owned().await;
     let volume = Arc::clone(volume);
-    let open = tokio::task::spawn_blocking(move || {
+    let open = orama_runtime::blocking(move || {
         let opened = volume.open(&key);
         drop(turn);
         opened.map(|()| key)
@@ -279,6 +282,6 @@ pub(super) async fn open_volume(
 }
 
 fn jitter() -> f64 {
-    let random = getrandom::u32().unwrap_or(u32::MAX / 2);
+    let random = orama_runtime::jitter();
     (f64::from(random) / f64::from(u32::MAX) * 2.0 - 1.0) * JITTER
 }

@@ -2,7 +2,6 @@
 //! opens the volume with a key that comes with the owner's signature over it. No signature, no try of a key.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use actix::{ActorFutureExt, AsyncContext, Handler, Message, ResponseActFuture, WrapFuture, fut};
 use orama_keyshare::VolumeKey;
@@ -142,8 +141,8 @@ impl UnlockActor {
     fn challenge(&mut self, kind: UnlockKind) -> Result<Option<UnlockChallenge>, OwnerRejection> {
         let Some(wait) = self.waiting(kind) else { return Ok(None) };
         let mut challenge = Challenge::default();
-        getrandom::fill(&mut challenge).map_err(OwnerRejection::Random)?;
-        wait.challenges.give(challenge, Instant::now());
+        orama_runtime::fill_random(&mut challenge).map_err(OwnerRejection::Random)?;
+        wait.challenges.give(challenge, orama_runtime::now());
         Ok(Some(UnlockChallenge {
             challenge: base16ct::lower::encode_string(&challenge),
             node_id: wait.state.node_id.clone(),
@@ -169,7 +168,7 @@ impl UnlockActor {
         let Some(wait) = self.waiting(message.kind) else { return Ok(None) };
         let owner = owner_of(owner, &wait.state).ok_or(OwnerRejection::NoOwner)?;
         let (challenge, signature) = message.answer.ok_or(OwnerRejection::NoAnswer)?;
-        let now = Instant::now();
+        let now = orama_runtime::now();
         wait.challenges.may_try(now).map_err(OwnerRejection::TooSoon)?;
         wait.challenges.take(&challenge, now).map_err(OwnerRejection::Challenge)?;
         let statement = UnlockStatement {
@@ -186,7 +185,7 @@ impl UnlockActor {
 
     fn tried(&mut self, result: Result<VolumeKey, OpenProblem>) -> Result<(), OwnerRejection> {
         let Some(wait) = self.owner.as_mut() else { return Ok(()) };
-        wait.challenges.tried(Instant::now());
+        wait.challenges.tried(orama_runtime::now());
         match result {
             Ok(key) => {
                 // Nobody waits when guardians were faster, or the node is on its way down: then the key is not needed.
@@ -210,7 +209,7 @@ impl UnlockActor {
     /// Why the node waits for nobody: what the header says now.
     fn not_waiting(&self, kind: UnlockKind) -> ResponseActFuture<Self, OwnerRejection> {
         let volume = Arc::clone(&self.volume);
-        let read = tokio::task::spawn_blocking(move || why_not(&*volume, kind));
+        let read = orama_runtime::blocking(move || why_not(&*volume, kind));
         Box::pin(read.into_actor(self).map(|why, _, _| {
             OwnerRejection::NotWaiting(why.unwrap_or_else(|_| "the node does not wait for its owner".into()))
         }))

@@ -150,7 +150,7 @@ pub(super) async fn provision(
             join_all(guardians.iter().map(|guardian| client.delete(guardian.wg_ip, &name))).await;
         }
         let volume = Arc::clone(volume);
-        match tokio::task::spawn_blocking(move || volume.unmount_and_close()).await {
+        match orama_runtime::blocking(move || volume.unmount_and_close()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!("cannot close the volume: {}", crate::describe(&error)),
             Err(_) => tracing::error!("closing the volume panicked"),
@@ -318,7 +318,7 @@ impl Work<'_> {
     ) -> Result<(I, T), ProvisionError> {
         let volume = Arc::clone(self.volume);
         let work = move || call(&*volume, &input).map(|output| (input, output));
-        tokio::task::spawn_blocking(work).await.unwrap_or(Err(ProvisionError::Panicked))
+        orama_runtime::blocking(work).await.unwrap_or(Err(ProvisionError::Panicked))
     }
 }
 

@@ -58,7 +58,7 @@ impl Handler<GetRecoveryKey> for UnlockActor {
 
     fn handle(&mut self, _: GetRecoveryKey, _: &mut Self::Context) -> Self::Result {
         let volume = Arc::clone(&self.volume);
-        let read = tokio::task::spawn_blocking(move || read(&*volume));
+        let read = orama_runtime::blocking(move || read(&*volume));
         let lost = || Err(OwnerRejection::Open("a blocking volume call panicked".into()));
         Box::pin(read.into_actor(self).map(move |result, _, _| result.unwrap_or_else(|_| lost())))
     }

@@ -2,7 +2,7 @@
 //! be installed directly. `select.rs` judges the offers.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_release::Hash;
@@ -70,7 +70,7 @@ impl Job {
             root_hash: &settings.root_hash,
             trust,
             slot_bytes: settings.slots.slot_bytes(),
-            clock: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+            clock: orama_runtime::unix_seconds(),
             minimum_age: live.update.minimum_age(settings.minimum_age),
         };
         let ask = async |version: Option<&str>| {
@@ -159,7 +159,7 @@ impl Search<'_> {
     /// When the newest is for others only, because one must be installed before it or because other people sign now, the
     /// one before it is asked for, and so on.
     async fn run(mut self, mut offers: Vec<(&Source, Offer)>) -> Checked {
-        let (first, begun) = (self.judge(&offers), Instant::now());
+        let (first, begun) = (self.judge(&offers), orama_runtime::now());
         if self.look.version.is_some() || is_installable(&first.0) {
             return first;
         }
@@ -174,7 +174,7 @@ impl Search<'_> {
             if is_installable(&checked.0) {
                 return checked;
             }
-            if on.is_empty() || begun.elapsed() > limit {
+            if on.is_empty() || orama_runtime::elapsed(begun) > limit {
                 break;
             }
             let before = on.iter().map(|(source, offer)| source.before(self.client, self.here.arch, offer));

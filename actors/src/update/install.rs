@@ -232,11 +232,11 @@ fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err("the update's thread panicked".into()))
+    orama_runtime::blocking(work).await.unwrap_or_else(|_| Err("the update's thread panicked".into()))
 }
 
 /// A number of this node's own, the same as long as it runs.
 fn salt() -> u64 {
     static SALT: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
-    *SALT.get_or_init(|| getrandom::u64().unwrap_or(0x5bd1_e995))
+    *SALT.get_or_init(|| u64::from(orama_runtime::jitter()) << 32 | u64::from(orama_runtime::jitter()))
 }

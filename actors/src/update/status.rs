@@ -34,11 +34,14 @@ impl UpdateActor {
             target: machine.target().cloned(),
             newest: machine.newest().cloned(),
             progress: (active && progress.chunks > 0).then(|| Progress {
-                seconds_left: seconds_left(&progress, open.fetching_since.elapsed()).filter(|_| fetching),
+                seconds_left: seconds_left(&progress, orama_runtime::elapsed(open.fetching_since))
+                    .filter(|_| fetching),
                 ..progress.clone()
             }),
             rolled_back: machine.memory.given_up.last().cloned(),
-            checked_seconds_ago: machine.checked_at().map(|at| (self.started.elapsed() - at).as_secs()),
+            checked_seconds_ago: machine
+                .checked_at()
+                .map(|at| (orama_runtime::elapsed(self.started) - at).as_secs()),
             server: machine.server().cloned(),
             unhealthy_before: self.excused().sick,
         }

@@ -70,7 +70,7 @@ impl<'a> Swarm<'a> {
             looked: None,
             held: BTreeMap::new(),
             not_given: BTreeMap::new(),
-            advanced: Instant::now(),
+            advanced: orama_runtime::now(),
             problem: "no source has the piece".into(),
         };
         Self {
@@ -178,7 +178,7 @@ impl<'a> Swarm<'a> {
 
     fn has_stalled(&self) -> Result<(), String> {
         let known = self.known.borrow();
-        if known.advanced.elapsed() <= STALLED {
+        if orama_runtime::elapsed(known.advanced) <= STALLED {
             return Ok(());
         }
         Err(format!("the download has stalled for {} minutes: {}", STALLED.as_secs() / 60, known.problem))
@@ -203,10 +203,10 @@ impl<'a> Swarm<'a> {
     async fn look(&self) {
         {
             let mut known = self.known.borrow_mut();
-            if known.looked.is_some_and(|at| at.elapsed() < LOOK_EVERY) {
+            if known.looked.is_some_and(|at| orama_runtime::elapsed(at) < LOOK_EVERY) {
                 return;
             }
-            known.looked = Some(Instant::now());
+            known.looked = Some(orama_runtime::now());
         }
         let asked = self
             .nodes
@@ -229,7 +229,7 @@ impl<'a> Swarm<'a> {
     }
 
     fn received(&self, source: &Pieces, bytes: u64) {
-        self.known.borrow_mut().advanced = Instant::now();
+        self.known.borrow_mut().advanced = orama_runtime::now();
         let mut progress = self.progress.borrow_mut();
         progress.fetched_bytes += bytes;
         tally(&mut progress, &source.from).bytes += bytes;

@@ -2,7 +2,7 @@
 //! A list's revision is not signed, so it only orders lists: it never holds up a dismissal, and counts for nothing
 //! while it is ahead of the clock.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::peers::{Dismissal, Endpoints, LIST_INTERVAL, Peer, PeerList, REVISION_SKEW_SECONDS};
@@ -45,7 +45,7 @@ impl Record {
             }
             kept.former.correct(&mut list.peers, &state.wireguard.peers);
             let merged = peers::merged(state, &list, owner).map_err(PeersProblem::List)?;
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let now = orama_runtime::unix_seconds();
             let is_future = revision > now + REVISION_AHEAD_MAX;
             if merged.dismissed == state.dismissed {
                 if is_future {
@@ -55,7 +55,7 @@ impl Record {
                 }
             }
             list.revision = if is_future { known } else { revision };
-            kept.listed_at = Some(Instant::now());
+            kept.listed_at = Some(orama_runtime::now());
             committee::keep(volume.root(), &list.placements);
             Ok(Some(Update { merged, list }))
         })
@@ -65,7 +65,7 @@ impl Record {
     /// Takes those whom the owner admitted and who are not known.
     pub(in crate::custody) async fn write_newcomers(&self, mut named: Vec<Peer>, from: Informant) -> Written {
         self.update(move |volume, Kept { state, listed_at, .. }, owner| {
-            let has_gateway = listed_at.is_some_and(|at| at.elapsed() < NO_GATEWAY);
+            let has_gateway = listed_at.is_some_and(|at| orama_runtime::elapsed(at) < NO_GATEWAY);
             named.retain(|peer| state.wireguard.peers.iter().all(|it| it.public_key != peer.public_key));
             from.retain_credible(&mut named, volume.root(), has_gateway);
             let newcomers = peers::newcomers(state, &named, owner).map_err(PeersProblem::List)?;

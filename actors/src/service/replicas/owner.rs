@@ -33,7 +33,7 @@ enum Progress {
 }
 
 pub(in crate::service) fn now() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or_default()
+    u64::try_from(orama_runtime::timestamp().as_second()).unwrap_or_default()
 }
 
 pub(super) fn is_expired(epoch: &Epoch) -> bool {
@@ -51,7 +51,7 @@ impl Decisions {
         let recovery = statements.latest::<Recovery>().filter(|recovery| !recovery.done);
         if let Some(recovery) = recovery.filter(|_| is_due(self.tried, POLL_EVERY_LEADERLESS)) {
             let outcome = self.recover(&recovery.body, replicas, restart).await;
-            self.tried = Some(Instant::now());
+            self.tried = Some(orama_runtime::now());
             self.finish::<Recovery>(recovery.sequence, outcome).await;
         }
         if let Some(rebuild) = statements.latest::<Rebuild>().filter(|rebuild| !rebuild.done) {

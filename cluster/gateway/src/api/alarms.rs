@@ -69,7 +69,7 @@ pub async fn revoked(
     membership.record_former(&node).await?;
     let (node_id, membership, alarms) = (node.node_id.clone(), membership.clone(), alarms.clone());
     // A task of its own: the caller may hang up.
-    let task = actix_web::rt::spawn(async move {
+    let task = orama_runtime::spawn("revoke", async move {
         let mut remaining = None;
         let drop_everywhere = async || membership.drop_everywhere(&agents, &node).await;
         let guardians = alarms.revoke(&node, async { remaining = Some(drop_everywhere().await) }).await;

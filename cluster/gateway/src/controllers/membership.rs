@@ -143,7 +143,8 @@ impl Membership {
         loop {
             let pause = match self.round(&agents, &mut memory).await {
                 Ok(()) => {
-                    let next = memory.book.next().map(|due| due.saturating_duration_since(Instant::now()));
+                    let next =
+                        memory.book.next().map(|due| due.saturating_duration_since(orama_runtime::now()));
                     next.unwrap_or(STORE_INTERVAL).min(STORE_INTERVAL)
                 }
                 Err(error) => {
@@ -171,13 +172,13 @@ impl Membership {
         self.visits.keep_only(&cluster.nodes);
         self.rollouts.keep_only(&cluster.nodes);
         let known = cluster.agents().map(|node| (node.node_id.as_str(), node.confirmed_at.is_some()));
-        book.plan(cluster.revision, known, Instant::now());
-        let due = book.due(Instant::now());
+        book.plan(cluster.revision, known, orama_runtime::now());
+        let due = book.due(orama_runtime::now());
         let accounted = self.accounted(&interface, &cluster).await?;
         if !due.is_empty() {
             let everybody = self.everybody(&interface, &cluster)?;
             let whereabouts = &Whereabouts::new(&interface, &cluster.nodes, &self.visits.all());
-            let repeated = Vec::from_iter(due.iter().filter(|id| book.repeats(id, Instant::now())));
+            let repeated = Vec::from_iter(due.iter().filter(|id| book.repeats(id, orama_runtime::now())));
             let visits = cluster.agents().filter(|node| due.contains(&node.node_id)).map(|node| {
                 let list = cluster.list_for(&node.node_id, &everybody);
                 let repeat = repeated.contains(&&node.node_id);
@@ -192,16 +193,20 @@ impl Membership {
                     status.as_ref().and_then(|status| status.custody.as_ref()).is_some_and(is_moving);
                 let is_current = status.as_ref().is_some_and(|it| it.peers_revision >= cluster.revision);
                 if let Some(view) = interface.filter(|_| is_current) {
-                    awaited |=
-                        self.unknown.lock().await.record(&node.node_id, view, &accounted, Instant::now());
+                    awaited |= self.unknown.lock().await.record(
+                        &node.node_id,
+                        view,
+                        &accounted,
+                        orama_runtime::now(),
+                    );
                 }
                 self.learn(node, &outcome, status, cluster.revision, &mut memory.caught_up).await?;
                 if awaited {
-                    book.hurry(&node.node_id, Instant::now());
+                    book.hurry(&node.node_id, orama_runtime::now());
                 }
             }
         }
-        match self.unknown.lock().await.alarm(&cluster.nodes, &accounted, Instant::now()) {
+        match self.unknown.lock().await.alarm(&cluster.nodes, &accounted, orama_runtime::now()) {
             Some(text) => self.alarms.set(unknown::ALARM, &text),
             None => self.alarms.clear(unknown::ALARM),
         }
@@ -239,12 +244,14 @@ impl Membership {
         for node in cluster.nodes.iter().filter(|node| cluster.leaving.contains_key(&node.node_id)) {
             let waiting = leave::waiting(node, cluster, &self.visits.all());
             for other in &waiting {
-                memory.book.hurry(&other.node_id, Instant::now());
+                memory.book.hurry(&other.node_id, orama_runtime::now());
             }
-            let tried =
-                memory.finishing.get(&node.node_id).is_some_and(|at| at.elapsed() < leave::FINISH_PAUSE);
+            let tried = memory
+                .finishing
+                .get(&node.node_id)
+                .is_some_and(|at| orama_runtime::elapsed(at) < leave::FINISH_PAUSE);
             if waiting.is_empty() && !tried {
-                memory.finishing.insert(node.node_id.clone(), Instant::now());
+                memory.finishing.insert(node.node_id.clone(), orama_runtime::now());
                 if let Err(error) = self.finish_leave(agents, node).await {
                     tracing::warn!(node_id = node.node_id, %error, "cannot remove a node yet");
                 }
@@ -306,7 +313,7 @@ impl Membership {
                 "a node reports a peer list revision that was never issued"
             );
         }
-        let behind = behind && caught_up.is_none_or(|at| at.elapsed() >= LIST_INTERVAL);
+        let behind = behind && caught_up.is_none_or(|at| orama_runtime::elapsed(at) >= LIST_INTERVAL);
         if custody.is_none() && !guardian && !confirmed && !behind {
             return Ok(());
         }
@@ -334,7 +341,7 @@ impl Membership {
             Ok(raises)
         });
         if stored.await? {
-            *caught_up = Some(Instant::now());
+            *caught_up = Some(orama_runtime::now());
         }
         if guardian || confirmed || behind {
             self.changed.notify_one();
@@ -359,7 +366,7 @@ pub enum ListError {
 }
 
 fn note(book: &mut Book, node: &Node, outcome: &Outcome) {
-    let news = book.record(&node.node_id, outcome, Instant::now());
+    let news = book.record(&node.node_id, outcome, orama_runtime::now());
     let node_id = &node.node_id;
     match outcome {
         Outcome::Settled | Outcome::Told if news => tracing::info!(node_id, "the node accepts peer lists"),

@@ -2,7 +2,6 @@
 //! The gateway never has an invite's private key, so it cannot choose the machine.
 
 use std::net::Ipv4Addr;
-use std::time::Instant;
 
 use orama_policy::ClusterSecret;
 use orama_protocol::enroll::Admission;
@@ -50,7 +49,7 @@ impl Enrollment {
         let (own, members) = (self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?, self.members()?);
         let address = self.free_address(&own, &members, Reuse::Never, None)?;
         let node_id = node_id(address.address);
-        self.places.keep(&node_id, address, Instant::now());
+        self.places.keep(&node_id, address, orama_runtime::now());
         let running = members.iter().filter(|node| node.role == Role::Agent && node.confirmed_at.is_some());
         Ok(InviteTerms {
             node_id,
