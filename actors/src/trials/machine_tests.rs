@@ -56,13 +56,13 @@ fn survey(own: u8, others: &[Option<Peer>]) -> Survey {
     }
 }
 
-/// After how many whole limits the turn ends, and with which stopping node. `None`: it waits for a day.
+/// After how many whole limits the turn ends, and with which stopping node. `None`: it still waits after two hours.
 fn turn(trial: Trial, mut survey: impl FnMut(Duration) -> Survey) -> Option<(u64, Option<Ipv4Addr>)> {
     let (mut machine, start, mut waited) =
         (TurnMachine::new(trial, 7, LIMIT), orama_runtime::now(), Duration::ZERO);
-    while waited < Duration::from_secs(24 * 3600) {
+    while waited < Duration::from_secs(2 * 3600) {
         match machine.step(&survey(waited), start + waited) {
-            Decision::Wait(_, pause) => waited += pause,
+            Decision::Wait(_, pause) => waited += pause.max(LIMIT / 3),
             Decision::Advance(_) => {}
             Decision::Begin => return Some((waited.as_secs() / LIMIT.as_secs(), None)),
             Decision::Stop(node) => return Some((waited.as_secs() / LIMIT.as_secs(), Some(node))),

@@ -11,6 +11,7 @@ use orama_protocol::gateway::ProfileReport;
 use orama_protocol::keys::{AGENT_SHARE_CHECK_PATH, ShareCheck};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
+use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{Release, UpdateStatus};
 use tokio::time::timeout;
 
@@ -32,18 +33,26 @@ const BOOTS: usize = 4;
 
 /// The agent's status, with a custody that makes sense and an update in short.
 pub async fn agent(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
+    agent_with_trials(agents, node, limit).await.map(|reply| reply.status)
+}
+
+pub(crate) async fn agent_with_trials(
+    agents: &Agents,
+    node: &Node,
+    limit: Duration,
+) -> Result<StatusWithTrials, String> {
     let reply = agents.ask(node, Ask::Get("/v1/agent/status"), Some(limit)).await;
     let reply = reply.map_err(|error| error.to_string())?;
     if !reply.status.is_success() {
         return Err(format!("the agent answered {}", reply.status));
     }
-    let mut status: Status = serde_json::from_slice(&reply.body)
+    let mut found: StatusWithTrials = serde_json::from_slice(&reply.body)
         .map_err(|error| format!("the agent's status is not understood: {error}"))?;
-    if let Some(custody) = &mut status.custody {
+    if let Some(custody) = &mut found.status.custody {
         check(custody)?;
     }
-    status.os_update.iter_mut().for_each(shorten);
-    Ok(status)
+    found.status.os_update.iter_mut().for_each(shorten);
+    Ok(found)
 }
 
 /// Has the node ask its guardians now. None from an older agent, a locked node, or one that is too slow.

@@ -71,6 +71,21 @@ async fn a_command_that_the_agent_refuses_uses_no_budget() {
     assert_eq!(send(&gateway, 6, json!({ "action": "reboot" })).await.0, 200);
 }
 
+#[actix_web::test]
+async fn a_node_on_trial_counts_as_down_for_what_it_tries() {
+    let (gateway, members) = cluster().await;
+    let rqlite = json!({ "state": "running", "healthy": true, "restarts": 0, "reason": "", "seccomp": "" });
+    let tries =
+        |trial: Value| members[0].reports(json!({ "services": { "rqlite": rqlite }, "trials": [trial] }));
+    for (trial, doing) in [(json!("network"), "network"), (json!({ "profile": "rqlite" }), "profile")] {
+        tries(trial);
+        let (status, error) = send(&gateway, 6, json!({ "action": "reboot" })).await;
+        assert!(status == 409 && error.contains(&format!("is trying a new {doing}")), "{status} {error}");
+    }
+    tries(json!({ "profile": "olric" }));
+    assert_eq!(send(&gateway, 6, json!({ "action": "reboot" })).await.0, 200);
+}
+
 /// What a node answers when it is told to check the shares of a key that is split `k` of these.
 pub fn share_check(k: u8, holders: &[std::net::Ipv4Addr], lost: usize, unconfirmed: usize) -> String {
     let mut custody = split(k, holders);

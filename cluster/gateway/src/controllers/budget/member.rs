@@ -2,6 +2,7 @@
 
 use orama_protocol::agent::Status;
 use orama_protocol::states::NodePhase;
+use orama_protocol::trials::{StatusWithTrials, Trial};
 
 use super::lease::{Disruption, Progress};
 use crate::clients::status;
@@ -11,7 +12,7 @@ pub enum Look {
     Unreachable,
     /// A host whose guardian accepts connections.
     Host,
-    Node(Box<Status>),
+    Node(Box<StatusWithTrials>),
 }
 
 pub struct Member {
@@ -26,7 +27,13 @@ pub struct Member {
 
 impl Member {
     pub fn status(&self) -> Option<&Status> {
-        if let Some(Look::Node(status)) = &self.look { Some(status) } else { None }
+        if let Some(Look::Node(reply)) = &self.look { Some(&reply.status) } else { None }
+    }
+
+    /// Nodes take turns for these among themselves, without a lease.
+    fn trial(&self, service: &str) -> Option<&Trial> {
+        let Some(Look::Node(reply)) = &self.look else { return None };
+        reply.trials.iter().find(|trial| trial.disrupts(service))
     }
 
     pub fn lease(&self, service: &str, wanted: Progress) -> Option<&Disruption> {
@@ -40,7 +47,10 @@ impl Member {
             Some(NodePhase::Rebooting) => Some("rebooting"),
             Some(NodePhase::PoweringOff) => Some("powering off"),
             _ if self.is_updating => Some("updating"),
-            _ => self.lease(service, Progress::Pending).map(Disruption::doing),
+            _ => {
+                let lease = self.lease(service, Progress::Pending);
+                lease.map(Disruption::doing).or(self.trial(service).map(Trial::doing))
+            }
         }
     }
 
@@ -48,7 +58,7 @@ impl Member {
         match &self.look {
             None | Some(Look::Unreachable) => false,
             Some(Look::Host) => true,
-            Some(Look::Node(status)) => status::own_guardian(status) != Some(false),
+            Some(Look::Node(reply)) => status::own_guardian(&reply.status) != Some(false),
         }
     }
 }

@@ -240,7 +240,8 @@ impl Survey {
         now: i64,
     ) -> Self {
         let mut survey = Self::read(registry).unwrap();
-        survey.see(statuses.map(|(node_id, status)| (node_id, Look::Node(status.into()))).collect(), now);
+        let look = |status| Look::Node(orama_protocol::trials::StatusWithTrials::new(status, vec![]).into());
+        survey.see(statuses.map(|(node_id, status)| (node_id, look(status))).collect(), now);
         survey
     }
 
