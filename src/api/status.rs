@@ -9,6 +9,7 @@ use actix_web::{HttpResponse, web};
 use orama_actors::boot::{GetStatus, NodeStatus};
 use orama_actors::update::GetUpdate;
 use orama_protocol::agent::{AgentStatus, Health, Status};
+use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateStatus;
 
 use super::{Node, unavailable};
@@ -60,17 +61,23 @@ pub async fn health(node: web::Data<Node>) -> HttpResponse {
     }
 }
 
-fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Status {
+fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> StatusWithTrials {
     let (custody, peers_revision) = match node.registry.facts.custody() {
         Some((custody, revision)) => (Some(custody), revision),
         None => (None, 0),
     };
     let named_alarms = node.registry.facts.alarms();
-    Status {
+    let trials = node.registry.facts.trials();
+    // Every release of the CLI shows the reason.
+    let reason = trials.iter().fold(state.reason, |reason, trial| match trial.service() {
+        Some(service) => format!("{reason}; {} of {service}", trial.doing()),
+        None => format!("{reason}; {}", trial.doing()),
+    });
+    let status = Status {
         node_id: state.node_id,
         version: node.version.to_string(),
         phase: state.phase.name().into(),
-        reason: state.reason,
+        reason,
         healthy: state.healthy,
         uptime_seconds: (uptime_seconds() - node.booted_seconds) as u64,
         boot_id: node.boot_id.clone(),
@@ -102,5 +109,6 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         },
         update: update.as_ref().map(ToString::to_string).unwrap_or_default(),
         os_update: update,
-    }
+    };
+    StatusWithTrials::new(status, trials)
 }
