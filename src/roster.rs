@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use orama_actors::facts::Facts;
-use orama_actors::revisions::Shipped;
 use orama_actors::service::ServicePlan;
 use orama_actors::services::{RefusedService, Roster};
+use orama_actors::settings::Shipped;
 use orama_policy::{Loaded, Policy};
 use orama_protocol::profiles::ReleaseProfile;
 use orama_release::Trust;

@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, newcomers};
-use orama_actors::revisions::PROFILE_TRIAL;
 use orama_actors::service::departures::AGREE_LIMIT;
+use orama_actors::trials::{NETWORK_TRIAL, PROFILE_TRIAL, RELEASE_CHECK};
 use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
-
-use crate::{settings, trial};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
@@ -31,7 +29,7 @@ pub struct Timings {
     pub trial_check: Duration,
     /// How long peers may take to answer on a new network before the node reverts. Other waits for a network are multiples.
     pub network_trial: Duration,
-    /// How long a service must stay healthy with a new profile on the first node. Its other waits are multiples or parts.
+    /// How long a service must stay healthy with a new profile on the first nodes. Its other waits are multiples or parts.
     pub profile_trial: Duration,
 }
 
@@ -47,8 +45,8 @@ impl Timings {
             member_check: newcomers::ASK_EVERY,
             quorum_wait: AGREE_LIMIT,
             first_update_check: FIRST_CHECK,
-            trial_check: trial::LOOK_EVERY,
-            network_trial: settings::NETWORK_TRIAL,
+            trial_check: RELEASE_CHECK,
+            network_trial: NETWORK_TRIAL,
             profile_trial: PROFILE_TRIAL,
         }
     }

@@ -2,6 +2,7 @@
 //! the boot actor (or a supervisor that gave up) has decided how the machine ends.
 
 mod actors;
+mod settings;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,13 +14,12 @@ use orama_actors::enroll::{EnrollMode, EnrollSettings};
 use orama_actors::health::HealthActor;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
-use orama_actors::revisions::{self, MeshPeers};
 use orama_actors::secrets::SecretsActor;
 use orama_actors::services::EARLY_SERVICE;
+use orama_actors::settings::Keeper;
 use orama_actors::socket::AgentSocket;
 use orama_actors::statements::StatementsActor;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
-use orama_config::network::Mode;
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
 use orama_volume::Probe;
@@ -34,9 +34,9 @@ use crate::pid1::power::End;
 use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
 use crate::ports::{PowerSwitch, Screen};
 use crate::seed::{Ownership, Seeds};
-use crate::settings::Keeper;
+use crate::settings::Esp;
 use crate::timings::Timings;
-use crate::{names, roster, shipping, trial};
+use crate::{names, roster, shipping};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
@@ -73,7 +73,8 @@ pub async fn run_on(
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
     let seeds = Seeds::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
     let seeded = seeds.configure(config);
-    let keeper = Keeper::boot(disk, running, config, seeded.as_ref(), facts, &*console);
+    let partition = disk.map(|disk| Esp::of(disk, running, &console));
+    let keeper = Keeper::boot(partition.as_deref(), config, seeded.as_ref(), facts, &*console);
     let profiles = orama_policy::load_dir(&settings.policies)?;
     let (policies, roster) = roster::of(&profiles, facts);
     let network = platform.network(config, &policies, facts, &console)?;
@@ -97,8 +98,6 @@ pub async fn run_on(
         power,
         run: settings.run.clone(),
     };
-    let (uplink, console) = (network.uplink.clone(), Arc::clone(&actors.console));
-    keeper.start(&registry, volume.data.root(), uplink, console, timings.network_trial);
     start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
@@ -111,8 +110,8 @@ pub async fn run_on(
         roster.refused.len()
     );
     let shipped = roster::shipped(profiles, config.trust().as_ref());
-    let peers = MeshPeers(facts.clone());
-    revisions::follow(facts, &registry.services, &shipped, volume.data.root(), peers, timings.profile_trial);
+    let release = actors.release_trial(&system, config, timings);
+    actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     actix_rt::spawn(network.firewall.clone().follow_profiles(facts.clone(), services.clone()));
     actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);
@@ -205,10 +204,6 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
     actix_rt::spawn(serve_releases(registry.clone(), volume_root.into(), system.slots));
     actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
     actix_rt::spawn(orama_actors::custody::checkpoint::follow(registry.clone()));
-    if let Some(esp) = system.esp {
-        let (limit, is_static) = (config.update.trial(), matches!(config.network.mode, Mode::Static(_)));
-        actix_rt::spawn(trial::await_good(registry.clone(), esp, limit, timings.trial_check, is_static));
-    }
 }
 
 /// While the volume is open, as the pieces are in there.

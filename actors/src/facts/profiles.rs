@@ -7,15 +7,13 @@ use std::sync::Arc;
 use orama_config::settings::services::mode_name;
 use orama_policy::Policy;
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
-use orama_protocol::roles::{GATEWAY, NodeRole};
+use orama_protocol::roles::NodeRole;
 use orama_protocol::trials::{PeerState, Trial, Turn};
 use tokio::sync::watch;
 
-use super::{Facts, Member};
+use super::{Facts, GATEWAY, Member, REGISTRY};
 use crate::lifecycle::machine::Phase;
 use crate::placement::Placement;
-
-const REGISTRY: &str = "registry";
 
 #[derive(Default)]
 pub struct Profiles {
