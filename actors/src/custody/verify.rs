@@ -1,8 +1,9 @@
 //! Asks the holders whether they still have their shares: periodically, and when the disruption budget needs to know.
 //! Reports each loss to the life cycle, which decides on a reshare, and raises the alarm.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use actix::{ActorFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture};
 use futures_util::future::join_all;
@@ -28,16 +29,23 @@ pub struct VerifyShares;
 pub(super) struct Verified {
     /// Entries of shares that had the right digest.
     entries: BTreeMap<Ipv4Addr, SecretEntry>,
-    /// These answered with an error. A second one in a row is a loss, as from a damaged store.
-    failing: BTreeSet<Ipv4Addr>,
+    /// Since when these have answered only with errors.
+    failing: BTreeMap<Ipv4Addr, Duration>,
 }
 
 type Verdict = Result<Option<SecretEntry>, Failure>;
 
 impl Verified {
-    /// Whether the holder has its share; `None` if that is not known.
-    fn judge(&mut self, holder: Ipv4Addr, verdict: Verdict) -> Option<bool> {
-        let was_failing = self.failing.remove(&holder);
+    /// Whether the holder has its share; `None` if that is not known. Errors are a loss, as from a damaged store, once they
+    /// have lasted for one and a half check intervals. That outlasts a guardian's rate limit, however many checks fall into it.
+    fn judge(
+        &mut self,
+        holder: Ipv4Addr,
+        verdict: Verdict,
+        now: Duration,
+        interval: Duration,
+    ) -> Option<bool> {
+        let since = self.failing.remove(&holder).unwrap_or(now);
         match verdict {
             Ok(entry) => {
                 self.entries.extend(entry.map(|entry| (holder, entry)));
@@ -46,8 +54,8 @@ impl Verified {
             Err(Failure::NoShare) => Some(false),
             Err(Failure::TimedOut | Failure::Unreachable(_)) => None,
             Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::HeldDown { .. }) => {
-                self.failing.insert(holder);
-                was_failing.then_some(false)
+                self.failing.insert(holder, since);
+                (now >= since + interval * 3 / 2).then_some(false)
             }
         }
     }
@@ -84,10 +92,10 @@ impl CustodyActor {
         if self.open.as_ref()?.lifecycle.as_ref()?.custody().generation() != generation {
             verdicts.clear();
         }
-        let mut unconfirmed = Vec::new();
+        let (mut unconfirmed, now, interval) = (Vec::new(), self.now(), self.settings.verify_every);
         for (verdict, holder) in verdicts {
             let guardian = Guardian::from(&holder);
-            match self.open.as_mut()?.verified.judge(holder.wg_ip, verdict) {
+            match self.open.as_mut()?.verified.judge(holder.wg_ip, verdict, now, interval) {
                 Some(has_share) => self.feed(Event::Checked { generation, guardian, has_share }, context),
                 None => unconfirmed.push(holder.wg_ip),
             }
@@ -108,3 +116,7 @@ impl CustodyActor {
         Some(ShareCheck { custody, unconfirmed })
     }
 }
+
+#[cfg(test)]
+#[path = "verify_tests.rs"]
+mod tests;
