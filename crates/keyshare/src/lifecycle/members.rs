@@ -112,13 +112,15 @@ pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardia
 
 /// Until when a guardian gets no share, so that it cannot force one reshare after another.
 fn barred_until(life: &Lifecycle, guardian: &Guardian) -> Option<Duration> {
-    // Several losses are not one guardian's lie, and with too few shares left a power cut would lock the node.
+    // With too few shares left a power cut would lock the node. One loss may still be a lie; several are not.
     let spare = life.custody.shares().map_or(0, |set| usize::from(set.n() - set.k()));
-    let is_urgent = life.lost.len() > spare.max(1);
+    let longest = match life.lost.len() {
+        lost if lost <= spare => LOSER_BARRED_MAX,
+        1 => BLAMED_FOR,
+        _ => Duration::ZERO,
+    };
     let spoilt = life.blamed.get(guardian).and_then(|blame| blame.until(DEAD_AFTER));
-    let lost =
-        life.losses.get(guardian).filter(|_| !is_urgent).and_then(|blame| blame.until(LOSER_BARRED_MAX));
-    spoilt.max(lost)
+    spoilt.max(life.losses.get(guardian).and_then(|blame| blame.until(longest)))
 }
 
 /// When time alone may change what is wanted.

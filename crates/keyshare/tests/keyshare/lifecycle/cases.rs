@@ -123,6 +123,18 @@ fn a_key_with_too_few_shares_left_is_reshared_at_once_however_often() {
 }
 
 #[test]
+fn a_split_with_no_share_to_spare_is_repaired_within_minutes_of_each_loss() {
+    let mut life = Life::new();
+    life.refuses = guardian(9);
+    life.feed(Event::Members((2..=4).map(|number| (guardian(number), Presence::Alive)).collect()));
+    assert_eq!(life.machine.custody().guardians().len(), 3);
+    for loss in 1..=12 {
+        let begun = life.check(false) + life.pass(Duration::from_secs(300));
+        assert_eq!((begun, life.machine.lost().len()), (1, 0), "loss {loss}");
+    }
+}
+
+#[test]
 fn a_guardian_that_waits_for_its_own_key_is_tried_again_in_minutes() {
     let mut life = Life::new();
     let boot = Custody::shared(set_of(1, &(1..=4).map(guardian).collect()));
