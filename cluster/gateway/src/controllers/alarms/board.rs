@@ -14,7 +14,7 @@ use crate::registry::{Node, Owners};
 
 type Lists = BTreeMap<String, HoldList>;
 
-/// Most alarms that rest on one guardian's word alone, so that a lying one cannot flood the operators.
+/// Most alarms for each guardian that rest on its word alone. A lying one can neither flood the operators nor hide another's.
 const UNCONFIRMED_MAX: usize = 16;
 
 /// Why it is not known whom a decision is about.
@@ -183,11 +183,12 @@ pub fn alarms(lists: &Lists, nodes: &[Node]) -> Vec<Alarm> {
             std::collections::btree_map::Entry::Occupied(mut entry) => merge(entry.get_mut(), alarm),
         }
     }
-    let mut unconfirmed = 0;
-    found.retain(|_, alarm| {
-        unconfirmed += usize::from(alarm.guardians == 1);
-        alarm.guardians > 1 || unconfirmed <= UNCONFIRMED_MAX
-    });
+    voices.retain(|(_, same)| found[same].guardians == 1);
+    for alone in Vec::from_iter(voices).chunk_by(|one, next| one.0 == next.0) {
+        for (_, same) in alone.iter().skip(UNCONFIRMED_MAX) {
+            found.remove(same);
+        }
+    }
     // A node that is back and has asked for nothing is one event, from however many addresses it is heard.
     let mut events: Vec<(String, Alarm, Vec<String>)> = Vec::new();
     for ((owner, ..), alarm) in found {

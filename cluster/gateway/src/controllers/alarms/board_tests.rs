@@ -205,6 +205,14 @@ fn one_guardian_neither_passes_for_several_nor_floods_the_operators() {
 }
 
 #[test]
+fn one_guardians_flood_hides_no_alarm_of_another() {
+    let invented: Vec<_> = (0..250).map(|last| hold(&format!("192.0.2.{last}"), "held", 3)).collect();
+    let found = alarms(&lists(&[&invented, &[hold("198.51.100.7", "held", 3)]]), &[node()]);
+    assert!(found.iter().any(|alarm| alarm.address.as_deref() == Some("198.51.100.7")));
+    assert_eq!(found.len(), UNCONFIRMED_MAX + 1);
+}
+
+#[test]
 fn a_nodes_own_guardian_does_not_say_who_it_is() {
     let (node, mut lists) = (node(), lists(&[&[]]));
     lists.insert(node.node_id.clone(), lists["g0"].clone());
