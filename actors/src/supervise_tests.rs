@@ -1,3 +1,5 @@
+use orama_testing::wait::eventually;
+
 use super::*;
 
 struct Echo {
@@ -42,13 +44,7 @@ impl Handler<Finish> for Echo {
 }
 
 async fn wait_for_generation(link: &Link<Echo>, wanted: u32) {
-    for _ in 0..200 {
-        if link.ask(Generation).await == Ok(wanted) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("generation {wanted} never came");
+    eventually("the generation", async || link.ask(Generation).await == Ok(wanted)).await;
 }
 
 const PATIENT: Intensity = Intensity { restarts: 3, within: Duration::from_secs(60) };

@@ -15,7 +15,6 @@ mod session;
 use std::fs;
 use std::process::Command;
 
-use nix::sched::{CloneFlags, unshare};
 use service::{ADDRESS, Service, at, built};
 
 /// Of data, from which the quotas are derived.
@@ -28,8 +27,7 @@ fn documented_commands_work_in_the_sandbox() {
     let (ipfs, folder) = (built("ipfs"), tempfile::tempdir().unwrap());
     // Compiling may need the network.
     drop(["olric", "ipfs-cluster"].map(built));
-    unshare(CloneFlags::CLONE_NEWNET).expect("run as root: cargo xtask test host");
-    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+    orama_testing::isolate_network();
 
     let olric = Service::start("olric");
     olric.step("redis-cli", || session::olric(&[ADDRESS]));

@@ -11,6 +11,7 @@ use std::sync::Mutex;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use orama_protocol::agent::ServiceStatus;
+use orama_testing::wait::{eventually, matching, until};
 
 use super::*;
 use crate::boot::machine::Phase as BootPhase;
@@ -215,15 +216,8 @@ fn house_in(
 
 impl House {
     async fn wait(&self, service: &str, what: impl Fn(&ServiceStatus) -> bool) -> ServiceStatus {
-        let deadline = Instant::now() + SOON;
-        loop {
-            let status = self.registry.facts.services().get(service).cloned();
-            if let Some(status) = status.as_ref().filter(|status| what(status)) {
-                return status.clone();
-            }
-            assert!(Instant::now() < deadline, "{service}: {status:?}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let status = || self.registry.facts.services().get(service).cloned();
+        until(service, || matching(status(), |status| status.as_ref().is_some_and(&what))).await.unwrap()
     }
 
     async fn running(&self, service: &str) -> ServiceStatus {
@@ -328,12 +322,7 @@ async fn a_service_that_keeps_ending_is_given_up_and_its_words_are_kept() {
     assert_eq!(status.restarts, 2);
     let alarms = house.registry.facts.node().alarms;
     assert!(alarms.iter().any(|alarm| alarm.starts_with("service ipfs given up")), "{alarms:?}");
-    for _ in 0..100 {
-        if house.tail("ipfs", 100).await.unwrap().lines().count() == 18 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("all 18 lines", async || house.tail("ipfs", 100).await.unwrap().lines().count() == 18).await;
     assert_eq!(house.tail("ipfs", 2).await.unwrap(), "4\n5\n");
     assert_eq!(house.tail("ipfs", usize::MAX).await.unwrap(), "[agent] started\n1\n2\n3\n4\n5\n".repeat(3));
 }
@@ -362,14 +351,9 @@ async fn a_service_that_ignores_its_signal_is_killed_with_all_it_started() {
     let house = house(vec![deaf], &[("gateway", &["/bin/sh", "-c", "/bin/sleep 61 & echo $!; wait"])]);
     house.start().await;
     house.running("gateway").await;
-    let mut grandchild = String::new();
-    for _ in 0..200 {
-        grandchild = house.tail("gateway", 1).await.unwrap().trim().to_owned();
-        if !grandchild.is_empty() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let output = async || house.tail("gateway", 1).await.unwrap().trim().to_owned();
+    let grandchild =
+        eventually("the grandchild's pid", async || matching(output().await, |pid| !pid.is_empty())).await;
     let start = Instant::now();
     let stop = StopService { name: "gateway".into() };
     house.registry.services.ask(stop).await.unwrap().unwrap();
@@ -380,13 +364,7 @@ async fn a_service_that_ignores_its_signal_is_killed_with_all_it_started() {
         file.and_then(|mut file| file.read_to_string(&mut text)).map(|_| text)
     };
     let gone = || stat().map_or(true, |stat| stat.contains(") Z "));
-    for _ in 0..100 {
-        if gone() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the grandchild {grandchild} lives: {:?}", stat());
+    until("the grandchild's end", gone).await;
 }
 
 /// Or the stop would go on weeks later, when the service that it still waits for stops for another reason.

@@ -19,15 +19,10 @@ fn with_steps(steps: usize) -> ServicePlan {
 
 impl House {
     pub(super) async fn log_has(&self, service: &str, what: &str) -> String {
-        let deadline = Instant::now() + SOON;
-        loop {
-            let text = self.tail(service, 1000).await.unwrap();
-            if text.contains(what) {
-                return text;
-            }
-            assert!(Instant::now() < deadline, "no {what:?} in {text:?}");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        eventually(what, async || {
+            matching(self.tail(service, 1000).await.unwrap(), |text| text.contains(what))
+        })
+        .await
     }
 
     async fn reload(&self, name: &str) -> Result<(), OrderError> {

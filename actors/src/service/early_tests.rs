@@ -37,11 +37,7 @@ async fn nobody_else_starts_and_it_is_the_same_process_after() {
     house.start().await;
     house.running("olric").await;
     assert_eq!(house.running(EARLY_SERVICE).await.pid, early.pid);
-    let deadline = Instant::now() + SOON;
-    while house.logs.path().join("early/vault-guardian.log").exists() {
-        assert!(Instant::now() < deadline, "its log stays in memory");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the log to leave memory", || !house.logs.path().join("early/vault-guardian.log").exists()).await;
     let so_far = house.tail(EARLY_SERVICE, 1000).await.unwrap().matches("still here\n").count();
     let log = house.log_has(EARLY_SERVICE, &"still here\n".repeat(so_far + 1)).await;
     assert!(log.starts_with("[agent] started\nearly\n"), "{log}");

@@ -10,6 +10,7 @@ use orama_config::network::UplinkConfig;
 use orama_config::settings::Document;
 use orama_config::statement::Authority;
 use orama_protocol::statement::{NetworkChange, Progress};
+pub(crate) use orama_testing::wait::until;
 use orama_volume::vault::Vault;
 
 use super::*;
@@ -55,14 +56,6 @@ pub(crate) async fn panic_once<A: Actor<Context = Context<A>> + Handler<Panic>>(
     link.ask(Panic(true)).await.unwrap_err();
     until("the actor restarts", || link.tell(Panic(false)).is_ok()).await;
     link.ask(Panic(false)).await.unwrap();
-}
-
-pub(crate) async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = orama_runtime::now() + Duration::from_secs(30);
-    while !is_so() {
-        assert!(orama_runtime::now() < deadline, "{what}");
-        sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// Both actors under supervision.

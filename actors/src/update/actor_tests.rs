@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use actix_web::{App, HttpResponse, HttpServer, web};
 use orama_mesh::{InterfaceStatus, PeerConfig, PeerStatus, PrivateKey, PublicKey, WgConfig};
@@ -14,6 +14,7 @@ use orama_protocol::node_id;
 use orama_protocol::update::{FailedBoot, UpdateOrder, UpdateState, UpdateStatus};
 use orama_release::make::{Content, Effort, Folder, Plan, build};
 use orama_release::{Hash, Manifest, ReadAt, Trust};
+use orama_testing::wait::{eventually, matching};
 use orama_wallet::SecretKey;
 
 use super::*;
@@ -348,15 +349,8 @@ impl Node {
     }
 
     async fn wait(&self, wanted: impl Fn(&UpdateStatus) -> bool) -> UpdateStatus {
-        let begun = Instant::now();
-        loop {
-            let status = self.link.ask(GetUpdate).await.unwrap();
-            if wanted(&status) {
-                return status;
-            }
-            assert!(begun.elapsed() < Duration::from_secs(60), "{status:?}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        eventually("an update status", async || matching(self.link.ask(GetUpdate).await.unwrap(), &wanted))
+            .await
     }
 }
 

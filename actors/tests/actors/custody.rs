@@ -60,15 +60,11 @@ pub fn boot(base: &Path, guardians: &Guardians) -> Powered {
 }
 
 pub async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) -> CustodyStatus {
-    let start = Instant::now();
-    loop {
-        let custody = node.registry.facts.custody().map(|(custody, _)| custody);
-        if let Some(custody) = custody.as_ref().filter(|custody| expect(custody)) {
-            return custody.clone();
-        }
-        assert!(start.elapsed() < SOON, "custody stays {custody:?}; {:?}", node.console.lines());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let custody = || match node.registry.facts.custody() {
+        Some((custody, _)) if expect(&custody) => Ok(custody),
+        other => Err((other.map(|(custody, _)| custody), node.console.lines())),
+    };
+    orama_testing::wait::until("a custody status", custody).await
 }
 
 /// Asserts that the actor has looked at its peers again, and has neither begun nor planned a reshare.

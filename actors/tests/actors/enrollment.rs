@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
-use crate::support::{Options, power_on, power_on_checking, until};
+use crate::support::{Options, power_on, power_on_checking};
 use orama_actors::boot::ShutDown;
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::enroll::introduction::UseGateway;
@@ -13,6 +13,7 @@ use orama_actors::enroll::preflight::Conditions;
 use orama_actors::enroll::{EnrollMode, Pin};
 use orama_actors::facts::Scope;
 use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, GatewayIntroduction, GatewayMessage, NodeMessage};
+use orama_testing::wait::until;
 use orama_volume::DirectoryVolume;
 use orama_wallet::SecretKey;
 use orama_wallet::statement::{self, UtcSeconds};
@@ -79,12 +80,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     std::fs::write(base.path().join("mounted/kept"), "written before the reboot").unwrap();
     node.registry.boot.ask(ShutDown { exit: Exit::Reboot, why: "a test".into() }).await.unwrap().unwrap();
     node.wait_for(Phase::Rebooting, SOON).await;
-    for _ in 0..200 {
-        if node.power.0.lock().unwrap().is_some() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
+    until("the reboot", || node.power.0.lock().unwrap().is_some()).await;
     assert_eq!(node.power.0.lock().unwrap().as_deref(), Some("reboot: a test"));
     assert!(!base.path().join("mounted").exists(), "the volume was closed");
 

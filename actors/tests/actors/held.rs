@@ -19,6 +19,7 @@ use orama_actors::unlock::{GuardianClient, NodeSetup};
 use orama_keyshare::collector::Failure;
 use orama_protocol::guardian_store::{FACTS_LIMIT_BYTES, LINE_LIMIT_BYTES};
 use orama_protocol::peers::{Dismissal, Endpoints, HEARD_PATH};
+use orama_testing::wait::{eventually, until};
 use orama_volume::{CrashPoint, DirectoryVolume, HELD_FACTS_LIMIT_BYTES, HELD_SECRETS_LIMIT_BYTES};
 use orama_wallet::statement::{self, Admission};
 use orama_wallet::{Address, SecretKey};
@@ -100,13 +101,10 @@ impl Keeper {
     async fn running(&self) {
         self.node.wait_for(Phase::Running, SOON).await;
         // The operators' digest is the first thing that is written.
-        for _ in 0..500 {
-            if self.store(|store| store.operator_sha256().unwrap()).await.is_some() {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("the guardian never got to know the operators' digest");
+        eventually("the operators' digest", async || {
+            self.store(|store| store.operator_sha256().unwrap()).await
+        })
+        .await;
     }
 }
 
@@ -278,11 +276,10 @@ async fn many_at_once_and_the_nodes_own_record_lose_nothing() {
     for put in futures_util::future::join_all(puts).await {
         put.unwrap();
     }
-    let start = std::time::Instant::now();
-    while keeper.node.registry.facts.custody().is_none_or(|(custody, _)| custody.generation < 2) {
-        assert!(start.elapsed() < SOON, "its own key was not split anew");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the reshare", || {
+        keeper.node.registry.facts.custody().is_some_and(|(custody, _)| custody.generation >= 2)
+    })
+    .await;
     keeper.volume.cut_power();
     drop(keeper);
     let keeper = boot(base.path(), &guardians).await;

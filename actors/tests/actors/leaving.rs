@@ -9,6 +9,7 @@ use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with};
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
+use orama_testing::wait::until;
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, LeaveError, Probe, WriteStateError};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -31,14 +32,7 @@ async fn leave(node: &Node) -> Result<(), LeaveRefused> {
 }
 
 async fn ended(node: &Node) -> String {
-    let start = Instant::now();
-    loop {
-        if let Some(end) = node.power.0.lock().unwrap().clone() {
-            return end;
-        }
-        assert!(start.elapsed() < SOON, "it does not end: {:?}", node.console.lines());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the shutdown", || node.power.0.lock().unwrap().clone().ok_or_else(|| node.console.lines())).await
 }
 
 fn is_blank(base: &std::path::Path) -> bool {
@@ -142,11 +136,7 @@ async fn power_cuts_do_not_keep_a_node_that_leaves() {
         volume.crash_at(point);
         let marked = leave(&node).await;
         assert_eq!(marked.is_ok(), point != CrashPoint::AfterMark, "{point:?}");
-        let start = Instant::now();
-        while volume.probe().is_ok() {
-            assert!(start.elapsed() < SOON, "the power did not go at {point:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        until(&format!("the power cut at {point:?}"), || volume.probe().is_err()).await;
         let left = DirectoryVolume::power_on(base.path()).unwrap();
         if point == CrashPoint::AfterErase {
             assert!(is_blank(base.path()));

@@ -1,7 +1,7 @@
 //! A node that was off while another one joined hears of it from the others, whoever leads the cluster by then.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::enrolled::{provision_as, setup};
 use crate::support::guardians::Guardians;
@@ -12,6 +12,7 @@ use orama_actors::update;
 use orama_mesh::PrivateKey;
 use orama_protocol::node_id;
 use orama_protocol::peers::{Peer, PeerList};
+use orama_testing::wait::{eventually, until};
 use orama_wallet::SecretKey;
 use orama_wallet::statement::Admission;
 use zeroize::Zeroizing;
@@ -64,11 +65,8 @@ async fn node(last: u8, base: &std::path::Path, guardians: &Guardians, wallet: &
 
 async fn told(node: &Node, revision: u64, peers: Vec<Peer>) {
     let list = PeerList { revision, peers, ..PeerList::default() };
-    let begun = Instant::now();
-    while let Err(problem) = node.registry.custody.ask(SetPeers(list.clone())).await.unwrap() {
-        assert!(begun.elapsed() < SOON, "{problem}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually("an accepted list", async || node.registry.custody.ask(SetPeers(list.clone())).await.unwrap())
+        .await;
 }
 
 #[actix::test]
@@ -88,11 +86,7 @@ async fn a_node_that_was_off_meets_who_joined_meanwhile() {
 
     actix_rt::spawn(update::serve(&stayed.path().join("mounted"), ip(51)).unwrap());
     actix_rt::spawn(newcomers::ask(late.registry.clone(), Duration::from_millis(100)));
-    let begun = Instant::now();
-    while known(&late) != [ip(51), ip(62)] {
-        assert!(begun.elapsed() < SOON, "{:?}", known(&late));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until("the newcomer", || known(&late) == [ip(51), ip(62)]).await;
     let keys = |node: &Node| node.mesh.0.lock().unwrap().clone().unwrap().peers;
     assert!(keys(&late).iter().any(|peer| peer.public_key.to_string() == key(62)), "WireGuard knows it, too");
     // The next list of a gateway is not older for it, and takes away whom it does not name.

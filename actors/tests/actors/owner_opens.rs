@@ -13,6 +13,7 @@ use orama_protocol::genesis::{
     GENESIS_ENROLL_PATH, GENESIS_PROGRESS_PATH, GenesisAccepted, GenesisConfiguration, GenesisKey,
     GenesisProgress, GenesisRequest,
 };
+use orama_testing::wait::eventually;
 use orama_volume::vault::Vault;
 use orama_wallet::statement::{Genesis, Unlock, UnlockKind, UtcSeconds};
 use orama_wallet::{SecretKey, open, opened_key, sealed_from_text};
@@ -34,15 +35,8 @@ fn boot(base: &Path) -> Node {
 }
 
 async fn get<T: DeserializeOwned>(node: &Node, path: &str) -> T {
-    let mut left = 200;
-    loop {
-        match awc::Client::default().get(format!("http://{}{path}", node.page)).send().await {
-            Ok(mut response) => return response.json().await.unwrap(),
-            Err(error) if left == 0 => panic!("{error}"),
-            Err(_) => left -= 1,
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let url = format!("http://{}{path}", node.page);
+    eventually(&url, async || awc::Client::default().get(&url).send().await).await.json().await.unwrap()
 }
 
 async fn post(node: &Node, request: &GenesisRequest) -> (u16, String) {

@@ -1,7 +1,7 @@
 //! The recovery key: asked for at an enrollment through a gateway, kept by the operator, and good when guardians are gone.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
@@ -13,6 +13,7 @@ use orama_keyshare::VolumeKey;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::enroll::{GatewayMessage, NodeMessage};
 use orama_protocol::recovery::{RECOVERY_ANSWER_INFO, RecoveryAnswer, RecoveryRequest, UnlockChallenge};
+use orama_testing::wait::until;
 use orama_volume::vault::Vault;
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, Probe};
 use orama_wallet::statement::{Recovery, Unlock, UnlockKind, UtcSeconds, WireguardKey};
@@ -158,19 +159,11 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
         guardians.files(index).into_iter().for_each(|file| std::fs::remove_file(file).unwrap());
         guardians.restart(index);
     }
-    let start = Instant::now();
-    while volume.probe().is_ok() {
-        assert!(start.elapsed() < SOON, "it was not split anew: {:?}", node.console.lines());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the reshare", || volume.probe().is_err()).await;
     let node = power_on(base.path(), options(&gateway, &guardians, true));
     node.wait_for(Phase::Running, SOON).await;
     assert!(node.status().await.unlock.unwrap().generation > 1, "the new split opened it");
-    let start = Instant::now();
-    while base.path().join("mounted/agent/recovered.key").exists() {
-        assert!(start.elapsed() < SOON, "the recovered key is still inside");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the recovered key's removal", || !base.path().join("mounted/agent/recovered.key").exists()).await;
 }
 
 #[actix::test]

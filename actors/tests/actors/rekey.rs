@@ -10,6 +10,7 @@ use orama_actors::unlock::{GetGenesisKey, Keeper, OwnerUnlock, Recovered, Recove
 use orama_keyshare::VolumeKey;
 use orama_protocol::diagnosis::CheckResult;
 use orama_protocol::keys::{KeyCheck, RenewalRequest, RenewedRecovery};
+use orama_testing::wait::eventually;
 use orama_volume::vault::Vault;
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, EarlyState, Probe};
 use orama_wallet::owner::{Holder, Owner, Succession};
@@ -217,14 +218,7 @@ async fn the_former_key_stays_through_a_full_disk_and_a_second_succession_until_
 }
 
 async fn check(node: &Node) -> KeyCheck {
-    let start = Instant::now();
-    loop {
-        if let Ok(Some(check)) = node.registry.custody.ask(CheckKey).await {
-            return check;
-        }
-        assert!(start.elapsed() < SOON, "the node checks nothing");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("a key check", async || node.registry.custody.ask(CheckKey).await.ok().flatten()).await
 }
 
 #[actix::test]

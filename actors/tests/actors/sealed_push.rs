@@ -8,6 +8,7 @@ use crate::support::{Node, Options, power_on};
 use orama_actors::boot::machine::Phase;
 use orama_actors::enroll::EnrollMode;
 use orama_actors::enroll::sealed_push::Seal;
+use orama_testing::wait::until;
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -48,12 +49,7 @@ async fn an_existing_gateway_enrolls_a_node() {
     let node = power_on(base.path(), options);
     let code = node.code().await;
     assert!(code.len() == 20 && code.bytes().all(|byte| byte.is_ascii_hexdigit()), "{code}");
-    for _ in 0..200 {
-        if std::net::TcpStream::connect(node.page).is_ok() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until("the enrollment port", || std::net::TcpStream::connect(node.page).is_ok()).await;
     let mut page = awc::Client::default().get(format!("http://{}/", node.page)).send().await.unwrap();
     assert_eq!(page.status().as_u16(), 404);
     assert!(

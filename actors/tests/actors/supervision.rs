@@ -9,6 +9,7 @@ use orama_actors::boot::ShutDown;
 use orama_actors::boot::event::BootEvent;
 use orama_actors::boot::machine::{Event, Exit, Phase, Verdict};
 use orama_actors::services::StopAll;
+use orama_testing::wait::{eventually, matching, until};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -29,15 +30,8 @@ async fn a_running_node_stays_up_when_its_boot_actor_panics() {
     let base = enrolled(&guardians).await;
     let node = power_on(base.path(), Options::without_gateway(guardians.port));
     node.console.break_on("phase running");
-    let mut spawned = 0;
-    for _ in 0..400 {
-        spawned = node.console.lines().iter().filter(|line| *line == "all services spawned").count();
-        if spawned == 1 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    assert_eq!(spawned, 1);
+    let spawned = || node.console.lines().iter().filter(|line| *line == "all services spawned").count();
+    until("the services", || spawned() == 1).await;
     let lines = node.console.lines();
     assert!(lines.iter().any(|line| line.contains("volume is still mounted")), "{lines:?}");
     assert_eq!(
@@ -57,12 +51,7 @@ async fn a_node_on_its_way_down_goes_down_although_its_boot_actor_panics() {
     node.console.break_on("phase powering-off");
     let order = ShutDown { exit: Exit::PowerOff, why: "a test".into() };
     assert!(node.registry.boot.ask(order).await.is_err(), "the order met the panic");
-    for _ in 0..400 {
-        if node.power.0.lock().unwrap().is_some() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
+    until("the power-off", || node.power.0.lock().unwrap().is_some()).await;
     assert_eq!(node.power.0.lock().unwrap().as_deref(), Some("power off: a test"));
     assert!(!base.path().join("mounted").exists(), "the volume was closed");
 }
@@ -79,12 +68,7 @@ async fn services_that_were_all_stopped_are_all_started_again() {
     assert_eq!(node.status().await.reason, "all services were stopped by a test");
     let verdict = node.registry.boot.ask(BootEvent(Event::StartServices)).await.unwrap();
     assert!(matches!(verdict, Verdict::Accepted), "{verdict:?}");
-    for _ in 0..400 {
-        if spawned() == 2 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
+    until("the second start", || spawned() == 2).await;
     assert_eq!((spawned(), node.status().await.reason.as_str()), (2, "all services spawned"));
 }
 
@@ -94,23 +78,9 @@ async fn an_enrolling_node_shows_a_new_code_when_its_enroll_actor_panics() {
     let node = power_on(base.path(), Options::without_gateway(1));
     node.console.break_on("registration code");
     let first = node.code().await;
-    let mut second = first.clone();
-    for _ in 0..200 {
-        second = node.code().await;
-        if second != first {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    assert_ne!(first, second);
+    let second = eventually("a new code", async || matching(node.code().await, |code| *code != first)).await;
     let url = format!("http://{}/", node.page);
-    let mut shown = None;
-    for _ in 0..200 {
-        if let Ok(mut response) = awc::Client::default().get(&url).send().await {
-            shown = Some(response.json::<orama_protocol::enroll::RegistrationCode>().await.unwrap().code);
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(25)).await;
-    }
-    assert_eq!(shown, Some(second), "the page shows the code that counts");
+    let mut page = eventually(&url, async || awc::Client::default().get(&url).send().await).await;
+    let shown = page.json::<orama_protocol::enroll::RegistrationCode>().await.unwrap().code;
+    assert_eq!(shown, second, "the page shows the code that counts");
 }

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use crate::support::enrolled::{enrolled, provision};
 use crate::support::guardians::{COUNT, Guardians, HOLD_DOWN};
 use crate::support::relay::Relay;
-use crate::support::{Node, Options, power_on, until};
+use crate::support::{Node, Options, power_on};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::facts::Scope;
 use orama_keyshare::{Envelope, Share, Threshold};
+use orama_testing::wait::{eventually, matching, until};
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, Probe};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -60,15 +61,12 @@ async fn wireguard_comes_up_when_the_uplink_has_its_address_and_loses_no_handsha
 
 /// What each guardian answered, once all had the time to.
 async fn heard_out(node: &Node) -> Vec<String> {
-    for _ in 0..100 {
-        let unlock = node.status().await.unlock.unwrap();
-        let answers: Vec<String> = unlock.guardians.into_iter().map(|guardian| guardian.answer).collect();
-        if !answers.iter().any(|answer| answer == "asked") {
-            return answers;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("a guardian is still being asked after 10 s");
+    eventually("every guardian's answer", async || {
+        let guardians = node.status().await.unlock.unwrap().guardians;
+        let answers = Vec::from_iter(guardians.into_iter().map(|guardian| guardian.answer));
+        matching(answers, |answers| !answers.iter().any(|answer| answer == "asked"))
+    })
+    .await
 }
 
 #[actix::test]
@@ -261,11 +259,7 @@ async fn a_node_that_waits_for_its_key_can_be_switched_off() {
     node.wait_for(Phase::WaitingForPeers, SOON).await;
     let order = orama_actors::boot::ShutDown { exit: Exit::PowerOff, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();
-    let ordered = Instant::now();
-    while node.power.0.lock().unwrap().is_none() {
-        assert!(ordered.elapsed() < SOON, "it still runs");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the power-off", || node.power.0.lock().unwrap().is_some()).await;
 }
 
 #[actix::test]

@@ -28,6 +28,7 @@ use orama_actors::unlock::{OwnerRejection, UnlockActor, UnlockSettings};
 use orama_actors::wg::WgActor;
 use orama_mesh::{InterfaceStatus, PeerConfig, PeerStatus, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
+pub use orama_testing::wait::until;
 use orama_volume::{DataVolume, DirectoryVolume};
 
 /// Remembers lines, and breaks once when a line begins with a given text: that panics the actor that prints it.
@@ -333,15 +334,6 @@ impl Node {
             assert!(Instant::now() < deadline, "no code on the console: {lines:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    }
-}
-
-/// Polls until the condition holds. The limit is generous because only a failing test reaches it.
-pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
