@@ -252,7 +252,7 @@ impl<P: Peers> Setup<P> {
     fn check(&self, trial: &Trial) -> Event {
         let name = trial.service().unwrap_or_default();
         let status = self.facts.services().remove(name).filter(|_| self.facts.node().phase == Phase::Running);
-        Event::Checked(status, self.facts.refusals().first_blocked(name))
+        Event::Checked(status.map(Box::new), self.facts.refusals().first_blocked(name))
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) enum Event {
     /// `None`: the uplink has no address.
     Pinged(Option<Echoes>),
     /// The service's status while the node is running, and the first call that the sandbox blocked in this run.
-    Checked(Option<ServiceStatus>, Option<String>),
+    Checked(Option<Box<ServiceStatus>>, Option<String>),
 }
 
 /// Each step ends with one that yields the next event, or with `End`.
@@ -106,7 +106,7 @@ impl Machine {
         match event {
             Event::Polled(survey) => self.polled(&survey, now),
             Event::Pinged(echoes) => self.pinged(echoes, now),
-            Event::Checked(status, blocked) => self.checked(status, blocked, now),
+            Event::Checked(status, blocked) => self.checked(status.map(|status| *status), blocked, now),
         }
     }
 

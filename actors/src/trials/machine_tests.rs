@@ -183,10 +183,10 @@ proptest! {
         wants_network in prop::collection::vec(any::<bool>(), 2..6),
         schedule in prop::collection::vec(0..6usize, 0..200),
     ) {
-        enum Is { Waiting(TurnMachine, Option<Survey>), Trying, Done }
+        enum Is { Waiting(Box<TurnMachine>, Option<Survey>), Trying, Done }
         let (count, now) = (wants_network.len(), orama_runtime::now());
         let trial = |index: usize| if wants_network[index] { Trial::Network } else { app() };
-        let mut nodes: Vec<_> = (0..count).map(|it| Is::Waiting(TurnMachine::new(trial(it), 7, LIMIT), None)).collect();
+        let mut nodes: Vec<_> = (0..count).map(|it| Is::Waiting(TurnMachine::new(trial(it), 7, LIMIT).into(), None)).collect();
         for index in schedule.into_iter().chain(0..20 * count * count).map(|it| it % count) {
             let reply = |other: usize| match (&nodes[other], wants_network[other]) {
                 (Is::Done, _) => idle(),
@@ -263,8 +263,9 @@ fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
     };
     let kind = Kind::Profile { old: active.clone(), new: active, stored: Default::default() };
     let one = [idle(), peer(Done, ProfileChange::Refused, true)];
-    let blocked_at_30 =
-        |_, second| Event::Checked(Some(status(true, 2, vec![])), (second >= 30).then(|| "bind".into()));
+    let blocked_at_30 = |_, second| {
+        Event::Checked(Some(status(true, 2, vec![]).into()), (second >= 30).then(|| "bind".into()))
+    };
     assert_eq!(
         run(kind.clone(), &one, blocked_at_30),
         (Outcome::Reverted("refused system call bind".into()), 2, 30)
@@ -272,7 +273,7 @@ fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
 
     let two = [idle(), idle()];
     let checked = |healthy: fn(u64) -> bool, pid| {
-        move |_, second| Event::Checked(Some(status(healthy(second), pid, vec![])), None)
+        move |_, second| Event::Checked(Some(status(healthy(second), pid, vec![]).into()), None)
     };
     assert_eq!(run(kind.clone(), &one, checked(|_| true, 2)), (Outcome::Confirmed, 1, 61));
     assert_eq!(run(kind.clone(), &two, checked(|second| second != 5, 2)), (Outcome::Confirmed, 1, 16));
