@@ -1,5 +1,6 @@
 //! Names of the cluster's machines and services, in the hosts file that services and the node's CoreDNS read.
 
+use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -8,18 +9,15 @@ use orama_actors::facts::{Facts, NodeFacts};
 use orama_volume::vault::{VaultError, ensure_directory, write_atomically};
 
 /// Writes the file, and writes it anew whenever the cluster changes.
-pub fn keep(
-    file: &Path,
-    facts: &Facts,
-    services: Vec<String>,
-) -> Result<impl Future<Output = ()> + use<>, VaultError> {
+pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), VaultError> {
     ensure_directory(file.parent().unwrap_or(file), 0o755, None)?;
-    let (file, mut changes, mut placed) = (PathBuf::from(file), facts.watch(), facts.watch_profiles());
-    let facts = facts.clone();
+    let (tasks, file, facts) = (facts.tasks(), PathBuf::from(file), facts.clone());
+    let (changes, placed) = (facts.watch(), facts.watch_profiles());
     let current = move || text(&facts.node(), &services, |node_id, service| facts.runs_on(node_id, service));
-    let mut written = current();
-    write_atomically(&file, written.as_bytes(), 0o644)?;
-    Ok(async move {
+    let written = RefCell::new(current());
+    write_atomically(&file, written.borrow().as_bytes(), 0o644)?;
+    tasks.forever("hosts-file", async move || {
+        let (mut changes, mut placed) = (changes.clone(), placed.clone());
         loop {
             tokio::select! {
                 Ok(()) = changes.changed() => {}
@@ -27,17 +25,18 @@ pub fn keep(
                 else => return,
             }
             let text = current();
-            if text == written {
+            if text == *written.borrow() {
                 continue;
             }
             match write_atomically(&file, text.as_bytes(), 0o644) {
-                Ok(()) => written = text,
+                Ok(()) => *written.borrow_mut() = text,
                 Err(error) => {
                     tracing::error!("cannot write the hosts file: {}", orama_failure::chain(&error))
                 }
             }
         }
-    })
+    });
+    Ok(())
 }
 
 fn text(node: &NodeFacts, services: &[String], runs_on: impl Fn(&str, &str) -> bool) -> String {

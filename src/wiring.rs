@@ -2,11 +2,12 @@
 //! the boot actor (or a supervisor that gave up) has decided how the machine ends.
 
 mod actors;
+mod loops;
 mod settings;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
@@ -17,7 +18,6 @@ use orama_actors::registry::Registry;
 use orama_actors::secrets::SecretsActor;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::settings::Keeper;
-use orama_actors::socket::AgentSocket;
 use orama_actors::statements::StatementsActor;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_config::{Config, EnrollmentMode, Gateway};
@@ -62,10 +62,12 @@ pub async fn run_on(
     mut settings: Settings,
     screen: Arc<Screen>,
 ) -> Result<End, Failure> {
-    let (started, registry) = (Instant::now(), Registry::default());
+    let (started, registry) = (orama_runtime::now(), Registry::default());
     let (facts, timings) = (&registry.facts, platform.timings());
     let (end, mut ended) = watch::channel(None);
     let console: Arc<dyn Console> = screen.clone();
+    facts.tasks().add(screen.terminal.task.clone());
+    loops::alarm_while_failing(facts);
     platform.attend(&registry);
 
     let system = platform.system()?;
@@ -113,8 +115,11 @@ pub async fn run_on(
     let release = actors.release_trial(&system, config, timings);
     actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
-    actix_rt::spawn(network.firewall.clone().follow_profiles(facts.clone(), services.clone()));
-    actix_rt::spawn(names::keep(&settings.run.join(HOSTS), facts, services)?);
+    names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
+    let (firewall, known) = (network.firewall.clone(), facts.clone());
+    facts
+        .tasks()
+        .until_done("firewall", move || firewall.clone().follow_profiles(known.clone(), services.clone()));
     let user_of = |service: &str| {
         roster.plans.iter().find(|plan| plan.name == service).map(|plan| platform.service_user(plan.uid))
     };
@@ -149,7 +154,7 @@ pub async fn run_on(
         booted_seconds: system.booted_seconds,
         volume_root: volume.data.root().into(),
     };
-    actix_rt::spawn(serve_api_with(node, sources));
+    loops::start_api(&actors, node, sources);
     start_updates(&actors, config, system, timings);
     actors.boot(screen.log.clone());
 
@@ -201,9 +206,12 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
             .owned_by(owner)
             .on_channel(channel.clone())
     });
-    actix_rt::spawn(serve_releases(registry.clone(), volume_root.into(), system.slots));
-    actix_rt::spawn(newcomers::ask(registry.clone(), timings.member_check));
-    actix_rt::spawn(orama_actors::custody::checkpoint::follow(registry.clone()));
+    let (tasks, all, root) = (registry.facts.tasks(), registry.clone(), volume_root.to_owned());
+    tasks.forever("peer-server", move || serve_releases(all.clone(), root.clone(), system.slots.clone()));
+    let all = registry.clone();
+    tasks.forever("new-members", move || newcomers::ask(all.clone(), timings.member_check));
+    let all = registry.clone();
+    tasks.forever("checkpoint", move || orama_actors::custody::checkpoint::follow(all.clone()));
 }
 
 /// While the volume is open, as the pieces are in there.
@@ -218,12 +226,10 @@ async fn serve_releases(registry: Registry, volume_root: PathBuf, slots: Arc<dyn
             registry.facts.clone(),
             Arc::clone(&slots),
         ) {
-            Ok(server) => {
-                let handle = server.handle();
-                actix_rt::spawn(server);
-                let _ = facts.wait_for(|facts| !facts.volume_ready).await;
-                handle.stop(false).await;
-            }
+            Ok(server) => tokio::select! {
+                ended = loops::run_server(server) => return tracing::error!("the server for peers ended: {ended:?}"),
+                _ = facts.wait_for(|facts| !facts.volume_ready) => {}
+            },
             Err(error) => {
                 tracing::debug!("cannot offer releases to other nodes yet: {error}");
                 tokio::time::sleep(BIND_AGAIN).await;
@@ -268,22 +274,16 @@ fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) 
 fn serve_gateway(actors: &Actors, uid: u32) {
     let (mesh, record) = (Arc::clone(&actors.mesh), actors.record.clone());
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
-    match AgentSocket::bind(&actors.run.join(GATEWAY_SOCKET), uid) {
-        Ok(socket) => {
-            let facts = actors.registry.facts.clone();
-            let answer = async move |line: zeroize::Zeroizing<Vec<u8>>| {
-                if facts.forwards_only(GATEWAY_SERVICE) {
-                    return orama_actors::wg::refuse_line("a worker's gateway cannot change the mesh");
-                }
-                if let Some(answer) = orama_actors::secrets::answer_line(&facts, &line).await {
-                    return answer;
-                }
-                orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await
-            };
-            drop(actix_rt::spawn(socket.serve(limit, answer)));
+    let facts = actors.registry.facts.clone();
+    actors.serve_socket(GATEWAY_SOCKET, uid, limit, async move |line: zeroize::Zeroizing<Vec<u8>>| {
+        if facts.forwards_only(GATEWAY_SERVICE) {
+            return orama_actors::wg::refuse_line("a worker's gateway cannot change the mesh");
         }
-        Err(error) => actors.registry.facts.raise_alarm(&orama_actors::describe(&error)),
-    }
+        if let Some(answer) = orama_actors::secrets::answer_line(&facts, &line).await {
+            return answer;
+        }
+        orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await
+    });
 }
 
 /// Listens once the node has a WireGuard address and a token, and not before.
@@ -302,7 +302,7 @@ async fn serve_api_with(node: Node, sources: Sources) {
             Ok(server) => {
                 tracing::info!("agent API listens on {}:{}", identity.wg_ip, orama_protocol::AGENT_PORT);
                 said = false;
-                if let Err(error) = server.await {
+                if let Err(error) = loops::run_server(server).await {
                     tracing::error!("agent API ended: {error}; starting it again");
                 }
             }
@@ -326,3 +326,6 @@ fn pin(gateway: &Gateway) -> Result<orama_actors::enroll::Pin, Failure> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -36,13 +36,13 @@ impl Last {
 pub async fn status(node: web::Data<Node>, last: web::Data<Last>) -> HttpResponse {
     let mut made = last.made.lock().await;
     let outdated = last.outdated.swap(false, Ordering::Relaxed);
-    let fresh = match made.take().filter(|(at, _)| !outdated && at.elapsed() < FRESH) {
+    let fresh = match made.take().filter(|(at, _)| !outdated && orama_runtime::elapsed(at) < FRESH) {
         Some(fresh) => fresh,
         None => match node.registry.boot.ask(GetStatus).await {
             Ok(state) => {
                 let update = node.registry.update.ask(GetUpdate).await.ok();
                 let body = serde_json::to_vec(&to_wire(&node, state, update)).expect("wire types are JSON");
-                (Instant::now(), body.into())
+                (orama_runtime::now(), body.into())
             }
             Err(error) => return unavailable(error),
         },

@@ -146,7 +146,7 @@ async fn answer(
     kind: &'static str,
     find: impl FnOnce(&Store) -> Option<Vec<u8>> + Send + 'static,
 ) -> HttpResponse {
-    match web::block(move || find(&store)).await {
+    match orama_runtime::blocking(move || find(&store)).await {
         Ok(Some(body)) => HttpResponse::Ok().content_type(kind).body(body),
         Ok(None) => HttpResponse::NotFound().finish(),
         Err(_) => HttpResponse::ServiceUnavailable().finish(),

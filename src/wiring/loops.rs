@@ -1,0 +1,52 @@
+//! What follows when one of the agent's loops keeps failing. It raises an alarm and is still restarted, because a reboot
+//! locks the volume, and a small cluster may then need its owner. Only the API reboots the node, as an actor does:
+//! without it no operator sees the alarm or can send a command.
+
+use std::time::Duration;
+
+use actix_web::dev::Server;
+use orama_actors::facts::Facts;
+use orama_actors::supervise::INTENSITY;
+use orama_runtime::{Policy, Task};
+
+use super::Actors;
+use crate::api::Node;
+use crate::diagnosis::Sources;
+
+const ALARM: &str = "tasks";
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+pub fn alarm_while_failing(facts: &Facts) {
+    let known = facts.clone();
+    facts.tasks().forever("task-alarm", async move || {
+        loop {
+            match known.tasks().failing() {
+                Some(what) => known.set_alarm(ALARM, &format!("{what}; run `orama node doctor`")),
+                None => known.clear_alarm(ALARM),
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    });
+}
+
+pub fn start_api(actors: &Actors, node: Node, sources: Sources) {
+    let policy = Policy { intensity: INTENSITY, gives_up: true, ..Policy::FOREVER };
+    let (task, reboot) = (actors.registry.facts.tasks().add(Task::new("api", policy)), actors.escalate());
+    orama_runtime::spawn("api", async move {
+        let serve = || super::serve_api_with(node.clone(), sources.clone());
+        task.supervise(serve).await.unwrap_or_else(reboot);
+    });
+}
+
+/// Runs a server, and stops it when dropped. A [`Server`] that is only dropped would keep its threads and its port.
+pub async fn run_server(server: Server) -> std::io::Result<()> {
+    struct Stop(actix_web::dev::ServerHandle);
+    impl Drop for Stop {
+        fn drop(&mut self) {
+            // The call sends the command; the future only waits for its completion.
+            drop(self.0.stop(false));
+        }
+    }
+    let _stop = Stop(server.handle());
+    orama_runtime::spawn("server", server).await?
+}

@@ -1,0 +1,273 @@
+//! The whole agent in this process, on a machine with a blank disk: its loops, their restarts and their reports.
+
+use std::cell::OnceCell;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use orama_actors::facts::{ApiToken, Facts, Identity, Scope};
+use orama_actors::ports::{Child, Console, LaunchFailure, Launcher, Mesh, MeshFailure};
+use orama_actors::registry::Registry;
+use orama_config::Config;
+use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
+use orama_policy::Policy;
+use orama_protocol::diagnosis::{AGENT_DIAGNOSIS_PATH, CheckResult, Diagnosis};
+use orama_runtime::{State, Task};
+use orama_volume::DirectoryVolume;
+use sha2::{Digest, Sha256};
+
+use crate::console::Terminal;
+use crate::image::Image;
+use crate::pid1::power::End;
+use crate::platform::{Failure, Network, Platform, Settings, System, Volume};
+use crate::ports::Screen;
+use crate::timings::Timings;
+
+const TOKEN: &str = "0123456789abcdef";
+
+struct Machine {
+    folder: tempfile::TempDir,
+    address: [u8; 4],
+    registry: OnceCell<Registry>,
+    screen: Arc<Screen>,
+}
+
+/// A node that is not enrolled uses none of these.
+struct Absent;
+
+impl Mesh for Absent {
+    fn up(&self, _: &WgConfig) -> Result<(), MeshFailure> {
+        self.read().map(drop)
+    }
+    fn set_peer(&self, _: &PeerConfig) -> Result<(), MeshFailure> {
+        self.read().map(drop)
+    }
+    fn remove_peer(&self, _: &PublicKey) -> Result<(), MeshFailure> {
+        self.read().map(drop)
+    }
+    fn redirect(&self, _: &PublicKey, _: SocketAddr) -> Result<bool, MeshFailure> {
+        self.read().map(|_| false)
+    }
+    fn read(&self) -> Result<InterfaceStatus, MeshFailure> {
+        Err(MeshFailure("no mesh".into()))
+    }
+}
+
+impl Launcher for Absent {
+    fn spawn(&self, _: &str, _: OwnedFd, _: OwnedFd) -> Result<Box<dyn Child>, LaunchFailure> {
+        Err(LaunchFailure("no sandbox".into()))
+    }
+    fn prepare(
+        &self,
+        _: &str,
+        _: usize,
+        _: OwnedFd,
+        _: OwnedFd,
+    ) -> Result<Option<Box<dyn Child>>, LaunchFailure> {
+        Ok(None)
+    }
+}
+
+impl orama_actors::ports::Slots for Absent {
+    fn slot_bytes(&self) -> u64 {
+        0
+    }
+    fn on_trial(&self) -> bool {
+        false
+    }
+    fn standby_boots(&self) -> Vec<orama_protocol::update::FailedBoot> {
+        Vec::new()
+    }
+    fn running(&self) -> Result<Box<dyn orama_release::ReadAt>, orama_actors::ports::SlotFailure> {
+        Err(orama_actors::ports::SlotFailure("no slots".into()))
+    }
+    fn standby(
+        &self,
+        _: &orama_release::Manifest,
+    ) -> Result<Box<dyn orama_actors::ports::StandbySlot>, orama_actors::ports::SlotFailure> {
+        Err(orama_actors::ports::SlotFailure("no slots".into()))
+    }
+}
+
+impl Platform for Machine {
+    fn attend(&self, registry: &Registry) {
+        self.registry.get_or_init(|| registry.clone());
+    }
+
+    fn system(&self) -> Result<System, Failure> {
+        Ok(System {
+            image: Image {
+                version: "1.0.0".into(),
+                slot: orama_slots::Slot::A,
+                date: UNIX_EPOCH,
+                secure_boot: false,
+            },
+            root_hash: String::new(),
+            slots: Arc::new(Absent),
+            esp: None,
+            boot_id: "this boot".into(),
+            booted_seconds: 0.0,
+        })
+    }
+
+    fn network(
+        &self,
+        _: &Config,
+        _: &[Arc<Policy>],
+        _: &Facts,
+        _: &Arc<dyn Console>,
+    ) -> Result<Network, Failure> {
+        Ok(Network {
+            mesh: Arc::new(Absent),
+            firewall: Default::default(),
+            uplink: None,
+            addresses: Arc::new(Vec::new),
+            clock: tokio::sync::watch::channel(String::new()).1,
+        })
+    }
+
+    fn volume(&self, _: &Config) -> Result<Volume, Failure> {
+        Ok(Volume {
+            data: Arc::new(DirectoryVolume::power_on(self.folder.path())?),
+            tpm_use: Arc::new(String::new),
+        })
+    }
+
+    fn launcher(&self, _: &[Arc<Policy>], _: &Facts) -> Result<Arc<dyn Launcher>, Failure> {
+        Ok(Arc::new(Absent))
+    }
+
+    fn service_user(&self, _: u32) -> u32 {
+        nix::unistd::geteuid().as_raw()
+    }
+
+    fn timings(&self) -> Timings {
+        Timings::standard()
+    }
+}
+
+impl Machine {
+    fn new(number: u8) -> Self {
+        let screen =
+            Screen { terminal: Arc::new(Terminal::on(Vec::new()).unwrap()), log: Default::default() };
+        Self {
+            folder: tempfile::tempdir().unwrap(),
+            address: [127, 53, std::process::id() as u8, number],
+            registry: OnceCell::new(),
+            screen: Arc::new(screen),
+        }
+    }
+
+    async fn run(&self) -> End {
+        let _installed = rustls::crypto::ring::default_provider().install_default();
+        let config = "[owner]\nwallet = '0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf'";
+        let settings = Settings {
+            policies: Path::new(env!("CARGO_MANIFEST_DIR")).join("policies"),
+            run: self.folder.path().into(),
+            enrollment_address: self.address.into(),
+            report_url: None,
+            ..Settings::of_image(toml::from_str(config).unwrap())
+        };
+        super::run_on(self, settings, Arc::clone(&self.screen)).await.unwrap()
+    }
+
+    /// All tasks, with an API that listens.
+    async fn tasks(&self) -> Vec<Task> {
+        until("the boot", || self.registry.get().is_some_and(|it| !it.restarts.tasks().all().is_empty()))
+            .await;
+        let registry = self.registry.get().unwrap();
+        registry.facts.set_identity(Identity {
+            node_id: "n".into(),
+            wg_ip: self.address.into(),
+            first: None,
+        });
+        registry
+            .facts
+            .set_api_token(ApiToken { digest: Sha256::digest(TOKEN).into(), scope: Scope::ReadOnly });
+        self.get("/v1/agent/metrics").await;
+        [registry.facts.tasks().all(), registry.restarts.tasks().all()].concat()
+    }
+
+    async fn get(&self, path: &str) -> String {
+        let address = SocketAddr::from((self.address, orama_protocol::AGENT_PORT));
+        until("the API", || std::net::TcpStream::connect(address).is_ok()).await;
+        let request = awc::Client::new().get(format!("http://{address}{path}")).bearer_auth(TOKEN);
+        let mut response = request.timeout(Duration::from_secs(60)).force_close().send().await.unwrap();
+        String::from_utf8(response.body().await.unwrap().into()).unwrap()
+    }
+
+    async fn panic(&self, task: &Task) {
+        let before = task.status().restarts;
+        task.inject_panic();
+        // The console's thread wakes only for a line.
+        self.screen.line(task.name());
+        until(task.name(), || task.status().restarts > before).await;
+    }
+
+    async fn doctor(&self, task: &Task) -> CheckResult {
+        let diagnosis = self.get(&format!("{AGENT_DIAGNOSIS_PATH}?topic=doctor")).await;
+        let checks = serde_json::from_str::<Diagnosis>(&diagnosis).unwrap().checks;
+        let check = checks.iter().find(|check| check.target == format!("agent/{}", task.name())).unwrap();
+        assert!(check.detail.contains("injected fault"), "{check:?}");
+        check.result
+    }
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[actix::test]
+async fn every_loop_and_actor_recovers_from_a_panic_and_is_reported() {
+    let machine = Machine::new(1);
+    let test = async {
+        let mut tasks = machine.tasks().await;
+        tasks.retain(|task| task.status().state != State::Finished);
+        assert!(tasks.len() > 25, "{:?}", tasks.iter().map(Task::name).collect::<Vec<_>>());
+        for task in &tasks {
+            machine.panic(task).await;
+            until(task.name(), || task.status().state == State::Running).await;
+        }
+        let metrics = machine.get("/v1/agent/metrics").await;
+        for task in &tasks {
+            let sample =
+                format!("orama_task_restarts_total{{program=\"agent\",task=\"{}\"}} 1\n", task.name());
+            assert!(metrics.contains(&sample), "{sample} is not in {metrics}");
+            assert_eq!(machine.doctor(task).await, CheckResult::Warning);
+        }
+        for socket in ["guardian", "gateway"] {
+            let path = machine.folder.path().join(socket).join("agent.sock");
+            tokio::net::UnixStream::connect(path).await.unwrap();
+        }
+    };
+    tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
+}
+
+#[actix::test]
+async fn a_failing_log_shipper_raises_an_alarm_and_a_failing_api_reboots() {
+    let machine = Machine::new(2);
+    let reached_api = OnceCell::new();
+    let test = async {
+        let tasks = machine.tasks().await;
+        let named = |name| tasks.iter().find(|task| task.name() == name).unwrap();
+        for _ in 0..6 {
+            machine.panic(named("log-shipping")).await;
+        }
+        let facts = &machine.registry.get().unwrap().facts;
+        until("the alarm", || facts.alarms().iter().any(|it| it.text.contains("log-shipping keeps failing")))
+            .await;
+        assert_eq!(machine.doctor(named("log-shipping")).await, CheckResult::Failed);
+        reached_api.set(()).unwrap();
+        loop {
+            machine.panic(named("api")).await;
+        }
+    };
+    let end = tokio::select! { biased; end = machine.run() => end, never = test => never };
+    assert!(reached_api.get().is_some() && matches!(end, End::Reboot), "{end:?}");
+}
