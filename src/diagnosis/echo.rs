@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, SockaddrIn, bind, socket};
 use orama_mesh::MTU_BYTES;
@@ -31,7 +31,7 @@ pub async fn largest(own: Ipv4Addr, peers: &[Ipv4Addr]) -> io::Result<BTreeMap<I
     // Only its datagram calls are used, which are the same for a raw socket.
     let socket = UdpSocket::from_std(raw.into())?;
     // Identifier and sequence number: a raw socket also receives the replies to other requests.
-    let tag = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos().to_be_bytes();
+    let tag = orama_runtime::jitter().to_be_bytes();
     let best = RefCell::new(peers.iter().map(|peer| (*peer, 0)).collect::<BTreeMap<_, _>>());
     let send = async {
         for _ in 0..ROUNDS {

@@ -85,8 +85,8 @@ impl Opened {
     }
 
     pub fn read(self) -> io::Result<Retained> {
-        let age =
-            self.newer.as_ref().and_then(|(file, _)| file.metadata().ok()?.modified().ok()?.elapsed().ok());
+        let modified = self.newer.as_ref().and_then(|(file, _)| file.metadata().ok()?.modified().ok());
+        let age = modified.and_then(|at| orama_runtime::system_time().duration_since(at).ok());
         let mut log = Retained {
             rotated: self.older.is_some(),
             being_written: age.is_some_and(|age| age < LINE_WAIT),
