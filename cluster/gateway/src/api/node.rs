@@ -18,6 +18,8 @@ use crate::registry::Registry;
 
 /// Longest name of a service, as in profiles.
 const SERVICE_LIMIT_CHARS: usize = 32;
+/// What agents send.
+const PASSED_TYPES: [&str; 2] = ["application/json", "text/plain; version=0.0.4; charset=utf-8"];
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -208,9 +210,13 @@ pub(super) fn pass(reply: Result<Reply, AskError>) -> Result<HttpResponse, ApiEr
     {
         return Err(ApiError::new(reply.status, error));
     }
-    let mut response = HttpResponse::build(reply.status);
-    if let Some(content_type) = reply.content_type {
-        response.content_type(content_type);
-    }
-    Ok(response.body(reply.body))
+    // A node may be compromised, and a page from it would run with the operator's session.
+    let claimed = reply.content_type.as_ref().and_then(|claimed| claimed.to_str().ok());
+    let content_type =
+        PASSED_TYPES.into_iter().find(|passed| claimed == Some(passed)).unwrap_or("text/plain");
+    Ok(HttpResponse::build(reply.status).content_type(content_type).body(reply.body))
 }
+
+#[cfg(test)]
+#[path = "node_tests.rs"]
+mod tests;
