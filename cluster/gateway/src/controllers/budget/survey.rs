@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use orama_config::settings::Settings;
 use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
 use orama_protocol::agent::{ServiceState, Status};
 use orama_protocol::peers::CustodyStatus;
@@ -15,9 +16,9 @@ use super::lease::{Disruption, Lease, Leases, Progress, RECORD};
 use super::member::{Look, Member};
 use super::{BudgetError, voters};
 use crate::clients::agents::Agents;
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
-use crate::registry::{Node, Registry};
+use crate::registry::{Node, Registry, may_run};
 
 /// The service by which a node keeps shares.
 pub const GUARDIAN: &str = "vault-guardian";
@@ -43,6 +44,8 @@ pub struct Survey {
     pub(super) is_self_hosted: bool,
     /// By id. Their `gateway` service only forwards.
     pub(super) workers: BTreeSet<String>,
+    /// They say which services are assigned to workers.
+    settings: Settings,
     restored: Option<String>,
     now: i64,
     pub(super) polled: Instant,
@@ -80,6 +83,7 @@ impl Survey {
             is_replicated,
             is_self_hosted: false,
             workers,
+            settings: default_if_damaged(registry.settings())?,
             restored,
             now: 0,
             polled: orama_runtime::now(),
@@ -93,7 +97,15 @@ impl Survey {
     /// Takes in the answers, and drops the leases that they show to be over.
     pub(super) fn see(&mut self, looks: Vec<(String, Look)>, now: i64) {
         (self.now, self.polled) = (now, orama_runtime::now());
-        for (node_id, look) in looks {
+        for (node_id, mut look) in looks {
+            // A worker could invent a group that forbids every reboot, or one that hides the real voters.
+            if let Look::Node(status) = &mut look {
+                let unassigned = status
+                    .services
+                    .iter_mut()
+                    .filter(|(name, _)| !may_run(&self.settings, &self.workers, &node_id, name));
+                unassigned.for_each(|(_, service)| service.voters.clear());
+            }
             let Some(member) = self.members.get_mut(&node_id) else { continue };
             member.look = Some(look);
             if let Some(custody) = member.status().and_then(|status| status.custody.as_ref()) {

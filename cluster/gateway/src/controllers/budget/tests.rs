@@ -18,6 +18,7 @@ struct Cluster {
     statuses: BTreeMap<u8, Value>,
     now: i64,
     is_self_hosted: bool,
+    worker: Option<u8>,
 }
 
 fn id(number: u8) -> String {
@@ -44,7 +45,7 @@ impl Cluster {
             enroll_for_test(&registry, &id(number), Ipv4Addr::new(10, 0, 0, number));
         }
         let statuses = (1..=nodes).map(|number| (number, status.clone())).collect();
-        Self { registry, statuses, now: 10_000, is_self_hosted: false }
+        Self { registry, statuses, now: 10_000, is_self_hosted: false, worker: None }
     }
 
     /// Every node runs a gateway, and only the first votes.
@@ -64,6 +65,7 @@ impl Cluster {
     fn survey(&self) -> Survey {
         let mut survey = Survey::read(&self.registry).unwrap();
         survey.is_self_hosted = self.is_self_hosted;
+        survey.workers.extend(self.worker.map(id));
         let look = |node: &Node| match self.statuses.get(&node.wg_ip.octets()[3]) {
             Some(status) => Look::Node(serde_json::from_value(status.clone()).unwrap()),
             None => Look::Unreachable,
@@ -294,6 +296,16 @@ fn a_workers_gateway_does_not_count() {
     assert!(allows(&cluster, 1, Reboot));
     cluster.statuses.remove(&2);
     assert!(allows(&cluster, 1, PowerOff) && !allows(&cluster, 1, Leave));
+}
+
+#[test]
+fn a_workers_word_on_a_group_that_it_is_not_assigned_to_does_not_count() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.status(4)["services"]["rqlite"]["voters"] = json!([id(1), id(2), id(4)]);
+    cluster.status(4)["phase"] = json!("rebooting");
+    cluster.refuses(1, Reboot, "rqlite would lose quorum");
+    cluster.worker = Some(4);
+    cluster.allows(1, Reboot);
 }
 
 #[test]
