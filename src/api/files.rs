@@ -4,7 +4,7 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::PathBuf;
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::{HttpResponse, web};
 use orama_actors::facts::Facts;
 use orama_actors::services::{RestartServiceBecause, StartService, StopService};
 use orama_protocol::agent::ServiceState;
@@ -12,7 +12,6 @@ use orama_protocol::backup::{FILES_FORMAT, FILES_PIECE_BYTES, FilesQuery, FilesS
 use orama_sandbox::{Archive, GoOn};
 use orama_volume::vault::AGENT_DIRECTORY;
 
-use super::auth::Gate;
 use super::{Node, refuse};
 
 /// A step may hold one of the API's few blocking threads for minutes.
@@ -24,16 +23,11 @@ pub fn body() -> web::PayloadConfig {
 }
 
 pub async fn files(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
     node: web::Data<Node>,
     turn: web::Data<OneAtATime>,
     query: web::Query<FilesQuery>,
     piece: web::Bytes,
 ) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
     // To its end, whoever hangs up: a service that was stopped must be started again.
     let step = orama_runtime::spawn("service-files", async move {
         let _turn = turn.0.try_lock().map_err(|_| Error::other("another copy is being made; try again"))?;

@@ -1,17 +1,13 @@
 //! `POST /v1/agent/key-check`, `/v1/agent/share-check` and `/v1/agent/recovery/renewed`. All need the open volume.
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::{HttpResponse, web};
 use orama_actors::custody::{CheckKey, RenewRecovery, VerifyShares};
 use orama_actors::describe;
 use orama_protocol::keys::RenewalRequest;
 
-use super::auth::Gate;
 use super::{Node, refuse, unavailable};
 
-pub async fn check(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn check(node: web::Data<Node>) -> HttpResponse {
     match node.registry.custody.ask(CheckKey).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
         Ok(None) => refuse(503, "cannot check the key: its shares are changing; try again in a second"),
@@ -19,10 +15,7 @@ pub async fn check(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<
     }
 }
 
-pub async fn shares(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn shares(node: web::Data<Node>) -> HttpResponse {
     match node.registry.custody.ask(VerifyShares).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
         Ok(None) => refuse(503, "cannot check the shares: the volume is not open; unlock the node first"),
@@ -30,15 +23,7 @@ pub async fn shares(request: HttpRequest, gate: web::Data<Gate>, node: web::Data
     }
 }
 
-pub async fn renew(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    body: web::Json<RenewalRequest>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> HttpResponse {
     match node.registry.custody.ask(RenewRecovery(body.into_inner())).await {
         Ok(Ok(renewed)) => HttpResponse::Ok().json(renewed),
         Ok(Err(problem)) => refuse(problem.status(), describe(&problem)),

@@ -12,7 +12,6 @@ use orama_mesh::PublicKey;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX, PeerList, PeersAccepted};
 
-use super::auth::Gate;
 use super::{Node, bad_json, operator, refuse, unavailable};
 
 /// Largest list, bytes: 250 invited peers and as many dismissals take a third of it, and more under several wallets.
@@ -23,15 +22,7 @@ pub fn body() -> web::JsonConfig {
     web::JsonConfig::default().limit(LIST_LIMIT_BYTES).content_type_required(false).error_handler(bad_json)
 }
 
-pub async fn peers(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    list: web::Json<PeerList>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn peers(node: web::Data<Node>, list: web::Json<PeerList>) -> HttpResponse {
     match node.registry.custody.ask(SetPeers(list.into_inner())).await {
         Ok(Ok(revision)) => HttpResponse::Ok().json(PeersAccepted { status: "accepted".into(), revision }),
         Ok(Err(problem)) => refused(&problem),
@@ -40,15 +31,7 @@ pub async fn peers(
 }
 
 /// Also the token is asked for, but what counts is the owner's signature.
-pub async fn dismissal(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    machine: web::Json<Dismissal>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn dismissal(node: web::Data<Node>, machine: web::Json<Dismissal>) -> HttpResponse {
     if let Some(why) = node.common.would_lose_quorum(&machine.node_id).await {
         return refuse(409, why);
     }
@@ -71,14 +54,7 @@ fn refused(problem: &PeersProblem) -> HttpResponse {
 }
 
 /// Every credential of the cluster is derived from it, so it needs the signature of the owner, if there is one.
-pub async fn cluster_secret(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn cluster_secret(request: HttpRequest, node: web::Data<Node>) -> HttpResponse {
     if let Some(refusal) = operator::refusal_of_anyone(&request, &node) {
         return refusal;
     }

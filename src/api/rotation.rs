@@ -1,13 +1,12 @@
 //! `GET` and `POST /v1/agent/grant`: the node's key, and secrets sealed to it. `POST /v1/agent/rotation`: the switch to them.
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::{HttpResponse, web};
 use orama_actors::describe;
 use orama_actors::secrets::{self, SecretsError};
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::rotation::{Commit, Grant};
 use serde::{Deserialize, Serialize};
 
-use super::auth::Gate;
 use super::{Node, refuse};
 
 #[derive(Deserialize)]
@@ -15,15 +14,7 @@ pub struct RequestQuery {
     challenge: String,
 }
 
-pub async fn request(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    query: web::Query<RequestQuery>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn request(node: web::Data<Node>, query: web::Query<RequestQuery>) -> HttpResponse {
     // A `+` of base64 that was not escaped arrives as a space.
     let Ok(reader) = query.challenge.replace(' ', "+").parse() else {
         return refuse(400, "challenge must be a WireGuard public key in base64");
@@ -31,28 +22,12 @@ pub async fn request(
     answer(secrets::request(&node.registry.facts, reader).await)
 }
 
-pub async fn accept(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    grant: web::Json<Grant>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn accept(node: web::Data<Node>, grant: web::Json<Grant>) -> HttpResponse {
     let accepted = secrets::accept(&node.registry.facts, grant.into_inner()).await;
     answer(accepted.map(|()| CommandResponse { status: "accepted".into() }))
 }
 
-pub async fn commit(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    commit: web::Json<Commit>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn commit(node: web::Data<Node>, commit: web::Json<Commit>) -> HttpResponse {
     let switched = secrets::commit(&node.registry.facts, commit.epoch).await;
     answer(switched.map(|()| CommandResponse { status: "switched".into() }))
 }

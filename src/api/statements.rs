@@ -10,7 +10,6 @@ use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
 use orama_protocol::statement::{OwnerStatement, STATEMENT_LIMIT_BYTES};
 use serde::Deserialize;
 
-use super::auth::Gate;
 use super::{Node, bad_json, refuse};
 
 /// How a statement's body is read.
@@ -19,15 +18,7 @@ pub fn body() -> web::JsonConfig {
     config.content_type_required(false).error_handler(bad_json)
 }
 
-pub async fn accept(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    statement: web::Json<OwnerStatement>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn accept(node: web::Data<Node>, statement: web::Json<OwnerStatement>) -> HttpResponse {
     match node.registry.facts.statements().accept(statement.into_inner()).await {
         Ok(Taken::New) => done("accepted"),
         Ok(Taken::Known) => done("known"),
@@ -44,15 +35,7 @@ pub struct ListQuery {
     full: bool,
 }
 
-pub async fn list(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    query: web::Query<ListQuery>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query<ListQuery>) -> HttpResponse {
     let facts = &node.registry.facts;
     let mut report = match facts.statements().report(query.full).await {
         Ok(report) => report,
@@ -74,15 +57,7 @@ pub async fn list(
     HttpResponse::Ok().json(report)
 }
 
-pub async fn finalize(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    command: web::Json<FinalizeCommand>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn finalize(node: web::Data<Node>, command: web::Json<FinalizeCommand>) -> HttpResponse {
     match node.registry.facts.statements().link().ask(ObeyFinalize(command.into_inner())).await {
         Ok(Ok(())) => done("done"),
         Ok(Err(error)) => refuse(error.status(), describe(&error)),

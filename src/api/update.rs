@@ -1,26 +1,17 @@
 //! `POST /v1/agent/update` and `/v1/agent/rollback`: commands that control OS updates.
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use actix_web::{HttpResponse, web};
 use orama_actors::update::{GetUpdate, Order, OrderRefused, RollBack, RollbackRefused};
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 
-use super::auth::Gate;
 use super::{Node, refuse, unavailable};
 
 /// Longest version that is looked for, characters.
 const VERSION_LIMIT: usize = 64;
 
-pub async fn update(
-    request: HttpRequest,
-    gate: web::Data<Gate>,
-    node: web::Data<Node>,
-    body: web::Json<UpdateRequest>,
-) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> HttpResponse {
     let UpdateRequest { order, version, signature } = body.into_inner();
     let plain =
         |text: &String| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".~^-+".contains(&byte));
@@ -47,10 +38,7 @@ pub async fn update(
 }
 
 /// Answers with the version that boots next. The owner's statement authorizes it.
-pub async fn rollback(request: HttpRequest, gate: web::Data<Gate>, node: web::Data<Node>) -> HttpResponse {
-    if let Err(refusal) = gate.admit_change(&request) {
-        return refusal.answer();
-    }
+pub async fn rollback(node: web::Data<Node>) -> HttpResponse {
     match node.registry.update.ask(RollBack).await {
         Ok(Ok(version)) => HttpResponse::Ok().json(CommandResponse { status: version }),
         Ok(Err(error @ RollbackRefused::Unauthorized)) => refuse(403, error.to_string()),

@@ -15,6 +15,7 @@ use orama_protocol::guardian::{
     Secret, SecretList, SessionRequest, Stored,
 };
 use orama_protocol::peers::HEARD_PATH;
+use orama_protocol::routes::{self, Port};
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
@@ -50,58 +51,26 @@ pub(crate) struct State {
 
 pub(crate) fn routes(config: &mut web::ServiceConfig) {
     config
-        .service(
-            web::resource("/v2/vault/auth/challenge")
-                .route(web::post().to(challenge))
-                .default_service(web::to(|request| wrong_method(request, "POST"))),
-        )
-        .service(
-            web::resource("/v2/vault/auth/session")
-                .route(web::post().to(session))
-                .default_service(web::to(|request| wrong_method(request, "POST"))),
-        )
-        .service(
-            web::resource("/v2/vault/presence")
-                .route(web::put().to(presence))
-                .default_service(web::to(|request| wrong_method(request, "PUT"))),
-        )
-        .service(
-            web::resource("/v2/vault/holds")
-                .route(web::get().to(operator::list))
-                .route(web::post().to(operator::decide))
-                .default_service(web::to(|request| wrong_method(request, "GET, POST"))),
-        )
-        .service(
-            web::resource("/v2/vault/secrets")
-                .route(web::get().to(list))
-                .default_service(web::to(|request| wrong_method(request, "GET"))),
-        )
-        .service(
-            web::resource("/v2/vault/secrets/{name}")
-                .route(web::get().to(get))
-                .route(web::put().to(put))
-                .route(web::delete().to(delete))
-                .default_service(web::to(|request| wrong_method(request, "GET, PUT, DELETE"))),
-        )
-        .service(
-            web::resource(HEARD_PATH)
-                .route(web::get().to(node::heard))
-                .default_service(web::to(|request| wrong_method(request, "GET"))),
-        )
-        .service(
-            web::resource(node::HEALTH_PATH)
-                .route(web::get().to(node::health))
-                .default_service(web::to(|request| wrong_method(request, "GET"))),
-        )
-        .default_service(web::to(unknown_path));
+        .route("/v2/vault/auth/challenge", web::post().to(challenge))
+        .route("/v2/vault/auth/session", web::post().to(session))
+        .route("/v2/vault/presence", web::put().to(presence))
+        .service(web::resource("/v2/vault/holds").get(operator::list).post(operator::decide))
+        .route("/v2/vault/secrets", web::get().to(list))
+        .service(web::resource("/v2/vault/secrets/{name}").get(get).put(put).delete(delete))
+        .route(HEARD_PATH, web::get().to(node::heard))
+        .route(node::HEALTH_PATH, web::get().to(node::health));
 }
 
-async fn unknown_path() -> Result<HttpResponse, ApiError> {
-    Err(ApiError::NotFound("unknown path"))
-}
-
-async fn wrong_method(request: HttpRequest, allow: &'static str) -> Result<HttpResponse, ApiError> {
-    Err(ApiError::MethodNotAllowed { method: request.method().to_string(), allow })
+/// Refuses a request that has no row in the table of routes between nodes.
+pub(crate) fn require_row(request: &HttpRequest) -> Result<(), ApiError> {
+    match routes::find(Port::Guardian, request.method().as_str(), request.match_info().as_str()) {
+        Ok(_) => Ok(()),
+        Err(methods) if methods.is_empty() => Err(ApiError::NotFound("unknown path")),
+        Err(methods) => Err(ApiError::MethodNotAllowed {
+            method: request.method().to_string(),
+            allow: methods.join(", "),
+        }),
+    }
 }
 
 async fn challenge(state: web::Data<State>, body: web::Payload) -> Result<HttpResponse, ApiError> {

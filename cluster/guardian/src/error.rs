@@ -19,7 +19,7 @@ pub(crate) enum ApiError {
     #[error("{0}")]
     NotFound(&'static str),
     #[error("{method} is not allowed on this path")]
-    MethodNotAllowed { method: String, allow: &'static str },
+    MethodNotAllowed { method: String, allow: String },
     #[error("more than {limit} requests in 60 s, try again in {seconds} s")]
     TooManyRequests { limit: u32, seconds: u64 },
     #[error("{0}")]
@@ -47,7 +47,7 @@ impl ResponseError for ApiError {
         let mut response = HttpResponse::build(self.status_code());
         match self {
             ApiError::MethodNotAllowed { allow, .. } => {
-                response.insert_header(("Allow", *allow));
+                response.insert_header(("Allow", allow.as_str()));
             }
             ApiError::TooManyRequests { seconds, .. } => {
                 response.insert_header(("Retry-After", seconds.to_string()));

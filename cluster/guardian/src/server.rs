@@ -156,7 +156,8 @@ impl Gate {
         let start = orama_runtime::now();
         let held = orama_http::HeldPayload::take_from(&mut request);
         let is_probe = request.path() == node::HEALTH_PATH;
-        let response = match if is_probe { Ok(()) } else { self.admit(&request) } {
+        let admitted = if is_probe { Ok(()) } else { self.admit(&request) };
+        let response = match admitted.and_then(|()| api::require_row(request.request())) {
             Ok(()) => next.call(request).await?,
             Err(error) => request.into_response(error.error_response()),
         };

@@ -150,8 +150,9 @@ pub const PROFILE: Route = peer("GET", "/profiles/{service}").limits(3, 1);
 pub const READINESS: Route = peer("GET", "/readiness").limits(2, 16);
 pub const GRANT: Route = peer("POST", "/grant")
     .proof("the caller's WireGuard key; it gets the secrets of its role, sealed to its volume")
+    .changes("notes a proof that the caller has the current secrets")
     .limits(10, 72);
-pub const WAKE: Route = peer("POST", "/grant/{node_id}").changes("when the node next asks for secrets");
+pub const WAKE: Route = peer("POST", "/grant/{node_id}").changes("when the node next sends that request");
 /// 250 peers take 30 kB.
 pub const HEARD: Route = guardian("GET", HEARD_PATH, Caller::Mesh).limits(5, 64);
 
@@ -215,6 +216,7 @@ pub const ALL: &[Route] = {
         agent("POST", AGENT_COMPARE_PATH, Gateway).changes("starts a check"),
         guardian("GET", "/healthz", Mesh),
         HEARD,
+        guardian("GET", "/tasks", Mesh).proof("the guardian's own address"),
         guardian("POST", "/v2/vault/auth/challenge", Mesh),
         guardian("POST", "/v2/vault/auth/session", Mesh).proof("an identity").changes("opens a session"),
         guardian("GET", "/v2/vault/secrets", Session),
