@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use orama_actors::service::log::Logs;
+use orama_actors::logs::Logs;
 use orama_actors::services::Roster;
 use orama_protocol::diagnosis::{Diagnosis, ENTRIES_MAX, Topic};
 use tokio::sync::{Semaphore, oneshot};

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::facts::Facts;
+use orama_actors::lifecycle::machine::Phase;
 use orama_actors::wg::INTERFACE;
 use orama_firewall::{Limit, Opening, ROOT};
 use orama_policy::Policy;

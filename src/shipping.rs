@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use orama_actors::facts::Facts;
-use orama_actors::service::log::Logs;
+use orama_actors::logs::Logs;
 use orama_config::logs::Logs as Config;
 use orama_config::settings::Settings;
 use orama_protocol::logs::plain;

@@ -25,7 +25,6 @@ use crate::unlock::UnlockActor;
 use crate::wg::{GetWireguard, WgActor};
 
 pub(crate) mod execute;
-pub(crate) mod mesh_state;
 
 use execute::{until_answered, withdraw_shares};
 

@@ -21,4 +21,5 @@ pub(crate) mod roles {
 pub(crate) mod service {
     pub use crate::logs as log;
     pub use crate::logs::output;
+    pub use crate::retire;
 }

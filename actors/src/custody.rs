@@ -29,6 +29,7 @@ mod ask;
 mod check;
 pub mod checkpoint;
 mod committee;
+mod former;
 mod hand;
 pub(crate) mod machines;
 pub mod newcomers;
@@ -91,6 +92,13 @@ impl CustodySettings {
 pub struct Links {
     pub wg: Link<WgActor>,
     pub facts: Facts,
+}
+
+/// What the loops that feed the custody actor need.
+#[non_exhaustive]
+pub struct Feed {
+    pub facts: Facts,
+    pub custody: Link<CustodyActor>,
 }
 
 pub struct CustodyActor {

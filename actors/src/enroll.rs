@@ -19,9 +19,9 @@ use orama_wallet::Address;
 use orama_wallet::statement::OneTimeKey;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::boot::event::BootEvent;
 use crate::describe;
 use crate::facts::Facts;
+use crate::lifecycle::BootEvent;
 use crate::ports::Console;
 use crate::supervise::{Link, Outlet};
 use crate::unlock::{Keeper, UnlockActor};

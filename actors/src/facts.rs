@@ -23,7 +23,7 @@ pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub(crate) use self::profiles::Active;
 pub use self::profiles::Profiles;
 pub use self::secrets::Secrets;
-use crate::boot::machine::Phase;
+use crate::lifecycle::machine::Phase;
 use crate::refusals::RefusalBook;
 use crate::service::Run;
 use crate::supervise::lock;

@@ -27,6 +27,7 @@ pub mod ports;
 pub mod power_button;
 pub mod refusals;
 pub mod registry;
+pub mod retire;
 pub mod roles;
 mod run;
 pub mod secrets;

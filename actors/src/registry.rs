@@ -60,6 +60,12 @@ impl From<Registry> for custody::Links {
     }
 }
 
+impl From<Registry> for custody::Feed {
+    fn from(all: Registry) -> Self {
+        Self { facts: all.facts, custody: all.custody }
+    }
+}
+
 impl From<Registry> for update::Links {
     fn from(all: Registry) -> Self {
         Self { boot: (&all.boot).into(), wg: all.wg, facts: all.facts }

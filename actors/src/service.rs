@@ -13,7 +13,7 @@ use actix::{
 use orama_protocol::agent::{LastRestart, ServiceState};
 use tokio::sync::oneshot;
 
-pub use crate::compat::service::{log, output};
+pub use crate::compat::service::{log, output, retire};
 use crate::facts::Facts;
 use crate::ports::{Child, Console};
 pub use crate::run::Run;
@@ -21,6 +21,7 @@ use crate::run::collect_leftover;
 use crate::supervise::Outlet;
 
 pub mod departures;
+pub(crate) mod group;
 pub mod launch;
 pub mod machine;
 pub mod notify;
@@ -30,7 +31,6 @@ mod quota;
 pub mod reasons;
 pub mod replicas;
 mod reporting;
-pub mod retire;
 mod sandboxed;
 pub mod seat;
 mod verdict;

@@ -11,9 +11,9 @@ use actix::{
 };
 use orama_protocol::agent::{LOG_LINES_MAX, ServiceState, ServiceStatus};
 
-use crate::boot::event::BootEvent;
-use crate::boot::machine::Event;
 use crate::facts::Facts;
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine::Event;
 use crate::ports::Console;
 use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};

@@ -21,7 +21,6 @@ use crate::wg::{Limits, WgActor};
 
 mod challenges;
 mod comeback;
-mod first_shares;
 mod gather;
 mod machine;
 mod owner;

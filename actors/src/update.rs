@@ -16,9 +16,9 @@ use orama_protocol::window::Window;
 use orama_release::{DEFAULT_CHANNEL, Trust};
 
 use crate::boot::ShutDown;
-use crate::boot::machine::{Exit, Phase};
 use crate::describe;
 use crate::facts::Facts;
+use crate::lifecycle::machine::{Exit, Phase};
 use crate::ports::{Console, Slots, StandbySlot};
 use crate::supervise::{Link, Outlet};
 use crate::wg::WgActor;
@@ -387,7 +387,7 @@ impl UpdateActor {
         let ready = self.open.as_mut().and_then(|open| open.ready.take());
         let armed = async move {
             let mut standby = ready.ok_or("the standby slot is not open")?;
-            install::blocking(move || standby.install().map_err(|error| error.to_string())).await
+            blocking(move || standby.install().map_err(|error| error.to_string())).await
         };
         context.spawn(armed.into_actor(self).map(|outcome: Result<(), String>, actor, context| {
             drop(actor.happened(Event::Armed(outcome), context));
@@ -502,4 +502,10 @@ impl Handler<Happened> for UpdateActor {
     fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
         drop(self.happened(event, context));
     }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    orama_runtime::blocking(work).await.unwrap_or_else(|_| Err("the update's thread panicked".into()))
 }

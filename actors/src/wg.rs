@@ -17,6 +17,7 @@ use crate::admission::{Door, DoorSource};
 use crate::ports::{Console, Mesh, MeshFailure};
 use crate::socket::line_of;
 
+pub(crate) mod mesh_state;
 mod reach;
 
 pub(crate) use reach::Limits;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_actors::facts::Facts;
-use orama_actors::service::log::search::Opened;
+use orama_actors::logs::search::Opened;
 
 use super::AgentLog;
 
@@ -98,7 +98,7 @@ fn append(folder: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use orama_actors::service::log::search::Filter;
+    use orama_actors::logs::search::Filter;
 
     use super::*;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_actors::boot::event::BootEvent;
-use orama_actors::boot::machine::{Event, Exit, Verdict};
 use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
 use orama_actors::custody::MayLeave;
 use orama_actors::describe;
+use orama_actors::lifecycle::BootEvent;
+use orama_actors::lifecycle::machine::{Event, Exit, Verdict};
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
 use orama_actors::supervise::Unavailable;
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse};

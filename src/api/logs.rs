@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::{HttpResponse, web};
 use orama_actors::describe;
-use orama_actors::service::log::search::{Cursor, Filter, Retained, json_bytes};
-use orama_actors::service::log::{TAIL_BYTES, retained};
+use orama_actors::logs::search::{Cursor, Filter, Retained, json_bytes};
+use orama_actors::logs::{TAIL_BYTES, retained};
 use orama_actors::services::{EARLY_SERVICE, TailError};
 use orama_protocol::agent::LogLines;
 use orama_protocol::empty_is_absent;

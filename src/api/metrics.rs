@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use actix_web::{HttpResponse, web};
-use orama_actors::boot::machine::Phase;
 use orama_actors::facts::Facts;
+use orama_actors::lifecycle::machine::Phase;
 use orama_actors::ports::Usage;
 use orama_actors::refusals::Counter;
 use orama_protocol::agent::{ServiceState, ServiceStatus};

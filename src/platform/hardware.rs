@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::boot::{GetStatus, ShutDown, press_power_button};
 use orama_actors::describe;
 use orama_actors::enroll::preflight::Capacity;
 use orama_actors::facts::Facts;
+use orama_actors::lifecycle::machine::{Exit, Phase};
 use orama_actors::ports::{Console, Launcher};
 use orama_actors::registry::Registry;
 use orama_actors::service::SandboxLauncher;

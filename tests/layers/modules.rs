@@ -1,4 +1,4 @@
-//! Which module of a crate may import which: the layers of the gateway and the CLI, and the actors around the key shares.
+//! Which module of a crate may import which: the layers of the gateway, the CLI and the actors.
 //! Paths are read from the source text. Test code is exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,22 +24,24 @@ const CLI_LAYERS: Layers = &[
     "agent gateway node_file tunnel",
 ];
 
-/// An actor module, and the modules that it must not import.
-const ACTOR_RULES: [(&str, &[&str]); 4] = [
-    (
-        "shares",
-        &["boot", "custody", "enroll", "facts", "held", "registry", "services", "unlock", "update", "wg"],
-    ),
-    ("wg", &["custody", "unlock", "shares", "registry"]),
-    ("unlock", &["custody", "registry"]),
-    ("custody", &["unlock"]),
+/// Actors and their clients lie above the data that they share.
+const ACTOR_LAYERS: Layers = &[
+    "power_button registry",
+    "boot",
+    "enroll health held retire trials update",
+    "secrets settings statements unlock",
+    "services",
+    "service",
+    "custody",
+    "peers shares wg",
 ];
 
 /// The product code of each module of the library in `folder`.
 fn modules(folder: &str) -> BTreeMap<Path, String> {
     let module = |(path, text): (String, String)| {
         let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
-        let is_module = !name.ends_with("tests") && !["lib", "main"].contains(&name);
+        let is_module =
+            !name.split('/').any(|part| part.ends_with("tests")) && !["lib", "main"].contains(&name);
         let product = text.split("#[cfg(test)]\nmod tests {").next()?;
         is_module.then(|| (name.split('/').map(str::to_owned).collect(), code(product)))
     };
@@ -113,6 +115,8 @@ fn imports(modules: &BTreeMap<Path, String>) -> Imports {
         let targets = paths(code).into_iter().map(|path| resolve(&uses, name, &path, 3));
         imports.extend(targets.filter(|target| !target.is_empty()).map(|target| (name.clone(), target)));
     }
+    // A module re-exports its released items from `compat`, which may use anything.
+    imports.retain(|(from, to)| from[0] != "compat" && to[0] != "compat");
     imports
 }
 
@@ -165,15 +169,8 @@ fn the_clis_imports_point_down_and_form_no_cycle() {
 }
 
 #[test]
-fn shares_wg_unlock_and_custody_form_no_cycle() {
-    let imports = imports(&modules("actors/src/"));
-    for (module, forbidden) in ACTOR_RULES {
-        let of_module: Vec<_> = imports.iter().filter(|(from, _)| from[0] == module).collect();
-        assert!(!of_module.is_empty(), "actors/src has no module {module}");
-        for (from, to) in of_module {
-            assert!(!forbidden.contains(&&*to[0]), "{} must not import {}", from.join("::"), to.join("::"));
-        }
-    }
+fn the_actors_imports_point_down_and_form_no_cycle() {
+    check_layers("actors/src/", ACTOR_LAYERS);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures_util::future::join;
 use orama_volume::{LeaveError, Probe, ProbeError};
 
-use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links, Probed, mesh_state};
+use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links, Probed};
 use crate::custody::{AnnounceReboot, MAY_BE_LEFT, WITHDRAW_LIMIT, WithdrawShares};
 use crate::describe;
 use crate::facts::{ApiToken, Identity, Scope};
@@ -17,7 +17,7 @@ use crate::lifecycle::machine::{Event, Exit, Found, Phase};
 use crate::services::StopAll;
 use crate::supervise::Unavailable;
 use crate::unlock::{Close, Mount, MountProblem, Unlock};
-use crate::wg::BringUp;
+use crate::wg::{BringUp, mesh_state};
 
 /// Pause before an actor that did not answer is asked again: its supervisor needs 50 ms to make it anew.
 const ASK_AGAIN: Duration = Duration::from_millis(250);

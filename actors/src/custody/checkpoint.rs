@@ -5,9 +5,8 @@ use std::time::Duration;
 use actix::Message;
 use orama_protocol::checkpoint::Checkpoint;
 
-use super::PeersProblem;
+use super::{Feed, PeersProblem};
 use crate::describe;
-use crate::registry::Registry;
 
 /// After a failure, such as a header that is not read yet.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -18,12 +17,13 @@ const AGAIN: Duration = Duration::from_secs(5);
 pub struct Remember(pub Checkpoint);
 
 /// Runs as long as the agent does. It repeats the latest checkpoint at each boot, which completes an interrupted write.
-pub async fn follow(registry: Registry) {
-    let statements = registry.facts.statements();
+pub async fn follow(feed: impl Into<Feed>) {
+    let Feed { facts, custody } = feed.into();
+    let statements = facts.statements();
     let mut changes = statements.changes();
     loop {
         if let Some(latest) = statements.latest::<Checkpoint>() {
-            let answer = registry.custody.ask(Remember(latest.body)).await;
+            let answer = custody.ask(Remember(latest.body)).await;
             if let Ok(Err(problem @ (PeersProblem::Record(_) | PeersProblem::List(_)))) = &answer {
                 tracing::warn!("cannot apply the membership checkpoint: {}", describe(problem));
             }

@@ -15,13 +15,13 @@ use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomi
 use orama_wallet::invite::is_for_worker;
 use serde::{Deserialize, Serialize};
 
+use super::Feed;
 use super::PeersProblem;
 use super::peers::{Merged, as_listed};
 use crate::admission::{Door, is_by_invite};
 use crate::describe;
 use crate::facts::Facts;
 use crate::peers::{RoundRobin, request};
-use crate::registry::Registry;
 
 /// Inside the volume: the owner's signatures, which the header has no room for.
 const FILE: &str = "admitted.json";
@@ -155,14 +155,15 @@ pub(crate) fn kept(volume_root: &Path) -> Result<Vec<u8>, VaultError> {
 }
 
 /// Goes on for as long as the agent lives.
-pub async fn ask(registry: Registry, every: Duration) {
+pub async fn ask(feed: impl Into<Feed>, every: Duration) {
+    let feed = feed.into();
     let mut turn = RoundRobin::new();
     loop {
         tokio::time::sleep(every).await;
-        let mut nodes = registry.facts.node().members;
+        let mut nodes = feed.facts.node().members;
         nodes.retain(|member| member.is_node);
         if let Some(asked) = turn.next(&nodes, 1).pop()
-            && let Err(why) = learn(&registry, asked.wg_ip, &asked.node_id).await
+            && let Err(why) = learn(&feed, asked.wg_ip, &asked.node_id).await
         {
             tracing::debug!("cannot use the member list of {}: {why}", asked.node_id);
         }
@@ -170,10 +171,10 @@ pub async fn ask(registry: Registry, every: Duration) {
 }
 
 /// Dismissals first: one may be the informant's own.
-async fn learn(registry: &Registry, address: Ipv4Addr, from: &str) -> Result<(), String> {
+async fn learn(feed: &Feed, address: Ipv4Addr, from: &str) -> Result<(), String> {
     let reply = request(address, MEMBERS).send::<Vec<Entry>>().await;
     let Some(entries) = reply.map_err(|error| describe(&error))? else { return Ok(()) };
-    let Registry { facts, custody, .. } = registry;
+    let Feed { facts, custody } = feed;
     let mut dismissals: Vec<Dismissal> =
         entries.iter().filter_map(Entry::dismissal).take(PEERS_MAX).collect();
     if !matches!(Informant::of(facts, from), Informant::ControlPlane(_)) {

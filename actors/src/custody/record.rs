@@ -16,7 +16,7 @@ use orama_wallet::Address;
 use orama_wallet::owner::{Owner, OwnerError};
 use tokio::sync::Mutex;
 
-use super::addresses::Former;
+use super::former::Former;
 use super::peers;
 use crate::admission::{Door, DoorSource};
 use crate::describe;
@@ -186,7 +186,7 @@ impl Record {
     pub(crate) async fn cluster_secret(&self) -> Result<ClusterSecret, RecordProblem> {
         let cluster = self.look(|state| state.cluster.clone()).await?;
         let held = self
-            .blocking(|volume, _| crate::secrets::credentials(volume.root()).map_err(RecordProblem::Files));
+            .blocking(|volume, _| crate::keyring::credentials(volume.root()).map_err(RecordProblem::Files));
         let secret = held.await?.cluster_secret().map(str::to_owned).ok_or(RecordProblem::Worker)?;
         Ok(ClusterSecret { cluster_secret: Redacted::new(secret), cluster })
     }

@@ -16,10 +16,10 @@ use super::newcomers::{Informant, PeerDismissals, PeerMembers};
 use super::presence::{self, Candidates};
 use super::record::{PeersChange, Record};
 use super::{CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
-use crate::boot::mesh_state;
 use crate::describe;
 use crate::facts::{Departure, Member};
 use crate::supervise::Link;
+use crate::wg::mesh_state;
 use crate::wg::{GetWireguard, Limits, RemovePeer, SetPeer, WgActor};
 
 impl Handler<SetPeers> for CustodyActor {
@@ -112,7 +112,7 @@ impl CustodyActor {
             let (record, turn) = open.ok_or(PeersProblem::NotOpen)?;
             let mut behind = turn.lock().await;
             let written = write(&record).await?;
-            crate::roles::reread(&facts, &record).await.map_err(PeersProblem::Record)?;
+            super::admissions::publish_machines(&facts, &record).await.map_err(PeersProblem::Record)?;
             match written {
                 Some(change) if !*behind => {
                     *behind = true;

@@ -12,12 +12,12 @@ use super::machine::Event;
 use super::preflight::Handshake;
 use super::recovery::Answerer;
 use super::{Agreed, EnrollActor, Links, recovery};
-use crate::boot::event::BootEvent;
-use crate::boot::machine as boot;
-use crate::boot::mesh_state;
 use crate::describe;
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine as boot;
 use crate::unlock::{NodeSetup, Provision, Recovered, RecoverySeal};
 use crate::wg::BringUp;
+use crate::wg::mesh_state;
 
 /// Names of steps that may wait for the socket: provisioning has nine.
 const STEPS: usize = 16;

@@ -14,8 +14,8 @@ use orama_protocol::agent::ServiceStatus;
 use orama_testing::wait::{eventually, matching, until};
 
 use super::*;
-use crate::boot::machine::Phase as BootPhase;
 use crate::facts::Identity;
+use crate::lifecycle::machine::Phase as BootPhase;
 use crate::ports::{Exit, LaunchFailure, Launcher, Usage};
 use crate::registry::Registry;
 use crate::services::{

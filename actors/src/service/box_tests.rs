@@ -6,7 +6,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use orama_policy::{Call, Consequence};
 
 use super::*;
-use crate::service::log::ROTATE_BYTES;
+use crate::logs::ROTATE_BYTES;
 use crate::services::ReloadService;
 
 const SLEEP: &[&str] = &["/bin/sleep", "60"];

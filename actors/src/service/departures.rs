@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, select};
 use orama_policy::{Membership, Policy, RaftPeers, Variables};
-use orama_protocol::node_id;
 use orama_protocol::peers::{LEAVE_SERVICES_LIMIT, VOTERS};
 use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::Survey;
 use serde_json::{Value, json};
 
+use super::group::{Counted, PATIENCE, client, nodes, take_out};
 use super::replicas::{self, Decisions, EVENT_ALARM, LOOK_EVERY, LOOK_EVERY_LEADERLESS, OwnReplica, Peers};
 use super::seat::Seat;
 use crate::custody::CustodyActor;
@@ -26,18 +26,10 @@ use crate::supervise::Link;
 
 /// Between two attempts: a service may have nobody who decides for a while.
 const AGAIN: Duration = Duration::from_secs(15);
-/// For one answer.
-const PATIENCE: Duration = Duration::from_secs(15);
 /// Much longer than a service needs to elect somebody who decides, and than a node needs to restart it.
 pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
-/// Largest answer, bytes; each of 250 nodes takes some 200.
-const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
-
 /// Where it is certain that quorum cannot return, a recovery waits only this part of that limit.
 const PROVEN_SHARE: u32 = 5;
-
-/// With whom a service counts, by node id.
-pub(super) type Counted = BTreeMap<String, Ipv4Addr>;
 
 /// The services of this node that have data in common with those of others.
 #[derive(Clone, Default)]
@@ -412,79 +404,5 @@ impl Service {
         let owner = (self.policy.uid, self.policy.gid);
         orama_sandbox::write_private(Path::new(&file), owner, peers.to_string().as_bytes())
             .map_err(|error| format!("cannot write {file}: {error}"))
-    }
-}
-
-/// As user `agent` with the service's secret, for those that ask who it is.
-pub(super) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
-    let builder = awc::Client::builder().timeout(patience).disable_redirects();
-    match crate::secrets::credentials(volume_root) {
-        Ok(held) => {
-            let password = held.common(Vec::new()).secret_of(service);
-            builder.basic_auth("agent", Some(&password)).finish()
-        }
-        Err(error) => {
-            tracing::error!("{}", crate::describe(&error));
-            builder.finish()
-        }
-    }
-}
-
-pub(super) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {
-    // The client's own limit ends with the headers.
-    let mut answer =
-        client.get(url).send().await.map_err(|error| format!("{url}: {error}"))?.timeout(PATIENCE);
-    if !answer.status().is_success() {
-        return Err(format!("{url} answered {}", answer.status()));
-    }
-    let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| format!("{url}: {error}"))?;
-    let json =
-        serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
-    let mut counted = Counted::new();
-    note_nodes(&json, &mut counted);
-    Ok(counted)
-}
-
-/// Every text and name in it that is the id of a node.
-fn note_nodes(json: &Value, counted: &mut Counted) {
-    let mut note = |text: &str| {
-        let address = text.strip_prefix("node-").and_then(|address| address.parse().ok());
-        if let Some(address) = address.filter(|address| node_id(*address) == text) {
-            counted.insert(text.to_owned(), address);
-        }
-    };
-    match json {
-        Value::String(text) => note(text),
-        Value::Array(values) => values.iter().for_each(|value| note_nodes(value, counted)),
-        Value::Object(members) => {
-            members.keys().for_each(|name| note(name));
-            members.values().for_each(|value| note_nodes(value, counted));
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
-}
-
-pub(super) async fn take_out(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
-    match client.delete(url).send_json(&json!({ "id": node_id })).await {
-        Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) => Err(format!("{url} answered {} for {node_id}", answer.status())),
-        Err(error) => Err(format!("{url}: {error}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_are_found_wherever_an_answer_names_them() {
-        let answer = json!({
-            "node-10.0.0.2": { "addr": "10.0.0.2:4002", "voter": true },
-            "others": [{ "id": "node-10.0.0.3" }, "node-10.0.0.300", "xnode-10.0.0.4", "node-010.0.0.5", 7, null],
-        });
-        let mut counted = Counted::new();
-        note_nodes(&answer, &mut counted);
-        assert_eq!(counted.keys().collect::<Vec<_>>(), ["node-10.0.0.2", "node-10.0.0.3"]);
-        assert_eq!(counted["node-10.0.0.3"], Ipv4Addr::new(10, 0, 0, 3));
     }
 }

@@ -9,7 +9,7 @@ use orama_policy::{JoinAs, Membership, Policy, Variables};
 use orama_protocol::peers::VOTERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
 
-use super::departures;
+use super::group;
 use crate::facts::Facts;
 use crate::roles::may_ask;
 
@@ -43,8 +43,8 @@ fn is_begun(policy: &Policy, variables: &Variables, others: &[Ipv4Addr], volume_
         .map(|other| policy.expand(members, &Variables { wg_ip: (*other).into(), ..variables.clone() }));
     let urls: Vec<String> = urls.collect();
     actix_rt::System::new().block_on(async {
-        let client = departures::client(volume_root, &policy.name, ASK_LIMIT);
-        let asked = urls.iter().map(|url| departures::nodes(&client, url));
+        let client = group::client(volume_root, &policy.name, ASK_LIMIT);
+        let asked = urls.iter().map(|url| group::nodes(&client, url));
         let answers = futures_util::future::join_all(asked).await;
         answers.into_iter().any(|nodes| nodes.is_ok_and(|nodes| !nodes.is_empty()))
     })

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use orama_config::network::UplinkConfig;
+use orama_config::settings::services::Service;
 use orama_protocol::trials::Trial;
+use serde::{Deserialize, Serialize};
 
-use super::profile::Stored;
 use crate::facts::Active;
 
 /// Written by the settings actor.
@@ -28,6 +29,18 @@ pub(crate) enum Kind {
     Network { old: UplinkConfig, new: UplinkConfig, is_retry: bool },
     /// `stored` is what the service's file holds once the trial has passed.
     Profile { old: Active, new: Active, stored: Stored },
+}
+
+/// `profile-NAME.json` in the agent's directory of the volume.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stored {
+    /// The cluster id that the signatures name.
+    pub(super) cluster: String,
+    /// The settings of the last profile that passed its trial.
+    pub(super) confirmed: Service,
+    /// The revision of the settings whose trial failed, and why. Another revision tries again.
+    pub(super) reverted: Option<(u64, String)>,
 }
 
 #[derive(Clone)]

@@ -10,7 +10,7 @@ use orama_protocol::statement::{NetworkChange, Progress, SettingsInUse};
 
 use super::change::{Change, Kind, Outcome};
 use super::kept::{Kept, Next, describe_network};
-use super::machine::Latest;
+use super::latest::Latest;
 
 #[derive(Clone)]
 pub struct Keeper {

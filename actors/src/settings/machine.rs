@@ -7,31 +7,19 @@
 //!                           └─ it failed on another node ─► stopped
 //! ```
 
-use orama_config::settings::{Document, Settings};
-use orama_protocol::statement::{Body as _, OwnerStatement};
+use orama_config::settings::Settings;
 use orama_protocol::trials::Trial;
 
 use super::change::{Changes, Runs};
 use super::keeper::{Keeper, NetworkReport};
+use super::latest::Latest;
 use super::profile::{Profile, ProfileReport};
-use crate::describe;
 
 #[derive(Clone)]
 pub(super) struct Machine {
     /// `None` where only profiles follow the settings.
     pub keeper: Option<Keeper>,
     pub profiles: Vec<Profile>,
-}
-
-/// The owner's latest settings.
-#[derive(Default)]
-pub(super) struct Latest {
-    /// 0 if there are none, or they are lost.
-    pub sequence: u64,
-    pub cluster: String,
-    pub settings: Settings,
-    /// What this release does not understand.
-    pub problems: Vec<String>,
 }
 
 /// The actions of one step. Each report is published after its files are written.
@@ -42,19 +30,6 @@ pub(super) struct Plan {
     pub changes: Changes,
     pub network: Option<NetworkReport>,
     pub profiles: Vec<ProfileReport>,
-}
-
-impl Latest {
-    pub const KIND: &str = Document::KIND;
-
-    pub fn of(statement: Option<OwnerStatement>) -> Self {
-        let Some(statement) = statement else { return Self::default() };
-        let (settings, problems) = match Document::of(&statement) {
-            Ok(document) => document.lenient(),
-            Err(error) => (Settings::default(), vec![describe(&error)]),
-        };
-        Self { sequence: statement.sequence, cluster: statement.cluster, settings, problems }
-    }
 }
 
 impl Machine {

@@ -1,6 +1,6 @@
 //! On which nodes each service runs: on the control plane unless the settings turn it off, on a worker only if they
 //! assign it. A service that no longer runs here is stopped at once and keeps its data, but a member of a Raft group
-//! runs on until `service::retire` has taken it out.
+//! runs on until `retire` has taken it out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,9 +9,9 @@ use std::sync::Arc;
 use orama_config::settings::Settings;
 use orama_config::settings::services::Service;
 use orama_policy::Policy;
+use orama_protocol::profiles::ReleaseProfile;
 use orama_protocol::roles::{CONTROL_PLANE_SECRETS, GATEWAY, NodeRole};
 
-use super::profile::Shipped;
 use crate::facts::Facts;
 use crate::placement::Placement;
 use crate::roles;
@@ -20,6 +20,13 @@ use crate::services::{RestartServiceBecause, ServicesActor, StartService, StopSe
 use crate::supervise::Link;
 
 const ALARM: &str = "services";
+
+/// A service of the running release.
+#[derive(Clone)]
+pub struct Shipped {
+    pub policy: Arc<Policy>,
+    pub release: Arc<ReleaseProfile>,
+}
 
 /// The services of the release, and the volume with their state.
 pub(super) struct Release {

@@ -6,34 +6,13 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use orama_config::settings::services::{Resolved, Service};
-use orama_policy::Policy;
 use orama_protocol::node_id;
-use orama_protocol::profiles::{ProfileChange, ReleaseProfile};
-use serde::{Deserialize, Serialize};
+use orama_protocol::profiles::ProfileChange;
 
-use super::change::{Change, Kind, Outcome};
-use super::machine::Latest;
-use super::placement::runs_on_worker;
+use super::change::{Change, Kind, Outcome, Stored};
+use super::latest::Latest;
+use super::placement::{Shipped, runs_on_worker};
 use crate::facts::Active;
-
-/// A service of the running release.
-#[derive(Clone)]
-pub struct Shipped {
-    pub policy: Arc<Policy>,
-    pub release: Arc<ReleaseProfile>,
-}
-
-/// `profile-NAME.json` in the agent's directory of the volume.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Stored {
-    /// The cluster id that the signatures name.
-    cluster: String,
-    /// The settings of the last profile that passed its trial.
-    confirmed: Service,
-    /// The revision of the settings whose trial failed, and why. Another revision tries again.
-    reverted: Option<(u64, String)>,
-}
 
 #[derive(Clone)]
 pub(super) struct Profile {

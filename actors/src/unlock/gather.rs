@@ -14,10 +14,10 @@ use tokio::sync::Mutex;
 
 use super::machine::{self, Action, Event, State};
 use super::{Links, comeback};
-use crate::boot::event::BootEvent;
-use crate::boot::machine as boot;
 use crate::describe;
 use crate::facts::Facts;
+use crate::lifecycle::BootEvent;
+use crate::lifecycle::machine as boot;
 use crate::ports::Console;
 use crate::shares::{Asks, GuardianClient, ask_all};
 

@@ -2,6 +2,8 @@
 //! back, and last the record in the header, which is the commit. Whatever fails before it leaves a node that is not
 //! enrolled. Owns the order; each step is a crate's.
 
+mod first_shares;
+
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -21,8 +23,8 @@ use orama_volume::{
 use orama_wallet::{Address, PublicKey, SealError, seal_key};
 use tokio::sync::{mpsc, oneshot};
 
+use self::first_shares::{read_back, store};
 use super::UnlockSettings;
-use super::first_shares::{read_back, store};
 use crate::ports::Console;
 use crate::shares::{DealError, GuardianClient, SplitFor, deal, spare};
 use crate::wg::Limits;

@@ -19,8 +19,8 @@ use orama_wallet::SecretKey;
 
 use super::*;
 use crate::boot::BootActor;
-use crate::boot::machine::Phase;
 use crate::facts::{CustodyFact, Identity};
+use crate::lifecycle::machine::Phase;
 use crate::ports::{Console, Mesh, MeshFailure, SlotFailure, StandbySlot};
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 

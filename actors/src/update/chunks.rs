@@ -7,7 +7,7 @@ use std::ops::Range;
 use orama_protocol::update::Progress;
 use orama_release::{Hash, Manifest, Recipe};
 
-use super::install::blocking;
+use super::blocking;
 use super::source::{self, PEER_LIMIT, Source};
 use super::store::Store;
 use super::swarm::tally;

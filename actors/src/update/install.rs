@@ -17,7 +17,7 @@ use super::select::Chosen;
 use super::source::{self, Source};
 use super::store::Store;
 use super::swarm::Swarm;
-use super::{Links, Track, UpdateSettings};
+use super::{Links, Track, UpdateSettings, blocking};
 use crate::custody::heard;
 use crate::describe;
 use crate::ports::StandbySlot;
@@ -227,12 +227,6 @@ fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {
         mib(bytes + SPARE_BYTES),
         mib(free)
     ))
-}
-
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    orama_runtime::blocking(work).await.unwrap_or_else(|_| Err("the update's thread panicked".into()))
 }
 
 /// A number of this node's own, the same as long as it runs.

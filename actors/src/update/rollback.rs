@@ -6,7 +6,7 @@ use std::sync::Arc;
 use actix::{ActorFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture, fut};
 use orama_protocol::update::Rollback;
 
-use super::install::blocking;
+use super::blocking;
 use super::machine::{Action, Denied, Machine};
 use super::{UpdateActor, is_resharing};
 use crate::service::replicas::Record;

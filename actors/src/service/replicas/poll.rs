@@ -21,7 +21,7 @@ use super::now;
 use super::record::{Record, address, rebuilt_by};
 use crate::facts::{Departure, Facts};
 use crate::roles::may_ask;
-use crate::service::departures;
+use crate::service::group;
 
 /// For one answer, which needs nothing from other nodes.
 const ASK_LIMIT: Duration = Duration::from_secs(3);
@@ -110,7 +110,7 @@ impl Peers {
     }
 
     fn client(&self, limit: Duration) -> awc::Client {
-        departures::client(&self.volume_root, &self.policy.name, limit)
+        group::client(&self.volume_root, &self.policy.name, limit)
     }
 
     /// `None` for a node that must not see the password, such as a demoted voter.
@@ -226,7 +226,7 @@ impl Peers {
         let variables =
             self.variables_at(leader).ok_or_else(|| format!("the leader {leader} is not a member"))?;
         let url = self.policy.expand(&self.membership.remove, &variables);
-        departures::take_out(&self.client(CHANGE_LIMIT), &url, &self.node_id()).await
+        group::take_out(&self.client(CHANGE_LIMIT), &url, &self.node_id()).await
     }
 }
 

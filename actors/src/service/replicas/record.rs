@@ -119,7 +119,7 @@ impl Record {
     }
 
     /// With the service's data: its directive would otherwise be carried out again on none.
-    pub(in crate::service) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
+    pub(crate) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
         match std::fs::remove_file(path(service, volume_root)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => std::fs::File::open(volume_root.join(AGENT_DIRECTORY))?.sync_all(),

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use orama_keyshare::collector::{Collector, Failure};
 use orama_keyshare::{Holder, ShareSeal, ShareSet, VolumeKey};
 
-use super::provision::{NodeSetup, ProvisionError};
+use super::{NodeSetup, ProvisionError};
 use crate::shares::{Encoded, GuardianClient, ask_all};
 
 /// How often a guardian that is not reached is asked to store its share, and the pause between.

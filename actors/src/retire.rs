@@ -14,13 +14,13 @@ use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::roles::NodeRole;
 
-use super::departures::{client, nodes, take_out};
-use super::probe::{self, Target};
-use super::replicas::Record;
-use super::seat::Seat;
 use crate::describe;
 use crate::facts::Facts;
 use crate::roles::{GATEWAY, REGISTRY, may_ask};
+use crate::service::group::{client, nodes, take_out};
+use crate::service::probe::{self, Target};
+use crate::service::replicas::Record;
+use crate::service::seat::Seat;
 use crate::services::{ServicesActor, StartService, StopService};
 use crate::supervise::Link;
 

@@ -17,7 +17,7 @@ fn an_interrupted_removal_is_finished_and_follows_no_link() {
 #[actix_rt::test]
 async fn one_of_several_nodes_cannot_vouch_for_a_service() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let text = include_str!("../../../policies/registry.toml");
+    let text = include_str!("../../policies/registry.toml");
     let tcp = format!("tcp = \"${{wg_ip}}:{}\"", listener.local_addr().unwrap().port());
     let http = text.lines().find(|line| line.contains("/readyz?sync")).unwrap();
     let policy =

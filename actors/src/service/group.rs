@@ -1,0 +1,91 @@
+//! Lists and removes the members of a replicated service, at the URLs in its profile.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use orama_protocol::node_id;
+use serde_json::{Value, json};
+
+/// For one reply.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+/// Each of 250 nodes takes about 200 bytes.
+const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
+
+/// The members of a service's group, by node id.
+pub(crate) type Counted = BTreeMap<String, Ipv4Addr>;
+
+/// Authenticates as the user `agent`, with the service's password.
+pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
+    let builder = awc::Client::builder().timeout(patience).disable_redirects();
+    match crate::keyring::credentials(volume_root) {
+        Ok(held) => {
+            let password = held.common(Vec::new()).secret_of(service);
+            builder.basic_auth("agent", Some(&password)).finish()
+        }
+        Err(error) => {
+            tracing::error!("{}", crate::describe(&error));
+            builder.finish()
+        }
+    }
+}
+
+pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {
+    // The client's own limit ends with the headers.
+    let mut answer =
+        client.get(url).send().await.map_err(|error| format!("{url}: {error}"))?.timeout(PATIENCE);
+    if !answer.status().is_success() {
+        return Err(format!("{url} answered {}", answer.status()));
+    }
+    let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| format!("{url}: {error}"))?;
+    let json =
+        serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
+    let mut counted = Counted::new();
+    note_nodes(&json, &mut counted);
+    Ok(counted)
+}
+
+/// Collects every string and key that is a node id.
+fn note_nodes(json: &Value, counted: &mut Counted) {
+    let mut note = |text: &str| {
+        let address = text.strip_prefix("node-").and_then(|address| address.parse().ok());
+        if let Some(address) = address.filter(|address| node_id(*address) == text) {
+            counted.insert(text.to_owned(), address);
+        }
+    };
+    match json {
+        Value::String(text) => note(text),
+        Value::Array(values) => values.iter().for_each(|value| note_nodes(value, counted)),
+        Value::Object(members) => {
+            members.keys().for_each(|name| note(name));
+            members.values().for_each(|value| note_nodes(value, counted));
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+pub(crate) async fn take_out(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
+    match client.delete(url).send_json(&json!({ "id": node_id })).await {
+        Ok(answer) if answer.status().is_success() => Ok(()),
+        Ok(answer) => Err(format!("{url} answered {} for {node_id}", answer.status())),
+        Err(error) => Err(format!("{url}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_are_found_wherever_an_answer_names_them() {
+        let answer = json!({
+            "node-10.0.0.2": { "addr": "10.0.0.2:4002", "voter": true },
+            "others": [{ "id": "node-10.0.0.3" }, "node-10.0.0.300", "xnode-10.0.0.4", "node-010.0.0.5", 7, null],
+        });
+        let mut counted = Counted::new();
+        note_nodes(&answer, &mut counted);
+        assert_eq!(counted.keys().collect::<Vec<_>>(), ["node-10.0.0.2", "node-10.0.0.3"]);
+        assert_eq!(counted["node-10.0.0.3"], Ipv4Addr::new(10, 0, 0, 3));
+    }
+}
