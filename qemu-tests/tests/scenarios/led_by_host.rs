@@ -52,6 +52,9 @@ fn the_node_is_diagnosed(owned: &OwnedCluster) {
     for name in ["handshake", "mtu"] {
         has(&doctor["checks"], &[("name", name), ("result", "ok")]);
     }
+    for target in ["agent/api", "agent/seccomp-watcher", "vault-guardian/presence"] {
+        has(&doctor["checks"], &[("target", target), ("result", "ok")]);
+    }
     let inspect = |what| owned.orama::<Value>(&["node", "inspect", what, NODE]).or_fail()[what].clone();
     has(&inspect("processes"), &[("service", "agent")]);
     has(&inspect("processes"), &[("service", "vault-guardian")]);
