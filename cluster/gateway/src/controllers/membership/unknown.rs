@@ -37,6 +37,14 @@ pub struct Known {
     keys: BTreeSet<String>,
     /// Of operators, and of removed guardians that no dismissal names.
     addresses: BTreeSet<Ipv4Addr>,
+    own: OwnInterface,
+}
+
+impl Known {
+    /// Whether the gateway has this key at another address, as an operator's. A revocation would remove that peer.
+    fn contradicts(&self, address: Ipv4Addr, key: &str) -> bool {
+        self.own.peers.iter().any(|it| it.public_key == key) && self.own.behind(address) != Some(key)
+    }
 }
 
 impl Membership {
@@ -53,7 +61,7 @@ impl Membership {
         let keys =
             cluster.nodes.iter().map(|it| &it.public_key).chain(&cluster.expelled).chain([&own.public_key]);
         let keys = keys.chain(cluster.dismissals.iter().map(|it| &it.public_key)).cloned().collect();
-        Ok(Known { overlay, keys, addresses: addresses.into_iter().collect() })
+        Ok(Known { overlay, keys, addresses: addresses.into_iter().collect(), own: own.clone() })
     }
 }
 
@@ -71,6 +79,7 @@ impl UnknownPeers {
                 |ip: &Ipv4Addr| known.overlay.network.has_host(*ip) && !known.addresses.contains(ip);
             if let (Some(address), Ok(key)) =
                 (address.filter(is_free), peer.public_key.parse::<WireguardKey>())
+                && !known.contradicts(address, &key.to_string())
             {
                 found.insert(address, key.to_string());
             }

@@ -1,5 +1,6 @@
 //! What a revocation reports of each node, and peers that nodes have and the registry does not know.
 
+use orama_protocol::mesh_control::MeshPeer;
 use orama_wallet::SecretKey;
 use serde_json::{Value, json};
 
@@ -95,6 +96,25 @@ async fn a_peer_that_the_registry_does_not_know_is_an_alarm_and_can_be_revoked()
     assert_eq!(told(&gateway, &members[1]).await.dismissals[0].public_key, public_key(40));
     eventually("the alarm ends", async || alarm(&gateway).await.is_none().then_some(())).await;
     assert_eq!(revoke(&gateway, 40).await.0, 200, "a second run");
+}
+
+#[actix_web::test]
+async fn a_node_cannot_have_an_operators_key_revoked_as_an_unknown_peer() {
+    let (mut gateway, members) = cluster(&[5]).await;
+    // The gateway has both: an operator, and an unknown machine at the address that the node reports.
+    for (last, reported) in [(254, 42), (40, 40)] {
+        let (public_key, allowed_ips) = (public_key(last), vec![format!("{}/32", gateway.overlay(last))]);
+        members[0].has_peer(gateway.overlay(reported), &public_key);
+        gateway.mesh.insert(MeshPeer { public_key, endpoint: None, allowed_ips, keepalive_seconds: 0 });
+    }
+    gateway.run().await;
+    let text = eventually("the alarm", async || alarm(&gateway).await).await;
+    let status = revoke(&gateway, 42).await.0;
+    assert!(
+        gateway.mesh.peers().iter().any(|it| it.public_key == public_key(254)),
+        "the operator is cut off"
+    );
+    assert!(status == 404 && text.contains(&id(&gateway, 40)) && !text.contains(&id(&gateway, 42)), "{text}");
 }
 
 #[actix_web::test]
