@@ -33,10 +33,10 @@ const GATEWAY_PORT: u16 = 7443;
 /// Programs of ours that do not listen by then never will.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// Prints the token of the node that is named.
-const READ_TOKEN: &str = "import sqlite3, sys; \
-    print(sqlite3.connect(sys.argv[1]).execute(\
-    'SELECT agent_token FROM wireguard_peers WHERE node_id = ?', (sys.argv[2],)).fetchone()[0])";
+/// Runs a statement with one parameter on a database, and prints the value that it returns. Fails without one.
+const RUN_SQL: &str = "import sqlite3, sys; \
+    db = sqlite3.connect(sys.argv[1], isolation_level=None); \
+    print(db.execute(sys.argv[2], sys.argv[3:]).fetchall()[0][0])";
 
 /// What a cluster has beside its gateway.
 #[derive(Clone, Copy, Debug)]
@@ -206,9 +206,20 @@ impl Cluster {
 
     /// The bearer token of a node's agent, out of the gateway's store.
     pub fn agent_token(&self, node_id: &str) -> Result<String, ClusterError> {
-        let command = "python3 (reading the gateway's store)".to_owned();
+        self.sql("SELECT agent_token FROM wireguard_peers WHERE node_id = ?", node_id)
+    }
+
+    /// Gives the gateway the revision of a list that the test has sent, which it would otherwise replace.
+    pub fn set_peers_revision(&self, revision: u64) -> Result<(), ClusterError> {
+        let update = "UPDATE peers_revision SET revision = CAST(? AS INTEGER) RETURNING revision";
+        self.sql(update, &revision.to_string()).map(drop)
+    }
+
+    fn sql(&self, statement: &str, value: &str) -> Result<String, ClusterError> {
+        let command = format!("python3 ({statement})");
         let mut python = std::process::Command::new("python3");
-        python.args(["-c", READ_TOKEN]).arg(self.folder.join("gateway").join("gateway.db")).arg(node_id);
+        let store = self.folder.join("gateway").join("gateway.db");
+        python.args(["-c", RUN_SQL]).arg(store).args([statement, value]);
         let output =
             python.output().map_err(|source| ClusterError::Run { command: command.clone(), source })?;
         if !output.status.success() {

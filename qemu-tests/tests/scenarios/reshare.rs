@@ -3,11 +3,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use orama_protocol::agent::Status;
-use orama_protocol::peers::{CustodyStatus, Peer, PeerList};
+use orama_protocol::peers::{CustodyStatus, Peer, PeerList, REVISION_SKEW_SECONDS};
 use qemu_tests::artifacts::Image;
 use qemu_tests::disk::Header;
 use qemu_tests::guardian_client;
@@ -16,11 +15,6 @@ use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 
-/// Above whatever the gateway itself tells the node: its revisions begin at the time, and it believes none of the future.
-static REVISION: LazyLock<u64> = LazyLock::new(|| {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock that is set");
-    now.as_secs() + 12 * 3600
-});
 /// A new split, and 120 s later the sweep of what it made obsolete.
 const SWEPT_LIMIT: Duration = Duration::from_secs(240);
 /// A new split takes a few seconds under emulation; the cuts fall into them.
@@ -59,24 +53,33 @@ fn put_peers(scenario: &Scenario, enrolled: &Enrolled, revision: u64, mut peers:
     answer.status
 }
 
+/// Returns the list's revision. It is ahead of the clock, so that the gateway does not overtake it before it has the
+/// same, and within the skew, so that it outranks the gateway's list until then.
+fn replace_peers(scenario: &Scenario, enrolled: &Enrolled, peers: Vec<Peer>) -> u64 {
+    let revision = UNIX_EPOCH.elapsed().expect("a clock that is set").as_secs() + REVISION_SKEW_SECONDS / 2;
+    assert_eq!(put_peers(scenario, enrolled, revision, peers), 200);
+    scenario.cluster.set_peers_revision(revision).or_fail();
+    revision
+}
+
 fn one_joins_and_one_leaves(scenario: &mut Scenario, enrolled: &Enrolled) {
     scenario.cluster.add_guardian().or_fail();
     let mut peers: Vec<Peer> = (0..6).map(|index| scenario.cluster.peer(index)).collect();
     peers[0].leaving = true;
-    assert_eq!(put_peers(scenario, enrolled, *REVISION, peers.clone()), 200);
-    assert_eq!(put_peers(scenario, enrolled, *REVISION - 1, peers.clone()), 409);
+    let revision = replace_peers(scenario, enrolled, peers.clone());
+    assert_eq!(put_peers(scenario, enrolled, revision - 1, peers.clone()), 409);
     let status = scenario
         .wait_status(&enrolled.node_id, "split over the new five", PROVISION_LIMIT, |status| {
             status.custody.as_ref().is_some_and(|custody| custody.generation == 2)
         })
         .or_fail();
-    assert_eq!(status.peers_revision, *REVISION);
+    assert_eq!(status.peers_revision, revision);
     let holders: Vec<_> = custody(&status).holders.into_iter().map(|holder| holder.wg_ip).collect();
     assert_eq!(holders, ["10.0.0.12", "10.0.0.13", "10.0.0.14", "10.0.0.15", "10.0.0.16"]);
     wait_swept(scenario, enrolled, 2);
     assert_eq!(generations(scenario, 0), [0; 0], "the one that leaves keeps a share");
     peers.remove(0);
-    assert_eq!(put_peers(scenario, enrolled, *REVISION + 1, peers), 200);
+    replace_peers(scenario, enrolled, peers);
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
     let wireguard = status.wireguard.expect("wireguard");
     assert!(!wireguard.peers.iter().any(|peer| peer.allowed_ips.contains(&"10.0.0.11/32".to_owned())));
