@@ -99,8 +99,9 @@ impl Survey {
         (self.now, self.polled) = (now, orama_runtime::now());
         for (node_id, mut look) in looks {
             // A worker could invent a group that forbids every reboot, or one that hides the real voters.
-            if let Look::Node(status) = &mut look {
-                let unassigned = status
+            if let Look::Node(report) = &mut look {
+                let unassigned = report
+                    .status
                     .services
                     .iter_mut()
                     .filter(|(name, _)| !may_run(&self.settings, &self.workers, &node_id, name));
