@@ -64,6 +64,11 @@ pub fn fetch(
     Guardian { network, address, from: None }.fetch(identity, name)
 }
 
+/// The value of the session header.
+pub fn session(network: &Namespace, address: SocketAddr, identity: &str) -> Result<String, FetchError> {
+    Guardian { network, address, from: None }.open_session(identity)
+}
+
 /// Gives the guardian bytes to keep under this name for this identity; each version is greater than the one before.
 pub fn store(
     network: &Namespace,

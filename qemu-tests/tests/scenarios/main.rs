@@ -22,6 +22,7 @@ mod invite;
 mod leave;
 mod led_by_host;
 mod live_profile;
+mod lying_node;
 mod machines;
 mod memory;
 mod moves;

@@ -214,7 +214,7 @@ fn raft_certificates(volume: &Inside) -> [String; 2] {
 }
 
 /// Of all nodes, from the gateway's copy of the registry and the key that seals it.
-fn agent_tokens(gateway: &Path) -> BTreeMap<String, String> {
+pub fn agent_tokens(gateway: &Path) -> BTreeMap<String, String> {
     let pem = read(&gateway.join("tls.key"));
     let der = STANDARD.decode(String::from_iter(pem.lines().filter(|line| !line.starts_with('-')))).or_fail();
     let seal: [u8; 32] = Sha256::new_with_prefix("orama registry seal 1").chain_update(der).finalize().into();

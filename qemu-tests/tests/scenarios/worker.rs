@@ -94,7 +94,7 @@ fn files(path: &Path) -> Vec<(PathBuf, String)> {
 }
 
 /// Secrets, tokens and lines of a private key all have 64 characters.
-fn credentials(volume: &Path) -> BTreeSet<String> {
+pub fn credentials(volume: &Path) -> BTreeSet<String> {
     let agent = ["agent.token", "cluster.secret", "credentials.json"].map(|name| format!("agent/{name}"));
     let gateway = ["operator.key", "registry.secret", "tls.key"].map(|name| format!("data/gateway/{name}"));
     let texts = agent.into_iter().chain(gateway).flat_map(|name| files(&volume.join(name)));
