@@ -263,6 +263,28 @@ async fn an_endless_write_ends_on_both_releases() {
     common_digest(&cluster, &[1, 2]).await;
 }
 
+/// Reads the leader's log, as the timeout itself takes over a minute.
+#[actix_rt::test]
+async fn a_write_gets_no_default_timeout_that_could_split_a_transaction_or_the_replicas() {
+    let cluster = started(180, &[]).await;
+    let plain = r#"execute ["CREATE TABLE t (id)"] => ok"#;
+    let transaction = r#"execute ["BEGIN", "CREATE TABLE t (id)", "COMMIT"] => ok | ok | ok"#;
+    for (follower, write, has_timeout) in [
+        (&**OLD, plain, true),
+        (&**OLDEST, plain, false),
+        (&**OLD, transaction, false),
+        (&**NEW, transaction, true),
+    ] {
+        start_empty(&cluster, &[&NEW, follower]).await;
+        check(&cluster, 1, write).await;
+        let log = fs::read(cluster.volume(1).join("rqlite/raft.db")).unwrap();
+        let found = String::from_utf8_lossy(&log).contains(r#","t":6"#);
+        assert_eq!(found, has_timeout, "{}: {write}", follower.display());
+    }
+    // A client can replace the default of a script too.
+    check(&cluster, 1, "load?db_timeout=1ns INSERT INTO t VALUES (1), (2), (3); => !execute timeout").await;
+}
+
 #[actix_rt::test]
 async fn a_member_without_stamps_gets_time_and_random_numbers_as_literals() {
     let cluster = started(167, &[]).await;

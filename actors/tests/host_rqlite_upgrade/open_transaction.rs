@@ -1,6 +1,7 @@
 //! Databases in which a failed script has left a released rqlited inside a transaction.
 
 use std::fs;
+use std::time::Duration;
 
 use orama_policy::JoinAs;
 
@@ -39,10 +40,14 @@ async fn a_recovery_keeps_acknowledged_rows_even_if_they_violate_a_deferred_key(
     let cluster = started(166, &[&OLD]).await;
     check(&cluster, 1, STUCK).await;
     check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (2, 9)"] => ok"#).await;
+    recover(&cluster).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+}
+
+async fn recover(cluster: &Cluster) {
     let peers = serde_json::json!([{ "id": cluster.id(1), "address": format!("{}:4002", cluster.ip(1)) }]);
     fs::write(cluster.volume(1).join("rqlite/raft/peers.json"), peers.to_string()).unwrap();
-    run(&cluster, 1, &NEW).await;
-    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+    run(cluster, 1, &NEW).await;
 }
 
 const TABLE: &str = r#"execute ["CREATE TABLE a (id); INSERT INTO a VALUES (0)"] => ok"#;
@@ -148,6 +153,57 @@ async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
     snapshot(&cluster, &[1], 0).await;
     run(&cluster, 1, &NEW).await;
     has_rows(&cluster, 1, ROWS).await;
+}
+
+/// As if the node's clock had been behind the leader's when it last wrote a snapshot with data.
+fn set_back_snapshot(cluster: &Cluster, node: u8) {
+    let files = fs::read_dir(cluster.volume(node).join("rqlite/rsnapshots")).unwrap();
+    let data = files.map(|it| it.unwrap().path()).find(|it| it.extension().is_some_and(|it| it == "db"));
+    let data = fs::File::open(data.unwrap()).unwrap();
+    data.set_modified(data.metadata().unwrap().modified().unwrap() - Duration::from_secs(2)).unwrap();
+}
+
+#[actix_rt::test]
+async fn a_whole_snapshot_is_neither_refused_nor_rewound_if_the_clocks_differed() {
+    let cluster = started(178, &[]).await;
+    let migration = "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok";
+    // A node that has taken the snapshot itself needs no leader to tell.
+    for (first, follower, stops_leader) in
+        [(TABLE, &**OLD, false), (migration, &**OLD, false), (migration, &**NEW, true)]
+    {
+        start_empty(&cluster, &[&OLD, follower]).await;
+        // The node's log must reach back beyond the difference.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        check(&cluster, 1, first).await;
+        check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+        snapshot(&cluster, &[1, 2], 0).await;
+        snapshot(&cluster, &[1, 2], 0).await;
+        cluster.cut(2);
+        set_back_snapshot(&cluster, 2);
+        if stops_leader {
+            cluster.cut(1);
+            launch(&cluster, 2, &NEW, Some(JoinAs::Replica));
+            let count = r#"["SELECT count(*) FROM a"]"#;
+            let read = async || call(&cluster, 2, "/db/query?level=none", Some(count)).await;
+            cluster.wait("its rows", async || read().await.filter(|text| text.contains("[[2]]"))).await;
+            run(&cluster, 1, &OLD).await;
+        } else {
+            run(&cluster, 2, &NEW).await;
+        }
+        check(&cluster, 1, r#"execute ["COMMIT"] => !no transaction"#).await;
+        until_ready(&cluster, 2).await;
+        common_digest(&cluster, &[1, 2]).await;
+    }
+}
+
+#[actix_rt::test]
+async fn a_recovery_does_not_wait_for_rows_that_no_other_node_can_give() {
+    let cluster = started(179, &[&OLD]).await;
+    get_stuck(&cluster, &[1]).await;
+    snapshot(&cluster, &[1], 10).await;
+    recover(&cluster).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[1]]"#).await;
+    assert!(fs::read_to_string(cluster.log(1)).unwrap().contains("recovering from a snapshot that may lack"));
 }
 
 #[actix_rt::test]
