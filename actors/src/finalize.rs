@@ -135,7 +135,9 @@ impl Node {
         let stored = match FILE.read(&self.volume_root) {
             Ok(stored) => stored,
             Err(error) => {
-                return tracing::error!("cannot finalize the release in this boot: {}", describe(&error));
+                let why = describe(&error);
+                return facts
+                    .raise_alarm(&format!("cannot finalize releases: {why}; check the disk and reboot"));
             }
         };
         let progress = stored.clone().map(|stored| stored.booted(&self.version)).unwrap_or_else(|| {

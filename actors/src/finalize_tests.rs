@@ -9,8 +9,10 @@ use orama_release::{Manifest, ReadAt};
 use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::*;
+use crate::custody::Record;
 use crate::facts::Identity;
 use crate::ports::{SlotFailure, StandbySlot};
+use crate::statements::{GetRelease, StatementsActor};
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -18,6 +20,7 @@ const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 struct Entries {
     older: AtomicBool,
     on_trial: AtomicBool,
+    panics: AtomicBool,
 }
 
 impl Slots for Entries {
@@ -42,6 +45,7 @@ impl Slots for Entries {
     }
 
     fn can_roll_back(&self) -> Result<bool, SlotFailure> {
+        assert!(!self.panics.load(Relaxed), "a damaged boot partition");
         Ok(self.older.load(Relaxed))
     }
 
@@ -164,8 +168,9 @@ fn a_record_that_cannot_be_read_is_not_overwritten() {
     std::fs::rename(&file, &aside).unwrap();
     // No link is followed, so reading it fails.
     std::os::unix::fs::symlink(&aside, &file).unwrap();
-    assert!(!machine.boot("1", true).1.finalized());
-    assert!(file.is_symlink());
+    let Boot(_, facts) = machine.boot("1", true);
+    assert!(!facts.finalized() && file.is_symlink());
+    assert!(facts.alarms().iter().any(|alarm| alarm.text.starts_with("cannot finalize releases")));
 }
 
 #[tokio::test]
@@ -179,4 +184,18 @@ async fn the_owner_ends_the_soak_period_of_one_release_but_not_its_trial() {
     }
     machine.1.on_trial.store(true, Relaxed);
     assert!(!boot.is_due());
+}
+
+#[actix::test]
+async fn a_panic_on_the_boot_partition_is_an_error_and_spares_the_actor() {
+    let machine = Machine::new(true);
+    let Boot(finalizer, facts) = machine.boot("2", false);
+    let disk = tempfile::tempdir().unwrap();
+    let record = Record::new(Arc::new(orama_volume::DirectoryVolume::power_on(disk.path()).unwrap()), None);
+    let actor =
+        actix::Actor::start(StatementsActor::new(facts, (record, None), machine.0.path(), finalizer, WEEK));
+    machine.1.panics.store(true, Relaxed);
+    assert!(matches!(actor.send(GetRelease).await, Ok(Err(FinalizeError::Slots(_)))));
+    machine.1.panics.store(false, Relaxed);
+    assert!(actor.send(GetRelease).await.unwrap().unwrap().can_roll_back);
 }

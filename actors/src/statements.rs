@@ -27,6 +27,7 @@ use crate::finalize::{FinalizeError, Finalizer};
 use crate::ledger::Ledger;
 use crate::ledger::store::Stored;
 pub use crate::ledger::{Accepted, Statements};
+use crate::ports::SlotFailure;
 use crate::supervise::{Link, Unavailable};
 
 #[derive(Message)]
@@ -205,13 +206,14 @@ impl StatementsActor {
         written.await.unwrap_or(Err(AcceptError::Panicked))
     }
 
+    /// A panic is only an error: gateways poll this, and a damaged boot partition must not keep statements out.
     fn finalizing<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Finalizer, &Facts) -> T + Send + 'static,
-    ) -> AtomicResponse<Self, T> {
+        work: impl FnOnce(&Finalizer, &Facts) -> Result<T, FinalizeError> + Send + 'static,
+    ) -> AtomicResponse<Self, Result<T, FinalizeError>> {
         self.in_turn(async move |Self { finalizer, facts, .. }| {
             let done = orama_runtime::blocking(move || work(&finalizer, &facts)).await;
-            done.unwrap_or_else(|error| panic!("finalizing failed: {error}"))
+            done.unwrap_or_else(|error| Err(SlotFailure(describe(&error)).into()))
         })
     }
 }
