@@ -19,6 +19,7 @@ use orama_actors::secrets::SecretsActor;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::settings::Keeper;
 use orama_actors::statements::StatementsActor;
+use orama_actors::supervise::supervise_forever;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
@@ -67,7 +68,6 @@ pub async fn run_on(
     let (end, mut ended) = watch::channel(None);
     let console: Arc<dyn Console> = screen.clone();
     facts.tasks().add(screen.terminal.task.clone());
-    loops::alarm_while_failing(facts);
     platform.attend(&registry);
 
     let system = platform.system()?;
@@ -100,6 +100,7 @@ pub async fn run_on(
         power,
         run: settings.run.clone(),
     };
+    loops::watch_tasks(&actors, Arc::clone(&system.slots));
     start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
@@ -164,18 +165,16 @@ pub async fn run_on(
 
 /// The owner's statements, finalizing, and the secrets that follow from them.
 fn start_decisions(actors: &Actors, owner: Option<Address>, system: &System, pause: Duration) {
-    let Registry { facts, finalizer, .. } = &actors.registry;
+    let Registry { facts, finalizer, restarts, .. } = &actors.registry;
     finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), actors.volume.root());
-    actors.start(
-        "statements",
-        facts.statements().link(),
-        move |Actors { registry, record, volume, .. }| {
-            StatementsActor::new(registry.facts, (record, owner), volume.root(), registry.finalizer, pause)
-        },
-    );
-    actors.start("secrets", facts.secrets().link(), move |Actors { registry, record, volume, .. }| {
-        SecretsActor::new(registry.facts, registry.services, record, volume.root(), pause)
+    let parts = actors.clone();
+    supervise_forever("statements", facts.statements().link(), restarts, move || {
+        let Actors { registry, record, volume, .. } = parts.clone();
+        StatementsActor::new(registry.facts, (record, owner), volume.root(), registry.finalizer, pause)
     });
+    let Actors { registry, record, volume, .. } = actors.clone();
+    let secrets = SecretsActor::new(registry.facts, registry.services, record, volume.root(), pause);
+    supervise_forever("secrets", facts.secrets().link(), restarts, move || secrets.clone());
 }
 
 /// Keeps the operating system new, and tells the others what this node has of it.

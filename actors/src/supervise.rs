@@ -177,6 +177,25 @@ where
     F: Fn(u32) -> A + 'static,
 {
     let task = book.0.add(Task::new(name, Policy { ending: Ending::Finished, intensity, gives_up: true }));
+    start(&task, link, escalate, make)
+}
+
+/// As [`supervise`], but an actor that keeps failing is only reported so in `book`, and still restarted with back-off.
+pub fn supervise_forever<A: Actor<Context = Context<A>>>(
+    name: &str,
+    link: &Link<A>,
+    book: &RestartBook,
+    make: impl Fn() -> A + 'static,
+) {
+    drop(start(&book.0.add(Task::new(name, Policy::UNTIL_DONE)), link, drop, move |_| make()));
+}
+
+fn start<A: Actor<Context = Context<A>>>(
+    task: &Task,
+    link: &Link<A>,
+    escalate: impl Fn(GaveUp) + 'static,
+    make: impl Fn(u32) -> A + 'static,
+) -> tokio::task::JoinHandle<()> {
     let (link, mut generation) = (link.clone(), 0);
     // The first generation is built here and not in the task, so that the caller may send at once.
     let mut first = Some(run(&link, make(0)));

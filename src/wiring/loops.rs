@@ -1,11 +1,14 @@
 //! What follows when one of the agent's loops keeps failing. It raises an alarm and is still restarted, because a reboot
-//! locks the volume, and a small cluster may then need its owner. Only the API reboots the node, as an actor does:
+//! locks the volume, and a small cluster may then need its owner. Only the API reboots the node, as most actors do:
 //! without it no operator sees the alarm or can send a command.
+//! The actors that follow the owner's statements get the same input on all nodes, which would reboot together and
+//! repeatedly. They reboot only a release on trial, so that it is rolled back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::dev::Server;
-use orama_actors::facts::Facts;
+use orama_actors::ports::Slots;
 use orama_actors::supervise::INTENSITY;
 use orama_runtime::{Policy, Task};
 
@@ -16,13 +19,21 @@ use crate::diagnosis::Sources;
 const ALARM: &str = "tasks";
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-pub fn alarm_while_failing(facts: &Facts) {
-    let known = facts.clone();
-    facts.tasks().forever("task-alarm", async move || {
+pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
+    let (registry, power) = (actors.registry.clone(), Arc::clone(&actors.power));
+    actors.registry.facts.tasks().forever("task-alarm", async move || {
         loop {
-            match known.tasks().failing() {
-                Some(what) => known.set_alarm(ALARM, &format!("{what}; run `orama node doctor`")),
-                None => known.clear_alarm(ALARM),
+            let (facts, actor) = (&registry.facts, registry.restarts.tasks().failing());
+            match actor.clone().or_else(|| facts.tasks().failing()) {
+                Some(what) => facts.set_alarm(ALARM, &format!("{what}; run `orama node doctor`")),
+                None => facts.clear_alarm(ALARM),
+            }
+            let slots = Arc::clone(&slots);
+            let rolls_back = move || slots.on_trial() && slots.can_roll_back() == Ok(true);
+            if let Some(why) = actor
+                && orama_runtime::blocking(rolls_back).await.unwrap_or(false)
+            {
+                power.reboot(&why);
             }
             tokio::time::sleep(CHECK_EVERY).await;
         }

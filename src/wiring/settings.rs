@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use orama_actors::settings::{self, BootPartition, Keeper, Network, SettingsActor, Shipped};
-use orama_actors::supervise::Link;
+use orama_actors::supervise::{Link, supervise_forever};
 use orama_actors::trials::{self, MeshPeers, ReleaseTrial, TrialsActor};
 use orama_config::Config;
 use orama_config::network::Mode;
@@ -47,9 +47,9 @@ impl Actors {
             timings.profile_trial,
         );
         trials.release = release;
-        let (settings, trials) = (Rc::new(settings), Rc::new(trials));
-        self.start("settings", &link, move |_| SettingsActor::new(Rc::clone(&settings)));
-        self.start("trials", &Link::default(), move |_| TrialsActor::new(Rc::clone(&trials)));
+        let (settings, trials, book) = (Rc::new(settings), Rc::new(trials), &registry.restarts);
+        supervise_forever("settings", &link, book, move || SettingsActor::new(Rc::clone(&settings)));
+        supervise_forever("trials", &Link::default(), book, move || TrialsActor::new(Rc::clone(&trials)));
     }
 
     /// `None` unless the running release is on trial.

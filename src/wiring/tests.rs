@@ -32,6 +32,7 @@ struct Machine {
     address: [u8; 4],
     registry: OnceCell<Registry>,
     screen: Arc<Screen>,
+    is_on_trial: bool,
 }
 
 /// A node that is not enrolled uses none of these.
@@ -70,12 +71,19 @@ impl Launcher for Absent {
     }
 }
 
-impl orama_actors::ports::Slots for Absent {
+struct Slots {
+    is_on_trial: bool,
+}
+
+impl orama_actors::ports::Slots for Slots {
     fn slot_bytes(&self) -> u64 {
         0
     }
     fn on_trial(&self) -> bool {
-        false
+        self.is_on_trial
+    }
+    fn can_roll_back(&self) -> Result<bool, orama_actors::ports::SlotFailure> {
+        Ok(true)
     }
     fn standby_boots(&self) -> Vec<orama_protocol::update::FailedBoot> {
         Vec::new()
@@ -105,7 +113,7 @@ impl Platform for Machine {
                 secure_boot: false,
             },
             root_hash: String::new(),
-            slots: Arc::new(Absent),
+            slots: Arc::new(Slots { is_on_trial: self.is_on_trial }),
             esp: None,
             boot_id: "this boot".into(),
             booted_seconds: 0.0,
@@ -157,6 +165,7 @@ impl Machine {
             address: [127, 53, std::process::id() as u8, number],
             registry: OnceCell::new(),
             screen: Arc::new(screen),
+            is_on_trial: false,
         }
     }
 
@@ -270,4 +279,37 @@ async fn a_failing_log_shipper_raises_an_alarm_and_a_failing_api_reboots() {
     };
     let end = tokio::select! { biased; end = machine.run() => end, never = test => never };
     assert!(reached_api.get().is_some() && matches!(end, End::Reboot), "{end:?}");
+}
+
+#[actix::test]
+async fn actors_that_follow_statements_keep_failing_without_a_reboot() {
+    let machine = Machine::new(3);
+    let test = async {
+        let tasks = machine.tasks().await;
+        let facts = &machine.registry.get().unwrap().facts;
+        for name in ["trials", "statements", "settings", "secrets"] {
+            let task = tasks.iter().find(|task| task.name() == name).unwrap();
+            for _ in 0..7 {
+                machine.panic(task).await;
+            }
+            let text = format!("{name} keeps failing");
+            until("the alarm", || facts.alarms().iter().any(|it| it.text.contains(&text))).await;
+        }
+    };
+    tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
+}
+
+#[actix::test]
+async fn a_release_on_trial_reboots_when_its_settings_actor_keeps_failing() {
+    let machine = Machine { is_on_trial: true, ..Machine::new(4) };
+    let test = async {
+        let tasks = machine.tasks().await;
+        let task = tasks.iter().find(|task| task.name() == "settings").unwrap();
+        for _ in 0..6 {
+            machine.panic(task).await;
+        }
+        until("the reboot", || false).await;
+    };
+    let end = tokio::select! { biased; end = machine.run() => Some(end), () = test => None };
+    assert!(matches!(end, Some(End::Reboot)), "{end:?}");
 }

@@ -10,7 +10,7 @@ use crate::facts::Facts;
 use crate::services::ServicesActor;
 pub use crate::settings::Shipped;
 use crate::settings::{self, SettingsActor};
-use crate::supervise::{GaveUp, INTENSITY, Link, RestartBook, supervise};
+use crate::supervise::{Link, RestartBook, supervise_forever};
 use crate::trials::{self, TrialsActor};
 pub use crate::trials::{Answer, MeshPeers, PROFILE_TRIAL, Peers};
 
@@ -27,12 +27,7 @@ pub fn follow<P: Peers + 'static>(
     let mut settings = settings::Setup::attach(facts, services, None, shipped, volume_root, runs.subscribe());
     settings.retry = limit;
     let trials = Rc::new(trials::Setup::new(&settings, link.clone(), runs, peers, limit));
-    let (settings, facts) = (Rc::new(settings), facts.clone());
-    let alarm = move |gave_up: GaveUp| facts.raise_alarm(&gave_up.to_string());
-    supervise("settings", &link, &book, INTENSITY, alarm.clone(), move |_| {
-        SettingsActor::new(Rc::clone(&settings))
-    });
-    supervise("trials", &Link::default(), &book, INTENSITY, alarm, move |_| {
-        TrialsActor::new(Rc::clone(&trials))
-    });
+    let settings = Rc::new(settings);
+    supervise_forever("settings", &link, &book, move || SettingsActor::new(Rc::clone(&settings)));
+    supervise_forever("trials", &Link::default(), &book, move || TrialsActor::new(Rc::clone(&trials)));
 }

@@ -7,7 +7,7 @@ use crate::custody::Record;
 use crate::facts::Facts;
 use crate::secrets::SecretsActor;
 use crate::services::ServicesActor;
-use crate::supervise::{INTENSITY, Link, supervise};
+use crate::supervise::{Link, supervise_forever};
 
 /// `pause` is the longest time between two checks of the keyring.
 pub fn follow(
@@ -18,7 +18,5 @@ pub fn follow(
     pause: Duration,
 ) {
     let actor = SecretsActor::new(facts.clone(), services.clone(), record, volume_root, pause);
-    drop(supervise("secrets", facts.secrets().link(), &Default::default(), INTENSITY, drop, move |_| {
-        actor.clone()
-    }));
+    supervise_forever("secrets", facts.secrets().link(), &Default::default(), move || actor.clone());
 }

@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, LocalBoxFuture};
 use orama_config::statement::{Authority, Refusal};
 
 use crate::statements::{AcceptError, Header, Statements, StatementsActor};
-use crate::supervise::{INTENSITY, supervise};
+use crate::supervise::supervise_forever;
 
 type Keep = Box<dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync>;
 
@@ -47,7 +47,7 @@ impl Statements {
                 (Rc::new(Closures(authority, statements.keep().clone())), statements.link().clone());
             let (facts, finalizer, restarts) = Default::default();
             let actor = StatementsActor { statements, header, facts, finalizer, ask_every: Duration::MAX };
-            drop(supervise("statements", &link, &restarts, INTENSITY, drop, move |_| actor.clone()));
+            supervise_forever("statements", &link, &restarts, move || actor.clone());
         };
         if actix_rt::System::try_current().is_some() {
             return start();
