@@ -1,5 +1,7 @@
 //! The parts of the agent. `main.rs` makes PID 1 of them, and `dev/` a node on a developer's machine.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 pub mod agent_log;
 pub mod api;
 mod clock;

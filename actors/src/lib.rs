@@ -3,6 +3,7 @@
 //! [`ports`]. Where actors start and who gets which address is the agent binary's business.
 
 #![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 pub use compat::revisions;
 pub use orama_failure::chain as describe;

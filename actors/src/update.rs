@@ -187,7 +187,7 @@ impl UpdateActor {
             settings,
             console,
             first_check: FIRST_CHECK,
-            started: Instant::now(),
+            started: orama_runtime::now(),
             open: None,
         }
     }
@@ -273,14 +273,14 @@ impl UpdateActor {
             on_trial: self.settings.slots.on_trial(),
             standby_boots: self.settings.slots.standby_boots(),
         };
-        let now = self.started.elapsed();
+        let now = orama_runtime::elapsed(self.started);
         let (mut machine, actions) = Machine::open(memory, running, self.settings.check_every, now);
         machine.look_by(now + self.first_check);
         self.open = Some(Open {
             machine,
             store,
             progress: Rc::default(),
-            fetching_since: Instant::now(),
+            fetching_since: orama_runtime::now(),
             chosen: None,
             ready: None,
             job: None,
@@ -290,7 +290,7 @@ impl UpdateActor {
     }
 
     fn happened(&mut self, event: Event, context: &mut Context<Self>) -> Result<(), String> {
-        let now = self.started.elapsed();
+        let now = orama_runtime::elapsed(self.started);
         let Some(open) = &mut self.open else { return Err("the volume is closed".into()) };
         let actions = open.machine.step(event, now);
         self.carry_out(actions, context)
@@ -342,7 +342,7 @@ impl UpdateActor {
                 }
                 Err(failed) => {
                     let server = failed.is_server.then(|| Err(failed.why.clone()));
-                    open.machine.note_server(server, actor.started.elapsed());
+                    open.machine.note_server(server, orama_runtime::elapsed(actor.started));
                     Err(failed.why)
                 }
             };
@@ -367,7 +367,7 @@ impl UpdateActor {
         // Closed before it is opened anew: the kernel gives the slot to one at a time.
         open.ready = None;
         open.progress = Rc::default();
-        open.fetching_since = Instant::now();
+        open.fetching_since = orama_runtime::now();
         let (store, progress, actor) = (open.store.clone(), Rc::clone(&open.progress), context.address());
         let written = move || drop(actor.try_send(Happened(Event::Written)));
         let installed = async move { job.install(chosen, &store, &progress, written).await };

@@ -303,7 +303,7 @@ impl Service {
             self.stuck = None;
             return Ok(Outcome::Settled);
         };
-        let stuck = self.stuck.get_or_insert_with(orama_runtime::now).elapsed();
+        let stuck = orama_runtime::elapsed(*self.stuck.get_or_insert_with(orama_runtime::now));
         // Who is only on its way out still has a voice.
         let gone = |node_id: &str| departed.get(node_id) == Some(&Departure::Gone);
         let Some(raft) = raft.as_ref().filter(|_| peers_file_after.is_some_and(|limit| stuck > limit)) else {
@@ -366,7 +366,7 @@ impl Service {
         }
         let before =
             others.filter(|other| other.node_id < *own && !voters.contains_key(&other.node_id)).count();
-        let vacant = self.vacant.get_or_insert_with(orama_runtime::now).elapsed();
+        let vacant = orama_runtime::elapsed(*self.vacant.get_or_insert_with(orama_runtime::now));
         if vacant < turn * u32::try_from(before).unwrap_or(u32::MAX) {
             return Ok(Outcome::Later);
         }

@@ -13,10 +13,7 @@ pub fn run(arguments: Vec<OsString>) -> Result<(), Failure> {
     match ended.map_err(|error| Failure::because(Exit::Failed, &*error))? {
         0 => Ok(()),
         // A node asks for its reboot with an exit code.
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the command has returned, so its destructors have run"
-        )]
+        #[expect(clippy::exit, reason = "the command has returned, so its destructors have run")]
         code => std::process::exit(code.into()),
     }
 }

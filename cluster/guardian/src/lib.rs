@@ -3,6 +3,7 @@
 //! that tests elsewhere can start a real guardian in their own process.
 
 #![forbid(unsafe_code)]
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 mod api;
 mod auth;

@@ -15,7 +15,6 @@ use orama_protocol::AGENT_PORT;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::{Epoch, Group, Replica, ReplicaState};
 use serde::Deserialize;
-use tokio::net::TcpStream;
 
 use super::now;
 use super::record::{Record, address, rebuilt_by};
@@ -256,5 +255,5 @@ impl Poll {
 /// Whether something listens there.
 pub(in crate::service) async fn accepts(address: Option<Ipv4Addr>, port: u16) -> bool {
     let Some(address) = address else { return false };
-    matches!(tokio::time::timeout(ASK_LIMIT, TcpStream::connect((address, port))).await, Ok(Ok(_)))
+    matches!(tokio::time::timeout(ASK_LIMIT, orama_runtime::connect((address, port))).await, Ok(Ok(_)))
 }
