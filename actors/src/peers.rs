@@ -6,7 +6,9 @@ mod server;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use awc::http::{Method, StatusCode};
+use actix_service::fn_service;
+use actix_tls::connect::{ConnectError, ConnectInfo, Connection};
+use awc::http::{Method, StatusCode, Uri};
 use orama_keyshare::printable;
 use orama_protocol::routes::Route;
 use orama_protocol::update::RELEASE_PORT;
@@ -30,10 +32,24 @@ pub(crate) enum PeerError {
     Malformed,
 }
 
-/// Follows no redirect: a peer must not make this node send a request elsewhere.
 pub(crate) fn client(timeout: Duration) -> awc::Client {
-    let connector = awc::Connector::new().timeout(CONNECT_TIMEOUT.min(timeout)).limit(0);
-    awc::Client::builder().connector(connector).timeout(timeout).disable_redirects().finish()
+    client_with(timeout, None)
+}
+
+/// Follows no redirect: a peer must not make this node send a request elsewhere. A password is sent as the user `agent`.
+pub(crate) fn client_with(timeout: Duration, password: Option<&str>) -> awc::Client {
+    let connect = fn_service(async |asked: ConnectInfo<Uri>| {
+        let host = asked.hostname().trim_matches(['[', ']']);
+        let stream = orama_runtime::connect((host, asked.port())).await.map_err(ConnectError::Io)?;
+        stream.set_nodelay(true).map_err(ConnectError::Io)?;
+        Ok(Connection::new(asked.request().clone(), stream))
+    });
+    let connector = awc::Connector::new().connector(connect).timeout(CONNECT_TIMEOUT.min(timeout)).limit(0);
+    let builder = awc::Client::builder().connector(connector).timeout(timeout).disable_redirects();
+    match password {
+        Some(_) => builder.basic_auth("agent", password).finish(),
+        None => builder.finish(),
+    }
 }
 
 /// One request to another node. Its result is `None` if the node has no such route or nothing to send.

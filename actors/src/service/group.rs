@@ -18,17 +18,10 @@ pub(crate) type Counted = BTreeMap<String, Ipv4Addr>;
 
 /// Authenticates as the user `agent`, with the service's password.
 pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
-    let builder = awc::Client::builder().timeout(patience).disable_redirects();
-    match crate::keyring::credentials(volume_root) {
-        Ok(held) => {
-            let password = held.common(Vec::new()).secret_of(service);
-            builder.basic_auth("agent", Some(&password)).finish()
-        }
-        Err(error) => {
-            tracing::error!("{}", crate::describe(&error));
-            builder.finish()
-        }
-    }
+    let held = crate::keyring::credentials(volume_root)
+        .inspect_err(|error| tracing::error!("{}", crate::describe(error)));
+    let password = held.ok().map(|held| held.common(Vec::new()).secret_of(service));
+    crate::peers::client_with(patience, password.as_deref().map(String::as_str))
 }
 
 pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {
