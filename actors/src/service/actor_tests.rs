@@ -216,8 +216,8 @@ fn house_in(
 
 impl House {
     async fn wait(&self, service: &str, what: impl Fn(&ServiceStatus) -> bool) -> ServiceStatus {
-        let status = || self.registry.facts.services().get(service).cloned();
-        until(service, || matching(status(), |status| status.as_ref().is_some_and(&what))).await.unwrap()
+        let status = || self.registry.facts.services().get(service).cloned().map(Box::new);
+        *until(service, || matching(status(), |status| status.as_deref().is_some_and(&what))).await.unwrap()
     }
 
     async fn running(&self, service: &str) -> ServiceStatus {

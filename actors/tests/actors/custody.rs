@@ -62,7 +62,7 @@ pub fn boot(base: &Path, guardians: &Guardians) -> Powered {
 pub async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) -> CustodyStatus {
     let custody = || match node.registry.facts.custody() {
         Some((custody, _)) if expect(&custody) => Ok(custody),
-        other => Err((other.map(|(custody, _)| custody), node.console.lines())),
+        other => Err(Box::new((other.map(|(custody, _)| custody), node.console.lines()))),
     };
     orama_testing::wait::until("a custody status", custody).await
 }
