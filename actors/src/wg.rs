@@ -28,14 +28,14 @@ pub const INTERFACE: &str = "orama0";
 pub struct WgActor {
     mesh: Arc<dyn Mesh>,
     console: Arc<dyn Console>,
-    /// Where redirected peers were called before.
-    redirected: BTreeMap<PublicKey, SocketAddr>,
+    /// The endpoints that hints have replaced.
+    before_hints: BTreeMap<PublicKey, SocketAddr>,
     removed: BTreeSet<Ipv4Addr>,
 }
 
 impl WgActor {
     pub fn new(mesh: Arc<dyn Mesh>, console: Arc<dyn Console>) -> Self {
-        Self { mesh, console, redirected: BTreeMap::new(), removed: BTreeSet::new() }
+        Self { mesh, console, before_hints: BTreeMap::new(), removed: BTreeSet::new() }
     }
 }
 
@@ -63,10 +63,15 @@ pub struct RemovePeer(pub PublicKey);
 #[rtype(result = "Result<usize, WgError>")]
 pub struct Redirect(pub Vec<(PublicKey, SocketAddr)>);
 
-/// Calls redirected peers that are still silent where they were called before.
+/// As [`Redirect`], on another node's word, which [`UndoHints`] takes back.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<usize, WgError>")]
-pub(crate) struct UndoRedirects;
+pub(crate) struct Hint(pub Vec<(PublicKey, SocketAddr)>);
+
+/// Restores the endpoints of peers that are still unreachable after a hint.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<usize, WgError>")]
+pub(crate) struct UndoHints;
 
 /// The addresses of removed nodes that are peers only for a key share.
 #[derive(Debug, Message)]
@@ -134,7 +139,7 @@ impl Handler<SetPeer> for WgActor {
 
     fn handle(&mut self, SetPeer(peer): SetPeer, _: &mut Self::Context) -> Self::Result {
         let key = peer.public_key;
-        self.redirected.remove(&key);
+        self.before_hints.remove(&key);
         let set = blocking(Arc::clone(&self.mesh), move |mesh| mesh.set_peer(&peer));
         Box::pin(
             async move { set.await.map_err(|source| WgError::SetPeer { peer: key, source }) }
@@ -159,21 +164,31 @@ impl Handler<Redirect> for WgActor {
     type Result = ResponseActFuture<Self, Result<usize, WgError>>;
 
     fn handle(&mut self, Redirect(endpoints): Redirect, _: &mut Self::Context) -> Self::Result {
+        self.before_hints.retain(|peer, _| endpoints.iter().all(|(redirected, _)| redirected != peer));
+        let redirected = redirect(Arc::clone(&self.mesh), endpoints);
+        Box::pin(async move { Ok(redirected.await?.len()) }.into_actor(self))
+    }
+}
+
+impl Handler<Hint> for WgActor {
+    type Result = ResponseActFuture<Self, Result<usize, WgError>>;
+
+    fn handle(&mut self, Hint(endpoints): Hint, _: &mut Self::Context) -> Self::Result {
         Box::pin(redirect(Arc::clone(&self.mesh), endpoints).into_actor(self).map(|before, actor, _| {
             let before = before?;
             for (peer, endpoint) in before.iter().filter_map(|(peer, endpoint)| Some((*peer, (*endpoint)?))) {
-                actor.redirected.entry(peer).or_insert(endpoint);
+                actor.before_hints.entry(peer).or_insert(endpoint);
             }
             Ok(before.len())
         }))
     }
 }
 
-impl Handler<UndoRedirects> for WgActor {
+impl Handler<UndoHints> for WgActor {
     type Result = ResponseActFuture<Self, Result<usize, WgError>>;
 
-    fn handle(&mut self, _: UndoRedirects, _: &mut Self::Context) -> Self::Result {
-        let undone = redirect(Arc::clone(&self.mesh), Vec::from_iter(std::mem::take(&mut self.redirected)));
+    fn handle(&mut self, _: UndoHints, _: &mut Self::Context) -> Self::Result {
+        let undone = redirect(Arc::clone(&self.mesh), Vec::from_iter(std::mem::take(&mut self.before_hints)));
         Box::pin(async move { Ok(undone.await?.len()) }.into_actor(self))
     }
 }

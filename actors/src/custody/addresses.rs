@@ -4,6 +4,7 @@
 //! What others say only redirects WireGuard; the header changes only after a handshake.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_mesh::PublicKey;
@@ -16,12 +17,14 @@ use super::{Record, presence};
 use crate::describe;
 use crate::peers::request;
 use crate::supervise::Link;
-use crate::wg::{GetRemoved, GetWireguard, Redirect, UndoRedirects, WgActor};
+use crate::wg::{GetRemoved, GetWireguard, Hint, UndoHints, WgActor};
 
 /// Peers that are asked in one round. They take turns, so a liar is soon contradicted.
 const ASKED: usize = 3;
-/// Every so many rounds the hints are undone, or a liar that alone is heard would keep two nodes apart for good.
-const UNDO_EVERY: usize = 5;
+/// Hints are followed for this long and then undone for [`WITHOUT_HINTS`], or a liar that alone is heard could keep two
+/// nodes apart. Each phase must outlast a keepalive and a round, or no handshake would be tried at its endpoint.
+const WITH_HINTS: Duration = Duration::from_secs(135);
+const WITHOUT_HINTS: Duration = Duration::from_secs(45);
 
 /// Takes the turn of the lists: while one is on its way to WireGuard, its new endpoints would look like old ones.
 pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn: &Mutex<bool>) {
@@ -33,10 +36,11 @@ pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn
 }
 
 /// Asks some of the peers that are heard where they hear the others, and calls those there.
-pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize) {
-    if round.is_multiple_of(UNDO_EVERY) {
-        // The next time tries again.
-        return drop(wg.ask(UndoRedirects).await);
+pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize, every: Duration) {
+    let in_cycle_ms = round as u128 * every.as_millis() % (WITH_HINTS + WITHOUT_HINTS).as_millis();
+    if in_cycle_ms >= WITH_HINTS.as_millis() {
+        // The next round tries again.
+        return drop(wg.ask(UndoHints).await);
     }
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
     if own.peers.iter().all(|peer| is_heard(peer) || peer.endpoint.is_none()) {
@@ -50,7 +54,7 @@ pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: us
     if !found.is_empty() {
         tracing::info!("other nodes hear {} unreachable peers at new addresses", found.len());
         // The next round tries again.
-        let _ = wg.ask(Redirect(found)).await;
+        let _ = wg.ask(Hint(found)).await;
     }
 }
 

@@ -355,7 +355,7 @@ fn checked(index: usize, peer: &Peer, own: Ipv4Net) -> Result<(Ipv4Addr, PublicK
 }
 
 /// Peers that stay even if the list omits them: guardians of the node's key that it does not expel, which then count as
-/// leaving, and in an owner's cluster all nodes that have been guardians, or one list could partition the cluster for good.
+/// leaving, and in an owner's cluster all nodes that have been guardians, or one list could partition the cluster.
 fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec<PeerState> {
     let mut guardians = state.custody.guardians();
     if state.custody.begun() > state.custody.generation() {
