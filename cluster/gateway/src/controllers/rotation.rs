@@ -243,6 +243,7 @@ impl Rotations {
             (Some(why), _) => {
                 self.named_alarms.set(ALARM, &format!("the rotation of the cluster secret waits: {why}"))
             }
+            (None, None) if rotated.is_unsigned => self.named_alarms.set(ALARM, UNSIGNED),
             (None, None) if !exposed.is_empty() => {
                 let who = exposed.join(", ");
                 let text = format!(
@@ -250,7 +251,6 @@ impl Rotations {
                 );
                 self.named_alarms.set(ALARM, &text);
             }
-            (None, None) if rotated.is_unsigned => self.named_alarms.set(ALARM, UNSIGNED),
             (None, None) => self.named_alarms.clear(ALARM),
             (None, Some(_)) => {}
         }
