@@ -331,14 +331,13 @@ impl CustodyActor {
     fn follow_addresses(&mut self, context: &mut Context<Self>) {
         self.address_rounds = self.address_rounds.wrapping_add(1);
         let (wg, port, round) = (self.links.wg.clone(), self.settings.guardian_port, self.address_rounds);
-        let every = self.settings.look_every;
         let open = self.open.as_ref().filter(|open| open.withdrawal.is_none());
         let open = open.map(|open| (open.record.clone(), Arc::clone(&open.peers_turn)));
         let follow = async move {
             if let Some((record, peers_turn)) = open {
                 addresses::record_moves(&wg, &record, &peers_turn).await;
             }
-            addresses::ask_around(&wg, port, round, every).await;
+            addresses::ask_around(&wg, port, round).await;
         };
         context.spawn(follow.into_actor(self));
     }

@@ -4,7 +4,6 @@
 //! What others say only redirects WireGuard; the header changes only after a handshake.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_mesh::PublicKey;
@@ -21,10 +20,10 @@ use crate::wg::{GetRemoved, GetWireguard, Hint, UndoHints, WgActor};
 
 /// Peers that are asked in one round. They take turns, so a liar is soon contradicted.
 const ASKED: usize = 3;
-/// Hints are followed for this long and then undone for [`WITHOUT_HINTS`], or a liar that alone is heard could keep two
-/// nodes apart. Each phase must outlast a keepalive and a round, or no handshake would be tried at its endpoint.
-const WITH_HINTS: Duration = Duration::from_secs(135);
-const WITHOUT_HINTS: Duration = Duration::from_secs(45);
+/// Hints are followed for so many rounds and then undone for a few, or a liar that alone is heard could keep two nodes
+/// apart. Each phase must outlast a keepalive, or no handshake would be tried at its endpoint.
+const ROUNDS_WITH_HINTS: usize = 36;
+const ROUNDS_WITHOUT_HINTS: usize = 4;
 
 /// Takes the turn of the lists: while one is on its way to WireGuard, its new endpoints would look like old ones.
 pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn: &Mutex<bool>) {
@@ -36,9 +35,8 @@ pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn
 }
 
 /// Asks some of the peers that are heard where they hear the others, and calls those there.
-pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize, every: Duration) {
-    let in_cycle_ms = round as u128 * every.as_millis() % (WITH_HINTS + WITHOUT_HINTS).as_millis();
-    if in_cycle_ms >= WITH_HINTS.as_millis() {
+pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize) {
+    if round % (ROUNDS_WITH_HINTS + ROUNDS_WITHOUT_HINTS) >= ROUNDS_WITH_HINTS {
         // The next round tries again.
         return drop(wg.ask(UndoHints).await);
     }
