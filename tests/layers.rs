@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 25] = [
+const UNSAFE_FILES: [&str; 30] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "actors/tests/host_one_service/disk.rs",  // the ioctl that stops an ext4 as a power cut would
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
@@ -34,6 +34,11 @@ const UNSAFE_FILES: [&str; 25] = [
     "src/pid1/memory.rs",                 // mallopt
     "src/pid1/time.rs",                   // adjtimex
     "src/pid1/watchdog.rs",               // the watchdog's ioctl
+    "tests/sim/kernel/src/cpu.rs",        // switches to guest code and back
+    "tests/sim/kernel/src/kernel.rs",     // calls that switch
+    "tests/sim/kernel/src/lib.rs",        // the guest's hypercall
+    "tests/sim/kernel/src/memory.rs",     // maps and accesses a guest's memory
+    "tests/sim/kernel/tests/kernel.rs",   // installs a signal handler
 ];
 
 /// Workspace crates that programs around the node may use.
@@ -119,6 +124,7 @@ fn packages() -> Vec<Package> {
             "dev" => Layer::Dev,
             "actors" => Layer::Actors,
             "qemu-tests" | "qemu-tests/abuser" | "qemu-tests/probes" | "tools" | "xtask" => Layer::Tools,
+            "tests/sim/kernel" => Layer::Tools,
             other if other.starts_with("crates/") => Layer::Crates,
             other if other.starts_with("cluster/") => Layer::Cluster,
             other => panic!("{other} is in no layer: ARCHITECTURE.md says which there are"),
