@@ -70,7 +70,7 @@ enum Layer {
     Cluster,
     /// qemu-tests, tools and xtask: they look at the product from outside.
     Tools,
-    /// Agent and cluster in one library. Only the CLI links it, and no image contains the CLI.
+    /// Agent and cluster together: the simulation, and `dev`, which only the CLI links. No image contains either.
     Dev,
 }
 
@@ -121,7 +121,7 @@ fn packages() -> Vec<Package> {
         let folder = root().join(&member);
         let layer = match member.as_str() {
             "." => Layer::Agent,
-            "dev" => Layer::Dev,
+            "dev" | "tests/sim" => Layer::Dev,
             "actors" => Layer::Actors,
             "qemu-tests" | "qemu-tests/abuser" | "qemu-tests/probes" | "tools" | "xtask" => Layer::Tools,
             "tests/sim/kernel" => Layer::Tools,
@@ -225,7 +225,7 @@ fn dependencies_point_downwards() {
                 Layer::Actors | Layer::Crates => below == Layer::Crates,
                 Layer::Cluster if below == Layer::Dev => package.name == "orama",
                 Layer::Cluster => FOR_CLUSTER.contains(&dependency.as_str()),
-                Layer::Dev => below != Layer::Tools,
+                Layer::Dev => below != Layer::Tools || dependency == "orama-sim-kernel",
                 Layer::Tools => matches!(below, Layer::Crates | Layer::Tools),
             };
             assert!(

@@ -212,6 +212,14 @@ impl Disk {
         inode.synced = inode.content.clone();
     }
 
+    pub fn sync_all(&mut self) {
+        let mut left = vec![self.root.clone()];
+        while let Some(node) = left.pop() {
+            self.sync(&node);
+            left.extend(node.borrow().entries.values().cloned());
+        }
+    }
+
     pub fn is_full(&self, path: &str) -> bool {
         let prefix = self.full.as_ref().and_then(|prefix| self.find(prefix, true).ok());
         prefix.is_some_and(|prefix| std::path::Path::new(path).starts_with(prefix.path))

@@ -173,6 +173,15 @@ impl Kernel {
         match number {
             SYS_open => self.open_file(caller, [CWD, a], b as i32, c as u32),
             SYS_openat => self.open_file(caller, [a, b], c as i32, d as u32),
+            // Its limits on resolving the path are not enforced.
+            SYS_openat2 => {
+                let [flags, mode] = caller.memory.words(c)?;
+                self.open_file(caller, [a, b], flags as i32, mode as u32)
+            }
+            SYS_sync => {
+                self.hosts[caller.host].disk.sync_all();
+                Ok(0)
+            }
             SYS_pread64 => caller.give(b, &self.file(caller, a)?.read(Some(d), c as usize)?),
             SYS_lseek => self.file(caller, a)?.seek(b as i64, c as i32),
             SYS_getdents64 => caller.give(b, &self.file(caller, a)?.list(c as u32 as usize)),
@@ -221,9 +230,7 @@ impl Kernel {
             SYS_getcwd => caller.give(a, format!("{}\0", self.process(caller.pid).cwd).as_bytes()),
             SYS_fadvise64 => Ok(0),
             // Callers fall back to calls that exist.
-            SYS_statx | SYS_openat2 | SYS_copy_file_range | SYS_sendfile | SYS_splice | SYS_sendmmsg => {
-                errno(ENOSYS)
-            }
+            SYS_statx | SYS_copy_file_range | SYS_sendfile | SYS_splice | SYS_sendmmsg => errno(ENOSYS),
             SYS_fallocate | SYS_quotactl | SYS_quotactl_fd => errno(EOPNOTSUPP),
             _ => self.process_call(caller, number, arguments),
         }

@@ -1,0 +1,147 @@
+//! Starts a service from its profile as `SandboxLauncher` does, with its files, secrets and join arguments, but without
+//! the sandbox and its limits. The driver makes the process.
+
+use std::io::{self, PipeReader};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use orama_actors::facts::Facts;
+use orama_actors::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
+use orama_actors::service::replicas::Record;
+use orama_actors::service::seat::{self, Seat};
+use orama_policy::{OtherNode, Policy};
+use orama_sim::calls::{Ended, Request, Spawn, call};
+use orama_sim::machine::VOLUME;
+
+use crate::Failure;
+
+pub struct Processes {
+    pub policies: Vec<Arc<Policy>>,
+    pub facts: Facts,
+}
+
+impl Processes {
+    fn start(&self, service: &str, output: (i32, i32)) -> Result<Box<dyn Child>, Failure> {
+        let (facts, volume) = (&self.facts, Path::new(VOLUME));
+        let shipped = || self.policies.iter().find(|policy| policy.name == service).cloned();
+        let policy = &*facts.policy(service).or_else(shipped).ok_or("it has no profile")?;
+        if !policy.filesystem.writable.is_empty() && !facts.node().volume_ready {
+            return Err("it writes to the volume, which is not open".into());
+        }
+        let mut variables = facts.variables().ok_or("the node is not enrolled yet")?;
+        let joins =
+            Some(Seat::of(service, volume)).filter(|it| !policy.cluster.join.is_empty() && !it.has_joined());
+        if let Some(seat) = &joins {
+            variables.joins = seat.joins(|| seat::told(policy, facts, volume))?;
+        }
+        let replica = Record::load(service, volume)?;
+        for folder in &policy.filesystem.writable {
+            std::fs::create_dir_all(folder)?;
+            std::os::unix::fs::chown(folder, Some(policy.uid), Some(policy.gid))?;
+        }
+        replica.hand_over(policy, &variables.node_id)?;
+        if !policy.files.is_empty() {
+            let others = facts.node().members.into_iter().filter(|member| member.is_node);
+            let others =
+                others.filter(|it| !facts.is_worker(&it.node_id) || facts.runs_on(&it.node_id, service));
+            let others = others.map(|node| OtherNode { node_id: node.node_id, wg_ip: node.wg_ip.into() });
+            let common =
+                replica.certify(orama_actors::secrets::of_service(facts, volume, policy, others.collect())?);
+            for (path, text) in policy.expand_files(&variables, &common) {
+                orama_sandbox::write_private(&path, (policy.uid, policy.gid), text.as_bytes())?;
+            }
+        }
+        let pid = call::<Result<u32, String>>(&Request::Spawn(Spawn {
+            service: service.into(),
+            binary: policy.binary.display().to_string(),
+            args: policy.expand_args(&variables),
+            env: policy.expand_env(&variables),
+            uid: policy.uid,
+            cwd: policy.data_dir().map_or("/".into(), |folder| folder.display().to_string()),
+            output,
+        }))?;
+        let ((ended, runs), exit) = (io::pipe()?, Arc::new(OnceLock::new()));
+        let process = Process { pid, ended, exit: Arc::clone(&exit), joins };
+        std::thread::spawn(move || {
+            exit.get_or_init(|| match call(&Request::Wait { pid }) {
+                Ended::Code(code) => Exit::Code(code),
+                Ended::Signal(signal) => Exit::Signal(signal),
+            });
+            drop(runs);
+        });
+        Ok(Box::new(process))
+    }
+}
+
+impl Launcher for Processes {
+    fn spawn(
+        &self,
+        service: &str,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Box<dyn Child>, LaunchFailure> {
+        let started = self.start(service, (stdout.as_raw_fd(), stderr.as_raw_fd()));
+        started.map_err(|error| LaunchFailure(orama_actors::describe(&*error)))
+    }
+
+    fn prepare(
+        &self,
+        _: &str,
+        _: usize,
+        _: OwnedFd,
+        _: OwnedFd,
+    ) -> Result<Option<Box<dyn Child>>, LaunchFailure> {
+        Err(LaunchFailure("the simulation runs no prepare steps".into()))
+    }
+}
+
+struct Process {
+    pid: u32,
+    /// Readable once there is an `exit`.
+    ended: PipeReader,
+    exit: Arc<OnceLock<Exit>>,
+    joins: Option<Seat>,
+}
+
+impl Child for Process {
+    fn pid(&self) -> u32 {
+        self.pid
+    }
+
+    fn pidfd(&self) -> BorrowedFd<'_> {
+        self.ended.as_fd()
+    }
+
+    fn signal(&self, signal: i32) -> io::Result<()> {
+        match kill(Pid::from_raw(self.pid.cast_signed()), Signal::try_from(signal)?) {
+            Ok(()) | Err(Errno::ESRCH) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn kill_all(&self) -> io::Result<()> {
+        self.signal(Signal::SIGKILL as i32)
+    }
+
+    fn try_reap(&self) -> io::Result<Option<Exit>> {
+        Ok(self.exit.get().copied())
+    }
+
+    fn usage(&self) -> Usage {
+        Usage::default()
+    }
+
+    fn became_ready(&self) {
+        if let Some(Err(error)) = self.joins.as_ref().map(Seat::set_joined) {
+            tracing::error!("{}", orama_actors::describe(&error));
+        }
+    }
+
+    fn notify_socket(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}

@@ -1,0 +1,12 @@
+//! The driver of the simulation: a self-hosted cluster of unmodified programs on the kernel in `kernel/`, the operator's
+//! commands, faults and checks. Everything here is deterministic: no real clock, no OS randomness, no hash maps.
+
+#![forbid(unsafe_code)]
+
+pub mod calls;
+pub mod cluster;
+pub mod coverage;
+pub mod image;
+pub mod ledger;
+pub mod machine;
+pub mod trace;
