@@ -10,6 +10,7 @@ use orama_sim_kernel::{Exec, Exit, Host, Output, Program, Sim};
 use orama_wallet::SecretKey;
 
 use crate::machine::{Event, Listeners, Machine};
+use crate::raft::{self, Raft};
 use crate::trace::Trace;
 
 /// The secret key of the wallet that the images name. It also signs releases.
@@ -73,6 +74,7 @@ struct Inner {
     sim: Sim,
     programs: Programs,
     trace: Trace,
+    raft: Raft,
     laptop: Host,
     update_server: Host,
     machines: RefCell<Vec<Machine>>,
@@ -82,10 +84,12 @@ struct Inner {
 impl Cluster {
     /// A laptop with the wallets, an update server with the first release, and no machine yet.
     pub async fn start(sim: &Sim, programs: &Programs) -> Self {
+        let trace = Trace::new(sim);
         let cluster = Self(Rc::new(Inner {
             sim: sim.clone(),
             programs: programs.clone(),
-            trace: Trace::new(sim),
+            raft: Raft::new(sim, &trace),
+            trace,
             laptop: sim.add_host("laptop", LAPTOP),
             update_server: sim.add_host("updates", UPDATE_SERVER),
             machines: RefCell::default(),
@@ -111,6 +115,10 @@ impl Cluster {
 
     pub fn trace(&self) -> &Trace {
         &self.0.trace
+    }
+
+    pub fn raft(&self) -> &Raft {
+        &self.0.raft
     }
 
     pub fn laptop(&self) -> Host {
@@ -155,7 +163,11 @@ impl Cluster {
     async fn answer_calls(self) {
         loop {
             let call = self.0.sim.next_call().await;
-            self.machine_of(&call.host).expect("only machines make hypercalls").answer(call);
+            if call.request.starts_with(raft::CALL) {
+                self.0.raft.serve(call);
+            } else {
+                self.machine_of(&call.host).expect("only machines make hypercalls").answer(call);
+            }
         }
     }
 }

@@ -9,4 +9,5 @@ pub mod coverage;
 pub mod image;
 pub mod ledger;
 pub mod machine;
+pub mod raft;
 pub mod trace;

@@ -9,6 +9,7 @@ mod launcher;
 mod loader;
 mod mesh;
 mod releases;
+mod rqlited;
 mod volume;
 mod web;
 
@@ -26,6 +27,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["agent"] => return agent::boot(),
+        ["rqlited", ..] => return rqlited::run(&arguments[1..]),
         ["echo", address, ref rest @ ..] => {
             let is_ready = !rest.contains(&"--fail");
             web::serve(address, move |path| is_ready.then(|| path.into()))
