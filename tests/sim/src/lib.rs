@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub mod calls;
+pub mod checks;
 pub mod cluster;
 pub mod coverage;
 pub mod image;
