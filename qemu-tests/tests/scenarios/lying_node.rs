@@ -5,6 +5,7 @@
 mod cases;
 mod impostor;
 mod liar;
+mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,9 +17,9 @@ use orama_protocol::{GUARDIAN_PORT, node_id};
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::disk::Header;
 use qemu_tests::guardian_client;
-use qemu_tests::node::Database;
+use qemu_tests::node::{Database, PATIENCE};
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::OwnedCluster;
+use qemu_tests::owned::{OTHER, OWNER, OwnedCluster};
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT};
 use serde_json::Value;
 

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod coverage;
 pub mod image;
 pub mod ledger;
+pub mod liar;
 pub mod machine;
 pub mod raft;
 pub mod trace;

@@ -1,5 +1,5 @@
 //! For each route between nodes: what a liar sends to it, and what it answers there. A route without a case fails the
-//! scenario.
+//! scenario. The simulation's lying node includes this file too.
 
 use std::net::Ipv4Addr;
 use std::time::UNIX_EPOCH;
@@ -10,9 +10,9 @@ use orama_protocol::statement::OwnerStatement;
 use orama_wallet::SecretKey;
 use orama_wallet::invite::{Invite, SignedInvite};
 use orama_wallet::statement::{Admission, Dismissal, UtcSeconds};
-use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OTHER, OWNER};
 use serde_json::{Value, json};
+
+use super::{OTHER, OWNER};
 
 const MAX: u64 = u64::MAX;
 const HOUR: u64 = 3600;
@@ -41,11 +41,11 @@ pub struct Forgeries {
 }
 
 fn now() -> u64 {
-    UNIX_EPOCH.elapsed().or_fail().as_secs()
+    UNIX_EPOCH.elapsed().unwrap().as_secs()
 }
 
 fn key(bytes: [u8; 32]) -> SecretKey {
-    SecretKey::from_bytes(&bytes).or_fail()
+    SecretKey::from_bytes(&bytes).unwrap()
 }
 
 impl Forgeries {
@@ -191,8 +191,8 @@ impl Forgeries {
     }
 
     fn machine(&self, node: &str, wireguard: &str) -> Admission {
-        let [wireguard, cluster] = [wireguard, &self.cluster].map(|key| key.parse().or_fail());
-        Admission { node: node.parse().or_fail(), wireguard, cluster }
+        let [wireguard, cluster] = [wireguard, &self.cluster].map(|key| key.parse().unwrap());
+        Admission { node: node.parse().unwrap(), wireguard, cluster }
     }
 
     /// Signed by a wallet that is not the owner's.
@@ -222,7 +222,7 @@ impl Forgeries {
             valid_until: UtcSeconds::from_unix_seconds(now() - HOUR).expect("a time"),
             worker: false,
         };
-        let signed = SignedInvite::new(invite.clone(), key(OWNER).sign(&invite.to_string())).or_fail();
+        let signed = SignedInvite::new(invite.clone(), key(OWNER).sign(&invite.to_string())).unwrap();
         let admission = signed.sign(&holder, &machine.to_string()).countersign(&gateway, &machine);
         let stranger = json!({
             "node_id": node_id(STRANGER), "wg_ip": STRANGER, "public_key": STRANGER_KEY, "endpoint": NOWHERE,

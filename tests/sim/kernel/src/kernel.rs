@@ -53,6 +53,8 @@ pub struct Machine {
     pub writes_left: u64,
     pub mesh: Option<Mesh>,
     pub listeners: BTreeMap<(u16, Ipv4Addr), Id>,
+    /// Where new connections from other hosts arrive instead, by port.
+    pub diverted: BTreeMap<u16, u16>,
     pub last_port: u16,
 }
 
@@ -295,6 +297,7 @@ impl Kernel {
         let machine = &mut self.hosts[host];
         (machine.since, machine.mesh, machine.writes_left) = (None, None, 0);
         machine.listeners.clear();
+        machine.diverted.clear();
         machine.disk.lose_unsynced(&mut self.rng);
         // First, so that no socket says goodbye.
         self.opens.retain(|_, open| open.host != host);

@@ -132,6 +132,7 @@ impl Sim {
             writes_left: 0,
             mesh: None,
             listeners: BTreeMap::new(),
+            diverted: BTreeMap::new(),
             last_port: 0,
         });
         self.host(hosts.len() - 1)
@@ -272,6 +273,11 @@ impl Host {
         self.machine().mesh = mesh;
         self.sim.kernel().send_keepalives(self.id, 0);
         result
+    }
+
+    /// New connections from other hosts to `port` arrive at `to` instead, until `None` or a power cut.
+    pub fn divert(&self, port: u16, to: Option<u16>) {
+        self.machine().diverted.insert(port, to.unwrap_or(port));
     }
 
     /// Below `prefix`, no file can get another page and no directory can be made.

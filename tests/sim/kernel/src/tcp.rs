@@ -229,8 +229,9 @@ impl Kernel {
 
     fn accept_or_refuse(&mut self, client: Id, host: HostId) {
         let Some(to) = self.socket(client).map(|socket| socket.remote) else { return };
-        let listeners = &self.hosts[host].listeners;
-        let listener = [*to.ip(), *ANY.ip()].iter().find_map(|ip| listeners.get(&(to.port(), *ip)).copied());
+        let diverted = self.hosts[host].diverted.get(&to.port()).filter(|_| self.opens[&client].host != host);
+        let (listeners, port) = (&self.hosts[host].listeners, diverted.copied().unwrap_or(to.port()));
+        let listener = [*to.ip(), *ANY.ip()].iter().find_map(|ip| listeners.get(&(port, *ip)).copied());
         match listener.filter(|id| self.socket(*id).is_some_and(|socket| socket.state == State::Listening)) {
             Some(listener) => drop(self.establish(client, listener)),
             None if self.hosts[host].since.is_none() => self.push(client, Segment::Connect),

@@ -5,6 +5,7 @@
 
 mod agent;
 mod launcher;
+mod liar;
 #[path = "../../../../dev/src/machine/loader.rs"]
 mod loader;
 mod mesh;
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["agent"] => return agent::boot(),
         ["rqlited", ..] => return rqlited::run(&arguments[1..]),
+        ["liar"] => return liar::run(),
         ["echo", address, ref rest @ ..] => {
             let is_ready = !rest.contains(&"--fail");
             web::serve(address, move |path| is_ready.then(|| path.into()))
