@@ -1,14 +1,16 @@
 //! How a node that was off learns from its peers who joined and who was dismissed; a new node may lead the cluster by then.
 //! Each node keeps the owner's signatures and serves them at `/members`, which needs no token.
 //! The owner's own signature counts from any peer. An invite's admission does not prove that its machine ever joined,
-//! since it is countersigned before the enrollment ends, so it also needs a peer that may vouch for it.
+//! since it is countersigned before the enrollment ends, so peers must also vouch for it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use actix::Message;
+use orama_keyshare::K_MIN;
+use orama_mesh::PublicKey;
 use orama_protocol::peers::{Dismissal, PEERS_MAX, Peer, PeerList};
 use orama_protocol::routes::MEMBERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
@@ -60,39 +62,58 @@ impl Entry {
 pub(super) enum Informant {
     /// By node id. It holds this node's token, so it could as well send a list.
     ControlPlane(String),
-    /// A worker, when every control-plane node that this node knew is gone.
-    LastWorker,
+    /// A worker, with the keys that enough workers name. Only those of control-plane nodes count, which name the rest.
+    Worker(BTreeSet<PublicKey>),
     Other,
 }
 
+/// By node id, the unknown machines in each worker's latest reply.
+type Named = BTreeMap<String, BTreeSet<PublicKey>>;
+
+fn is_control_plane(facts: &Facts, node_id: &str) -> bool {
+    !facts.is_worker(node_id) && facts.node().members.iter().any(|it| it.is_node && it.node_id == node_id)
+}
+
 impl Informant {
-    fn of(facts: &Facts, node_id: &str) -> Self {
-        let members = facts.node().members;
-        let mut control_plane = members.iter().filter(|it| it.is_node && !facts.is_worker(&it.node_id));
-        if control_plane.clone().next().is_none() && facts.is_worker(node_id) {
-            Self::LastWorker
-        } else if control_plane.any(|it| it.node_id == node_id) {
-            Self::ControlPlane(node_id.to_owned())
-        } else {
-            Self::Other
+    /// The control-plane nodes that this node knows may be dead or out of date, which it cannot tell from unreachable. So
+    /// K workers, as many as unlock it, count too; or one, if all of those nodes are gone.
+    fn of(facts: &Facts, node_id: &str, peers: &[Peer], named: &mut Named) -> Self {
+        if is_control_plane(facts, node_id) {
+            return Self::ControlPlane(node_id.to_owned());
         }
+        let members = facts.node().members;
+        let is_member = |id: &String| members.iter().any(|it| it.node_id == *id);
+        let unknown = peers.iter().take(PEERS_MAX).filter(|peer| !is_member(&peer.node_id));
+        named.insert(node_id.to_owned(), unknown.filter_map(|peer| peer.public_key.parse().ok()).collect());
+        named.retain(|id, _| is_member(id) && facts.is_worker(id));
+        let has_control_plane = members.iter().any(|it| it.is_node && !facts.is_worker(&it.node_id));
+        let k = facts.custody().map_or(0, |(custody, _)| custody.k).max(K_MIN);
+        let needed = if has_control_plane { k.into() } else { 1 };
+        let is_confirmed = |key: &&PublicKey| named.values().filter(|it| it.contains(key)).count() >= needed;
+        Self::Worker(named.get(node_id).into_iter().flatten().filter(is_confirmed).copied().collect())
     }
 
     /// Keeps each key once, and invited machines only if this peer may vouch for them.
     pub fn retain_credible(&self, named: &mut Vec<Peer>, volume_root: &Path, has_gateway: bool) {
         let (stored, mut keys) = (admitted(volume_root), BTreeSet::new());
-        let vouches = |admission: &str| match self {
+        let vouches = |key: &str, admission: &str| match self {
             _ if has_gateway => false,
             // A worker whose admission could not be stored passes for a control-plane node.
             Self::ControlPlane(id) => stored.iter().any(|peer| peer.node_id == *id),
-            Self::LastWorker => !is_for_worker(admission),
+            Self::Worker(keys) => {
+                key.parse().is_ok_and(|key| keys.contains(&key)) && !is_for_worker(admission)
+            }
             Self::Other => false,
         };
         // Parsing an invite costs a key recovery.
         named.truncate(PEERS_MAX);
         named.retain(|peer| {
             let is_new = !peer.leaving && keys.insert(peer.public_key.clone());
-            is_new && peer.admission.as_deref().is_some_and(|text| vouches(text) || !is_by_invite(text))
+            is_new
+                && peer
+                    .admission
+                    .as_deref()
+                    .is_some_and(|text| vouches(&peer.public_key, text) || !is_by_invite(text))
         });
     }
 }
@@ -157,13 +178,13 @@ pub(crate) fn kept(volume_root: &Path) -> Result<Vec<u8>, VaultError> {
 /// Goes on for as long as the agent lives.
 pub async fn ask(feed: impl Into<Feed>, every: Duration) {
     let feed = feed.into();
-    let mut turn = RoundRobin::new();
+    let (mut turn, mut named) = (RoundRobin::new(), Named::new());
     loop {
         tokio::time::sleep(every).await;
         let mut nodes = feed.facts.node().members;
         nodes.retain(|member| member.is_node);
         if let Some(asked) = turn.next(&nodes, 1).pop()
-            && let Err(why) = learn(&feed, asked.wg_ip, &asked.node_id).await
+            && let Err(why) = learn(&feed, asked.wg_ip, &asked.node_id, &mut named).await
         {
             tracing::debug!("cannot use the member list of {}: {why}", asked.node_id);
         }
@@ -171,20 +192,21 @@ pub async fn ask(feed: impl Into<Feed>, every: Duration) {
 }
 
 /// Dismissals first: one may be the informant's own.
-async fn learn(feed: &Feed, address: Ipv4Addr, from: &str) -> Result<(), String> {
+async fn learn(feed: &Feed, address: Ipv4Addr, from: &str, named: &mut Named) -> Result<(), String> {
     let reply = request(address, MEMBERS).send::<Vec<Entry>>().await;
     let Some(entries) = reply.map_err(|error| describe(&error))? else { return Ok(()) };
     let Feed { facts, custody } = feed;
     let mut dismissals: Vec<Dismissal> =
         entries.iter().filter_map(Entry::dismissal).take(PEERS_MAX).collect();
-    if !matches!(Informant::of(facts, from), Informant::ControlPlane(_)) {
+    if !is_control_plane(facts, from) {
         // A leaving node needs the mesh until it has handed over its vote and its pins.
         let departed = facts.node().departed;
         dismissals.retain(|machine| !departed.contains_key(&machine.node_id));
     }
     let taken = custody.ask(PeerDismissals(dismissals)).await;
     taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))?;
-    let members = entries.into_iter().map(|entry| entry.peer).filter(|peer| !peer.leaving).collect();
-    let taken = custody.ask(PeerMembers(members, Informant::of(facts, from))).await;
+    let members: Vec<_> = entries.into_iter().map(|it| it.peer).filter(|peer| !peer.leaving).collect();
+    let informant = Informant::of(facts, from, &members, named);
+    let taken = custody.ask(PeerMembers(members, informant)).await;
     taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))
 }

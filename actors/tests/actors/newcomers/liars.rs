@@ -257,6 +257,30 @@ async fn a_node_whose_control_plane_was_replaced_learns_of_the_new_one_from_a_wo
     assert!(!has(&rebooted, 141) && !has(&rebooted, 142));
 }
 
+#[actix::test]
+async fn as_many_workers_as_unlock_a_node_stand_in_for_a_control_plane_that_is_dead_or_out_of_date() {
+    let (node, guardians, base) = enrolled().await;
+    let [dead, out_of_date] = [150, 151].map(admitted);
+    let nodes = [dead, out_of_date, invited(152, true), invited(153, true), invited(154, true)];
+    send(&node, list(1, &nodes, &[])).await.unwrap();
+    serve_members(151, json!([]));
+    let [real, worker, withdrawn] = [invited(155, false), invited(156, true), invited(157, false)];
+    let liar = serve_members(152, json!([real, worker, withdrawn, withdrawn, withdrawn]));
+    serve_members(153, json!([real, worker, withdrawn]));
+    serve_members(154, json!([real, worker]));
+    ask_peers(&node);
+    liar.twice_more().await;
+    liar.twice_more().await;
+    assert!(!has(&node, 155), "a gateway reaches it");
+
+    let rebooted = start(base.path(), &guardians).await;
+    ask_peers(&rebooted);
+    until("it knows the new control plane", || has(&rebooted, 155)).await;
+    liar.twice_more().await;
+    liar.twice_more().await;
+    assert!(!has(&rebooted, 156) && !has(&rebooted, 157));
+}
+
 /// The guardian with this index says that 127.0.0.11 is elsewhere.
 fn false_hint(guardians: &Guardians, index: usize) -> Asked {
     let lie = PeerEndpoint { public_key: key(11).to_string(), endpoint: "203.0.113.66:51820".into() };
