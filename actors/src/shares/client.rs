@@ -15,8 +15,8 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use orama_keyshare::collector::{Collector, Failure};
 use orama_protocol::guardian::{
-    Challenge, ChallengeRequest, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret, SecretEntry,
-    SecretList, Session, SessionRequest, Stored,
+    Challenge, ChallengeRequest, FINALIZED_HEADER, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret,
+    SecretEntry, SecretList, Session, SessionRequest, Stored,
 };
 use orama_protocol::{ErrorBody, Redacted};
 use serde::Serialize;
@@ -51,17 +51,23 @@ pub struct GuardianClient {
     port: u16,
     timeout: Duration,
     store_timeout: Duration,
+    is_finalized: bool,
 }
 
 impl GuardianClient {
     pub fn new(identity: String, port: u16) -> Self {
-        Self { identity, port, timeout: GUARDIAN_TIMEOUT, store_timeout: STORE_TIMEOUT }
+        Self { identity, port, timeout: GUARDIAN_TIMEOUT, store_timeout: STORE_TIMEOUT, is_finalized: false }
     }
 
     /// A client that waits for slow guardians.
     pub(crate) fn patient(&self) -> Self {
         let (timeout, store_timeout) = PATIENT_TIMEOUTS;
         Self { timeout, store_timeout, ..self.clone() }
+    }
+
+    /// Says with each share whether the node's release is finalized.
+    pub(crate) fn finalized(&self, is_finalized: bool) -> Self {
+        Self { is_finalized, ..self.clone() }
     }
 
     /// The secret of this name.
@@ -94,6 +100,8 @@ impl GuardianClient {
         let request = client.put(self.url(guardian, &format!("secrets/{name}"))).timeout(self.store_timeout);
         let body = PutSecret { share: Redacted::new(STANDARD.encode(secret)), version };
         let request = request.insert_header((SESSION_HEADER, session));
+        let request =
+            if self.is_finalized { request.insert_header((FINALIZED_HEADER, "1")) } else { request };
         let store = async { answer::<Stored>(send_json(request, &body).await?).await };
         let stored =
             tokio::time::timeout(self.store_timeout, store).await.unwrap_or(Err(Failure::TimedOut))?;

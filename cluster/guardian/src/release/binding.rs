@@ -2,7 +2,8 @@
 //!
 //! A node shows the same identity to all its guardians, and released agents can unlock with no other. So the identity
 //! alone proves nothing: from any other address it stands for a scoped identity, which has its own secrets. Refusing
-//! such requests instead would let a peer lock a node out of a new guardian, by storing under its identity first.
+//! such requests instead would let a peer keep a node out of a new guardian, by storing under its identity first.
+//! Earlier releases do not find a scoped share, so only a node that says that its release is finalized may store the first.
 
 use std::net::IpAddr;
 
@@ -47,9 +48,14 @@ impl Watch {
     }
 
     /// The digest of the owner that an operator means, who names a digest and a node's mesh address. A peer can show the
-    /// gateway another node's digest as its own, and a decision about it must not reach that node.
+    /// gateway another node's digest as its own, and a decision about it must not reach that node. The gateway may also
+    /// know the node by the scoped identity that it has at other guardians.
     pub fn digest_at(&self, digest: String, wg_ip: IpAddr) -> String {
         let (machine, scoped) = (self.machine(), Identity::scoped(&digest, wg_ip));
+        let mut here = machine.in_the_way(Crowded::Peer(wg_ip)).into_iter().map(|owner| owner.digest());
+        if let Some(own) = here.find(|own| Identity::scoped(own, wg_ip).digest() == digest) {
+            return own;
+        }
         let is_own = match machine.whereabouts(&digest).1 {
             Some(home) => home == wg_ip,
             None => !machine.knows(&scoped),
@@ -61,6 +67,7 @@ impl Watch {
     pub fn put(
         &self,
         (presented, source): (&Identity, IpAddr),
+        is_finalized: bool,
         name: &SecretName,
         version: u64,
         share: Zeroizing<Vec<u8>>,
@@ -74,8 +81,8 @@ impl Watch {
                 "a share of a disk key has at most {DISK_SHARE_LIMIT_BYTES} bytes"
             )));
         }
-        let identity =
-            self.claim(presented, source).map_err(|crowded| PutError::Full(crowded.to_string()))?;
+        let claimed = self.claim(presented, source, is_finalized).map_err(|crowded| crowded.to_string());
+        let identity = claimed.flatten().map_err(PutError::Full)?;
         self.check_quota((&identity, name), share.len(), source)
             .and_then(|()| self.store.put(&identity, name, version, share, now_ns))
             .inspect_err(|_| self.unbind_if_empty(&identity))?;
@@ -96,14 +103,25 @@ impl Watch {
 
     /// Resolves and binds under one lock, so that two addresses never get the same identity. Owners whose last share
     /// went without this guardian noticing make room.
-    fn claim(&self, presented: &Identity, source: IpAddr) -> Result<Identity, Crowded> {
+    fn claim(
+        &self,
+        presented: &Identity,
+        source: IpAddr,
+        may_scope: bool,
+    ) -> Result<Result<Identity, String>, Crowded> {
         let now = self.now();
         let attempt = || {
             let mut machine = self.machine();
             let identity = machine.resolve(presented, source);
+            if let Some(home) = machine.home(presented).filter(|_| !may_scope && !machine.knows(&identity)) {
+                return Ok(Err(format!(
+                    "{home} has stored shares under this node's identity; if an earlier enrollment had that address, \
+                     reboot the machine and enroll it again, otherwise revoke that peer and finalize the release"
+                )));
+            }
             machine.admit(&identity, source)?;
             machine.owner(&identity, now).claimed_by = Some(source);
-            Ok(identity)
+            Ok(Ok(identity))
         };
         attempt().or_else(|crowded: Crowded| {
             let owners = self.machine().in_the_way(crowded);
