@@ -57,8 +57,8 @@ fn votes<'a>(
     votes
 }
 
-/// Who this node is, for good: more than half of those who keep its key must say so. The node names them itself, so
-/// its own guardian does not count.
+/// The digest to remember for this node: more than half of its key's guardians must report it. The node names them
+/// itself, so its own guardian does not count.
 pub fn owner_by_holders(
     lists: &Lists,
     node: &Node,
@@ -79,7 +79,9 @@ pub fn owner_of(lists: &Lists, node: &Node, owners: &Owners) -> Result<String, O
     if let Some(owner) = owners.get(&node.public_key) {
         return Ok(owner.clone());
     }
-    let votes = votes(lists.values(), node, owners);
+    // A peer that showed this node's digest first is remembered with it. Guardians apply a decision only at the node's address.
+    let unclaimed = votes(lists.values(), node, owners);
+    let votes = if unclaimed.is_empty() { votes(lists.values(), node, &Owners::new()) } else { unclaimed };
     let most = votes.values().copied().max().ok_or_else(|| OwnerProblem::Unknown(node.node_id.clone()))?;
     let mut winners = votes.iter().filter(|(_, count)| **count == most).map(|(owner, _)| *owner);
     match (winners.next(), winners.next()) {

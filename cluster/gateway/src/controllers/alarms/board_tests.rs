@@ -147,6 +147,15 @@ fn an_owner_is_whom_most_guardians_name() {
 }
 
 #[test]
+fn a_peer_that_showed_a_nodes_digest_first_does_not_hide_the_node() {
+    let mut lists = lists(&[&[], &[], &[]]);
+    let claimed = Owners::from([("the peer's key".into(), "a".repeat(64))]);
+    assert_eq!(owner_of(&lists, &node(), &claimed), Ok("a".repeat(64)));
+    lists.get_mut("g0").unwrap().owners[0].owner = "b".repeat(64);
+    assert_eq!(owner_of(&lists, &node(), &claimed), Ok("b".repeat(64)), "an unclaimed digest goes first");
+}
+
+#[test]
 fn a_former_node_of_the_address_was_seen_longer_ago() {
     let entry = |digit: &str, seen: Option<&str>| OwnerEntry {
         owner: digit.repeat(64),
