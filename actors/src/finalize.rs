@@ -22,6 +22,7 @@ use crate::supervise::lock;
 /// A damaged file starts the soak period again, which is the safe side.
 const FILE: StateFile<Progress> =
     StateFile { name: "finalize.json", limit_bytes: 4096, if_damaged: Some(Progress::default) };
+const ALARM: &str = "finalize";
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
 
@@ -85,7 +86,7 @@ impl Finalizer {
         let mut progress = lock(&node.progress);
         let Some(progress) = progress.as_mut() else { return Ok(()) };
         progress.soaked_seconds += elapsed.as_secs();
-        FILE.write(&node.volume_root, progress)
+        if progress.is_unread { Ok(()) } else { FILE.write(&node.volume_root, progress) }
     }
 
     /// `healthy` is left for the caller.
@@ -123,6 +124,7 @@ impl Finalizer {
                 FILE.write(&node.volume_root, &next)?;
                 *progress = next;
                 facts.set_finalized(true);
+                facts.clear_alarm(ALARM);
                 tracing::info!("release {} is finalized", node.version);
                 Ok(())
             }
@@ -132,14 +134,14 @@ impl Finalizer {
 
 impl Node {
     fn load(&self, facts: &Facts) {
-        let stored = match FILE.read(&self.volume_root) {
-            Ok(stored) => stored,
-            Err(error) => {
-                let why = describe(&error);
-                return facts
-                    .raise_alarm(&format!("cannot finalize releases: {why}; check the disk and reboot"));
-            }
-        };
+        let stored = FILE.read(&self.volume_root).unwrap_or_else(|error| {
+            let text = format!(
+                "cannot tell whether the release is finalized: {}; it soaks again, or run `orama release finalize`",
+                describe(&error)
+            );
+            facts.set_alarm(ALARM, &text);
+            Some(Progress { version: self.version.clone(), is_unread: true, ..Progress::default() })
+        });
         let progress = stored.clone().map(|stored| stored.booted(&self.version)).unwrap_or_else(|| {
             let begins = facts.node().identity.is_some_and(|identity| identity.first == Some(true));
             Progress::new(

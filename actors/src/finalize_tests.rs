@@ -160,7 +160,7 @@ fn a_power_cut_at_any_step_of_finalizing_leaves_it_to_be_repeated() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_is_not_overwritten() {
+fn a_record_that_cannot_be_read_is_replaced_only_by_finalizing_again() {
     let machine = Machine::new(false);
     assert!(machine.boot("1", true).1.finalized());
     let [file, aside] =
@@ -168,9 +168,12 @@ fn a_record_that_cannot_be_read_is_not_overwritten() {
     std::fs::rename(&file, &aside).unwrap();
     // No link is followed, so reading it fails.
     std::os::unix::fs::symlink(&aside, &file).unwrap();
-    let Boot(_, facts) = machine.boot("1", true);
-    assert!(!facts.finalized() && file.is_symlink());
-    assert!(facts.alarms().iter().any(|alarm| alarm.text.starts_with("cannot finalize releases")));
+    let boot = machine.boot("1", true);
+    assert!(!boot.1.finalized() && !boot.is_due() && boot.1.alarms().len() == 1);
+    boot.0.count(WEEK).unwrap();
+    assert!(file.is_symlink(), "the next boot may read it");
+    boot.obey("1", FinalizeStep::Commit).unwrap();
+    assert!(boot.1.alarms().is_empty() && machine.boot("1", true).1.finalized());
 }
 
 #[tokio::test]

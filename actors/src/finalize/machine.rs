@@ -49,13 +49,16 @@ pub(super) struct Progress {
     pub soaked_seconds: u64,
     /// The latest release that was finalized here.
     pub finalized: Option<String>,
+    /// It stands in for a file that the next boot may be able to read, so only finalizing stores it.
+    #[serde(skip)]
+    pub is_unread: bool,
 }
 
 impl Progress {
     /// For a node without a record. Releases that wrote none leave their boot entry behind, so it is not `is_alone`.
     pub fn new(version: &str, is_alone: bool, begins_cluster: bool, enrolled_now: bool) -> Self {
         let finalized = (is_alone && begins_cluster).then(|| version.into());
-        Self { version: version.into(), is_first: is_alone || enrolled_now, soaked_seconds: 0, finalized }
+        Self { version: version.into(), is_first: is_alone || enrolled_now, finalized, ..Self::default() }
     }
 
     /// Another release begins its own soak period.
