@@ -75,7 +75,10 @@ impl Budget {
             };
             if !force && let Err(refusal) = survey.confirm(agents, node, &disruption).await {
                 self.release(lease).await;
-                return Err(refusal);
+                match refusal {
+                    BudgetError::Busy => continue,
+                    refusal => return Err(refusal),
+                }
             }
             return Ok(lease);
         }

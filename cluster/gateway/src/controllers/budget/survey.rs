@@ -12,7 +12,7 @@ use orama_protocol::agent::{ServiceState, Status};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::Keeper;
 
-use super::lease::{Disruption, Lease, Leases, Progress, RECORD};
+use super::lease::{ANSWERS_EXPIRE, Disruption, Lease, Leases, Progress, RECORD};
 use super::member::{Look, Member};
 use super::{BudgetError, voters};
 use crate::clients::agents::Agents;
@@ -97,16 +97,7 @@ impl Survey {
     /// Takes in the answers, and drops the leases that they show to be over.
     pub(super) fn see(&mut self, looks: Vec<(String, Look)>, now: i64) {
         (self.now, self.polled) = (now, orama_runtime::now());
-        for (node_id, mut look) in looks {
-            // A worker could invent a group that forbids every reboot, or one that hides the real voters.
-            if let Look::Node(report) = &mut look {
-                let unassigned = report
-                    .status
-                    .services
-                    .iter_mut()
-                    .filter(|(name, _)| !may_run(&self.settings, &self.workers, &node_id, name));
-                unassigned.for_each(|(_, service)| service.voters.clear());
-            }
+        for (node_id, look) in looks {
             let Some(member) = self.members.get_mut(&node_id) else { continue };
             member.look = Some(look);
             if let Some(custody) = member.status().and_then(|status| status.custody.as_ref()) {
@@ -168,7 +159,8 @@ impl Survey {
                  another node first, or force it"
             ));
         }
-        let quorum = voters::check(&self.members, self.is_replicated, member, disruption).err();
+        let runs = |it: &Member, name: &str| may_run(&self.settings, &self.workers, &it.node.node_id, name);
+        let quorum = voters::check(&self.members, runs, self.is_replicated, member, disruption).err();
         let keys = self.keys_at_risk(self.keys.values(), member, disruption);
         refusal(node_id, quorum.into_iter().chain(keys).collect())
     }
@@ -197,6 +189,9 @@ impl Survey {
             Some(key)
         });
         let keys = join_all(checks).await;
+        if orama_runtime::elapsed(self.polled) > ANSWERS_EXPIRE {
+            return Err(BudgetError::Busy);
+        }
         let reasons = self.keys_at_risk(keys.iter().flatten(), member, disruption);
         refusal(&node.node_id, reasons).map_err(BudgetError::Exceeded)
     }

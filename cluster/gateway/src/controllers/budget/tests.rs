@@ -309,6 +309,15 @@ fn a_workers_word_on_a_group_that_it_is_not_assigned_to_does_not_count() {
 }
 
 #[test]
+fn a_worker_does_not_pass_for_a_voter_while_no_node_names_the_voters() {
+    let mut cluster = Cluster::new(4, 0);
+    cluster.worker = Some(4);
+    (1..=3).for_each(|number| cluster.service(number, "rqlite", "starting", false));
+    // Its healthy replica would make the others count as down, and keep a fix from rolling out.
+    cluster.allows(1, Reboot);
+}
+
+#[test]
 fn a_restored_registry_lets_nothing_go_down() {
     let cluster = Cluster::new(3, 3);
     cluster.registry.set_record("restored", &"the nodes know other members").unwrap();
@@ -349,4 +358,17 @@ fn answers_from_before_an_outage_grant_no_lease() {
     let taken = stale.take(&cluster.registry, &cluster.node(1), &Reboot, false);
     assert!(matches!(taken, Err(BudgetError::Busy)), "{taken:?}");
     cluster.survey().take(&cluster.registry, &cluster.node(2), &Reboot, false).unwrap();
+}
+
+#[actix_web::test]
+async fn answers_that_expire_during_the_share_check_confirm_no_lease() {
+    let cluster = Cluster::new(3, 3);
+    let (mut survey, node) = (cluster.survey(), cluster.node(1));
+    // No key is split, so no agent is asked.
+    let config =
+        "[local]\nlisten = '127.0.0.1:1'\n[store]\npath = '/unused'\n[public]\nlisten = '127.0.0.1:1'\n";
+    let agents = Agents::new(&crate::config::Config::parse("gateway.toml", config).unwrap());
+    survey.confirm(&agents, &node, &Reboot).await.unwrap();
+    survey.polled -= lease::ANSWERS_EXPIRE;
+    assert!(matches!(survey.confirm(&agents, &node, &Reboot).await, Err(BudgetError::Busy)));
 }

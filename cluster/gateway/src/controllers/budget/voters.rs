@@ -43,9 +43,11 @@ pub fn is_raft(name: &str, service: &ServiceStatus) -> bool {
     REPLICATED.contains(&name) || !service.voters.is_empty()
 }
 
-/// The error names the first group that would lose quorum.
+/// The error names the first group that would lose quorum. Only members that `may_run` a service describe its group: a
+/// worker could invent one that forbids every reboot, or hide the real voters.
 pub fn check(
     members: &Members,
+    may_run: impl Fn(&Member, &str) -> bool,
     is_replicated: bool,
     target: &Member,
     disruption: &Disruption,
@@ -55,7 +57,8 @@ pub fn check(
         all.filter(|(_, service)| !service.voters.is_empty()).map(|(name, _)| name.as_str()).collect();
     services.extend(REPLICATED);
     services.retain(|service| disruption.affects(service) && may_vote(target, service));
-    let mut groups = services.into_iter().flat_map(|service| groups(members, is_replicated, service));
+    let of = |service| groups(members, |member| may_run(member, service), is_replicated, service);
+    let mut groups = services.into_iter().flat_map(of);
     groups.try_for_each(|group| group.check(members, &target.node.node_id, disruption))
 }
 
@@ -72,8 +75,14 @@ fn may_vote(member: &Member, service: &str) -> bool {
 }
 
 /// Usually one. While the voters change, each view of them must keep its quorum.
-fn groups<'a>(members: &'a Members, is_replicated: bool, service: &'a str) -> Vec<Group<'a>> {
-    let all: Vec<&ServiceStatus> = members.values().filter_map(|it| service_of(it, service)).collect();
+fn groups<'a>(
+    members: &'a Members,
+    is_assigned: impl Fn(&Member) -> bool,
+    is_replicated: bool,
+    service: &'a str,
+) -> Vec<Group<'a>> {
+    let assigned = || members.values().filter(|it| is_assigned(it));
+    let all: Vec<&ServiceStatus> = assigned().filter_map(|it| service_of(it, service)).collect();
     let mut reports: Vec<&ServiceStatus> = all.iter().copied().filter(|it| !it.voters.is_empty()).collect();
     if reports.iter().any(|report| report.healthy) {
         reports.retain(|report| report.healthy);
@@ -98,7 +107,7 @@ fn groups<'a>(members: &'a Members, is_replicated: bool, service: &'a str) -> Ve
         });
         member.node.role == Role::Agent && member.node.confirmed_at.is_some() && !lacks_it
     };
-    let nodes: BTreeSet<&str> = members.values().filter(may_run_it).map(|it| &*it.node.node_id).collect();
+    let nodes: BTreeSet<&str> = assigned().filter(may_run_it).map(|it| &*it.node.node_id).collect();
     vec![Group { service, voters: nodes.len().min(VOTERS), nodes }]
 }
 
