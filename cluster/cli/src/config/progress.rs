@@ -19,8 +19,8 @@ use crate::{statement, suggest, text};
 /// Of one value that a node reports.
 const VALUE_CHARS: usize = 300;
 const PAUSE: Duration = Duration::from_secs(1);
-/// For the next node to finish: it may wait three minutes for one that is down, and then try and revert.
-const NODE_LIMIT: Duration = Duration::from_secs(6 * 60);
+/// For the next node to finish: it may wait three minutes for one that is down and ten for a quorum, and then try and revert.
+const NODE_LIMIT: Duration = Duration::from_secs(16 * 60);
 
 /// Why nodes have not changed their network in this revision; those that were cut off come first.
 pub fn failures(state: &ClusterStatements, sequence: u64) -> Vec<String> {
