@@ -1,12 +1,13 @@
 //! Network and profile trials, as a node shows them to its gateway and to other nodes.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Status;
 use crate::profiles::ProfileInUse;
 
 /// What a node tries, and may have to revert.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Trial {
@@ -48,7 +49,8 @@ pub enum Turn {
 }
 
 /// The reply to `GET /v1/agent/status`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Status")]
 #[non_exhaustive]
 pub struct StatusWithTrials {
     #[serde(flatten)]

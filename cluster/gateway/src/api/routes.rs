@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use actix_web::http::Method;
 use actix_web::web;
-use orama_protocol::agent::{CommandRequest, CommandResponse, Status};
+use orama_protocol::agent::{CommandRequest, CommandResponse};
 use orama_protocol::alarms::{HEARTBEAT_PATH, HeartbeatStatus, NewHeartbeat};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
 use orama_protocol::backup::*;
@@ -34,6 +34,7 @@ use orama_protocol::statement::{
     ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,
 };
+use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{ROLLBACK_PATH, RollbackRequest};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
@@ -115,9 +116,9 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Open the WebSocket on which a node waits for enrollment
     GET ENROLL_SOCKET_PATH, Access::Anyone, enroll::socket() -> [];
     /// Get a node's status
-    GET "/v1/node/status", READ, node::status[NodeQuery]() -> [Status];
+    GET "/v1/node/status", READ, node::status[NodeQuery]() -> [StatusWithTrials];
     /// Send a command to a node or one of its services
-    POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, Status];
+    POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, StatusWithTrials];
     /// Check for, apply, pause or resume a node's update
     POST "/v1/node/update", OPERATE, update::order[NodeQuery](NodeUpdateRequest) -> [CommandResponse];
     /// Reboot a node into its previous release, as authorized by the owner's rollback statement

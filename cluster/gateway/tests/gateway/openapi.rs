@@ -138,6 +138,7 @@ async fn nothing_of_the_previous_api_has_disappeared() {
 async fn generated_clients_can_read_enums_and_text_responses() {
     let (_, api) = Gateway::start().await.get("/v1/openapi.json").await;
     assert!(!api.to_string().contains(r#""const":"#));
+    assert!(api["components"]["schemas"]["Status"]["properties"]["trials"].is_object());
     assert_eq!(api["components"]["schemas"]["AlarmForm"]["enum"], json!(["json", "slack", "ntfy", "mail"]));
     for (path, operation) in
         members(&api["paths"]).flat_map(|(path, all)| members(all).map(move |it| (path, it.1)))
