@@ -41,15 +41,25 @@ pub fn cargo(workspace: &Workspace, subcommand: &str) -> Command {
 
 /// Compiles these programs and no test.
 pub fn programs(workspace: &Workspace, names: &[&str]) -> Result<(), BuildError> {
-    let mut arguments = vec!["--example", "with_dev_dependencies"];
+    programs_folder(workspace, names, false).map(drop)
+}
+
+/// The same, also optimised; gives the folder that they are in.
+pub fn programs_folder(
+    workspace: &Workspace,
+    names: &[&str],
+    is_optimised: bool,
+) -> Result<PathBuf, BuildError> {
+    let mut arguments =
+        if is_optimised { vec!["--release"] } else { vec!["--example", "with_dev_dependencies"] };
     arguments.extend(names.iter().flat_map(|name| ["--bin", name]));
-    compile(workspace, &arguments, &names.join(", ")).map(drop)
+    compile(workspace, &arguments, &names.join(", "))?;
+    Ok(workspace.target.join(TARGET).join(if is_optimised { "release" } else { "debug" }))
 }
 
 /// Compiles one program and gives its path.
 pub fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, BuildError> {
-    programs(workspace, &[name])?;
-    Ok(workspace.target.join(TARGET).join("debug").join(name))
+    Ok(programs_folder(workspace, &[name], false)?.join(name))
 }
 
 /// Compiles the programs that host tests start in the sandbox into [`probes_folder`]. They are the only ones that are linked

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod chaos;
+mod sim;
 mod test;
 
 use std::error::Error;
@@ -34,6 +35,9 @@ enum Command {
     Test(test::Arguments),
     /// Run a cluster of processes under a seeded schedule of faults.
     Chaos(chaos::Arguments),
+    /// Simulate a cluster under seeded faults, with --optimised faster; `cargo xtask sim --help` lists the options.
+    #[command(disable_help_flag = true)]
+    Sim(Forwarded),
     /// Build the disk image of a node; `cargo xtask image --help` lists the options.
     #[command(disable_help_flag = true)]
     Image(Forwarded),
@@ -69,6 +73,7 @@ fn main() -> ExitCode {
         Command::Demo(arguments) => run_demo(&arguments),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),
+        Command::Sim(forwarded) => run_sim(&forwarded.arguments),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
         Command::Dist(arguments) => build_archive(&arguments),
         Command::TestImages { images, optimised } => build_test_images(images, optimised),
@@ -124,6 +129,10 @@ fn build_test_images(images: Vec<String>, optimised: bool) -> Outcome {
     )?;
     println!("{}", images::folder(&workspace).display());
     Ok(true)
+}
+
+fn run_sim(arguments: &[OsString]) -> Outcome {
+    become_program(&mut sim::command(&Workspace::find()?, arguments)?)
 }
 
 fn run_bench(arguments: &[OsString]) -> Outcome {

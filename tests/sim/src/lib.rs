@@ -3,13 +3,22 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+mod actions;
+
 pub mod calls;
 pub mod checks;
 pub mod cluster;
 pub mod coverage;
+pub mod faults;
 pub mod image;
 pub mod ledger;
 pub mod liar;
 pub mod machine;
+pub mod operations;
+pub mod operator;
 pub mod raft;
+pub mod run;
+pub mod schedule;
 pub mod trace;
+pub mod world;

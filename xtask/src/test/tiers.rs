@@ -29,8 +29,9 @@ const SERVICES: &str = "ORAMA_TEST_SERVICES";
 const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The folders with Python source.
 const PYTHON_FOLDERS: [&str; 4] = ["actors", "cluster", "crates", "docs"];
-/// The tests of this package run programs of others, and cargo builds a package's programs only for its own tests.
-const DEV: (&str, [&str; 3]) = ("orama-dev", ["orama", "orama-gateway", "vault-guardian"]);
+/// The tests of these packages run programs of others, and cargo builds a package's programs only for its own tests.
+const DEV: ([&str; 2], [&str; 3]) =
+    (["orama-dev", "orama-sim"], ["orama", "orama-gateway", "vault-guardian"]);
 
 /// What the rows run.
 pub struct Prepared<'a> {
@@ -92,7 +93,7 @@ fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildErr
     if rows.iter().any(|row| matches!(row.work, Work::Unit(_) | Work::HostTools)) {
         compiled.unit = build::unit_tests(workspace)?;
     }
-    if targets.iter().any(|target| target.package == DEV.0) {
+    if targets.iter().any(|target| DEV.0.contains(&target.package.as_str())) {
         build::programs(workspace, &DEV.1)?;
     }
     if rows.iter().any(|row| matches!(row.work, Work::Host(_))) {

@@ -1,0 +1,248 @@
+//! What the operator sets out to do, as the commands of the manual. Operations overlap, except that one operator does not
+//! give two contradicting orders on the same subject at once.
+
+mod members;
+mod releases;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::cluster::{HOME, OTHER_KEYSTORE, PASSWORD_FILE};
+use crate::coverage::Kind;
+use crate::image::ECHO_PROFILE;
+use crate::ledger::Request;
+use crate::operator::{Command, Ended, Operator, Resolve, node_id};
+use crate::schedule::Dice;
+use crate::world::World;
+
+/// How long a command waits by itself; the operator then runs it again.
+const WAIT: &str = "--wait 4m";
+const WITHDRAWAL: &str = "operator withdraws a profile that a node has reverted";
+
+actions! {
+    Operation:
+    Enroll = "enroll", 5;
+    Leave = "leave", 3;
+    Revoke = "revoke", 2;
+    Reboot = "reboot", 6;
+    Update = "update", 2;
+    Rollback = "rollback", 2;
+    Finalize = "finalize", 2;
+    Settings = "settings", 5;
+    ProfileTrial = "profile trial", 3;
+    Promote = "promote", 4;
+    Demote = "demote", 3;
+    Rotate = "rotate", 4;
+    Succession = "succession", 4;
+    Checkpoint = "checkpoint", 2;
+    Restore = "registry restore", 3;
+    Recover = "recovery from quorum loss", 1;
+}
+
+/// What only one operation at a time deals with.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    /// Its membership or role.
+    Machine(usize),
+    /// Of all machines.
+    Membership,
+    Settings,
+    Release,
+    Rotation,
+    Owner,
+}
+
+struct Claim(Rc<RefCell<BTreeSet<Subject>>>, Subject);
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.0.borrow_mut().remove(&self.1);
+    }
+}
+
+#[derive(Clone)]
+pub struct Operations {
+    operator: Operator,
+    world: World,
+    /// The size of the cluster at the start.
+    nodes: usize,
+    claimed: Rc<RefCell<BTreeSet<Subject>>>,
+    workers: Rc<RefCell<BTreeSet<usize>>>,
+    /// Makes versions, settings and file names unique.
+    counter: Rc<Cell<u64>>,
+}
+
+impl Operations {
+    pub fn new(operator: &Operator, nodes: usize) -> Self {
+        let world = operator.world.clone();
+        world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
+        world
+            .trace()
+            .coverage()
+            .declare(Kind::Recovery, members::PATHS.into_iter().chain(releases::PATHS).chain([WITHDRAWAL]));
+        let (claimed, workers, counter) = Default::default();
+        Self { operator: operator.clone(), world, nodes, claimed, workers, counter }
+    }
+
+    /// Returns when the operator has nothing more to do about it.
+    pub async fn perform(&self, operation: Operation, mut dice: Dice) {
+        let dice = &mut dice;
+        // None: there was no occasion for it, or it was refused.
+        let _done = match operation {
+            Operation::Enroll => self.grow(dice).await,
+            Operation::Leave | Operation::Revoke => self.remove(operation, dice).await,
+            Operation::Reboot => self.reboot(dice).await,
+            Operation::Update | Operation::Rollback | Operation::Finalize => {
+                self.release(operation, dice).await
+            }
+            Operation::Settings => self.settings(dice).await,
+            Operation::ProfileTrial => self.profile_trial(dice).await,
+            Operation::Promote | Operation::Demote => self.change_role(operation, dice).await,
+            Operation::Rotate => self.rotate(dice).await,
+            Operation::Succession => self.succession(dice).await,
+            Operation::Checkpoint => self.checkpoint(dice).await,
+            Operation::Restore => self.restore(dice).await,
+            Operation::Recover => self.lose_quorum(dice).await,
+        };
+    }
+
+    fn is_free(&self, subject: Subject) -> bool {
+        self.claimed.borrow().iter().all(|claimed| match (*claimed, subject) {
+            (Subject::Machine(_), Subject::Membership) | (Subject::Membership, Subject::Machine(_)) => false,
+            (claimed, subject) => claimed != subject,
+        })
+    }
+
+    fn claim_now(&self, subject: Subject) -> Option<Claim> {
+        self.is_free(subject).then(|| {
+            self.claimed.borrow_mut().insert(subject);
+            Claim(self.claimed.clone(), subject)
+        })
+    }
+
+    /// Waits for its turn, but only while the faults last.
+    async fn claim(&self, subject: Subject) -> Option<Claim> {
+        self.while_faults_last(|| self.is_free(subject)).await?;
+        self.claim_now(subject)
+    }
+
+    async fn while_faults_last(&self, condition: impl FnMut() -> bool) -> Option<()> {
+        let limit = self.world.until_healing(Duration::MAX);
+        self.world.wait(limit, Duration::from_secs(1), condition).await.then_some(())
+    }
+
+    fn next_number(&self) -> u64 {
+        self.counter.set(self.counter.get() + 1);
+        self.counter.get()
+    }
+
+    /// Counts the operation if its command has succeeded.
+    fn count(&self, operation: Operation, ended: &Ended) -> Option<()> {
+        ended.is_ok().then(|| self.world.trace().coverage().reach(Kind::Operation, operation.name()))
+    }
+
+    async fn finish(&self, request: Request, words: String, dice: &mut Dice) -> Ended {
+        self.operator.request(request, &Command::new(words), Resolve::Finish, dice).await
+    }
+
+    async fn reboot(&self, dice: &mut Dice) -> Option<()> {
+        let machine = dice.pick(&self.operator.members())?;
+        let (id, force) = (node_id(&machine)?, if dice.one_in(8) { "--force" } else { "" });
+        let words = match dice.below(4) {
+            0 => format!(
+                "node restart {id} --service {}",
+                dice.pick(&Vec::from_iter(machine.services().into_keys()))?
+            ),
+            1 => format!("node command reboot {id} --yes"),
+            _ => format!("node reboot {id} {WAIT}"),
+        };
+        let (request, command) =
+            (Request::Disrupt { machine: machine.index() }, Command::new(format!("{words} {force}")));
+        self.count(Operation::Reboot, &self.operator.request(request, &command, Resolve::Once, dice).await)
+    }
+
+    /// The file replaces all settings, so it also ends a service's audit mode.
+    async fn settings(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Settings).await?;
+        let marker = format!("soak_hours = {}", 1000 + self.next_number());
+        let (hold_down, committee) = (dice.pick(&["0s", "1m", "10m"])?, dice.pick(&[5, 6, 15])?);
+        let input = format!(
+            "[finalize]\n{marker}\n[guardian]\nhold_down = \"{hold_down}\"\ncommittee = {committee}\n"
+        );
+        let command = Command { input, ..Command::new("config apply - --yes") };
+        let ended =
+            self.operator.request(Request::Settings { marker }, &command, Resolve::Finish, dice).await;
+        self.count(Operation::Settings, &ended)
+    }
+
+    /// The control plane goes into audit mode, or `echo` gets a revised profile. A bad one is withdrawn again.
+    async fn profile_trial(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Settings).await?;
+        if let Some(service) = dice.pick(&[Some("gateway"), Some("registry"), None, None, None])? {
+            let request = Request::Settings { marker: "audit".into() };
+            let ended =
+                self.finish(request, format!("service mode {service} audit --approve --yes"), dice).await;
+            return self.count(Operation::ProfileTrial, &ended);
+        }
+        let (marker, file) =
+            (format!("revision-{}-of-echo", self.next_number()), format!("{HOME}/echo.toml"));
+        let (mut profile, is_bad) = (ECHO_PROFILE.replace("answers every request", &marker), dice.one_in(3));
+        if is_bad {
+            profile = profile.replace(":8000\"]", ":8000\", \"--fail\"]");
+        }
+        self.world.cluster.laptop().write(&file, profile.as_bytes());
+        let command = Command::new(format!("service apply {file} --approve --yes"));
+        let resolve = if is_bad { Resolve::Once } else { Resolve::Finish };
+        let ended = self.operator.request(Request::Settings { marker }, &command, resolve, dice).await;
+        if is_bad {
+            let (request, reset) =
+                (Request::Settings { marker: String::new() }, Command::new("service reset echo --yes"));
+            self.operator.request(request, &reset, Resolve::Insist, dice).await;
+            return ended
+                .error
+                .contains("reverted")
+                .then(|| self.world.trace().coverage().reach(Kind::Recovery, WITHDRAWAL));
+        }
+        self.count(Operation::ProfileTrial, &ended)
+    }
+
+    async fn rotate(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Rotation).await?;
+        self.count(
+            Operation::Rotate,
+            &self.finish(Request::Rotate, format!("cluster rotate --yes {WAIT}"), dice).await,
+        )
+    }
+
+    /// A second wallet joins the owner, or leaves it again.
+    async fn succession(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Owner).await?;
+        let other = self.operator.read(&format!("owner key --keystore {OTHER_KEYSTORE}")).await.ok()?;
+        let (key, address) = (other["key"].as_str()?, other["address"].as_str()?);
+        let words = if self.operator.read("owner show").await.ok()?["wallets"].as_array()?.len() > 1 {
+            format!("owner remove --yes {address}")
+        } else {
+            format!(
+                "owner add --yes --cosigner {OTHER_KEYSTORE} --cosigner-password-file {PASSWORD_FILE} {key}"
+            )
+        };
+        self.count(Operation::Succession, &self.finish(Request::Succession, words, dice).await)
+    }
+
+    /// The manual asks for a backup after every join and leave, so there is none between backup and restore.
+    async fn restore(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Membership).await?;
+        let file = format!("{HOME}/{}.backup", self.next_number());
+        self.operator
+            .run(&Command::new(format!("cluster backup --output {file}")))
+            .await
+            .is_ok()
+            .then_some(())?;
+        self.world.sim().sleep(dice.span(0, 120)).await;
+        let ended =
+            self.finish(Request::Restore, format!("cluster restore {file} --replace --yes"), dice).await;
+        self.count(Operation::Restore, &ended)
+    }
+}

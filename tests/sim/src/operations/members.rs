@@ -1,0 +1,273 @@
+//! Operations that change who is in the cluster, and in which role: docs/operate/nodes.md and roles.md, and the runbook
+//! for a lost quorum.
+
+use std::time::Duration;
+
+use super::{Claim, Operation, Operations, Subject, WAIT};
+use crate::coverage::Kind;
+use crate::ledger::{Harm, Outcome, Request};
+use crate::machine::Machine;
+use crate::operator::{CALM_ATTEMPTS, Command, ENVIRONMENT, Resolve, node_id};
+use crate::raft::REGISTRY;
+use crate::schedule::Dice;
+use crate::world::names;
+
+const NEW_INVITE: &str = "operator enrolls again with a new invite";
+const STALE_ENTRY: &str = "operator removes the entry of a broken enrollment";
+pub(super) const PATHS: [&str; 2] = [NEW_INVITE, STALE_ENTRY];
+
+/// The cluster stays within so many nodes of its first size, unless it loses quorum.
+const SPREAD: usize = 2;
+const ERASE_LIMIT: Duration = Duration::from_secs(900);
+const BOOT_LIMIT: Duration = Duration::from_secs(120);
+
+impl Operations {
+    /// docs/install/first-cluster.md. The last nodes are the workers.
+    pub async fn set_up(&self, workers: usize, dice: &mut Dice) {
+        let first = self.world.add_machine();
+        self.until_enrolling(&first).await;
+        let words = format!(
+            "node enroll --genesis --node-ip {} --env {ENVIRONMENT} --tunnel never",
+            first.host().address()
+        );
+        let request = Request::Enroll { machine: first.index(), is_worker: false };
+        let command = Command { direct: Some(first.clone()), ..Command::new(words) };
+        let ended = self.operator.request(request, &command, Resolve::Once, dice).await;
+        if !ended.is_ok() {
+            return self.operator.fail("a command does not finish", format!("genesis: {}", ended.error));
+        }
+        self.operator.members.borrow_mut().insert(first.index());
+        for number in 1..self.nodes {
+            let is_worker = number >= self.nodes.saturating_sub(workers).max(3);
+            if self.enroll(&self.world.add_machine(), is_worker, dice).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn until_enrolling(&self, machine: &Machine) {
+        self.world
+            .wait(BOOT_LIMIT, Duration::from_secs(1), || self.world.phase(machine).starts_with("enrolling"))
+            .await;
+    }
+
+    pub(super) async fn grow(&self, dice: &mut Dice) -> Option<()> {
+        let next = || Subject::Machine(self.world.cluster.machines().len());
+        self.while_faults_last(|| self.is_free(next()) && self.world.in_use().len() < self.nodes + SPREAD)
+            .await?;
+        let _claim = self.claim_now(next())?;
+        self.enroll(&self.world.add_machine(), dice.one_in(3), dice).await?;
+        self.world.trace().coverage().reach(Kind::Operation, Operation::Enroll.name());
+        Some(())
+    }
+
+    /// An interrupted command is run again, and one that has failed gets a new invite.
+    async fn enroll(&self, machine: &Machine, is_worker: bool, dice: &mut Dice) -> Option<()> {
+        let id = self.world.ledger.ask(Request::Enroll { machine: machine.index(), is_worker }, false);
+        let (invite, role) = match (is_worker, dice.below(3)) {
+            (true, _) => ("--signed", "--worker"),
+            (false, 0) => ("--plain", ""),
+            (false, 1) => ("--control-plane", ""),
+            (false, _) => ("", ""),
+        };
+        let words =
+            format!("node enroll --node-ip {} --token-file - {role} {WAIT}", machine.host().address());
+        let (mut command, mut calm, mut is_repeated) = (Command::new(words), 0, false);
+        self.until_enrolling(machine).await;
+        loop {
+            calm += usize::from(self.world.is_healed());
+            let mut ended = None;
+            if command.input.is_empty() {
+                let invited = self.operator.run(&Command::new(format!("node invite {invite}"))).await;
+                command.input = invited.json["token"].as_str().unwrap_or_default().to_owned();
+                ended = Some(invited).filter(|invited| !invited.is_ok());
+            }
+            let ended = match ended {
+                Some(refused) => refused,
+                None => self.operator.attempt(&command, dice).await,
+            };
+            if ended.is_ok() {
+                break;
+            }
+            if calm == CALM_ATTEMPTS {
+                self.world.ledger.end(id, Outcome::Unknown);
+                self.operator
+                    .fail("a command does not finish", format!("enroll {}: {}", machine.name(), ended.error));
+                return None;
+            }
+            is_repeated = true;
+            self.operator.pause(dice).await;
+            if !command.input.is_empty() && !matches!(ended.code, None | Some(3 | 6)) {
+                command.input.clear();
+                self.world.trace().coverage().reach(Kind::Recovery, NEW_INVITE);
+                self.remove_stale_entries(machine).await;
+            }
+        }
+        self.world.ledger.end(id, Outcome::Accepted);
+        self.operator.members.borrow_mut().insert(machine.index());
+        self.workers.borrow_mut().extend(is_worker.then_some(machine.index()));
+        while is_repeated && calm < 2 * CALM_ATTEMPTS && !self.remove_stale_entries(machine).await {
+            calm += usize::from(self.world.is_healed());
+            self.operator.pause(dice).await;
+        }
+        Some(())
+    }
+
+    /// A node that lost power while provisioning has a new key, and its entry stays. Returns whether none is left.
+    async fn remove_stale_entries(&self, machine: &Machine) -> bool {
+        let Some(report) = self.operator.report().await else { return false };
+        let (own, address) = (node_id(machine), machine.host().address().to_string());
+        if own.is_none() && !self.world.phase(machine).starts_with("enrolling") {
+            return false;
+        }
+        for node in report
+            .nodes
+            .iter()
+            .filter(|node| node.public_ip == address && Some(&node.node_id) != own.as_ref())
+        {
+            if !self
+                .operator
+                .run(&Command::new(format!("node leave {} --force --yes", node.node_id)))
+                .await
+                .is_ok()
+            {
+                return false;
+            }
+            self.world.trace().coverage().reach(Kind::Recovery, STALE_ENTRY);
+        }
+        true
+    }
+
+    /// Waits for a member that no other operation deals with.
+    async fn claim_member(
+        &self,
+        is_wanted: impl Fn(&Machine) -> bool,
+        dice: &mut Dice,
+    ) -> Option<(Machine, Claim)> {
+        let free = || {
+            let is_free =
+                |machine: &Machine| self.is_free(Subject::Machine(machine.index())) && is_wanted(machine);
+            Vec::from_iter(self.operator.members().into_iter().filter(is_free))
+        };
+        self.while_faults_last(|| !free().is_empty()).await?;
+        let machine = dice.pick(&free())?;
+        let claim = self.claim_now(Subject::Machine(machine.index()))?;
+        Some((machine, claim))
+    }
+
+    fn is_worker(&self, machine: &Machine) -> bool {
+        self.workers.borrow().contains(&machine.index())
+    }
+
+    /// The manual asks for three control-plane nodes. With two, one failure stops the registry, but nothing is lost.
+    fn can_spare(&self, machine: &Machine) -> bool {
+        self.is_worker(machine) || self.operator.members().iter().filter(|it| !self.is_worker(it)).count() > 2
+    }
+
+    pub(super) async fn remove(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
+        let is_wanted =
+            |it: &Machine| self.can_spare(it) && self.operator.members().len() + SPREAD > self.nodes;
+        let (machine, claim) = self.claim_member(is_wanted, dice).await?;
+        let (id, index) = (node_id(&machine)?, machine.index());
+        let is_dead = operation == Operation::Leave && dice.one_in(4);
+        let (request, words, resolve) = match operation {
+            Operation::Revoke => {
+                (Request::Revoke { machine: index }, format!("node revoke {id} --yes"), Resolve::Insist)
+            }
+            _ if is_dead => {
+                (Request::Leave { machine: index }, format!("node leave {id} --yes --force"), Resolve::Insist)
+            }
+            _ => {
+                (Request::Leave { machine: index }, format!("node leave {id} --yes {WAIT}"), Resolve::Finish)
+            }
+        };
+        if is_dead {
+            self.lose(std::slice::from_ref(&machine));
+        }
+        self.operator.members.borrow_mut().remove(&index);
+        let ended = self.operator.request(request, &Command::new(words), resolve, dice).await;
+        if self.count(operation, &ended).is_none() {
+            self.operator.members.borrow_mut().insert(index);
+            return None;
+        }
+        drop(claim);
+        if operation == Operation::Revoke {
+            self.rotate(dice).await;
+        }
+        if resolve == Resolve::Finish {
+            let limit = self.world.until_healing(Duration::MAX) + ERASE_LIMIT;
+            self.world
+                .wait(limit, Duration::from_secs(5), || self.world.phase(&machine).starts_with("enrolling"))
+                .await;
+        }
+        // It has time to ask for what it must not get.
+        self.world.sim().sleep(dice.span(30, 240)).await;
+        self.world.discard(&machine);
+        Some(())
+    }
+
+    fn lose(&self, machines: &[Machine]) {
+        self.world.trace().step(format_args!("lost for good: {}", names(machines)));
+        self.world.ledger.inject(Harm::Loss, &Vec::from_iter(machines.iter().map(Machine::index)));
+        machines.iter().for_each(|machine| self.world.discard(machine));
+    }
+
+    /// A checkpoint lists removed machines, so one leaves first if none has.
+    pub(super) async fn checkpoint(&self, dice: &mut Dice) -> Option<()> {
+        if self.world.in_use().len() == self.world.cluster.machines().len() {
+            self.remove(Operation::Leave, dice).await?;
+        }
+        let ended = self.finish(Request::Checkpoint, "cluster checkpoint --yes".into(), dice).await;
+        (ended.json["added"] != 0).then(|| self.count(Operation::Checkpoint, &ended))?
+    }
+
+    pub(super) async fn change_role(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
+        let is_worker = operation == Operation::Demote;
+        let _rotation = if is_worker { Some(self.claim(Subject::Rotation).await?) } else { None };
+        let is_wanted = |it: &Machine| self.is_worker(it) != is_worker && self.can_spare(it);
+        self.operator.members().iter().any(is_wanted).then_some(())?;
+        let (machine, _claim) = self.claim_member(is_wanted, dice).await?;
+        let (index, words) =
+            (machine.index(), format!("node {} {} --yes {WAIT}", operation.name(), node_id(&machine)?));
+        // Until it is known, the node does not count as control plane.
+        self.workers.borrow_mut().insert(index);
+        let ended = self.finish(Request::Role { machine: index, is_worker }, words, dice).await;
+        if ended.is_ok() != is_worker {
+            self.workers.borrow_mut().remove(&index);
+        }
+        self.count(operation, &ended)
+    }
+
+    /// A majority of the registry's voters is lost for good. The survivors are recovered, and new nodes replace the lost.
+    pub(super) async fn lose_quorum(&self, dice: &mut Dice) -> Option<()> {
+        let claim = self.claim(Subject::Membership).await?;
+        let (members, group) =
+            (self.operator.members(), self.world.cluster.raft().groups(REGISTRY).into_iter().next()?);
+        let is_voter = |machine: &Machine| node_id(machine).is_some_and(|id| group.voters.contains(&id));
+        let voters = Vec::from_iter(members.iter().filter(|it| is_voter(it)).cloned());
+        (voters.len() == group.voters.len() && voters.len() >= 3 && members.len() >= self.nodes)
+            .then_some(())?;
+        let lost = dice.several(voters, group.voters.len().div_ceil(2));
+        let indices = Vec::from_iter(lost.iter().map(Machine::index));
+        let survivors = Vec::from_iter(members.into_iter().filter(|it| !indices.contains(&it.index())));
+        let entry = dice.pick(&Vec::from_iter(survivors.iter().filter(|it| is_voter(it)).cloned()))?;
+        // Without their files, survivors that lose too many guardians could never be unlocked.
+        survivors.iter().all(|it| self.operator.file_of(it).is_some()).then_some(())?;
+        let mut words = format!("cluster recover --yes {WAIT}");
+        for (flag, machines) in [("--lost", &lost), ("--keep", &survivors)] {
+            words.extend(machines.iter().filter_map(node_id).map(|id| format!(" {flag} {id}")));
+        }
+        words += &format!(" --at {}", self.operator.file_of(&entry)?);
+        self.lose(&lost);
+        self.world.sim().sleep(dice.span(5, 60)).await;
+        let command = Command { direct: Some(entry), ..Command::new(words) };
+        let ended =
+            self.operator.request(Request::Recover { lost: indices }, &command, Resolve::Insist, dice).await;
+        self.count(Operation::Recover, &ended)?;
+        drop(claim);
+        for _ in &lost {
+            self.grow(dice).await?;
+        }
+        Some(())
+    }
+}

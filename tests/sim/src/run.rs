@@ -1,0 +1,106 @@
+//! One run: a cluster is set up, the schedule plays, the faults heal, the operator finishes, and the checks have the last word.
+
+use std::io;
+use std::time::Duration;
+
+use orama_sim_kernel::Sim;
+use serde::{Deserialize, Serialize};
+
+use crate::checks::{Checks, Violation};
+use crate::cluster::{Cluster, Programs};
+use crate::coverage::Counts;
+use crate::faults::Faults;
+use crate::operations::Operations;
+use crate::operator::Operator;
+use crate::raft::REGISTRY;
+use crate::schedule::{Action, Dice, Schedule};
+use crate::world::World;
+
+/// From the last step until all faults have healed.
+const AFTERMATH: Duration = Duration::from_secs(45);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// Two runs in which the same check fails count as the same failure.
+    pub check: String,
+    pub text: String,
+    pub logs: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    pub failure: Option<Failure>,
+    pub story: String,
+    pub counts: Counts,
+    /// Of every system call.
+    pub digest: u64,
+    pub virtual_seconds: u64,
+}
+
+pub fn run(
+    programs: Programs,
+    seed: u64,
+    nodes: usize,
+    schedule: Schedule,
+    is_verbose: bool,
+) -> io::Result<Summary> {
+    let sim = Sim::new(seed)?;
+    Ok(sim.clone().run(async move {
+        let world = World::new(Cluster::start(&sim, &programs).await);
+        let trace = world.trace();
+        trace.set_verbose(is_verbose);
+        let (checks, operator) = (Checks::start(&world.cluster, &world.ledger), Operator::new(&world));
+        let play = sim.spawn(play(operator.clone(), checks.clone(), Dice::new(seed), nodes, schedule));
+        let found = || checks.first().or_else(|| operator.failure());
+        world.wait(Duration::MAX, LOOK_EVERY, || play.is_finished() || found().is_some()).await;
+        let violation = match found() {
+            None => play.await.err(),
+            found => found,
+        };
+        let failure = violation.map(|it| Failure {
+            check: it.check.into(),
+            logs: trace.last_lines(&it.hosts),
+            text: it.text,
+        });
+        let (story, counts) = (trace.story(), trace.coverage().counts());
+        Summary { failure, story, counts, digest: sim.digest(), virtual_seconds: sim.now().as_secs() }
+    }))
+}
+
+async fn play(
+    operator: Operator,
+    checks: Checks,
+    mut dice: Dice,
+    nodes: usize,
+    schedule: Schedule,
+) -> Result<(), Violation> {
+    let (world, sim) = (&operator.world, operator.world.sim());
+    let (faults, operations) = (Faults::new(world), Operations::new(&operator, nodes));
+    let (attendant, approves) = (operator.clone(), dice.one_in(2));
+    let _attendant = sim.spawn(async move { attendant.attend(approves).await });
+    operations.set_up(schedule.workers, &mut dice).await;
+
+    let start = sim.now();
+    world.trace().step("the cluster is set up");
+    world.heal_at(schedule.steps.last().map_or(start, |step| start + step.at + AFTERMATH));
+    let mut tasks = Vec::new();
+    for step in schedule.steps {
+        sim.sleep((start + step.at).saturating_sub(sim.now())).await;
+        let (faults, operations, dice) = (faults.clone(), operations.clone(), Dice::new(step.seed));
+        tasks.push(sim.spawn(async move {
+            match step.action {
+                Action::Fault(fault) => faults.inflict(fault, dice).await,
+                Action::Operation(operation) => operations.perform(operation, dice).await,
+            }
+        }));
+    }
+    sim.sleep(world.until_healing(Duration::MAX)).await;
+    world.cluster.raft().lose_replies(REGISTRY, 0);
+    world.trace().step("the faults have healed");
+    for task in tasks {
+        task.await;
+    }
+    world.trace().step("the operator has finished");
+    checks.settle(async || operator.read("monitor report").await.ok()).await.map(drop)
+}

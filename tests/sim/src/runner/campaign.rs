@@ -1,0 +1,68 @@
+//! Many seeds side by side. A campaign fails if a seed does, or if something that it should reach was never reached.
+
+use std::sync::{Mutex, mpsc};
+use std::time::{Duration, Instant};
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
+use orama_sim::coverage::{Counts, Kind};
+
+use crate::{Arguments, child};
+
+pub fn run(arguments: &Arguments) -> bool {
+    let (began, seeds) = (Instant::now(), Mutex::new(arguments.seeds.clone().unwrap_or_default()));
+    let has_time =
+        || arguments.minutes.is_none_or(|minutes| began.elapsed() < Duration::from_secs(minutes * 60));
+    let next = || seeds.lock().ok()?.next().filter(|_| has_time());
+    let jobs = arguments.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+    let (mut counts, mut runs, mut failed) = (Counts::default(), 0, Vec::new());
+    std::thread::scope(|scope| {
+        let (sender, results) = mpsc::channel();
+        for sender in vec![sender; jobs.max(1)] {
+            scope.spawn(move || {
+                std::iter::from_fn(next)
+                    .try_for_each(|seed| sender.send((seed, child::run(arguments, seed, None))).ok())
+            });
+        }
+        for (seed, result) in results {
+            runs += 1;
+            result.iter().for_each(|summary| counts.merge(&summary.counts));
+            let progress = format!(
+                "[{:4} s, {runs} seeds, {} faults]",
+                began.elapsed().as_secs(),
+                counts.total(Kind::Fault)
+            );
+            match result.and_then(|it| {
+                it.failure.map_or(Ok(it.virtual_seconds), |it| Err(format!("{}: {}", it.check, it.text)))
+            }) {
+                Ok(seconds) => println!("{progress} seed {seed} passed, {seconds} virtual seconds"),
+                Err(why) => {
+                    println!("{progress} seed {seed} FAILED: {:.400}", why.replace('\n', " "));
+                    failed.push(seed);
+                }
+            }
+        }
+    });
+    let faults = counts.total(Kind::Fault);
+    println!(
+        "\n{counts}\n{runs} seeds, {faults} faults, {:.0} faults per processor minute",
+        faults as f64 / processor_minutes()
+    );
+    let missing = counts.never_reached();
+    if !missing.is_empty() {
+        println!("never reached: {}", missing.join(", "));
+    }
+    if !failed.is_empty() {
+        failed.sort_unstable();
+        println!("failed seeds: {failed:?}; `cargo xtask sim --seed N` shows and shrinks one");
+    }
+    failed.is_empty() && missing.is_empty()
+}
+
+/// Of all runs that have ended.
+fn processor_minutes() -> f64 {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN);
+    usage.map_or(f64::NAN, |usage| {
+        (usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 60_000.0
+    })
+}

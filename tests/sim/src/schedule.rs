@@ -1,0 +1,122 @@
+//! What happens in a run, and when: plain data that is made from the seed alone. Each step has a seed of its own and picks
+//! its targets when it runs, so any step can be dropped without changing the others.
+
+use std::fmt;
+use std::time::Duration;
+
+use orama_sim_kernel::Rng;
+
+use crate::faults::Fault;
+use crate::operations::Operation;
+
+/// About as many take effect in a run; a fault that finds no target is not counted.
+const FAULTS: usize = 56;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Fault(Fault),
+    Operation(Operation),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// Its place in the whole schedule.
+    pub number: usize,
+    /// Since the end of the set-up.
+    pub at: Duration,
+    pub action: Action,
+    pub seed: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    /// How many of the first nodes are workers, if that leaves three for the control plane.
+    pub workers: usize,
+    pub steps: Vec<Step>,
+}
+
+impl Schedule {
+    /// Each seed has its own mix of faults and operations. They come in episodes: operations begin, a burst of faults
+    /// strikes while they run, and a calm lets the cluster and the operator make progress.
+    pub fn new(seed: u64) -> Self {
+        let mut dice = Dice::new(seed);
+        let faults = dice.mix(Fault::ALL.iter().map(|fault| (*fault, fault.weight())));
+        let operations = dice.mix(Operation::ALL.iter().map(|operation| (*operation, operation.weight())));
+        let (mut timed, mut now, mut count) = (Vec::new(), Duration::ZERO, 0);
+        while count < FAULTS {
+            for _ in 0..=dice.below(2) {
+                timed.extend(dice.pick(&operations).map(|it| (now + dice.span(0, 3), Action::Operation(it))));
+            }
+            let burst = dice.span(2, 40);
+            for _ in 0..3 + dice.below(7) {
+                let at = now + Duration::from_millis(dice.below(burst.as_millis() as usize) as u64);
+                timed.extend(dice.pick(&faults).map(|fault| (at, Action::Fault(fault))));
+                count += 1;
+            }
+            now += burst + dice.span(15, 150);
+        }
+        timed.sort_by_key(|(at, _)| *at);
+        let step = |(number, (at, action))| Step { number, at, action, seed: dice.seed() };
+        let steps = timed.into_iter().enumerate().map(step).collect();
+        Self { workers: dice.below(4), steps }
+    }
+}
+
+impl fmt::Display for Schedule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.steps.iter().try_for_each(|step| {
+            let name = match step.action {
+                Action::Fault(fault) => fault.name(),
+                Action::Operation(operation) => operation.name(),
+            };
+            writeln!(f, "step {:2} at {:7.3}  {name}", step.number, step.at.as_secs_f64())
+        })
+    }
+}
+
+/// The random choices of a schedule or of one step.
+pub struct Dice(Rng);
+
+impl Dice {
+    pub fn new(seed: u64) -> Self {
+        Self(Rng::new(seed))
+    }
+
+    pub fn seed(&mut self) -> u64 {
+        self.0.below(u64::MAX)
+    }
+
+    pub fn below(&mut self, limit: usize) -> usize {
+        self.0.below(limit.max(1) as u64) as usize
+    }
+
+    pub fn one_in(&mut self, chances: usize) -> bool {
+        self.below(chances) == 0
+    }
+
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+        items.get(self.below(items.len())).cloned()
+    }
+
+    /// Up to `count` different ones.
+    pub fn several<T>(&mut self, mut items: Vec<T>, count: usize) -> Vec<T> {
+        (0..count.min(items.len())).map(|_| items.swap_remove(self.below(items.len()))).collect()
+    }
+
+    /// Between two numbers of seconds. Each power of two is about as likely, so most spans are short.
+    pub fn span(&mut self, least: u64, most: u64) -> Duration {
+        let (least, most) = ((least * 1000).max(16), most * 1000);
+        let from = least << self.below((most / least).ilog2() as usize + 1);
+        Duration::from_millis(from + self.0.below((2 * from).min(most) - from + 1))
+    }
+
+    /// About half of the items, and at least one, each as often as its weight.
+    fn mix<T: Clone>(&mut self, weighted: impl Iterator<Item = (T, usize)>) -> Vec<T> {
+        let all = Vec::from_iter(weighted);
+        let count = 1 + all.len() / 4 + self.below(all.len() * 3 / 4);
+        self.several(all, count).into_iter().flat_map(|(item, weight)| vec![item; weight]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

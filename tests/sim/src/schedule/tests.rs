@@ -1,0 +1,27 @@
+use super::*;
+
+#[test]
+fn a_schedule_depends_only_on_its_seed() {
+    assert_eq!(Schedule::new(7), Schedule::new(7));
+    assert_ne!(Schedule::new(7), Schedule::new(8));
+    assert!(Schedule::new(7).steps.is_sorted_by_key(|step| step.at));
+}
+
+#[test]
+fn every_action_is_in_some_schedules_and_missing_from_others() {
+    let schedules = Vec::from_iter((0..50).map(Schedule::new));
+    let faults = Fault::ALL.iter().copied().map(Action::Fault);
+    for action in faults.chain(Operation::ALL.iter().copied().map(Action::Operation)) {
+        let with = schedules.iter().filter(|it| it.steps.iter().any(|step| step.action == action)).count();
+        assert!((3..48).contains(&with), "{action:?} is in {with} of 50");
+    }
+}
+
+#[test]
+fn a_span_stays_within_its_limits() {
+    let mut dice = Dice::new(1);
+    for (least, most) in [(0, 3), (15, 150), (2, 2)] {
+        let limits = Duration::from_secs(least)..=Duration::from_secs(most);
+        assert!((0..1000).all(|_| limits.contains(&dice.span(least, most))));
+    }
+}
