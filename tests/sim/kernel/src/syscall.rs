@@ -305,7 +305,7 @@ impl Kernel {
             }
             SYS_getpid => Ok(pid as u64),
             SYS_gettid | SYS_set_tid_address => Ok(tid as u64),
-            SYS_getppid => Ok(1),
+            SYS_getppid | SYS_getsid | SYS_getpgrp | SYS_getpgid => Ok(1),
             SYS_getuid | SYS_geteuid | SYS_getgid | SYS_getegid => Ok(self.process(pid).uid.into()),
             SYS_umask => Ok(0o022),
             SYS_sched_getaffinity => caller.give(c, &1_u64.to_le_bytes()),
