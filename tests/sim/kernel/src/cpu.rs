@@ -8,6 +8,8 @@ use std::io;
 
 const PR_SET_SYSCALL_USER_DISPATCH: i32 = 59;
 const HWCAP2_FSGSBASE: u64 = 2;
+/// After so many in a row the vDSO makes a system call, so that a loop that polls the clock sees it advance.
+const CLOCK_READINGS: u64 = 64;
 
 /// A guest thread that does not run.
 #[derive(Clone, Default)]
@@ -52,8 +54,9 @@ impl Registers {
 }
 
 thread_local! {
-    /// The dispatch selector (1: trap), our stack pointer and our thread pointer. The handler finds it through GS.
-    static OURS: UnsafeCell<[u64; 3]> = const { UnsafeCell::new([0; 3]) };
+    /// The dispatch selector (1: trap), our stack pointer, our thread pointer, and for the vDSO the wall clock, the
+    /// monotonic clock and the readings left. Code that runs with a guest's thread pointer finds it through GS.
+    static OURS: UnsafeCell<[u64; 6]> = const { UnsafeCell::new([0; 6]) };
 }
 
 // RCX and R11 are not restored: `syscall` clobbers them. 0xe7 selects the x87, SSE, AVX and AVX-512 state.
@@ -82,11 +85,34 @@ global_asm!(
     "mov rax, rdx",
     "pop r15; pop r14; pop r13; pop r12; pop rbp; pop rbx",
     "ret",
+    ".globl orama_sim_clock_gettime",
+    "orama_sim_clock_gettime:",
+    "cmp edi, 1; ja 3f",
+    "dec qword ptr gs:[40]; js 3f",
+    "mov edi, edi; mov rax, gs:[24 + 8 * rdi]",
+    "xor edx, edx; mov ecx, 1000000000; div rcx",
+    "mov [rsi], rax; mov [rsi + 8], rdx",
+    "xor eax, eax; ret",
+    "3:",
+    "mov eax, 228; syscall; ret",
 );
 
 unsafe extern "C" {
-    fn orama_sim_enter(guest: *const Registers, ours: *mut [u64; 3]) -> *const libc::ucontext_t;
+    fn orama_sim_enter(guest: *const Registers, ours: *mut [u64; 6]) -> *const libc::ucontext_t;
     fn orama_sim_trap();
+    fn orama_sim_clock_gettime();
+}
+
+/// The least ELF file that glibc takes for a vDSO, to be put at `base`. Reading a clock is the commonest system call.
+pub fn vdso(base: u64) -> Vec<u64> {
+    let function = (orama_sim_clock_gettime as *const () as u64).wrapping_sub(base);
+    let header = [0x0001_0102_464c_457f, 0, 0x1_003e_0003, 0, 64, 0, 56 << 48 | 64 << 32, 2];
+    let (load, dynamic) = ([1 | 4 << 32, 0, 0, 0, 4096, 4096, 4096], [2 | 4 << 32, 176, 176, 176, 64, 64, 8]);
+    // DT_HASH, DT_SYMTAB, DT_STRTAB and DT_NULL; one bucket with the one symbol, a global function.
+    let (tags, hash) = ([4, 240, 6, 264, 5, 312, 0, 0], [1 | 2 << 32, 1, 0]);
+    let symbols = [0, 0, 0, 1 | 0x12 << 32 | 1 << 48, function, 0];
+    let names = b"\0__vdso_clock_gettime\0\0\0".as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
+    [&header[..], &load, &dynamic, &tags, &hash, &symbols].concat().into_iter().chain(names).collect()
 }
 
 /// Prepares the calling thread for [`run`].
@@ -108,14 +134,17 @@ pub fn prepare() -> io::Result<()> {
     prepared.then_some(()).ok_or_else(|| io::Error::other(lacking))
 }
 
-/// Runs the guest until its next system call.
+/// Runs the guest until its next system call. Meanwhile its wall and monotonic clocks stand at these nanoseconds.
 ///
 /// # Safety
 /// [`prepare`] has succeeded on this thread, and `guest` belongs to a loaded program whose memory is still mapped.
-pub unsafe fn run(guest: &mut Registers) {
+pub unsafe fn run(guest: &mut Registers, [wall, monotonic]: [u64; 2]) {
+    let ours = OURS.with(UnsafeCell::get);
+    // SAFETY: no reference to this thread's value exists.
+    unsafe { ours.write([0, 0, 0, wall, monotonic, CLOCK_READINGS]) };
     // SAFETY: by the caller's promise the guest runs on its own stack and memory until the trap, which restores our
     // callee-saved registers and returns the context that Linux wrote below the guest's stack pointer.
-    let context = unsafe { &(*orama_sim_enter(guest, OURS.with(UnsafeCell::get))).uc_mcontext };
+    let context = unsafe { &(*orama_sim_enter(guest, ours)).uc_mcontext };
     guest.general = std::array::from_fn(|index| context.gregs[index] as u64);
     guest.vectors = context.fpregs as u64;
 }

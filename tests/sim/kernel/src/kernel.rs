@@ -1,7 +1,8 @@
 //! The kernel's state, and its loop: pick a runnable thread at random, run it to its next system call and answer that.
 //! Time jumps to the next event when no thread can run. A call that must wait is answered again when its thread is woken.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
 use std::net::Ipv4Addr;
 use std::task::Waker;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,7 +12,7 @@ use crate::descriptor::{Id, Open};
 use crate::disk::Disk;
 use crate::network::{Link, Mesh};
 use crate::process::{Exit, Pid, Record, Running};
-use crate::rng::{Rng, mix};
+use crate::rng::{Mixer, Rng, mix};
 use crate::syscall::Stop;
 use crate::tcp::Packet;
 
@@ -19,6 +20,8 @@ pub type Nanos = u64;
 pub type HostId = usize;
 pub type Tid = Pid;
 pub type TimerKey = (Nanos, u64);
+/// Its order is the same in every run.
+type Table<K, V> = HashMap<K, V, BuildHasherDefault<Mixer>>;
 
 pub const MILLISECOND: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1000 * MILLISECOND;
@@ -113,10 +116,10 @@ pub struct Kernel {
     pub stats: Stats,
     pub hosts: Vec<Machine>,
     pub links: BTreeMap<(HostId, HostId), Link>,
-    pub processes: BTreeMap<Pid, Running>,
+    pub processes: Table<Pid, Running>,
     pub records: BTreeMap<Pid, Record>,
-    pub threads: BTreeMap<Tid, Thread>,
-    pub opens: BTreeMap<Id, Open>,
+    pub threads: Table<Tid, Thread>,
+    pub opens: Table<Id, Open>,
     pub calls: Queue<(Tid, Pid, Vec<u8>)>,
     pub replies: BTreeMap<Tid, Vec<u8>>,
     /// `None` until the driver asks.
@@ -139,10 +142,10 @@ impl Kernel {
             stats: Stats::default(),
             hosts: Vec::new(),
             links: BTreeMap::new(),
-            processes: BTreeMap::new(),
+            processes: Table::default(),
             records: BTreeMap::new(),
-            threads: BTreeMap::new(),
-            opens: BTreeMap::new(),
+            threads: Table::default(),
+            opens: Table::default(),
             calls: Queue::default(),
             replies: BTreeMap::new(),
             disk_changes: None,
@@ -218,10 +221,14 @@ impl Kernel {
             let index = self.rng.below(self.runnable.len() as u64);
             self.runnable.swap_remove(index as usize)
         });
-        let Some(thread) = self.threads.get_mut(&tid) else { return };
+        let Some(host) = self.threads.get(&tid).map(|thread| self.processes[&thread.pid].host) else {
+            return;
+        };
+        let clocks = [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC].map(|clock| self.clock(host, clock));
+        let thread = self.threads.get_mut(&tid).expect("it was just found");
         if !thread.wait.is_retry {
             // SAFETY: `Sim::new` prepared this thread, and a guest thread is removed before its memory is unmapped.
-            unsafe { cpu::run(&mut thread.registers) };
+            unsafe { cpu::run(&mut thread.registers, clocks) };
             self.stats.system_calls += 1;
             self.now += CALL_COST;
         }

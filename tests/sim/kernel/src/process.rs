@@ -110,13 +110,15 @@ impl Kernel {
         pid
     }
 
-    /// Arguments, environment and auxiliary vector, as Linux passes them. Without a vDSO, reading a clock is a system call.
+    /// Arguments, environment and auxiliary vector, as Linux passes them.
     fn first_stack(&mut self, space: &mut Space, [entry, headers, count]: [u64; 3], exec: &Exec) -> Outcome {
         let (memory, mut top) = (space.memory(), space.map(MAIN_STACK_BYTES)? + MAIN_STACK_BYTES);
         let mut push = |bytes: &[u8]| {
             top -= bytes.len() as u64 + 1;
             memory.put(top, bytes).map(|()| top)
         };
+        let vdso = space.map(PAGE)?;
+        memory.put_words(vdso, &crate::cpu::vdso(vdso))?;
         let mut random = [0; 16];
         self.rng.fill(&mut random);
         let mut words = vec![exec.args.len() as u64];
@@ -129,6 +131,7 @@ impl Kernel {
         }
         let auxiliary = [
             [libc::AT_PHDR, headers],
+            [libc::AT_SYSINFO_EHDR, vdso],
             [libc::AT_PHENT, 56],
             [libc::AT_PHNUM, count],
             [libc::AT_PAGESZ, PAGE],

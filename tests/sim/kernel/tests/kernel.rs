@@ -66,6 +66,13 @@ mod like_linux {
     }
 
     #[test]
+    fn clocks() {
+        let (start, wall) = (Instant::now(), std::time::SystemTime::now());
+        while start.elapsed() < SECOND / 1000 {}
+        assert!(wall.duration_since(std::time::UNIX_EPOCH).unwrap() > 1_700_000_000 * SECOND);
+    }
+
+    #[test]
     fn threads() {
         let (sender, numbers) = mpsc::sync_channel(1);
         let send = |number: f64| (0..100).for_each(|_| sender.send(number.sqrt()).unwrap());
@@ -112,7 +119,7 @@ fn finish(sim: &Sim, guest: &Process) -> String {
 fn what_passes_on_linux_passes_in_the_simulation() {
     for seed in 0..20 {
         let (sim, host, _) = hosts(seed);
-        assert!(finish(&sim, &start(&host, "like_linux::", "")).contains("3 passed"));
+        assert!(finish(&sim, &start(&host, "like_linux::", "")).contains("4 passed"));
     }
 }
 
@@ -135,7 +142,7 @@ fn a_power_cut_at_any_write_keeps_only_what_is_sure_after_a_sync() {
             host.power_cut();
             (has_finished, String::from_utf8(host.read("/file").unwrap()).unwrap())
         };
-        (0..64).map(outcome).collect::<std::collections::BTreeSet<_>>()
+        (0..256).map(outcome).collect::<std::collections::BTreeSet<_>>()
     };
     assert_eq!(
         outcomes("careful"),
@@ -223,4 +230,19 @@ fn a_signal_runs_its_handler_or_ends_the_process() {
     assert_eq!(sim.run(sim.timeout(SECOND, guest.wait())), None);
     guest.signal(libc::SIGINT);
     assert_eq!(guest.exit(), Some(Exit::Signal(libc::SIGINT)));
+}
+
+#[test]
+fn computing_takes_no_time_and_a_clock_step_moves_only_the_wall_clock() {
+    if role().is_some() {
+        let (start, wall) = (Instant::now(), std::time::SystemTime::now());
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        std::thread::sleep(10 * SECOND);
+        return assert_eq!((start.elapsed().as_secs(), wall.elapsed().unwrap().as_secs()), (10, 70));
+    }
+    let (sim, host, _) = hosts(0);
+    let guest = start(&host, "computing", "");
+    sim.run(sim.sleep(SECOND));
+    host.step_clock(60);
+    finish(&sim, &guest);
 }
