@@ -13,6 +13,8 @@ use sha2::{Digest as _, Sha256};
 use crate::cluster::Cluster;
 use crate::machine::{Header, Machine};
 
+/// Its name in the story and the coverage table.
+pub const LYING: &str = "lying node";
 /// The servers that it replaces, with their ports.
 pub const SERVERS: [(Port, u16); 4] = [
     (Port::Peer, orama_protocol::update::RELEASE_PORT),

@@ -82,6 +82,7 @@ impl Operations {
             .trace()
             .coverage()
             .declare(Kind::Recovery, members::PATHS.into_iter().chain(releases::PATHS).chain([WITHDRAWAL]));
+        world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (claimed, workers, counter) = Default::default();
         Self { operator: operator.clone(), world, nodes, claimed, workers, counter }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Claim, Operation, Operations, Subject, WAIT};
 use crate::coverage::Kind;
 use crate::ledger::{Harm, Outcome, Request};
+use crate::liar::{self, LYING};
 use crate::machine::Machine;
 use crate::operator::{CALM_ATTEMPTS, Command, ENVIRONMENT, Resolve, node_id};
 use crate::raft::REGISTRY;
@@ -169,6 +170,9 @@ impl Operations {
             |it: &Machine| self.can_spare(it) && self.operator.members().len() + SPREAD > self.nodes;
         let (machine, claim) = self.claim_member(is_wanted, dice).await?;
         let (id, index) = (node_id(&machine)?, machine.index());
+        if operation == Operation::Revoke && !dice.one_in(3) {
+            self.let_lie(&machine, dice).await;
+        }
         let is_dead = operation == Operation::Leave && dice.one_in(4);
         let (request, words, resolve) = match operation {
             Operation::Revoke => {
@@ -204,6 +208,28 @@ impl Operations {
         self.world.sim().sleep(dice.span(30, 240)).await;
         self.world.discard(&machine);
         Some(())
+    }
+
+    /// One node in a run lies. Returns when the operator notices, which may be before it stops.
+    async fn let_lie(&self, machine: &Machine, dice: &mut Dice) {
+        if self.world.ledger.faults().iter().any(|fault| fault.harm == Harm::Lying) {
+            return;
+        }
+        let (operator, machine) = (self.operator.clone(), machine.clone());
+        let (length, id) = (
+            self.world.until_healing(dice.span(60, 480)),
+            self.world.ledger.inject(Harm::Lying, &[machine.index()]),
+        );
+        self.world.trace().step(format_args!("{LYING}: {} for {length:.1?}", machine.name()));
+        self.world.sim().spawn(async move {
+            match liar::lie(&operator.world.cluster, &machine, length).await {
+                Ok(true) => operator.world.trace().coverage().reach(Kind::Fault, LYING),
+                Ok(false) => {}
+                Err(accepted) => operator.fail("a forgery is accepted", accepted),
+            }
+            operator.world.ledger.heal(id);
+        });
+        self.world.sim().sleep(length.min(dice.span(30, 240))).await;
     }
 
     fn lose(&self, machines: &[Machine]) {
