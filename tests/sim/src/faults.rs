@@ -73,7 +73,7 @@ impl Faults {
         let all = self.world.in_use();
         let running = Vec::from_iter(all.iter().filter(|machine| machine.agent().is_some()).cloned());
         let Some(one) = dice.pick(&running).or_else(|| dice.pick(&all)) else { return };
-        let length = if dice.one_in(25) { dice.span(60, 1200) } else { dice.span(1, 30) };
+        let length = if dice.one_in(40) { dice.span(60, 1200) } else { dice.span(1, 20) };
         match fault {
             Fault::PowerCut => self.power_cut(fault, &[one], length).await,
             Fault::PowerCutOfSeveral => {
@@ -287,14 +287,14 @@ impl Faults {
         let (days, absent) = (40 + dice.below(360) as i64, std::slice::from_ref(machine));
         self.note(Fault::OffForMonths, format_args!("{} for {days} days", machine.name()));
         self.switch_off(absent);
-        self.last(Harm::Other, absent, dice.span(30, 300)).await;
+        self.last(Harm::Other, absent, dice.span(15, 120)).await;
         let all = self.world.in_use();
         self.world.trace().step(format_args!("{days} days pass while all nodes are off"));
         self.switch_off(&all);
         self.world.advance_calendar(days * DAY_SECONDS);
         self.last(Harm::Other, &all, Duration::from_secs(1)).await;
         self.switch_on(&all);
-        self.last(Harm::Other, absent, dice.span(30, 300)).await;
+        self.last(Harm::Other, absent, dice.span(15, 120)).await;
         self.switch_on(absent);
     }
 }

@@ -241,7 +241,7 @@ impl Operations {
             .await
             .is_ok()
             .then_some(())?;
-        self.world.sim().sleep(dice.span(0, 120)).await;
+        self.world.sim().sleep(dice.span(0, 60)).await;
         let ended =
             self.finish(Request::Restore, format!("cluster restore {file} --replace --yes"), dice).await;
         self.count(Operation::Restore, &ended)

@@ -25,7 +25,7 @@ pub(crate) const ENVIRONMENT: &str = "sim";
 /// Longer than all that a command waits for by itself.
 const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 /// How often a command is run once the faults have healed.
-pub(crate) const CALM_ATTEMPTS: usize = 4;
+pub(crate) const CALM_ATTEMPTS: usize = 8;
 const RERUN: &str = "operator runs a command again";
 const INTERRUPTED: &str = "killed CLI";
 
@@ -182,7 +182,7 @@ impl Operator {
 
     /// Between two attempts. After the faults, a cluster is given time to recover.
     pub async fn pause(&self, dice: &mut Dice) {
-        let pause = if self.world.is_healed() { dice.span(45, 180) } else { dice.span(1, 40) };
+        let pause = if self.world.is_healed() { dice.span(15, 60) } else { dice.span(1, 20) };
         self.world.sim().sleep(pause).await;
     }
 

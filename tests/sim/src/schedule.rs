@@ -47,13 +47,13 @@ impl Schedule {
             for _ in 0..=dice.below(2) {
                 timed.extend(dice.pick(&operations).map(|it| (now + dice.span(0, 3), Action::Operation(it))));
             }
-            let burst = dice.span(2, 40);
-            for _ in 0..3 + dice.below(7) {
+            let burst = dice.span(2, 20);
+            for _ in 0..4 + dice.below(9) {
                 let at = now + Duration::from_millis(dice.below(burst.as_millis() as usize) as u64);
                 timed.extend(dice.pick(&faults).map(|fault| (at, Action::Fault(fault))));
                 count += 1;
             }
-            now += burst + dice.span(15, 150);
+            now += burst + dice.span(8, 60);
         }
         timed.sort_by_key(|(at, _)| *at);
         let step = |(number, (at, action))| Step { number, at, action, seed: dice.seed() };

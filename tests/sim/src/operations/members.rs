@@ -205,7 +205,7 @@ impl Operations {
                 .await;
         }
         // It has time to ask for what it must not get.
-        self.world.sim().sleep(dice.span(30, 240)).await;
+        self.world.sim().sleep(dice.span(15, 60)).await;
         self.world.discard(&machine);
         Some(())
     }
