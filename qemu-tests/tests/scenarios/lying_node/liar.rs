@@ -130,7 +130,11 @@ impl Liar {
         // Every body with the first credential, and the first body with every other.
         let tries = bodies.iter().map(|body| (&credentials[0], body));
         for ((name, value), body) in tries.chain(credentials[1..].iter().map(|other| (other, &bodies[0]))) {
-            let headers = [("Content-Type", "application/json"), (*name, value.as_str())];
+            let headers = [
+                ("Content-Type", "application/json"),
+                (*name, value.as_str()),
+                (orama_protocol::guardian::FINALIZED_HEADER, "1"),
+            ];
             let request =
                 Request { method: route.method, path: &path, headers: &headers, body: body.as_bytes() };
             let answer = match send(&self.network, target, &request, PATIENCE) {
