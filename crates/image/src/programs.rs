@@ -172,7 +172,7 @@ pub(super) fn checked(path: PathBuf) -> Result<PathBuf, ProgramsError> {
 mod tests {
     use super::*;
 
-    const FOR_DEVELOPMENT: [&str; 3] = ["stand-in", "cheap-keystores", "loopback"];
+    const FOR_DEVELOPMENT: [&str; 4] = ["stand-in", "cheap-keystores", "loopback", "faults"];
 
     /// Those of [`FOR_DEVELOPMENT`] that cargo enables in one build of these packages.
     fn enabled(packages: &[&str], more: &[&str]) -> Vec<&'static str> {
@@ -186,7 +186,11 @@ mod tests {
 
     #[test]
     fn no_stand_in_is_compiled_into_a_release() {
-        assert_eq!(enabled(&["orama-dev"], &[]), FOR_DEVELOPMENT, "this test looks for the wrong names");
+        assert_eq!(
+            enabled(&["orama-dev", "orama-sim"], &[]),
+            FOR_DEVELOPMENT,
+            "this test looks for the wrong names"
+        );
         assert_eq!(enabled(&PACKAGES, &FEATURES), [""; 0]);
         assert_eq!(enabled(&Programs::IN_IMAGE, &[]), [""; 0], "as Buildroot compiles them");
     }

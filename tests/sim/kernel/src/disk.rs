@@ -1,10 +1,9 @@
-//! A host's file system, and what a power cut leaves of it. The model is ext4 without background writeback:
+//! A host's file system, and what a power cut leaves of it. The model is ext4 without background writeback or permissions:
 //!
 //! * changes to directories are ordered, and a power cut undoes any number of the latest that no sync has committed;
-//! * syncing a directory, or a file whose size has changed, commits them all;
-//! * a file's data is durable only after its own sync. A power cut keeps none, some or all of the pages written since.
-//!
-//! Permissions are stored and not enforced.
+//! * syncing a directory, or a file whose size has changed, commits all those of its file system;
+//! * a file's data is durable only after its own sync. A power cut keeps none, some or all of the pages written since,
+//!   or tears its end.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -72,6 +71,7 @@ pub type Node = Rc<RefCell<Inode>>;
 #[derive(Default)]
 pub struct Inode {
     pub number: u64,
+    pub device: u64,
     /// With the type.
     pub mode: u32,
     pub uid: u32,
@@ -81,6 +81,8 @@ pub struct Inode {
     /// Of a file; the target of a symbolic link.
     pub content: Content,
     pub synced: Content,
+    /// Since the last sync.
+    pub is_truncated: bool,
     pub entries: BTreeMap<String, Node>,
     /// The open file that holds the `flock`, or the socket that listens here.
     pub holder: Option<Id>,
@@ -89,6 +91,24 @@ pub struct Inode {
 impl Inode {
     pub fn is(&self, kind: u32) -> bool {
         self.mode & libc::S_IFMT == kind
+    }
+
+    fn lose_unsynced(&mut self, rng: &mut Rng) {
+        match rng.below(5) {
+            0 => self.synced = self.content.clone(),
+            1 => {
+                let written = self.content.pages.iter().filter(|_| rng.below(2) == 0);
+                self.synced.pages.extend(written.map(|(number, page)| (*number, page.clone())));
+                self.synced.set_length(self.synced.length);
+            }
+            2 => {
+                let least = if self.is_truncated { 0 } else { self.synced.length.min(self.content.length) };
+                self.synced = self.content.clone();
+                self.synced.set_length(least + rng.below(self.content.length - least + 1));
+            }
+            _ => {}
+        }
+        (self.content, self.is_truncated) = (self.synced.clone(), false);
     }
 
     pub fn target(&self) -> String {
@@ -181,7 +201,8 @@ impl Disk {
     pub fn create(&mut self, place: &Place, mode: u32, uid: u32, modified: u64) -> Node {
         self.last_number += 1;
         let (number, is_volatile) = (self.last_number, place.parent.borrow().is_volatile);
-        let inode = Inode { number, mode, uid, gid: uid, modified, is_volatile, ..Inode::default() };
+        let device = place.parent.borrow().device;
+        let inode = Inode { number, device, mode, uid, gid: uid, modified, is_volatile, ..Inode::default() };
         let node = Rc::new(RefCell::new(inode));
         self.link(&[(place, Some(node.clone()))]);
         node
@@ -195,29 +216,29 @@ impl Disk {
         let place = self.find(path, true).unwrap_or_else(|error| panic!("cannot create {path}: {error:?}"));
         place.node.clone().unwrap_or_else(|| {
             let node = self.create(&place, mode, 0, 0);
-            self.commit();
+            self.commit(&node);
             node
         })
     }
 
-    pub fn commit(&mut self) {
-        self.journal.clear();
+    /// Commits the operations on the file system of `node`.
+    pub fn commit(&mut self, node: &Node) {
+        self.journal.retain(|changes| changes[0].0.borrow().device != node.borrow().device);
     }
 
     pub fn sync(&mut self, node: &Node) {
-        let mut inode = node.borrow_mut();
-        if !inode.is_volatile && (inode.is(libc::S_IFDIR) || inode.synced.length != inode.content.length) {
-            self.commit();
+        let inode = node.borrow();
+        let is_overwritten = inode.content.length > 0 && inode.synced.length == inode.content.length;
+        if !inode.is_volatile && !is_overwritten {
+            self.commit(node);
         }
-        inode.synced = inode.content.clone();
+        drop(inode);
+        let inode = &mut *node.borrow_mut();
+        (inode.synced, inode.is_truncated) = (inode.content.clone(), false);
     }
 
     pub fn sync_all(&mut self) {
-        let mut left = vec![self.root.clone()];
-        while let Some(node) = left.pop() {
-            self.sync(&node);
-            left.extend(node.borrow().entries.values().cloned());
-        }
+        below(&self.root).iter().for_each(|node| self.sync(node));
     }
 
     pub fn is_full(&self, path: &str) -> bool {
@@ -237,31 +258,29 @@ impl Disk {
     }
 
     pub fn lose_unsynced(&mut self, rng: &mut Rng) {
-        let kept = if rng.below(2) == 0 { 0 } else { rng.below(self.journal.len() as u64 + 1) };
-        for (parent, name, old) in self.journal.split_off(kept as usize).into_iter().flatten().rev() {
-            set(&parent, &name, old);
+        // By file system: the first operation that is lost.
+        let (count, mut lost_from) = (self.journal.len() as u64, BTreeMap::new());
+        for (index, changes) in std::mem::take(&mut self.journal).into_iter().enumerate().rev() {
+            let first = lost_from.entry(changes[0].0.borrow().device);
+            if index as u64 >= *first.or_insert_with(|| rng.below(2) * rng.below(count + 1)) {
+                changes.into_iter().rev().for_each(|(parent, name, old)| drop(set(&parent, &name, old)));
+            }
         }
-        self.commit();
-        let mut left = vec![self.root.clone()];
-        while let Some(node) = left.pop() {
+        for node in below(&self.root) {
             let inode = &mut *node.borrow_mut();
             if inode.is_volatile {
                 inode.entries.clear();
-            }
-            left.extend(inode.entries.values().cloned());
-            match rng.below(4) {
-                _ if !inode.is(libc::S_IFREG) => {}
-                0 => inode.synced = inode.content.clone(),
-                1 => {
-                    let written = inode.content.pages.iter().filter(|_| rng.below(2) == 0);
-                    inode.synced.pages.extend(written.map(|(number, page)| (*number, page.clone())));
-                    inode.synced.set_length(inode.synced.length);
-                    inode.content = inode.synced.clone();
-                }
-                _ => inode.content = inode.synced.clone(),
+            } else if inode.is(libc::S_IFREG) {
+                inode.lose_unsynced(rng);
             }
         }
     }
+}
+
+/// `root` and everything in it.
+pub fn below(root: &Node) -> Vec<Node> {
+    let inside = root.borrow().entries.values().flat_map(below).collect();
+    [vec![root.clone()], inside].concat()
 }
 
 fn set(directory: &Node, name: &str, node: Option<Node>) -> Option<Node> {

@@ -71,8 +71,7 @@ impl OpenFile {
 fn status(node: &Node) -> [u64; 18] {
     let inode = node.borrow();
     let (seconds, nanos) = (inode.modified / SECOND, inode.modified % SECOND);
-    let (device, owner) =
-        (1 + u64::from(inode.is_volatile), u64::from(inode.mode) | u64::from(inode.uid) << 32);
+    let (device, owner) = (1 + inode.device, u64::from(inode.mode) | u64::from(inode.uid) << 32);
     let (size, blocks) = (inode.content.length, inode.content.allocated_bytes() / 512);
     let head = [device, inode.number, 1, owner, inode.gid.into(), 0, size, 4096, blocks];
     let times = [seconds, nanos, seconds, nanos, seconds, nanos, 0, 0, 0];
@@ -165,7 +164,9 @@ impl Kernel {
 
     pub fn truncate(&mut self, host: HostId, node: &Node, length: u64) -> Outcome {
         self.before_write(host, node)?;
-        node.borrow_mut().content.set_length(length);
+        let inode = &mut *node.borrow_mut();
+        inode.is_truncated |= length == 0;
+        inode.content.set_length(length);
         Ok(0)
     }
 

@@ -27,8 +27,9 @@ pub const MILLISECOND: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1000 * MILLISECOND;
 /// The wall clock at the start: 2027-01-15.
 const EPOCH: Nanos = 1_800_000_000 * SECOND;
-/// What a system call takes, so that a loop that polls the clock ends. Computing takes no time.
-const CALL_COST: Nanos = 1000;
+/// What a system call takes, so that a loop that polls the clock ends. Hosts share the clock, so it is divided by their
+/// number. Computing takes no time.
+const CALL_COST: Nanos = 4000;
 /// After one system call in so many, another thread may run.
 const PREEMPT_EVERY: u64 = 24;
 
@@ -86,6 +87,8 @@ pub enum Event {
     Timeout(Tid),
     Driver(Waker),
     Retransmit(Id),
+    /// A TCP keepalive, and how many in a row were lost.
+    Probe(Id, u32),
     Arrive(Packet),
     KeepAlive(HostId, u64),
 }
@@ -114,6 +117,7 @@ pub struct Kernel {
     pub rng: Rng,
     pub digest: u64,
     pub stats: Stats,
+    pub bytes_by_port: BTreeMap<u16, u64>,
     pub hosts: Vec<Machine>,
     pub links: BTreeMap<(HostId, HostId), Link>,
     pub processes: Table<Pid, Running>,
@@ -127,6 +131,8 @@ pub struct Kernel {
     pub log: Vec<(Nanos, Pid, String)>,
     /// Set when the driver has something to do, which it does before any guest continues.
     pub interrupt: bool,
+    /// Set while the driver asks about a path: the packets change nothing.
+    pub is_looking: bool,
     pub current: Option<Tid>,
     runnable: Vec<Tid>,
     events: BTreeMap<TimerKey, Event>,
@@ -140,6 +146,7 @@ impl Kernel {
             rng: Rng::new(seed),
             digest: 0,
             stats: Stats::default(),
+            bytes_by_port: BTreeMap::new(),
             hosts: Vec::new(),
             links: BTreeMap::new(),
             processes: Table::default(),
@@ -151,6 +158,7 @@ impl Kernel {
             disk_changes: None,
             log: Vec::new(),
             interrupt: false,
+            is_looking: false,
             current: None,
             runnable: Vec::new(),
             events: BTreeMap::new(),
@@ -211,6 +219,7 @@ impl Kernel {
                 waker.wake();
             }
             Event::Retransmit(id) => self.retransmit(id),
+            Event::Probe(id, lost) => self.probe(id, lost),
             Event::Arrive(packet) => self.arrive(packet),
             Event::KeepAlive(host, boot) => self.keep_alive(host, boot),
         }
@@ -230,7 +239,7 @@ impl Kernel {
             // SAFETY: `Sim::new` prepared this thread, and a guest thread is removed before its memory is unmapped.
             unsafe { cpu::run(&mut thread.registers, clocks) };
             self.stats.system_calls += 1;
-            self.now += CALL_COST;
+            self.now += CALL_COST.div_ceil(self.hosts.len() as Nanos);
         }
         let (pid, (number, arguments)) = (thread.pid, thread.registers.call());
         let result = match self.system_call(tid, pid, number, arguments) {

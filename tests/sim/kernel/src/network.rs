@@ -162,7 +162,11 @@ impl Kernel {
             self.across(from, *to.ip())?
         };
         let delay = self.link(from, host).delay.as_nanos() as Nanos;
+        if self.is_looking {
+            return Some((host, delay));
+        }
         self.stats.network_bytes += bytes;
+        *self.bytes_by_port.entry(source.port().min(to.port())).or_default() += bytes;
         Some((host, delay + self.rng.below(delay)))
     }
 
@@ -185,13 +189,17 @@ impl Kernel {
     /// Sends one packet to the peer, after a handshake if that is due.
     fn tunnel(&mut self, from: HostId, key: Key, bytes: u64) -> Option<HostId> {
         let (own_key, own_port) = self.hosts[from].mesh.as_ref().map(|mesh| (mesh.key, mesh.port))?;
+        let sent = if self.is_looking { 0 } else { bytes + OVERHEAD_BYTES };
         let ours = self.peer(from, &key)?;
-        ours.tx_bytes += bytes + OVERHEAD_BYTES;
+        ours.tx_bytes += sent;
         let (endpoint, session) = (ours.endpoint?, ours.session);
         let host = self.across(from, *endpoint.ip())?;
         self.hosts[host].mesh.as_ref().filter(|mesh| mesh.key == key && mesh.port == endpoint.port())?;
         let shared = self.peer(host, &own_key)?.session.filter(|theirs| Some(*theirs) == session);
         let (now, age) = (self.now, shared.map_or(Nanos::MAX, |began| self.now - began));
+        if self.is_looking {
+            return (age < REJECT_AFTER || self.link(host, from).up).then_some(host);
+        }
         if age >= REKEY_AFTER && self.link(host, from).up {
             for (end, other) in [(from, key), (host, own_key)] {
                 let time = self.wall_clock(end);
@@ -204,7 +212,7 @@ impl Kernel {
         }
         let origin = SocketAddrV4::new(self.hosts[from].address, own_port);
         let theirs = self.peer(host, &own_key)?;
-        (theirs.endpoint, theirs.rx_bytes) = (Some(origin), theirs.rx_bytes + bytes + OVERHEAD_BYTES);
+        (theirs.endpoint, theirs.rx_bytes) = (Some(origin), theirs.rx_bytes + sent);
         Some(host)
     }
 

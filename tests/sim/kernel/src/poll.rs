@@ -123,7 +123,11 @@ impl Kernel {
             count += u64::from(ready != 0);
         }
         if count == 0 {
-            ids.into_iter().for_each(|id| self.get(id).waiters.push(caller.tid));
+            for id in ids {
+                let waiters = &mut self.get(id).waiters;
+                waiters.retain(|tid| *tid != caller.tid);
+                waiters.push(caller.tid);
+            }
             self.block(caller.tid, timeout)?;
         }
         Ok(count)

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
-use crate::disk::{Content, Disk, Inode};
+use crate::disk::{Content, Disk, Inode, below};
 use crate::executor::{Executor, MAIN, Task};
 use crate::kernel::{Event, HostId, Kernel, Machine, Nanos, Queue, Stats, Tid, TimerKey};
 use crate::network::{Link, Mesh};
@@ -114,6 +114,11 @@ impl Sim {
         self.kernel().stats
     }
 
+    /// The part of [`Stats::network_bytes`] that went to or came from a server on this port.
+    pub fn bytes_on_port(&self, port: u16) -> u64 {
+        self.kernel().bytes_by_port.get(&port).copied().unwrap_or(0)
+    }
+
     /// `log` gets the time, the host, the program and the line.
     pub fn on_log(&self, log: impl FnMut(Duration, &str, &str, &str) + 'static) {
         self.0.2.borrow_mut().push(Box::new(log));
@@ -150,11 +155,19 @@ impl Sim {
         self.kernel().links.insert((from.id, to.id), link);
     }
 
-    /// The host that a TCP connection would reach now, whether or not anything listens. It may cause a handshake.
+    /// The host that a TCP connection would reach now, whether or not anything listens. It counts as traffic.
     pub fn reaches(&self, from: &Host, to: SocketAddrV4) -> Option<Host> {
         let mut kernel = self.kernel();
         let source = SocketAddrV4::new(kernel.source_for(from.id, *to.ip())?, 0);
         kernel.round_trip(from.id, source, to).map(|(id, _)| self.host(id))
+    }
+
+    /// As [`Self::reaches`] for an observer: it changes nothing.
+    pub fn would_reach(&self, from: &Host, to: SocketAddrV4) -> Option<Host> {
+        self.kernel().is_looking = true;
+        let host = self.reaches(from, to);
+        self.kernel().is_looking = false;
+        host
     }
 
     async fn next<T>(&self, queue: impl Fn(&mut Kernel) -> &mut Queue<T>) -> T {
@@ -343,7 +356,7 @@ impl Host {
         let disk = &mut self.machine().disk;
         if let Ok(place) = disk.find(path, false) {
             disk.link(&[(&place, None)]);
-            disk.commit();
+            disk.commit(&place.parent);
         }
     }
 
@@ -351,7 +364,14 @@ impl Host {
         let disk = &mut self.machine().disk;
         let [from, to] = [from, to].map(|path| disk.find(path, false).expect("its directory exists"));
         disk.link(&[(&from, None), (&to, from.node.clone())]);
-        disk.commit();
+        disk.commit(&from.parent);
+    }
+
+    /// Makes this directory a file system of its own, which a sync elsewhere does not commit.
+    pub fn separate(&self, path: &str) {
+        let root = self.machine().disk.provide(path, libc::S_IFDIR | 0o755);
+        let device = root.borrow().number;
+        below(&root).iter().for_each(|node| node.borrow_mut().device = device);
     }
 }
 

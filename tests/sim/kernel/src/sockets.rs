@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use crate::descriptor::{Id, Kind};
-use crate::kernel::{HostId, Kernel, MILLISECOND, SECOND};
+use crate::kernel::{Event, HostId, Kernel, MILLISECOND, SECOND};
 use crate::syscall::{Caller, Outcome, Stop, errno};
 use crate::tcp::{Protocol, Segment, Socket, State};
 
@@ -209,9 +209,9 @@ impl Kernel {
         give(caller, [buffer, length], &values.into_iter().flat_map(u32::to_le_bytes).collect::<Vec<_>>())
     }
 
-    /// Only timeouts have an effect.
+    /// Only timeouts have an effect. Setting the idle time starts keepalives.
     pub fn set_option(&mut self, caller: Caller, [fd, level, name, value, ..]: [u64; 6]) -> Outcome {
-        let (_, socket) = self.socket_of(caller, fd)?;
+        let (id, socket) = self.socket_of(caller, fd)?;
         let unless_zero = |time: u64| (time > 0).then_some(time);
         match (level as i32, name as i32) {
             (libc::SOL_SOCKET, libc::SO_RCVTIMEO) => {
@@ -221,6 +221,13 @@ impl Kernel {
             }
             (libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => {
                 socket.user_timeout = unless_zero(u64::from(caller.memory.int(value)?) * MILLISECOND);
+            }
+            (libc::IPPROTO_TCP, libc::TCP_KEEPINTVL) => socket.keepalive[1] = caller.memory.int(value)?,
+            (libc::IPPROTO_TCP, libc::TCP_KEEPCNT) => socket.keepalive[2] = caller.memory.int(value)?,
+            (libc::IPPROTO_TCP, libc::TCP_KEEPIDLE) => {
+                socket.keepalive[0] = caller.memory.int(value)?;
+                let idle = u64::from(socket.keepalive[0]) * SECOND;
+                self.at(self.now + idle, Event::Probe(id, 0));
             }
             _ => {}
         }

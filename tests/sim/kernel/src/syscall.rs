@@ -1,4 +1,4 @@
-//! The table of system calls. One that is not listed ends the simulation, so that nothing is faked by accident.
+//! The table of system calls. One that is not listed ends its process with SIGSYS, so that nothing is faked by accident.
 
 #![allow(non_upper_case_globals, reason = "libc's names of system calls")]
 
@@ -178,7 +178,7 @@ impl Kernel {
                 let [flags, mode] = caller.memory.words(c)?;
                 self.open_file(caller, [a, b], flags as i32, mode as u32)
             }
-            SYS_sync => {
+            SYS_sync | SYS_syncfs => {
                 self.hosts[caller.host].disk.sync_all();
                 Ok(0)
             }
@@ -323,7 +323,11 @@ impl Kernel {
             SYS_clone3 | SYS_rseq | SYS_mremap | SYS_arch_prctl | SYS_fork | SYS_vfork | SYS_execve => {
                 errno(ENOSYS)
             }
-            _ => panic!("{} made system call {number}, which is not simulated", self.records[&pid].name),
+            _ => {
+                self.print(pid, 1, format!("system call {number} is not simulated\n").as_bytes());
+                self.end_process(pid, Exit::Signal(SIGSYS));
+                Err(Stop::Gone)
+            }
         }
     }
 }

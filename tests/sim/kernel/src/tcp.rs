@@ -64,6 +64,8 @@ pub struct Socket {
     pub error: Option<i32>,
     pub read_timeout: Option<Nanos>,
     pub user_timeout: Option<Nanos>,
+    /// Idle time and interval in seconds, and the number of probes.
+    pub keepalive: [u32; 3],
     outbox: Vec<Segment>,
     /// Since when there has been no path, and the last pause.
     stalled: Option<(Nanos, Nanos)>,
@@ -86,6 +88,7 @@ impl Socket {
             error: None,
             read_timeout: None,
             user_timeout: None,
+            keepalive: [7200, 75, 9],
             outbox: Vec::new(),
             stalled: None,
             last_arrival: 0,
@@ -161,7 +164,11 @@ impl Kernel {
         match (socket.protocol, socket.state) {
             (Protocol::Udp, _) => drop(self.carry(host, local, remote, 0)),
             (Protocol::Netlink, _) => self.answer_netlink(id, &bytes),
-            (_, State::Connected) if !socket.is_shut => self.push(id, Segment::Data(bytes)),
+            (_, State::Connected) if !socket.is_shut => {
+                self.push(id, Segment::Data(bytes));
+                // Only a Unix socket or a pipe fails at once.
+                return self.socket(id).and_then(|it| it.error.take()).map(Stop::Errno).map_or(Ok(()), Err);
+            }
             (_, State::Connecting) => return Err(Stop::Errno(libc::EAGAIN)),
             _ => return Err(Stop::Errno(socket.error.take().unwrap_or(libc::EPIPE))),
         }
@@ -206,6 +213,26 @@ impl Kernel {
         }
         socket.stalled = Some((since, pause.min(PAUSE_MAX)));
         self.at(end.min(now + pause.min(PAUSE_MAX)), Event::Retransmit(id));
+    }
+
+    pub fn probe(&mut self, id: Id, lost: u32) {
+        let Some(host) = self.opens.get(&id).map(|open| open.host) else { return };
+        let Some(&mut Socket { state, local, remote, peer, has_ended, keepalive, .. }) = self.socket(id)
+        else {
+            return;
+        };
+        let [idle, interval, probes] = keepalive;
+        let (pause, lost) = match state {
+            State::Connected if has_ended => return,
+            State::Connected if lost >= probes => return self.fail(id, libc::ETIMEDOUT),
+            State::Connected if self.round_trip(host, local, remote).is_none() => (interval, lost + 1),
+            State::Connected if peer.and_then(|peer| self.socket(peer)).is_none() => {
+                return self.fail(id, libc::ECONNRESET);
+            }
+            State::New | State::Connecting | State::Connected => (idle, 0),
+            State::Listening | State::Broken => return,
+        };
+        self.at(self.now + u64::from(pause.max(1)) * SECOND, Event::Probe(id, lost));
     }
 
     pub fn arrive(&mut self, Packet { sender, receiver, host, segments }: Packet) {

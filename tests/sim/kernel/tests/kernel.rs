@@ -63,6 +63,10 @@ mod like_linux {
         let (mut left, right) = UnixStream::pair().unwrap();
         left.write_all(b"last").and_then(|()| left.shutdown(std::net::Shutdown::Write)).unwrap();
         assert_eq!(std::io::read_to_string(right).unwrap(), "last");
+        assert_eq!(
+            UnixStream::pair().map(|(only, _)| only).unwrap().write(b"x").unwrap_err().kind(),
+            ErrorKind::BrokenPipe
+        );
     }
 
     #[test]
@@ -116,6 +120,7 @@ fn finish(sim: &Sim, guest: &Process) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn what_passes_on_linux_passes_in_the_simulation() {
     for seed in 0..20 {
         let (sim, host, _) = hosts(seed);
@@ -124,6 +129,7 @@ fn what_passes_on_linux_passes_in_the_simulation() {
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn a_power_cut_at_any_write_keeps_only_what_is_sure_after_a_sync() {
     if let Some(role) = role() {
         fs::write("/new", "new").unwrap();
@@ -148,10 +154,11 @@ fn a_power_cut_at_any_write_keeps_only_what_is_sure_after_a_sync() {
         outcomes("careful"),
         [(false, "old".into()), (false, "new".into()), (true, "new".into())].into()
     );
-    assert!(outcomes("careless").contains(&(true, String::new())));
+    assert!(["", "ne"].iter().all(|left| outcomes("careless").contains(&(true, (*left).into()))));
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn a_full_disk_refuses_growth_below_its_prefix() {
     if role().is_some() {
         assert_eq!(fs::write("/data/file", "x").unwrap_err().kind(), ErrorKind::StorageFull);
@@ -164,6 +171,7 @@ fn a_full_disk_refuses_growth_below_its_prefix() {
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn a_one_way_partition_delays_the_reply_and_a_reboot_resets_the_connection() {
     match role().as_deref() {
         Some("server") => {
@@ -211,6 +219,7 @@ fn a_one_way_partition_delays_the_reply_and_a_reboot_resets_the_connection() {
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn a_signal_runs_its_handler_or_ends_the_process() {
     if role().is_some() {
         extern "C" fn handler(signal: i32) {
@@ -233,6 +242,7 @@ fn a_signal_runs_its_handler_or_ends_the_process() {
 }
 
 #[test]
+#[cfg_attr(not(target_feature = "crt-static"), ignore = "needs the static build of `cargo xtask test`")]
 fn computing_takes_no_time_and_a_clock_step_moves_only_the_wall_clock() {
     if role().is_some() {
         let (start, wall) = (Instant::now(), std::time::SystemTime::now());

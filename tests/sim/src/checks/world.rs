@@ -323,7 +323,7 @@ impl World {
                     is_on: machine.agent().is_some(),
                     is_unlocked: machine.is_unlocked(),
                     is_isolated: agents.len() > 1
-                        && !others.any(|agent| sim.reaches(&host, *agent).is_some()),
+                        && !others.any(|agent| sim.would_reach(&host, *agent).is_some()),
                     version: machine.version(),
                     services: SERVICES.into_iter().filter_map(running).collect(),
                     mesh: host.mesh(|mesh| mesh.iter().flat_map(|mesh| mesh.peers.keys().copied()).collect()),

@@ -46,6 +46,7 @@ impl Machine {
                 // On a real node the mount point is read-only, so nothing can be left in it.
                 host.remove(VOLUME);
                 host.rename(SEALED, VOLUME);
+                host.separate(VOLUME);
             }
             Request::Unmount => self.unmount(),
             Request::HeaderWritten { bytes } => {
