@@ -10,6 +10,7 @@ pub mod backup;
 pub mod checkpoint;
 pub mod claim;
 pub mod cluster;
+pub mod delta;
 pub mod diagnosis;
 pub mod enroll;
 pub mod finalize;

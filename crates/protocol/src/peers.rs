@@ -74,6 +74,9 @@ pub struct PeerList {
     pub placements: BTreeMap<String, Placement>,
 }
 
+/// The query with which that route takes a [`crate::delta::Delta`] against the last list that the node accepted.
+pub const DELTA_QUERY: &str = "delta";
+
 /// `POST` of a [`Dismissal`] to an agent, where the nodes have no gateway any more that could tell it.
 pub const DISMISSAL_PATH: &str = "/v1/agent/dismissal";
 
@@ -127,7 +130,7 @@ pub struct Peer {
     pub admission: Option<String>,
 }
 
-/// The answer: `{"status":"accepted","revision":N}`.
+/// The answer: `{"status":"accepted","revision":N}`. An agent that takes deltas adds the list's `digest`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeersAccepted {
     pub status: String,
@@ -142,6 +145,11 @@ pub const SILENT_SECONDS: u64 = 180;
 pub const ENDPOINTS_PATH: &str = "/v1/agent/endpoints";
 /// `GET` on a node's guardian, also while the node is locked: the [`Endpoints`] of the peers that it hears.
 pub const HEARD_PATH: &str = "/v2/vault/endpoints";
+
+/// How the query `?only=TAG,TAG` of [`HEARD_PATH`] names a peer. Older guardians ignore it, and send all.
+pub fn key_tag(public_key: &str) -> String {
+    crate::delta::digest(public_key)[..8].to_owned()
+}
 
 /// The new endpoint of a peer that is known at `recorded` and heard from `heard`; none if it has not moved.
 ///

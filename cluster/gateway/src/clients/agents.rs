@@ -1,5 +1,8 @@
 //! Calls to the agents over the mesh: plain HTTP with a bearer token, bounded in time and size, without redirects.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
@@ -7,6 +10,8 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::web::Bytes;
 use awc::Client;
 use orama_protocol::BODY_LIMIT_BYTES;
+use orama_protocol::delta::Outline;
+use orama_protocol::peers::{DELTA_QUERY, PeerList};
 
 use super::transport;
 use crate::config::{self, Config};
@@ -16,6 +21,8 @@ pub struct Agents {
     client: Client,
     port: u16,
     timeout: Duration,
+    /// The last peer list that each node accepted from this client, if the node takes deltas.
+    lists: RefCell<BTreeMap<Ipv4Addr, Outline>>,
 }
 
 pub enum Ask<'a> {
@@ -47,7 +54,12 @@ impl Agents {
     /// One per worker thread: the client is not shared between threads.
     pub fn new(config: &Config) -> Self {
         let config::Agent { port, timeout } = config.agent;
-        Self { client: transport::client(config.overlay.address, timeout), port, timeout }
+        Self {
+            client: transport::client(config.overlay.address, timeout),
+            port,
+            timeout,
+            lists: RefCell::default(),
+        }
     }
 
     pub fn port(&self) -> u16 {
@@ -67,6 +79,34 @@ impl Agents {
             seconds: limit.as_secs(),
         };
         tokio::time::timeout(limit, self.exchange(node, ask, limit)).await.map_err(|_| late())?
+    }
+
+    /// Sends only the difference from the node's last list, and the whole list if the node cannot rebuild it.
+    pub async fn send_list(&self, node: &Node, list: &PeerList, limit: Duration) -> Result<Reply, AskError> {
+        let text = serde_json::to_string(list).unwrap_or_default();
+        let outline = Outline::of(&text);
+        let put = async |path: &str, body: Bytes| self.ask(node, Ask::Put(path, body), Some(limit)).await;
+        let delta = self.lists.borrow().get(&node.wg_ip).map(|last| last.delta(&text));
+        let reply = match delta.and_then(|delta| serde_json::to_vec(&delta).ok()) {
+            Some(delta) => Some(put(&format!("/v1/agent/peers?{DELTA_QUERY}"), delta.into()).await?),
+            None => None,
+        };
+        // Also from an agent that was rolled back to a release without deltas.
+        let reply = match reply.filter(|reply| reply.status != StatusCode::BAD_REQUEST) {
+            Some(reply) => reply,
+            None => put("/v1/agent/peers", text.into()).await?,
+        };
+        let answer: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        match answer["digest"] == outline.digest() {
+            true => self.lists.borrow_mut().insert(node.wg_ip, outline),
+            false => self.lists.borrow_mut().remove(&node.wg_ip),
+        };
+        Ok(reply)
+    }
+
+    /// Of the last list that the node accepted from this client.
+    pub fn list_digest(&self, node: &Node) -> Option<String> {
+        self.lists.borrow().get(&node.wg_ip).map(|last| last.digest().to_owned())
     }
 
     fn address(&self, node: &Node) -> String {

@@ -31,7 +31,7 @@ const VERSION: usize = 32;
 /// Failed boots of a release that are passed on.
 const BOOTS: usize = 4;
 
-/// The agent's status, with a custody that makes sense and an update in short.
+/// The agent's status, with a custody that makes sense and an update in short. Without `wireguard`, which grows with the cluster.
 pub async fn agent(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
     agent_with_trials(agents, node, limit).await.map(|reply| reply.status)
 }
@@ -41,7 +41,27 @@ pub(crate) async fn agent_with_trials(
     node: &Node,
     limit: Duration,
 ) -> Result<StatusWithTrials, String> {
-    let reply = agents.ask(node, Ask::Get("/v1/agent/status"), Some(limit)).await;
+    read(agents, node, "?peers=none", limit).await
+}
+
+/// With all WireGuard peers.
+pub async fn with_peers(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
+    read(agents, node, "", limit).await.map(|reply| reply.status)
+}
+
+/// The node may leave out the peers that are in this client's last list and that it hears at the listed address.
+pub async fn with_unusual_peers(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
+    let query = agents.list_digest(node).map(|digest| format!("?peers={digest}"));
+    read(agents, node, &query.unwrap_or_default(), limit).await.map(|reply| reply.status)
+}
+
+async fn read(
+    agents: &Agents,
+    node: &Node,
+    query: &str,
+    limit: Duration,
+) -> Result<StatusWithTrials, String> {
+    let reply = agents.ask(node, Ask::Get(&format!("/v1/agent/status{query}")), Some(limit)).await;
     let reply = reply.map_err(|error| error.to_string())?;
     if !reply.status.is_success() {
         return Err(format!("the agent answered {}", reply.status));

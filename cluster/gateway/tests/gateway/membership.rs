@@ -87,6 +87,30 @@ async fn site_and_operator_labels_reach_the_nodes_and_the_report() {
 }
 
 #[actix_web::test]
+async fn a_node_gets_a_delta_if_it_can_rebuild_the_list_and_the_whole_list_otherwise() {
+    let (mut gateway, members) = cluster(&[5, 6, 7, 8]).await;
+    let [steady, rebooted, rolled_back, older] = &members[..] else { unreachable!() };
+    [steady, rebooted, rolled_back].iter().for_each(|member| member.takes_deltas(true));
+    gateway.run().await;
+    for member in &members {
+        told(&gateway, member).await;
+    }
+    rebooted.takes_deltas(true);
+    rolled_back.takes_deltas(false);
+    for (code, address) in [("ABCD2345", "203.0.113.7"), ("ABCD2346", "203.0.113.8")] {
+        let mut node = FakeNode::waiting(&gateway, code, address.as_bytes()[10]).await;
+        let enrolled = gateway.enroll_node(&mut node, code, address).await;
+        for member in &members {
+            assert!(told(&gateway, member).await.peers.iter().any(|peer| peer.node_id == enrolled.node_id));
+        }
+    }
+    for member in [steady, rebooted] {
+        assert_eq!(member.deltas(), member.lists().len() - 1);
+    }
+    assert_eq!((rolled_back.deltas(), older.deltas()), (1, 0));
+}
+
+#[actix_web::test]
 async fn an_enrollment_is_told_at_once() {
     let (mut gateway, members) = cluster(&[5]).await;
     gateway.run().await;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use actix_web::dev::ServerHandle;
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use orama_protocol::agent::WireguardStatus;
+use orama_protocol::delta::{Delta, digest};
 use orama_protocol::peers::{
     CustodyHolder, CustodyStatus, Endpoints, EndpointsTaken, PeerEndpoint, PeerList, PeersAccepted,
 };
@@ -17,6 +18,9 @@ use super::node::AGENT_TOKEN;
 #[derive(Default)]
 struct State {
     lists: Vec<PeerList>,
+    /// The text of its last list, if it takes deltas.
+    base: Option<String>,
+    deltas: usize,
     statuses: usize,
     commands: Vec<Value>,
     custody: Option<CustodyStatus>,
@@ -97,6 +101,16 @@ impl Member {
 
     pub fn is_old(&self, old: bool) {
         self.state.lock().unwrap().old = old;
+    }
+
+    /// Also forgets its last list, as after a reboot.
+    pub fn takes_deltas(&self, takes: bool) {
+        self.state.lock().unwrap().base = takes.then(String::new);
+    }
+
+    /// How many it was sent, accepted or not.
+    pub fn deltas(&self) -> usize {
+        self.state.lock().unwrap().deltas
     }
 
     pub fn has_guardian(&self) {
@@ -230,11 +244,22 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
             HttpResponse::Ok().json(EndpointsTaken { changed })
         }
         ("PUT", "/v1/agent/peers") if !state.old => {
-            let list: PeerList = serde_json::from_slice(body).unwrap();
+            let mut text = String::from_utf8(body.to_vec()).unwrap();
+            if let Ok(delta) = serde_json::from_str::<Delta>(&text) {
+                state.deltas += 1;
+                match state.base.as_ref().and_then(|base| delta.apply(base)) {
+                    Some(whole) => text = whole,
+                    None => return HttpResponse::BadRequest().json(json!({ "error": "no list" })),
+                }
+            }
+            let list: PeerList = serde_json::from_str(&text).unwrap();
             if list.revision < revision {
                 return HttpResponse::Conflict().json(json!({ "error": format!("{revision} is known") }));
             }
-            let accepted = PeersAccepted { status: "accepted".into(), revision: list.revision };
+            let mut accepted = json!(PeersAccepted { status: "accepted".into(), revision: list.revision });
+            if let Some(base) = &mut state.base {
+                (accepted["digest"], *base) = (digest(&text).into(), text);
+            }
             state.peers.retain(|key, _| list.revision == revision || !list.expelled.contains(key));
             if state.moves_shares {
                 let staying = list.peers.iter().filter(|peer| peer.guardian && !peer.leaving);

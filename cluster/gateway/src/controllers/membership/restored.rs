@@ -24,7 +24,8 @@ impl Membership {
         let cluster = self.store(Self::cluster).await?;
         let mut no_members = self.store(|this| this.registry.operator_addresses()).await?;
         no_members.extend([self.overlay.address, self.overlay.network.operators()]);
-        let looks = join_all(cluster.agents().map(|node| status::agent(agents, node, VISIT_LIMIT))).await;
+        let looks =
+            join_all(cluster.agents().map(|node| status::with_peers(agents, node, VISIT_LIMIT))).await;
         let views: Vec<WireguardStatus> =
             looks.into_iter().filter_map(|status| status.ok()?.wireguard).collect();
         let mut differences = BTreeSet::new();

@@ -96,7 +96,7 @@ async fn drop_at(
         }
     };
     let failed = if is_held { Problem::Unreachable } else { Problem::Refusing };
-    let mut status = status::agent(agents, node, VISIT_LIMIT).await.map_err(failed)?;
+    let mut status = status::with_peers(agents, node, VISIT_LIMIT).await.map_err(failed)?;
     // Also another key at its address: a node may have met a second machine under that id.
     let address = format!("{}/32", revoked.wg_ip);
     let is_kept = |status: &Status, outcome: &Outcome| match &status.wireguard {
@@ -108,7 +108,7 @@ async fn drop_at(
     };
     if is_kept(&status, &outcome) && !is_held && status.peers_revision >= list.revision {
         outcome = visit::outbid(agents, node, &list, status.peers_revision).await;
-        status = status::agent(agents, node, VISIT_LIMIT).await.map_err(failed)?;
+        status = status::with_peers(agents, node, VISIT_LIMIT).await.map_err(failed)?;
     }
     if !is_kept(&status, &outcome) {
         return Ok(());

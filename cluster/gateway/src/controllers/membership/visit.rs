@@ -30,7 +30,7 @@ pub async fn visit(
     whereabouts: &Whereabouts,
     repeat: bool,
 ) -> (Outcome, Option<Status>) {
-    let status = match status::agent(agents, node, VISIT_LIMIT).await {
+    let status = match status::with_unusual_peers(agents, node, VISIT_LIMIT).await {
         Ok(status) => status,
         Err(why) => return (Outcome::Failed(why), None),
     };
@@ -89,8 +89,7 @@ pub async fn outbid(agents: &Agents, node: &Node, list: &PeerList, forged: u64) 
 }
 
 pub async fn send(agents: &Agents, node: &Node, list: &PeerList) -> Result<Reply, AskError> {
-    let body = Bytes::from(serde_json::to_vec(list).unwrap_or_default());
-    agents.ask(node, Ask::Put("/v1/agent/peers", body), Some(VISIT_LIMIT)).await
+    agents.send_list(node, list, VISIT_LIMIT).await
 }
 
 pub fn outcome(sent: Result<Reply, AskError>) -> Outcome {
