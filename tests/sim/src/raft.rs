@@ -31,7 +31,7 @@ use crate::trace::Trace;
 pub const CALL: &[u8] = b"rqlited";
 pub const REGISTRY: &str = "registry";
 /// Written by the agent.
-const HOSTS: &str = "/run/orama/names/hosts";
+pub const HOSTS: &str = "/run/orama/names/hosts";
 /// Between two heartbeats.
 const ROUND: Duration = Duration::from_millis(200);
 /// `-cluster-connect-timeout` in the profiles.

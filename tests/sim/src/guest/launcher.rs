@@ -19,6 +19,8 @@ use orama_sim::machine::VOLUME;
 
 use crate::Failure;
 
+const HOSTS_LINK: &str = "/etc/hosts";
+
 pub struct Processes {
     pub policies: Vec<Arc<Policy>>,
     pub facts: Facts,
@@ -54,6 +56,10 @@ impl Processes {
             for (path, text) in policy.expand_files(&variables, &common) {
                 orama_sandbox::write_private(&path, (policy.uid, policy.gid), text.as_bytes())?;
             }
+        }
+        // A worker's gateway finds the control plane through this link, which a real image has.
+        if !Path::new(HOSTS_LINK).is_symlink() {
+            std::os::unix::fs::symlink(orama_sim::raft::HOSTS, HOSTS_LINK)?;
         }
         let pid = call::<Result<u32, String>>(&Request::Spawn(Spawn {
             service: service.into(),

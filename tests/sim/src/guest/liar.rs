@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use orama_protocol::guardian::SESSION_HEADER;
+use orama_protocol::guardian::{FINALIZED_HEADER, SESSION_HEADER};
 use orama_protocol::routes::{self, Caller, Port, Route};
 use orama_protocol::update::RELEASE_PORT;
 use orama_protocol::{AGENT_PORT, GUARDIAN_PORT, node_id};
@@ -100,7 +100,7 @@ impl Liar {
         for (route, port) in routes::ALL.iter().filter_map(|route| Some((route, route.port.number()?))) {
             let credentials = match route.caller {
                 Caller::Mesh => vec![String::new()],
-                Caller::Session => vec![format!("{SESSION_HEADER}: {session}\r\n")],
+                Caller::Session => vec![format!("{SESSION_HEADER}: {session}\r\n{FINALIZED_HEADER}: 1\r\n")],
                 _ => self.secrets.iter().map(|secret| bearer(secret)).collect(),
             };
             let argument = match route.path.rsplit('{').next() {
