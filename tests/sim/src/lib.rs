@@ -19,6 +19,7 @@ pub mod operations;
 pub mod operator;
 pub mod raft;
 pub mod run;
+mod scale;
 pub mod schedule;
 pub mod trace;
 pub mod world;

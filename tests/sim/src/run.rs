@@ -45,13 +45,31 @@ pub fn run(
     schedule: Schedule,
     is_verbose: bool,
 ) -> io::Result<Summary> {
+    simulate(programs, seed, is_verbose, move |operator, checks, dice| {
+        play(operator, checks, dice, nodes, schedule)
+    })
+}
+
+/// Instead of a schedule, the cluster grows to `nodes`. Prints its measurements.
+pub fn scale(programs: Programs, seed: u64, nodes: usize, is_verbose: bool) -> io::Result<Summary> {
+    simulate(programs, seed, is_verbose, move |operator, checks, dice| {
+        crate::scale::play(operator, checks, dice, nodes)
+    })
+}
+
+fn simulate<F: Future<Output = Result<(), Violation>> + 'static>(
+    programs: Programs,
+    seed: u64,
+    is_verbose: bool,
+    play: impl FnOnce(Operator, Checks, Dice) -> F + 'static,
+) -> io::Result<Summary> {
     let sim = Sim::new(seed)?;
     Ok(sim.clone().run(async move {
         let world = World::new(Cluster::start(&sim, &programs).await);
         let trace = world.trace();
         trace.set_verbose(is_verbose);
         let (checks, operator) = (Checks::start(&world.cluster, &world.ledger), Operator::new(&world));
-        let play = sim.spawn(play(operator.clone(), checks.clone(), Dice::new(seed), nodes, schedule));
+        let play = sim.spawn(play(operator.clone(), checks.clone(), Dice::new(seed)));
         let found = || checks.first().or_else(|| operator.failure());
         world.wait(Duration::MAX, LOOK_EVERY, || play.is_finished() || found().is_some()).await;
         let violation = match found() {

@@ -63,7 +63,7 @@ impl Operations {
     }
 
     /// An interrupted command is run again, and one that has failed gets a new invite.
-    async fn enroll(&self, machine: &Machine, is_worker: bool, dice: &mut Dice) -> Option<()> {
+    pub(crate) async fn enroll(&self, machine: &Machine, is_worker: bool, dice: &mut Dice) -> Option<()> {
         let id = self.world.ledger.ask(Request::Enroll { machine: machine.index(), is_worker }, false);
         let (invite, role) = match (is_worker, dice.below(3)) {
             (true, _) => ("--signed", "--worker"),

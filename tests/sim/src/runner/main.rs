@@ -27,6 +27,9 @@ struct Arguments {
     /// Run a campaign of the seeds from A up to, but without, B.
     #[arg(long, value_name = "A..B", group = "what", value_parser = range)]
     seeds: Option<Range<u64>>,
+    /// Grow a cluster to N nodes, update it and cut its power; fail if the cost of a join grows faster than N.
+    #[arg(long, value_name = "N", group = "what", value_parser = clap::value_parser!(u8).range(7..=250))]
+    scale: Option<u8>,
     /// Size of the cluster at the start.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..=250))]
     nodes: u8,
@@ -34,7 +37,7 @@ struct Arguments {
     #[arg(long, value_name = "A,B,C", requires = "seed", value_delimiter = ',', num_args = 0..)]
     steps: Option<Vec<usize>>,
     /// Print the schedule, and each step and log line when it happens.
-    #[arg(long, requires = "seed")]
+    #[arg(long, conflicts_with = "seeds")]
     verbose: bool,
     /// Do not look for a shorter schedule that fails in the same way.
     #[arg(long, requires = "seed")]
@@ -66,9 +69,10 @@ impl Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let outcome = match arguments.seed {
-        Some(seed) => one(&arguments, seed),
-        None => Ok(campaign::run(&arguments)),
+    let outcome = match (arguments.seed, arguments.scale) {
+        (Some(seed), _) => one(&arguments, seed),
+        (None, Some(nodes)) => scale(&arguments, nodes),
+        (None, None) => Ok(campaign::run(&arguments)),
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
@@ -78,6 +82,15 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn scale(arguments: &Arguments, nodes: u8) -> io::Result<bool> {
+    const SEED: u64 = 1;
+    let summary = run::scale(Programs::open(&arguments.programs()?)?, SEED, nodes.into(), arguments.verbose)?;
+    if summary.failure.is_some() {
+        print(SEED, &summary);
+    }
+    Ok(summary.failure.is_none())
 }
 
 fn one(arguments: &Arguments, seed: u64) -> io::Result<bool> {
