@@ -96,7 +96,7 @@ impl Checks {
 
         let (state, clock) = (checks.state.clone(), sim.clone());
         trace.on_log(move |host, program, line| {
-            if programs::is_panic(line) || Order::of(line).is_some() {
+            if programs::is_suspect(line) || Order::of(line).is_some() {
                 state.borrow_mut().lines.push((clock.now(), host.into(), program.into(), line.into()));
             }
         });
@@ -104,7 +104,11 @@ impl Checks {
         ledger.on_end(move |entry| {
             this.judge(|state| {
                 this.read_all(state)?;
-                history::check_expulsion(&state.world, entry)
+                let judged = history::check_removal(&state.world, entry)?;
+                judged
+                    .into_iter()
+                    .for_each(|name| this.cluster.trace().coverage().reach(Kind::Recovery, name));
+                Ok(())
             });
         });
         let this = checks.clone();
@@ -161,7 +165,7 @@ impl Checks {
     ) -> Result<Duration, Violation> {
         let sim = self.cluster.sim();
         let (began, mut asked, mut last) = (sim.now(), sim.now(), None);
-        let mut waited_for = "";
+        let mut waited_for = String::new();
         loop {
             let mut verdict = self.is_healed(last.as_ref());
             if verdict.is_ok() || sim.now() >= asked + REPORT_EVERY {
@@ -171,6 +175,7 @@ impl Checks {
                 verdict =
                     verdict.and_then(|()| healed::check_report(&self.state.borrow().world, last.as_ref()));
             }
+            self.judge(|state| self.tick(state));
             self.first().map_or(Ok(()), Err)?;
             let Err(mut violation) = verdict else { return Ok(sim.now() - began) };
             if sim.now() >= began + SETTLE_LIMIT {
@@ -178,7 +183,7 @@ impl Checks {
                 violation.text = format!("{minutes} minutes after the last fault, {}", violation.text);
                 return Err(violation);
             }
-            if std::mem::replace(&mut waited_for, violation.check) != violation.check {
+            if std::mem::replace(&mut waited_for, violation.text.clone()) != violation.text {
                 self.cluster.trace().log("checks", "waiting", &violation.to_string());
             }
             sim.sleep(SETTLE_PAUSE).await;

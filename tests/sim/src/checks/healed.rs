@@ -16,6 +16,11 @@ fn members(world: &World) -> Vec<&Node> {
     world.enrolled().filter(|node| !world.is_removed(node) && !world.suffers(node, Harm::Loss)).collect()
 }
 
+/// A rollout passes over a node whose key the wallet keeps, and the budget stops it if no guardian can be spared.
+fn can_reboot(node: &Node) -> bool {
+    node.shares.as_ref().is_some_and(|split| split.n() > split.k())
+}
+
 /// `report` only tells whether a rollout waits for the operator.
 pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     let members = members(world);
@@ -38,6 +43,14 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     }
     members.iter().try_for_each(|node| has_exactly_the_members(world, &members, node))?;
     agree(&members, "secret epoch", |node| node.secrets.epoch)?;
+    for &node in &members {
+        require!(
+            node.secrets.prepared.is_none(),
+            "agreement",
+            [node],
+            "{node} has not switched to its prepared secret epoch"
+        );
+    }
     agree(&members, "owner", |node| &node.successions)?;
     // The other kinds name their targets, and need not reach a later node.
     for kind in ["settings", "roles", "rotation", "checkpoint"] {
@@ -45,7 +58,7 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     }
     let rollout = report.and_then(|report| report.rollout.as_ref());
     if !rollout.is_some_and(|it| it.paused || it.releases.iter().any(|release| release.stopped.is_some())) {
-        let updated: Vec<_> = members.iter().copied().filter(|node| node.shares.is_some()).collect();
+        let updated: Vec<_> = members.iter().copied().filter(|node| can_reboot(node)).collect();
         agree(&updated, "release", |node| &node.live.version)?;
     }
     has_its_registry(world, &members)?;
@@ -99,11 +112,9 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
             );
             lacking(&|it| !is_kept || it.volume != node.volume || it.secrets.has_cluster_secret != *is_worker)
         }
-        // A node that is off, locked or cut off is not told.
-        Request::Leave { machine } if !entry.is_forced => meant(*machine).filter(|node| {
-            let is_told = world.is_calm(entry, usize::MAX) && !world.is_given_up(node);
-            node.disk == Disk::Leaving && node.live.is_on || node.disk == Disk::Enrolled && is_told
-        }),
+        Request::Leave { machine } => {
+            meant(*machine).filter(|node| node.disk == Disk::Leaving && node.live.is_on)
+        }
         Request::Role { machine, is_worker }
             if stands(&|it| matches!(it, Request::Role { machine: it, .. } if it == machine)) =>
         {
@@ -111,9 +122,8 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
                 !node.is_meant(*machine, entry.began) || node.secrets.has_cluster_secret != *is_worker
             })
         }
-        // A node whose key is sealed to the wallet is never rebooted automatically.
         Request::Update { version, is_good: true } if stands(&is_release) => {
-            lacking(&|node| node.live.version == *version || node.shares.is_none())
+            lacking(&|node| node.live.version == *version || !can_reboot(node))
         }
         Request::Update { version, is_good: false } => lacking(&|node| node.live.version != *version),
         Request::Rollback { .. } => {
@@ -131,7 +141,7 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
         Request::Settings { marker } if stands(&|it| matches!(it, Request::Settings { .. })) => {
             lacking(&|node| node.statements.get("settings").is_some_and(|(_, body)| body.contains(marker)))
         }
-        Request::Rotate => lacking(&|node| node.secrets.epoch >= count() && node.secrets.prepared.is_none()),
+        Request::Rotate => lacking(&|node| node.secrets.epoch >= count()),
         Request::Succession => lacking(&|node| node.successions.len() as u64 >= count()),
         _ => None,
     };

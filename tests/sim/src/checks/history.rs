@@ -15,8 +15,10 @@ const ROLLBACK: &str = "boot of the previous release";
 const RESUMED_ROTATION: &str = "rotation resumed after a boot";
 const LATE_EPOCH: &str = "unlock with an old secret epoch";
 const LATE_DISMISSAL: &str = "unlock with a removed peer";
-pub const PATHS: [&str; 7] =
-    [RESHARE, HANDED_OVER, UNLOCK, ROLLBACK, RESUMED_ROTATION, LATE_EPOCH, LATE_DISMISSAL];
+const LEFT: &str = "leave judged";
+const EXPELLED: &str = "expulsion judged";
+pub const PATHS: [&str; 9] =
+    [RESHARE, HANDED_OVER, UNLOCK, ROLLBACK, RESUMED_ROTATION, LATE_EPOCH, LATE_DISMISSAL, LEFT, EXPELLED];
 
 pub struct Event {
     pub path: Option<&'static str>,
@@ -203,14 +205,28 @@ impl Seen {
     }
 }
 
-/// When a revocation or forced leave returns, the guardians that could be reached have deleted the node's shares.
-pub fn check_expulsion(world: &World, entry: &Entry) -> Result<(), Violation> {
-    let (Request::Revoke { machine } | Request::Leave { machine }) = entry.request else { return Ok(()) };
-    let is_expelled = entry.is_forced || matches!(entry.request, Request::Revoke { .. });
-    let is_judged = is_expelled && entry.outcome == Outcome::Accepted && world.is_calm(entry, machine);
-    let Some(node) = world.nodes.iter().find(|node| is_judged && node.is_meant(machine, entry.began)) else {
-        return Ok(());
-    };
+/// When a removal returns and nothing has disturbed it, a leaving node has marked its disk, and the guardians have deleted
+/// the shares of an expelled one. Returns which of the two was judged, for the coverage.
+pub fn check_removal(world: &World, entry: &Entry) -> Result<Option<&'static str>, Violation> {
+    let (Request::Revoke { machine } | Request::Leave { machine }) = entry.request else { return Ok(None) };
+    let is_it = |node: &&Node| entry.outcome == Outcome::Accepted && node.is_meant(machine, entry.began);
+    let Some(node) = world.nodes.iter().find(is_it) else { return Ok(None) };
+    if !entry.is_forced && matches!(entry.request, Request::Leave { .. }) {
+        // A node that is off, locked or cut off is not told, and the gateway may have tried at any time since.
+        let is_judged = world.is_calm(entry, entry.began, None) && node.live.is_on && node.live.is_unlocked;
+        let is_stranded = is_judged && node.disk == Disk::Enrolled;
+        require!(
+            !is_stranded,
+            "operation",
+            [node],
+            "{node} is reported as removed, and has not begun to erase itself"
+        );
+        return Ok((is_judged || node.disk != Disk::Enrolled).then_some(LEFT));
+    }
+    // Each run of the command tells the guardians again.
+    if !world.is_calm(entry, world.now, Some(machine)) {
+        return Ok(None);
+    }
     for guardian in
         world.enrolled().filter(|it| it.live.is_unlocked && !it.live.is_isolated && !world.is_removed(it))
     {
@@ -222,7 +238,7 @@ pub fn check_expulsion(world: &World, entry: &Entry) -> Result<(), Violation> {
             "{node} is reported as removed, and {guardian} still has its share"
         );
     }
-    Ok(())
+    Ok(Some(EXPELLED))
 }
 
 /// When the operator was told that the node is out. A leave without `--force` may go on after its command.

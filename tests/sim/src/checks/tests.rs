@@ -176,13 +176,15 @@ fn a_node_never_goes_back_and_a_removed_one_stays_out() {
 }
 
 #[test]
-fn a_revocation_returns_only_when_the_shares_are_deleted() {
+fn an_undisturbed_removal_is_complete_when_it_returns() {
+    let world = changed(|it| accept(it, Request::Leave { machine: 0 }, false));
+    expect(history::check_removal(&world, &world.entries[0]).map(drop), "has not begun to erase itself");
     let mut world = sound();
     accept(&mut world, Request::Revoke { machine: 0 }, false);
     (1..4).for_each(|guardian| forget(&mut world, guardian));
-    expect(history::check_expulsion(&world, &world.entries[0]), "m4 (n4) still has its share");
+    expect(history::check_removal(&world, &world.entries[0]).map(drop), "m4 (n4) still has its share");
     inject(&mut world, Harm::Other, 4);
-    expect(history::check_expulsion(&world, &world.entries[0]), "");
+    expect(history::check_removal(&world, &world.entries[0]).map(drop), "");
 }
 
 /// Orders node 0 down, `after` these nodes' service has ended in a fault.
@@ -244,6 +246,7 @@ fn only_a_fault_explains_a_panic_or_an_exit() {
     let line = |line| programs::check_line(&world, Some(0), "m0", "agent", line);
     expect(line("panic at actors/src/boot.rs:1:1: index out of bounds"), "index out of bounds");
     expect(line("panic at crates/runtime/src/task.rs:1:1: injected fault"), "");
+    expect(line("service gateway restarting: ended"), "crash");
     expect(programs::check_event(&world, 0, "m0", "1", &Event::Hung), "hangs");
     let killed = Event::Ended { program: GATEWAY.into(), exit: Exit::Signal(9) };
     inject(&mut world, Harm::Crash, 1);
@@ -267,7 +270,7 @@ fn a_healed_cluster_is_whole_and_agrees() {
         (|it| forget(it, 1), "n1, a guardian of m0 (n0), has no share"),
         (|it| deal(it, 0, 3), "still holds old shares"),
         (|it| accept(it, Request::Revoke { machine: 1 }, false), "the removed m1 (n1) is still a peer"),
-        (|it| accept(it, Request::Leave { machine: 1 }, false), "is not complete on m1"),
+        (|it| it.nodes[1].secrets.prepared = Some(2), "has not switched"),
         (|it| accept(it, Request::Role { machine: 1, is_worker: true }, false), "is not complete on m1"),
         (|it| accept(it, Request::Settings { marker: "new".into() }, false), "is not complete on m0"),
         (|it| accept(it, Request::Update { version: "2".into(), is_good: true }, false), "is not complete"),

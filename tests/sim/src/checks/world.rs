@@ -237,13 +237,17 @@ impl World {
         self.faults.iter().any(|fault| fault.harm == harm && hits(fault))
     }
 
-    /// Whether nothing else has happened to any other machine since `CALM` before this request for this machine.
-    pub fn is_calm(&self, entry: &Entry, machine: usize) -> bool {
-        let is_recent = |ended: Option<Duration>| ended.is_none_or(|ended| ended + CALM > entry.began);
-        let is_other = |it: &&Entry| it.request != entry.request;
+    /// Whether nothing but this request has happened since `CALM` before that time, apart from faults of one machine.
+    pub fn is_calm(&self, entry: &Entry, since: Duration, apart_from: Option<usize>) -> bool {
+        let is_recent = |ended: Option<Duration>| ended.is_none_or(|ended| ended + CALM > since);
         let end = |fault: &Injected| fault.ended.or((fault.harm == Harm::Loss).then_some(fault.began));
-        !self.faults.iter().any(|fault| fault.machines != [machine] && is_recent(end(fault)))
-            && !self.entries.iter().filter(is_other).any(|it| is_recent(it.ended))
+        let counts = |fault: &&Injected| apart_from.is_none_or(|machine| fault.machines != [machine]);
+        let disturbs = |it: &&Entry| {
+            it.request != entry.request
+                && !matches!(it.request, Request::Succession | Request::Checkpoint | Request::Finalize { .. })
+        };
+        !self.faults.iter().filter(counts).any(|fault| is_recent(end(fault)))
+            && !self.entries.iter().filter(disturbs).any(|it| is_recent(it.ended))
     }
 
     pub fn read_ledger(&mut self, ledger: &Ledger, now: Duration) {
