@@ -1,4 +1,4 @@
-//! The machine's side of the settings: the file on the boot partition, the previous release's slot, and the uplink.
+//! The machine's side of settings and ownership: their files on the boot partition, the previous release's slot, and the uplink.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use orama_actors::describe;
-use orama_actors::ports::{self, Console};
-use orama_actors::settings::BootPartition;
+use orama_actors::ports::{self, BootPartition, Console};
 use orama_config::Config;
 use orama_config::network::UplinkConfig;
 use orama_slots::Slot;
@@ -22,27 +21,33 @@ pub struct Esp {
     disk: BootDisk,
     /// The slot and root hash of the running release.
     running: (Slot, String),
-    console: Arc<dyn Console>,
+    /// The file is `STEM-N.json`.
+    stem: &'static str,
+    /// Hears of an import from the previous release.
+    console: Option<Arc<dyn Console>>,
 }
 
 impl Esp {
-    pub fn of(disk: &BootDisk, running: (Slot, &str), console: &Arc<dyn Console>) -> Arc<dyn BootPartition> {
-        Arc::new(Self {
-            disk: disk.clone(),
-            running: (running.0, running.1.into()),
-            console: Arc::clone(console),
+    /// The file of the settings, and the record of the owner.
+    pub fn of(
+        disk: &BootDisk,
+        running: (Slot, &str),
+        console: &Arc<dyn Console>,
+    ) -> [Arc<dyn BootPartition>; 2] {
+        [("settings", Some(Arc::clone(console))), ("trust", None)].map(|(stem, console)| {
+            Arc::new(Self { disk: disk.clone(), running: (running.0, running.1.into()), stem, console }) as _
         })
     }
 }
 
 impl BootPartition for Esp {
     fn read(&self) -> Result<Option<Vec<u8>>, String> {
-        orama_slots::kept::read(&File::open(&self.disk.esp).map_err(text)?).map_err(text)
+        orama_slots::kept::read_named(&File::open(&self.disk.esp).map_err(text)?, self.stem).map_err(text)
     }
 
     fn write(&self, bytes: &[u8]) -> Result<(), String> {
         let device = File::options().read(true).write(true).open(&self.disk.esp).map_err(text)?;
-        orama_slots::kept::write(&device, bytes).map_err(text)
+        orama_slots::kept::write_named(&device, self.stem, bytes).map_err(text)
     }
 
     fn previous_config(&self) -> Result<Option<Config>, String> {
@@ -52,7 +57,9 @@ impl BootPartition for Esp {
         let config =
             orama_config::parse(Path::new(orama_config::PATH), &String::from_utf8(bytes).map_err(text)?);
         let config = config.map_err(text)?;
-        self.console.line(&format!("settings: imported from slot {}, verified", slot.standby()));
+        if let Some(console) = &self.console {
+            console.line(&format!("settings: imported from slot {}, verified", slot.standby()));
+        }
         Ok(Some(config))
     }
 }

@@ -13,14 +13,15 @@ use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
 use orama_actors::enroll::{EnrollMode, EnrollSettings};
 use orama_actors::health::HealthActor;
+use orama_actors::lifecycle::Load;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::Registry;
-use orama_actors::secrets::SecretsActor;
+use orama_actors::seed::Ownership;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::settings::Keeper;
-use orama_actors::statements::StatementsActor;
-use orama_actors::supervise::supervise_forever;
+use orama_actors::supervise::Outlet;
 use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
+use orama_actors::{secrets, statements};
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
 use orama_volume::Probe;
@@ -34,10 +35,9 @@ use crate::image::Image;
 use crate::pid1::power::End;
 use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
 use crate::ports::{PowerSwitch, Screen};
-use crate::seed::{Ownership, Seeds};
 use crate::settings::Esp;
 use crate::timings::Timings;
-use crate::{names, roster, shipping};
+use crate::{names, roster, seed, shipping};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
@@ -73,21 +73,22 @@ pub async fn run_on(
     let system = platform.system()?;
     let running = (system.image.slot, system.root_hash.as_str());
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
-    let seeds = Seeds::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
+    let seeds = seed::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
     let seeded = seeds.configure(config);
-    let partition = disk.map(|disk| Esp::of(disk, running, &console));
+    let (partition, record) = disk.map(|disk| Esp::of(disk, running, &console).into()).unzip();
     let keeper = Keeper::boot(partition.as_deref(), config, seeded.as_ref(), facts, &*console);
     let profiles = orama_policy::load_dir(&settings.policies)?;
     let (policies, roster) = roster::of(&profiles, facts);
     let network = platform.network(config, &policies, facts, &console)?;
     let volume = platform.volume(config)?;
     let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });
-    if let Some(disk) = disk {
+    let mut ownership =
+        record.map(|record| Ownership::of_image(config, &system.root_hash, record, Arc::clone(&power)));
+    if let Some(ownership) = &mut ownership {
         let is_new = || matches!(volume.data.probe(), Ok(Probe::Blank | Probe::Unfinished { .. }));
-        let listen = (settings.enrollment_address, orama_protocol::ENROLL_PORT).into();
-        let mut ownership = Ownership::of_image(config, disk, running);
-        ownership.settle(seeds, is_new, config, listen, &*console).await?;
-        ownership.verify_at_unlock(facts, volume.data.root(), Arc::clone(&power));
+        let claim =
+            seed::claim::wait((settings.enrollment_address, orama_protocol::ENROLL_PORT).into(), &*console);
+        ownership.settle(seeds, is_new, config, claim, &*console).await?;
     }
     let config = &settings.config;
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
@@ -101,7 +102,7 @@ pub async fn run_on(
         run: settings.run.clone(),
     };
     loops::watch_tasks(&actors, Arc::clone(&system.slots));
-    start_decisions(&actors, owner, &system, timings.member_check);
+    let statements = start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone());
@@ -114,7 +115,8 @@ pub async fn run_on(
     );
     let shipped = roster::shipped(profiles, config.trust().as_ref());
     let release = actors.release_trial(&system, config, timings);
-    actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
+    let node_settings =
+        actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
     let (firewall, known) = (network.firewall.clone(), facts.clone());
@@ -132,7 +134,16 @@ pub async fn run_on(
     }
     let enroll = enroll_settings(&settings, &system.image, &network)?;
     let survey = survey(platform, &network, preflight::memory_needed(&policies));
-    actors.start_workers_with(enroll, Some(survey), settings.mesh_network, config.guardian.port, timings);
+    // Settings are derived from the statements, so they load second.
+    let loading = (ownership.map(Arc::new), vec![statements, node_settings]);
+    actors.start_workers_with(
+        enroll,
+        loading,
+        Some(survey),
+        settings.mesh_network,
+        config.guardian.port,
+        timings,
+    );
     if let Some(url) = settings.report_url {
         let version = Arc::clone(&system.image.version);
         actors.start("health", &registry.health, move |it| {
@@ -164,17 +175,17 @@ pub async fn run_on(
 }
 
 /// The owner's statements, finalizing, and the secrets that follow from them.
-fn start_decisions(actors: &Actors, owner: Option<Address>, system: &System, pause: Duration) {
-    let Registry { facts, finalizer, restarts, .. } = &actors.registry;
-    finalizer.attach(facts, &system.image.version, Arc::clone(&system.slots), actors.volume.root());
-    let parts = actors.clone();
-    supervise_forever("statements", facts.statements().link(), restarts, move || {
-        let Actors { registry, record, volume, .. } = parts.clone();
-        StatementsActor::new(registry.facts, (record, owner), volume.root(), registry.finalizer, pause)
-    });
-    let Actors { registry, record, volume, .. } = actors.clone();
-    let secrets = SecretsActor::new(registry.facts, registry.services, record, volume.root(), pause);
-    supervise_forever("secrets", facts.secrets().link(), restarts, move || secrets.clone());
+fn start_decisions(
+    actors: &Actors,
+    owner: Option<Address>,
+    system: &System,
+    pause: Duration,
+) -> Outlet<Load> {
+    let (Registry { facts, services, finalizer, restarts, .. }, root) =
+        (&actors.registry, actors.volume.root());
+    finalizer.set_up(&system.image.version, Arc::clone(&system.slots), root);
+    secrets::start(facts, services, actors.record.clone(), root, pause, restarts);
+    statements::start(facts, (actors.record.clone(), owner), root, finalizer.clone(), pause, restarts)
 }
 
 /// Keeps the operating system new, and tells the others what this node has of it.
@@ -278,7 +289,7 @@ fn serve_gateway(actors: &Actors, uid: u32) {
         if facts.forwards_only(GATEWAY_SERVICE) {
             return orama_actors::wg::refuse_line("a worker's gateway cannot change the mesh");
         }
-        if let Some(answer) = orama_actors::secrets::answer_line(&facts, &line).await {
+        if let Some(answer) = secrets::answer_line(&facts, &line).await {
             return answer;
         }
         orama_actors::wg::answer_line(Arc::clone(&mesh), record.clone(), line).await

@@ -9,7 +9,7 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseActFuture, WrapFuture, fut,
 };
 use orama_protocol::agent::{ServiceStatus, UnlockStatus, WireguardStatus};
-use orama_volume::{DataVolume, EarlyState, Probe, ProbeError, SealedRecord};
+use orama_volume::{DataVolume, EarlyState, SealedRecord};
 
 pub use crate::compat::boot::{event, machine, press_power_button};
 use crate::custody::{CustodyActor, OPEN_LIMIT, UntilOpen};
@@ -20,13 +20,13 @@ use crate::lifecycle::machine::{Action, Event, Phase, RETRY, State, Verdict, ste
 pub use crate::lifecycle::{Denied, ShutDown};
 use crate::ports::{Console, Power};
 use crate::services::{ServicesActor, StartAll, StartEarly, StopAll};
-use crate::supervise::{Link, RestartBook};
+use crate::supervise::{Link, RestartBook, until_answered};
 use crate::unlock::UnlockActor;
 use crate::wg::{GetWireguard, WgActor};
 
 pub(crate) mod execute;
 
-use execute::{until_answered, withdraw_shares};
+use execute::withdraw_shares;
 
 /// How long services and volume get to stop before the node goes down all the same. Services have their own grace
 /// time (10 s by default) in at most a few groups.
@@ -60,9 +60,8 @@ pub struct Enrolled {
     pub sealed: Arc<SealedRecord>,
 }
 
-/// Leaves the cluster for good: the header is marked, everything stopped, key slots and header erased, and the node boots
-/// blank. Answered when the mark is on the disk, from then on nothing keeps the node, not even a power cut; and the guardians
-/// have deleted its shares, or had their time: whoever gave the order takes the node out of WireGuard then.
+/// Marks the header, stops everything, erases key slots and header, and reboots blank. Answered once the mark is durable
+/// and the guardians have deleted its shares or timed out: the gateway then removes the node from WireGuard.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), LeaveRefused>")]
 pub struct Leave {
@@ -94,10 +93,6 @@ pub struct NodeStatus {
     pub services: BTreeMap<String, ServiceStatus>,
     pub actor_restarts: BTreeMap<String, u32>,
 }
-
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Probed(Result<Probe, ProbeError>);
 
 impl BootActor {
     pub fn new(
@@ -132,35 +127,28 @@ impl BootActor {
         self.console.line(&format!("phase {}: {reason}", phase.name()));
     }
 
+    fn deliver<A, M>(&self, to: &Link<A>, message: M, context: &mut Context<Self>)
+    where
+        A: Actor<Context = Context<A>> + Handler<M>,
+        M: Message<Result = ()> + Clone + Send + 'static,
+    {
+        let to = to.clone();
+        context.spawn(async move { until_answered(|| to.ask(message.clone())).await }.into_actor(self));
+    }
+
     fn execute(&mut self, action: Action, context: &mut Context<Self>) {
         match action {
             Action::Probe => self.probe(context),
             Action::Retry => {
                 context.notify_later(BootEvent(Event::RetryDue), RETRY);
             }
-            Action::OpenEnrollment => {
-                let enroll = self.links.enroll.clone();
-                let open = async move { until_answered(|| enroll.ask(OpenEnrollment)).await };
-                context.spawn(open.into_actor(self));
-            }
+            Action::OpenEnrollment => self.deliver(&self.links.enroll, OpenEnrollment, context),
             Action::BringUpMesh => self.bring_up_mesh(context),
-            Action::StartEarly => {
-                let services = self.links.services.clone();
-                let start = async move { until_answered(|| services.ask(StartEarly)).await };
-                context.spawn(start.into_actor(self));
-            }
-            Action::StopEarly { why } => {
-                let services = self.links.services.clone();
-                let stop = async move { until_answered(|| services.ask(StopAll { why: why.clone() })).await };
-                context.spawn(stop.into_actor(self));
-            }
+            Action::StartEarly => self.deliver(&self.links.services, StartEarly, context),
+            Action::StopEarly { why } => self.deliver(&self.links.services, StopAll { why }, context),
             Action::Unlock => self.unlock(context),
             Action::Mount => self.mount(context),
-            Action::StartServices => {
-                let services = self.links.services.clone();
-                let start = async move { until_answered(|| services.ask(StartAll)).await };
-                context.spawn(start.into_actor(self));
-            }
+            Action::StartServices => self.deliver(&self.links.services, StartAll, context),
             Action::CloseDown => self.close_down(context),
             Action::Erase => self.erase(context),
             Action::Exit { exit, why } => self.exit(exit, &why),
@@ -188,15 +176,6 @@ impl Handler<BootEvent> for BootActor {
 
     fn handle(&mut self, BootEvent(event): BootEvent, context: &mut Self::Context) -> Self::Result {
         actix::MessageResult(self.apply(event, context))
-    }
-}
-
-impl Handler<Probed> for BootActor {
-    type Result = ();
-
-    fn handle(&mut self, Probed(result): Probed, context: &mut Self::Context) {
-        let event = self.probed(result);
-        self.apply(event, context);
     }
 }
 
@@ -259,17 +238,14 @@ impl Handler<GetStatus> for BootActor {
     type Result = ResponseActFuture<Self, NodeStatus>;
 
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
-        let wg = self.links.wg.clone();
         let links = self.links.clone();
-        let read = async move {
-            let identity = links.facts.node().identity;
-            let wireguard = match identity {
-                Some(_) => wg.ask(GetWireguard).await.ok().and_then(Result::ok),
+        Box::pin(fut::wrap_future(async move {
+            let wireguard = match links.facts.node().identity {
+                Some(_) => links.wg.ask(GetWireguard).await.ok().and_then(Result::ok),
                 None => None,
             };
             status(&links, wireguard)
-        };
-        Box::pin(read.into_actor(self).map(|status, _, _| status))
+        }))
     }
 }
 

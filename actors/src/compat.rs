@@ -1,6 +1,7 @@
 //! Items of earlier releases that have moved or been replaced. The module that had one re-exports it from here, so its
 //! path still works. Nothing else in this crate uses them.
 
+mod finalize;
 pub mod revisions;
 pub(crate) mod secrets;
 mod statements;

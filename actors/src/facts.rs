@@ -1,6 +1,6 @@
-//! What is known about the node outside of any actor, so that an actor which is made anew after a panic starts
-//! from what is true: phase, identity, API token, alarms, running children. Every value has one writer, named at
-//! its setter. Holds no secret but the digest of the API token and those in the settings.
+//! The view that actors publish to: phase, identity, API token, alarms, running children. It outlives them, so one that
+//! is rebuilt after a panic starts from it. Every value has one writer, named at its setter. Holds no secret but the
+//! digest of the API token and those in the settings.
 
 mod alarms;
 mod decided;
@@ -229,7 +229,7 @@ impl Facts {
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.listed, true));
     }
 
-    /// Written by the unlock actor: when the mounted volume was checked, and when it is closed.
+    /// Written by the unlock actor: once the volume is verified and loaded, and when it is closed.
     pub fn set_volume_ready(&self, ready: bool) {
         self.follow_volume(ready);
         self.0.node.send_modify(|node| node.volume_ready = ready);

@@ -11,10 +11,10 @@ use std::time::Duration;
 use orama_protocol::finalize::{Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
 use orama_volume::vault::VaultError;
 
-pub use self::machine::FinalizeError;
 use self::machine::Progress;
 use crate::describe;
 use crate::facts::Facts;
+pub use crate::ledger::messages::FinalizeError;
 use crate::ports::Slots;
 use crate::state_file::StateFile;
 use crate::supervise::lock;
@@ -50,16 +50,9 @@ struct Node {
 
 impl Finalizer {
     /// Once, before the volume is ready.
-    pub fn attach(&self, facts: &Facts, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
-        let volume_root = volume_root.into();
-        self.0.get_or_init(|| Node {
-            version: version.into(),
-            slots,
-            volume_root,
-            progress: Mutex::default(),
-        });
-        let this = self.clone();
-        facts.on_volume_ready(move |facts| this.load(facts));
+    pub fn set_up(&self, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
+        let (version, volume_root) = (version.into(), volume_root.into());
+        self.0.get_or_init(|| Node { version, slots, volume_root, progress: Mutex::default() });
     }
 
     pub(crate) fn load(&self, facts: &Facts) {

@@ -12,7 +12,6 @@ use super::*;
 use crate::custody::Record;
 use crate::facts::Identity;
 use crate::ports::{SlotFailure, StandbySlot};
-use crate::statements::{GetRelease, StatementsActor};
 
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -192,13 +191,12 @@ async fn the_owner_ends_the_soak_period_of_one_release_but_not_its_trial() {
 #[actix::test]
 async fn a_panic_on_the_boot_partition_is_an_error_and_spares_the_actor() {
     let machine = Machine::new(true);
-    let Boot(finalizer, facts) = machine.boot("2", false);
+    let (Boot(finalizer, _), facts) = (machine.boot("2", false), Facts::default());
     let disk = tempfile::tempdir().unwrap();
     let record = Record::new(Arc::new(orama_volume::DirectoryVolume::power_on(disk.path()).unwrap()), None);
-    let actor =
-        actix::Actor::start(StatementsActor::new(facts, (record, None), machine.0.path(), finalizer, WEEK));
+    crate::statements::start(&facts, (record, None), machine.0.path(), finalizer, WEEK, &Default::default());
     machine.1.panics.store(true, Relaxed);
-    assert!(matches!(actor.send(GetRelease).await, Ok(Err(FinalizeError::Slots(_)))));
+    assert!(matches!(facts.statements().release().await, Ok(Err(FinalizeError::Slots(_)))));
     machine.1.panics.store(false, Relaxed);
-    assert!(actor.send(GetRelease).await.unwrap().unwrap().can_roll_back);
+    assert!(facts.statements().release().await.unwrap().unwrap().can_roll_back);
 }

@@ -1,15 +1,14 @@
 //! A node's secrets in its volume. `credentials.json` holds all of them, so one rename switches epoch, token and
 //! services together. Until a node has that file, they are those of its enrollment: `cluster.secret` and `agent.token`.
 
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use orama_config::grant::{CREDENTIALS_LIMIT_BYTES, Credentials, Keyring};
-use orama_volume::vault::{AGENT_DIRECTORY, AgentToken, Vault, VaultError, read_bounded, write_atomically};
+use orama_volume::vault::{AgentToken, Vault, VaultError, write_atomically};
 use orama_wallet::SecretKey;
 use zeroize::Zeroizing;
 
-use crate::state_file::StateFile;
+use crate::state_file::{StateFile, damaged, path, read_if_present};
 
 const KEYRING: StateFile<Keyring> =
     StateFile { name: "credentials.json", limit_bytes: 3 * CREDENTIALS_LIMIT_BYTES, if_damaged: None };
@@ -24,7 +23,7 @@ pub fn credentials(volume_root: &Path) -> Result<Credentials, VaultError> {
 pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
     match KEYRING.read(volume_root)?.as_ref().and_then(|keyring| keyring.current.token()) {
         Some(token) => AgentToken::parse(Zeroizing::new(token.into()))
-            .ok_or_else(|| damaged(volume_root, KEYRING.name, "an agent token")),
+            .ok_or_else(|| damaged(&path(volume_root, KEYRING.name), "an agent token")),
         None => Vault::at(volume_root).agent_token(),
     }
 }
@@ -32,7 +31,8 @@ pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
 /// For the enrollment of a worker.
 pub fn provision(volume_root: &Path, credentials: &Credentials) -> Result<(), VaultError> {
     let current = Credentials::from_text(credentials.to_text().expose());
-    let current = current.map_err(|_| damaged(volume_root, KEYRING.name, "credentials of this size"))?;
+    let current =
+        current.map_err(|_| damaged(&path(volume_root, KEYRING.name), "credentials of this size"))?;
     save(volume_root, &Keyring { current, next: None })
 }
 
@@ -62,8 +62,8 @@ pub(crate) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
 /// The key that grants are sealed to; made at its first use.
 pub fn node_key(volume_root: &Path) -> Result<SecretKey, VaultError> {
     let file = path(volume_root, NODE_KEY);
-    let kept =
-        read(&file, 32)?.and_then(|bytes| SecretKey::from_bytes(bytes.as_slice().try_into().ok()?).ok());
+    let kept = read_if_present(&file, 32)?
+        .and_then(|bytes| SecretKey::from_bytes(bytes.as_slice().try_into().ok()?).ok());
     if let Some(key) = kept {
         return Ok(key);
     }
@@ -73,19 +73,4 @@ pub fn node_key(volume_root: &Path) -> Result<SecretKey, VaultError> {
     })?;
     write_atomically(&file, &*key.expose(), 0o600)?;
     Ok(key)
-}
-
-fn read(file: &Path, limit: usize) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
-    match read_bounded(file, limit) {
-        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some),
-    }
-}
-
-fn path(volume_root: &Path, name: &str) -> PathBuf {
-    volume_root.join(AGENT_DIRECTORY).join(name)
-}
-
-fn damaged(volume_root: &Path, name: &str, expected: &'static str) -> VaultError {
-    VaultError::Content { path: path(volume_root, name).display().to_string(), expected }
 }

@@ -1,20 +1,22 @@
-//! The owner's statements that this node has accepted, the latest of each kind, for everyone who reads them. They are
-//! loaded when the volume opens, before any service starts. From then on only the statements actor changes them.
+//! The owner's statements that this node has accepted, the latest of each kind, for everyone who reads them. The
+//! statements actor loads them before any service starts, and is their only writer.
 
+pub(crate) mod messages;
 pub(crate) mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use futures_util::future::BoxFuture;
 use orama_config::statement;
 use orama_protocol::statement::{Body, OwnerStatement};
 use orama_volume::vault::VaultError;
 use tokio::sync::watch;
 
+use self::messages::{AcceptError, Writer};
 use self::store::Stored;
 use crate::describe;
-use crate::opaque::Opaque;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted<B> {
@@ -46,16 +48,19 @@ impl Ledger {
     }
 }
 
-/// A handle; all clones see the same statements. Its methods that write are messages to the actor, and are beside it.
+/// A handle; all clones see the same statements. Its methods that write are `messages` to the actor.
 #[derive(Clone, Default)]
 pub struct Statements(pub(crate) Arc<Shared>);
+
+pub(crate) type KeepSuccessions = dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync;
 
 #[derive(Default)]
 pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
-    pub link: Opaque,
-    /// For `compat`.
-    pub closures: Opaque,
+    pub writer: OnceLock<Box<dyn Writer>>,
+    /// Only `compat` sets these two. Nobody sends its actor `Load`.
+    pub is_standalone: OnceLock<()>,
+    pub keep_successions: OnceLock<Box<KeepSuccessions>>,
     ledger: watch::Sender<Arc<Ledger>>,
     changes: watch::Sender<u64>,
 }

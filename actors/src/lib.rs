@@ -32,6 +32,7 @@ pub mod retire;
 pub mod roles;
 mod run;
 pub mod secrets;
+pub mod seed;
 pub mod service;
 pub mod services;
 pub mod settings;

@@ -1,5 +1,5 @@
-//! The node's phases, and the messages by which other actors change them. They lie below all actors, so that a sender
-//! need not import the BootActor that receives them.
+//! The node's phases, and the messages that drive them. They lie below all actors, so that a sender need not import the
+//! receiver.
 
 pub mod machine;
 
@@ -24,3 +24,9 @@ pub struct ShutDown {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Denied(pub String);
+
+/// The volume is open and verified: the receiver reads its state from it and publishes that. No service starts before
+/// the reply. It is repeated after a panic.
+#[derive(Clone, Copy, Debug, Message)]
+#[rtype(result = "()")]
+pub struct Load;

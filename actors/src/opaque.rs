@@ -1,5 +1,5 @@
-//! A place for a value whose type is defined in a higher module. The handles in `Facts` keep their actor's `Link` in one,
-//! so that they can send messages although `Facts` imports no actor.
+//! A place for a value whose type is defined in a higher module. `Facts::secrets` keeps its actor's `Link` in one: the
+//! replies name an error of `custody`, which `Facts` must not import.
 
 use std::any::Any;
 use std::sync::OnceLock;

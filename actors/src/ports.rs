@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use futures_util::future::LocalBoxFuture;
+use orama_config::Config;
 use orama_config::network::UplinkConfig;
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
@@ -21,6 +22,14 @@ pub trait Console: Send + Sync {
 pub trait Power: Send + Sync {
     fn reboot(&self, why: &str);
     fn power_off(&self, why: &str);
+}
+
+/// One file on the boot partition, which anyone with the disk can edit, and the release in the other slot.
+pub trait BootPartition: Send + Sync {
+    fn read(&self) -> Result<Option<Vec<u8>>, String>;
+    fn write(&self, bytes: &[u8]) -> Result<(), String>;
+    /// The verified `agent.toml` of the release in the other slot, if there is one.
+    fn previous_config(&self) -> Result<Option<Config>, String>;
 }
 
 /// The machine's own network, below the mesh.

@@ -1,11 +1,12 @@
 //! What the power button does. Providers press it before they resize, snapshot or restart a machine, so unlike the
 //! command `poweroff` it tells the guardians that the node will be back.
 
-use crate::boot::execute::{ANNOUNCE_TIMEOUT, until_answered};
+use crate::boot::execute::ANNOUNCE_TIMEOUT;
 use crate::custody::AnnounceReboot;
 use crate::lifecycle::ShutDown;
 use crate::lifecycle::machine::{Exit, Phase};
 use crate::registry::Registry;
+use crate::supervise::until_answered;
 
 /// Returns when the boot actor has taken the request. Provisioning is finished first.
 pub async fn press_power_button(registry: &Registry) {

@@ -30,7 +30,7 @@ pub use crate::keyring::{self as store, agent_token, credentials, provision};
 pub use crate::roles::of_service;
 use crate::services::ServicesActor;
 use crate::socket::line_of;
-use crate::supervise::{Link, Unavailable};
+use crate::supervise::{Link, RestartBook, Unavailable, in_turn, supervise_forever};
 use crate::{describe, roles};
 
 /// Vouches for the node's key to the holder of this X25519 key.
@@ -155,13 +155,13 @@ where
 }
 
 impl Secrets {
-    pub fn link(&self) -> &Link<SecretsActor> {
+    fn link(&self) -> &Link<SecretsActor> {
         self.0.link.get()
     }
 }
 
 #[derive(Clone)]
-pub struct SecretsActor {
+struct SecretsActor {
     facts: Facts,
     services: Link<ServicesActor>,
     record: Record,
@@ -178,25 +178,21 @@ struct Node<'a> {
     rotation: Option<&'a Rotation>,
 }
 
+/// Starts the actor. `pause` is the longest time between two checks of the keyring.
+pub fn start(
+    facts: &Facts,
+    services: &Link<ServicesActor>,
+    record: Record,
+    volume_root: &Path,
+    pause: Duration,
+    book: &RestartBook,
+) {
+    let volume_root = facts.secrets().0.volume_root.get_or_init(|| volume_root.into()).clone();
+    let actor = SecretsActor { facts: facts.clone(), services: services.clone(), record, volume_root, pause };
+    supervise_forever("secrets", facts.secrets().link(), book, move || actor.clone());
+}
+
 impl SecretsActor {
-    /// `pause` is the longest time between two checks of the keyring.
-    pub fn new(
-        facts: Facts,
-        services: Link<ServicesActor>,
-        record: Record,
-        volume_root: &Path,
-        pause: Duration,
-    ) -> Self {
-        facts.secrets().0.volume_root.get_or_init(|| volume_root.into());
-        Self { facts, services, record, volume_root: volume_root.into(), pause }
-    }
-
-    /// The actor takes no other message until `work` has ended, even if the sender is gone.
-    fn in_turn<T: 'static>(&self, work: impl AsyncFnOnce(Self) -> T + 'static) -> AtomicResponse<Self, T> {
-        let this = self.clone();
-        AtomicResponse::new(Box::pin(wrap_future(async move { work(this).await })))
-    }
-
     /// `work` also returns whether it changed the keyring, which is then stored and put to use. A panic here is only an
     /// error, or a peer could exhaust the actor's restarts.
     async fn with_keyring<T: Send + 'static>(
@@ -271,7 +267,7 @@ impl Handler<Apply> for SecretsActor {
     type Result = AtomicResponse<Self, Result<GrantRequest, SecretsError>>;
 
     fn handle(&mut self, Apply(reader): Apply, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let shared = this.agree(reader).await?;
             let request = this.with_keyring(move |keyring, node| {
                 let key = store::node_key(node.volume_root)?.public_key();
@@ -286,7 +282,7 @@ impl Handler<Issue> for SecretsActor {
     type Result = AtomicResponse<Self, Result<Grant, SecretsError>>;
 
     fn handle(&mut self, Issue(request): Issue, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let peer = key_of(&this.facts, &request.node_id)?;
             let shared = this.agree(peer).await?;
             let grant = this.with_keyring(move |keyring, Node { facts, rotation, .. }| {
@@ -309,7 +305,7 @@ impl Handler<Take> for SecretsActor {
     type Result = AtomicResponse<Self, Result<bool, SecretsError>>;
 
     fn handle(&mut self, Take { grant, peer }: Take, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let taken = this.with_keyring(move |keyring, node| {
                 let is_changed =
                     keyring.accept(&grant, node.id, &store::node_key(node.volume_root)?, node.rotation)?;
@@ -327,7 +323,7 @@ impl Handler<Commit> for SecretsActor {
     type Result = AtomicResponse<Self, Result<(), SecretsError>>;
 
     fn handle(&mut self, Commit(epoch): Commit, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let switched = this.with_keyring(move |keyring, node| {
                 let is_switched = keyring.commit(node.rotation.filter(|rotation| rotation.epoch == epoch));
                 match keyring.current.epoch() {
@@ -345,7 +341,7 @@ impl Handler<Settle> for SecretsActor {
     type Result = AtomicResponse<Self, Result<Need, SecretsError>>;
 
     fn handle(&mut self, _: Settle, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async |this| {
+        in_turn(self, async |this| {
             let read = this.with_keyring(|keyring, Node { facts, volume_root, id, rotation }| {
                 store::tidy(volume_root)?;
                 let tokens = match keyring.current.token() {
@@ -367,7 +363,7 @@ impl Handler<GetClusterSecret> for SecretsActor {
     type Result = AtomicResponse<Self, Result<HeldSecret, SecretsError>>;
 
     fn handle(&mut self, _: GetClusterSecret, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async |Self { record, .. }| {
+        in_turn(self, async |Self { record, .. }| {
             let founder = record.door().await?.and_then(|door| door.authority().wallet());
             let cluster_secret = record.cluster_secret().await?.cluster_secret;
             Ok(HeldSecret { cluster_secret, founder: founder.map(|it| it.to_string()) })

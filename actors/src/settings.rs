@@ -23,8 +23,7 @@ use orama_protocol::peers::is_heard;
 use orama_protocol::profiles::ProfileChange;
 use tokio::sync::watch;
 
-pub use self::change::{Change, Changes, Run, Runs};
-pub(crate) use self::change::{Kind, Outcome};
+pub(crate) use self::change::{Change, Changes, Kind, Outcome, Run, Runs};
 pub use self::keeper::Keeper;
 use self::keeper::NetworkReport;
 use self::latest::Latest;
@@ -32,12 +31,12 @@ use self::machine::Machine;
 use self::placement::Release;
 pub use self::placement::Shipped;
 use self::profile::{Profile, ProfileReport};
-pub use self::store::BootPartition;
-use self::store::{KEPT_FILE, profile_file};
+use self::store::{Files, KEPT_FILE, profile_file};
 use crate::describe;
 use crate::facts::Facts;
+use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
-use crate::ports::{Console, Uplink};
+use crate::ports::{BootPartition, Console, Uplink};
 use crate::services::ServicesActor;
 use crate::supervise::{Link, lock};
 use crate::wg::{GetWireguard, WgActor};
@@ -76,18 +75,19 @@ pub struct Setup {
     /// The pause after a failed write.
     pub(crate) retry: Duration,
     pub(crate) changes: watch::Sender<Changes>,
-    runs: watch::Receiver<Runs>,
-    state: State,
+    pub(crate) runs: watch::Sender<Runs>,
+    pub(crate) state: State,
 }
 
 /// What outlives the actor.
 #[derive(Clone)]
-struct State {
+pub(crate) struct State {
     machine: Arc<Mutex<Machine>>,
     release: Arc<Release>,
+    files: Arc<Files>,
 }
 
-pub struct SettingsActor {
+pub(crate) struct SettingsActor {
     setup: Rc<Setup>,
     /// Whether a timer is set to write again, and one to place the services again.
     is_retrying: bool,
@@ -95,15 +95,15 @@ pub struct SettingsActor {
 }
 
 impl State {
-    fn load(&self, facts: &Facts) {
-        let (root, (latest, node_id)) = (&self.release.volume_root, inputs(facts));
+    pub fn load(&self, facts: &Facts) {
+        let (latest, node_id) = inputs(facts);
         self.step(|machine| {
             if let Some(keeper) = &mut machine.keeper {
-                keeper.load(store::read(root, KEPT_FILE));
+                keeper.load(self.files.load(KEPT_FILE));
                 facts.set_settings(keeper.resolve(&latest, &node_id));
             }
             for profile in &mut machine.profiles {
-                profile.load(store::read(root, &profile_file(profile.name())));
+                profile.load(self.files.load(&profile_file(profile.name())));
                 facts.set_active(profile.active.clone());
             }
         });
@@ -158,26 +158,23 @@ impl Network {
 }
 
 impl Setup {
-    /// Call it before the volume is ready. The stored settings then take effect at unlock, before any service starts.
-    pub fn attach(
+    /// The stored settings take effect with [`Load`].
+    pub fn new(
         facts: &Facts,
         services: &Link<ServicesActor>,
         keeper: Option<Keeper>,
         shipped: &[Shipped],
         volume_root: &Path,
-        runs: watch::Receiver<Runs>,
     ) -> Self {
-        let release = Arc::new(Release::new(shipped, volume_root));
+        let release = Release::new(shipped, volume_root);
         let profiles = shipped.iter().map(|shipped| {
             let profile = Profile::new(shipped.clone(), release.pinned[&shipped.policy.name].clone());
             facts.add_profile(Arc::clone(&shipped.release), profile.active.clone());
             profile
         });
         let machine = Arc::new(Mutex::new(Machine { keeper, profiles: profiles.collect() }));
-        let state = State { machine, release };
-        let loaded = state.clone();
-        facts.on_volume_ready(move |facts| loaded.load(facts));
-        let (facts, services, changes) = (facts.clone(), services.clone(), watch::Sender::default());
+        let state = State { machine, release: Arc::new(release), files: Arc::new(Files::new(volume_root)) };
+        let (facts, services, (changes, runs)) = (facts.clone(), services.clone(), Default::default());
         Self { facts, services, partition: None, network: None, retry: RETRY, changes, runs, state }
     }
 
@@ -208,9 +205,9 @@ impl Setup {
         NetworkReport { for_volume, for_partition, mut in_use }: NetworkReport,
     ) -> bool {
         let partition = self.partition.clone();
-        let written = self.write(move |root| {
+        let written = self.write(move |files| {
             let Some(partition) = partition else { return Ok(()) };
-            let in_volume = store::write(root, KEPT_FILE, &Some(for_volume));
+            let in_volume = files.write(KEPT_FILE, &Some(for_volume));
             store::write_partition(&*partition, &for_partition)?;
             in_volume.map_err(|why| format!("cannot store the settings: {why}"))
         });
@@ -231,7 +228,7 @@ impl Setup {
         ProfileReport { service, stored, sequence, change, detail }: ProfileReport,
     ) -> bool {
         let (file, alarm) = (profile_file(&service), format!("profile-{service}"));
-        let written = self.write(move |root| store::write(root, &file, &stored)).await;
+        let written = self.write(move |files| files.write(&file, &stored)).await;
         let failure = written.err().map(|why| format!("{why}, so a reboot would repeat the trial"));
         // A node that was stopped has nothing to add to the alarm of the one that reverted.
         let has_failed = matches!(change, ProfileChange::Reverted | ProfileChange::Refused);
@@ -249,10 +246,10 @@ impl Setup {
 
     async fn write(
         &self,
-        write: impl FnOnce(&Path) -> Result<(), String> + Send + 'static,
+        write: impl FnOnce(&Files) -> Result<(), String> + Send + 'static,
     ) -> Result<(), String> {
-        let root = self.state.release.volume_root.clone();
-        orama_runtime::blocking(move || write(&root)).await.map_err(|error| describe(&error))?
+        let files = Arc::clone(&self.state.files);
+        orama_runtime::blocking(move || write(&files)).await.map_err(|error| describe(&error))?
     }
 }
 
@@ -270,6 +267,14 @@ impl Actor for SettingsActor {
         context.add_message_stream(on_change(facts, facts.statements().changes(), Reconcile));
         context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
         context.spawn(Rc::clone(&self.setup).alternate_while_locked().into_actor(self));
+    }
+}
+
+impl Handler<Load> for SettingsActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Load, _: &mut Self::Context) {
+        self.setup.state.load(&self.setup.facts);
     }
 }
 

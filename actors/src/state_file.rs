@@ -2,31 +2,29 @@
 //! cannot be read is always an error: taken for a missing one, it would be overwritten.
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use zeroize::Zeroizing;
 
-pub(crate) struct StateFile<T> {
-    pub name: &'static str,
+pub(crate) struct StateFile<T, Name = &'static str> {
+    pub name: Name,
     pub limit_bytes: usize,
     /// What replaces content that cannot be parsed. `None`: that is an error.
     pub if_damaged: Option<fn() -> T>,
 }
 
-impl<T: Serialize + DeserializeOwned> StateFile<T> {
+impl<T: Serialize + DeserializeOwned, Name: AsRef<str>> StateFile<T, Name> {
     /// `None` if the open volume has no such file.
     pub fn read(&self, volume_root: &Path) -> Result<Option<T>, VaultError> {
-        let directory = volume_root.join(AGENT_DIRECTORY);
-        let path = directory.join(self.name);
+        let path = path(volume_root, self.name.as_ref());
         // Not the parser's message, which can quote a secret.
         let parsed = match read_bounded(&path, self.limit_bytes) {
             Ok(bytes) => serde_json::from_slice(&bytes).ok(),
             Err(VaultError::Content { .. }) => None,
-            Err(VaultError::Read { source, .. })
-                if source.kind() == ErrorKind::NotFound && directory.is_dir() =>
-            {
+            Err(error) if is_missing(&error) && volume_root.join(AGENT_DIRECTORY).is_dir() => {
                 return Ok(None);
             }
             Err(error) => return Err(error),
@@ -35,15 +33,32 @@ impl<T: Serialize + DeserializeOwned> StateFile<T> {
             tracing::warn!("{} is damaged", path.display());
             self.if_damaged.map(|replacement| replacement())
         });
-        value
-            .map(Some)
-            .ok_or_else(|| VaultError::Content { path: path.display().to_string(), expected: "valid state" })
+        value.map(Some).ok_or_else(|| damaged(&path, "valid state"))
     }
 
     pub fn write(&self, volume_root: &Path, value: &T) -> Result<(), VaultError> {
         let text = serde_json::to_vec(value).expect("plain data is JSON");
-        write_atomically(&volume_root.join(AGENT_DIRECTORY).join(self.name), &text, 0o600)
+        write_atomically(&path(volume_root, self.name.as_ref()), &text, 0o600)
     }
+}
+
+pub(crate) fn path(volume_root: &Path, name: &str) -> PathBuf {
+    volume_root.join(AGENT_DIRECTORY).join(name)
+}
+
+/// For a file that is not JSON, or that is also looked for while the volume is closed.
+pub(crate) fn read_if_present(path: &Path, limit: usize) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+    read_bounded(path, limit)
+        .map(Some)
+        .or_else(|error| if is_missing(&error) { Ok(None) } else { Err(error) })
+}
+
+pub(crate) fn damaged(path: &Path, expected: &'static str) -> VaultError {
+    VaultError::Content { path: path.display().to_string(), expected }
+}
+
+fn is_missing(error: &VaultError) -> bool {
+    matches!(error, VaultError::Read { source, .. } if source.kind() == ErrorKind::NotFound)
 }
 
 #[cfg(test)]

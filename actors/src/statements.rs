@@ -9,13 +9,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use actix::fut::wrap_future;
-use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler, Message};
+use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler};
 use futures_util::future::LocalBoxFuture;
 pub use orama_config::statement::Taken;
 use orama_config::statement::{Authority, Refusal};
-use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
-use orama_protocol::statement::{Body, NodeStatements, OwnerStatement};
-use orama_volume::vault::VaultError;
+use orama_protocol::finalize::NodeRelease;
+use orama_protocol::statement::NodeStatements;
 use orama_wallet::Address;
 pub use peers::ask_peers;
 pub(crate) use peers::for_peers;
@@ -25,98 +24,13 @@ use crate::describe;
 use crate::facts::Facts;
 use crate::finalize::{FinalizeError, Finalizer};
 use crate::ledger::Ledger;
+pub use crate::ledger::messages::AcceptError;
+use crate::ledger::messages::{Accept, DropSecrets, GetRelease, GetReport, MarkDone, ObeyFinalize, Writer};
 use crate::ledger::store::Stored;
 pub use crate::ledger::{Accepted, Statements};
+use crate::lifecycle::Load;
 use crate::ports::SlotFailure;
-use crate::supervise::{Link, Unavailable};
-
-#[derive(Message)]
-#[rtype(result = "Result<Taken, AcceptError>")]
-struct Accept(OwnerStatement);
-
-#[derive(Message)]
-#[rtype(result = "Result<(), AcceptError>")]
-struct MarkDone {
-    kind: &'static str,
-    sequence: u64,
-}
-
-#[derive(Message)]
-#[rtype(result = "Result<(), AcceptError>")]
-struct DropSecrets;
-
-#[derive(Message)]
-#[rtype(result = "Result<NodeStatements, AcceptError>")]
-struct GetReport {
-    full: bool,
-}
-
-/// `healthy` is left for the caller.
-#[derive(Message)]
-#[rtype(result = "Result<NodeRelease, FinalizeError>")]
-pub struct GetRelease;
-
-/// Repeating a command is harmless.
-#[derive(Message)]
-#[rtype(result = "Result<(), FinalizeError>")]
-pub struct ObeyFinalize(pub FinalizeCommand);
-
-#[derive(Debug, thiserror::Error)]
-pub enum AcceptError {
-    #[error("cannot accept the statement")]
-    Refused(#[from] Refusal),
-    #[error("cannot accept the statement: the volume is not open; unlock the node first")]
-    Locked,
-    #[error("cannot read who owns this node: {0}")]
-    Authority(String),
-    #[error("cannot store the statement")]
-    Store(#[from] VaultError),
-    #[error("cannot store the statement: a blocking call panicked")]
-    Panicked,
-    #[error("cannot record the new owner in the header: {0}")]
-    Header(String),
-}
-
-impl AcceptError {
-    /// For an HTTP response.
-    pub fn status(&self) -> u16 {
-        match self {
-            Self::Refused(refusal) => refusal.status(),
-            Self::Locked | Self::Authority(_) => 503,
-            Self::Store(_) | Self::Header(_) | Self::Panicked => 500,
-        }
-    }
-}
-
-impl Statements {
-    pub fn link(&self) -> &Link<StatementsActor> {
-        self.0.link.get()
-    }
-
-    /// Verifies and stores a statement that came with the agent token.
-    pub async fn accept(&self, statement: OwnerStatement) -> Result<Taken, AcceptError> {
-        self.link().ask(Accept(statement)).await.map_err(unavailable)?
-    }
-
-    /// Records durably that the statement was carried out. Does nothing if a later one has replaced it.
-    pub async fn mark_done<B: Body>(&self, sequence: u64) -> Result<(), AcceptError> {
-        self.link().ask(MarkDone { kind: B::KIND, sequence }).await.map_err(unavailable)?
-    }
-
-    /// After a demotion.
-    pub(crate) async fn drop_secrets(&self) -> Result<(), AcceptError> {
-        self.link().ask(DropSecrets).await.map_err(unavailable)?
-    }
-
-    /// What is held; `full` adds the statements with their secrets.
-    pub async fn report(&self, full: bool) -> Result<NodeStatements, AcceptError> {
-        self.link().ask(GetReport { full }).await.map_err(unavailable)?
-    }
-}
-
-fn unavailable(why: Unavailable) -> AcceptError {
-    if why == Unavailable::Closed { AcceptError::Panicked } else { AcceptError::Locked }
-}
+use crate::supervise::{Link, Outlet, RestartBook, in_turn, supervise_forever};
 
 /// Where the node records who owns it.
 pub(crate) trait Header {
@@ -152,38 +66,48 @@ impl Header for VolumeHeader {
 }
 
 #[derive(Clone)]
-pub struct StatementsActor {
-    pub(crate) statements: Statements,
-    pub(crate) header: Rc<dyn Header>,
-    pub(crate) facts: Facts,
-    pub(crate) finalizer: Finalizer,
-    pub(crate) ask_every: Duration,
+pub(crate) struct StatementsActor {
+    pub statements: Statements,
+    pub header: Rc<dyn Header>,
+    pub facts: Facts,
+    pub finalizer: Finalizer,
+    pub ask_every: Duration,
+}
+
+impl Writer for Link<StatementsActor> {}
+
+/// Starts the actor, which reads the volume on [`Load`]. `wallet` is the one that the image names.
+pub fn start(
+    facts: &Facts,
+    (record, wallet): (Record, Option<Address>),
+    volume_root: &Path,
+    finalizer: Finalizer,
+    ask_every: Duration,
+    book: &RestartBook,
+) -> Outlet<Load> {
+    let (statements, facts) = (facts.statements().clone(), facts.clone());
+    statements.0.volume_root.get_or_init(|| volume_root.into());
+    let header = Rc::new(VolumeHeader { record, facts: facts.clone(), wallet });
+    StatementsActor { statements, header, facts, finalizer, ask_every }.supervise(book)
 }
 
 impl StatementsActor {
-    /// Call it before the volume is ready. `wallet` is the one that the image names.
-    pub fn new(
-        facts: Facts,
-        (record, wallet): (Record, Option<Address>),
-        volume_root: &Path,
-        finalizer: Finalizer,
-        ask_every: Duration,
-    ) -> Self {
-        let statements = facts.statements().clone();
-        statements.0.volume_root.get_or_init(|| volume_root.into());
-        // After a panic.
-        if facts.node().volume_ready {
-            statements.load();
-            finalizer.load(&facts);
-        }
-        let header = Rc::new(VolumeHeader { record, facts: facts.clone(), wallet });
-        Self { statements, header, facts, finalizer, ask_every }
+    pub fn supervise(self, book: &RestartBook) -> Outlet<Load> {
+        let link = Link::<Self>::default();
+        self.statements.0.writer.get_or_init(|| Box::new(link.clone()));
+        supervise_forever("statements", &link, book, move || {
+            // After a panic, the disk may have more than was published.
+            if self.facts.node().volume_ready {
+                self.load();
+            }
+            self.clone()
+        });
+        (&link).into()
     }
 
-    /// The actor takes no other message until `work` has ended, even if the sender is gone.
-    fn in_turn<T: 'static>(&self, work: impl AsyncFnOnce(Self) -> T + 'static) -> AtomicResponse<Self, T> {
-        let this = self.clone();
-        AtomicResponse::new(Box::pin(wrap_future(async move { work(this).await })))
+    fn load(&self) {
+        self.statements.load();
+        self.finalizer.load(&self.facts);
     }
 
     async fn authority(&self) -> Result<Authority, AcceptError> {
@@ -211,7 +135,7 @@ impl StatementsActor {
         &self,
         work: impl FnOnce(&Finalizer, &Facts) -> Result<T, FinalizeError> + Send + 'static,
     ) -> AtomicResponse<Self, Result<T, FinalizeError>> {
-        self.in_turn(async move |Self { finalizer, facts, .. }| {
+        in_turn(self, async move |Self { finalizer, facts, .. }| {
             let done = orama_runtime::blocking(move || work(&finalizer, &facts)).await;
             done.unwrap_or_else(|error| Err(SlotFailure(describe(&error)).into()))
         })
@@ -229,11 +153,19 @@ impl Actor for StatementsActor {
     }
 }
 
+impl Handler<Load> for StatementsActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Load, _: &mut Self::Context) {
+        self.load();
+    }
+}
+
 impl Handler<Accept> for StatementsActor {
     type Result = AtomicResponse<Self, Result<Taken, AcceptError>>;
 
     fn handle(&mut self, Accept(statement): Accept, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let authority = this.authority().await?;
             // The header first: after a power cut between the two, the node obeys the new owner and asks again.
             if statement.kind == orama_wallet::owner::KIND {
@@ -254,7 +186,7 @@ impl Handler<MarkDone> for StatementsActor {
     type Result = AtomicResponse<Self, Result<(), AcceptError>>;
 
     fn handle(&mut self, MarkDone { kind, sequence }: MarkDone, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             this.write(move |it| Ok(((), machine::mark_done(it, kind, sequence)))).await
         })
     }
@@ -264,7 +196,7 @@ impl Handler<DropSecrets> for StatementsActor {
     type Result = AtomicResponse<Self, Result<(), AcceptError>>;
 
     fn handle(&mut self, _: DropSecrets, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async |this| this.write(|ledger| Ok(((), machine::drop_secrets(ledger)))).await)
+        in_turn(self, async |this| this.write(|ledger| Ok(((), machine::drop_secrets(ledger)))).await)
     }
 }
 
@@ -272,7 +204,7 @@ impl Handler<GetReport> for StatementsActor {
     type Result = AtomicResponse<Self, Result<NodeStatements, AcceptError>>;
 
     fn handle(&mut self, GetReport { full }: GetReport, _: &mut Self::Context) -> Self::Result {
-        self.in_turn(async move |this| {
+        in_turn(self, async move |this| {
             let authority = this.authority().await?;
             Ok(machine::report(&this.statements.ledger(), &authority, full))
         })

@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use actix::dev::ToEnvelope;
-use actix::{Actor, AsyncContext, Context, Handler, Message};
+use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler, Message};
 use futures_util::FutureExt as _;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use orama_runtime::{Ending, Policy, Task, Tasks};
 pub use orama_runtime::{GaveUp, Intensity, RESTART_PAUSE, install_panic_hook};
 
@@ -20,6 +19,9 @@ pub const INTENSITY: Intensity = Intensity { restarts: 5, within: Duration::from
 /// Mailbox bound of every actor. Messages come from the HTTP handlers (one worker, at most 64
 /// connections) and from a dozen siblings; 128 takes both without ever waiting.
 pub const MAILBOX: usize = 128;
+
+/// The pause before an actor that did not answer is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The one place where an actor's current address is kept; a stored `Addr` goes stale after a restart.
 pub struct Link<A: Actor>(Arc<Mutex<Option<actix::Addr<A>>>>);
@@ -58,7 +60,6 @@ impl<A: Actor<Context = Context<A>>> Link<A> {
         A: Handler<M>,
         M: Message + Send + 'static,
         M::Result: Send,
-        A::Context: ToEnvelope<A, M>,
     {
         let request = lock(&self.0).as_ref().map(|addr| addr.send(message));
         request.ok_or(Unavailable::Absent)?.await.map_err(|_| Unavailable::Closed)
@@ -70,7 +71,6 @@ impl<A: Actor<Context = Context<A>>> Link<A> {
         A: Handler<M>,
         M: Message + Send + 'static,
         M::Result: Send,
-        A::Context: ToEnvelope<A, M>,
     {
         // Never through a clone of the address: actix lets every new clone queue one message beyond the bound.
         let sent = lock(&self.0).as_ref().map(|addr| addr.try_send(message));
@@ -102,8 +102,8 @@ impl<M: Message> Outlet<M> {
     }
 }
 
-trait Takes<M: Message> {
-    fn ask(&self, message: M) -> LocalBoxFuture<'_, Result<M::Result, Unavailable>>;
+pub(crate) trait Takes<M: Message> {
+    fn ask(&self, message: M) -> BoxFuture<'_, Result<M::Result, Unavailable>>;
     fn tell(&self, message: M) -> Result<(), Unavailable>;
 }
 
@@ -112,9 +112,8 @@ where
     A: Actor<Context = Context<A>> + Handler<M>,
     M: Message + Send + 'static,
     M::Result: Send,
-    A::Context: ToEnvelope<A, M>,
 {
-    fn ask(&self, message: M) -> LocalBoxFuture<'_, Result<M::Result, Unavailable>> {
+    fn ask(&self, message: M) -> BoxFuture<'_, Result<M::Result, Unavailable>> {
         Box::pin(Link::ask(self, message))
     }
 
@@ -128,11 +127,32 @@ where
     A: Actor<Context = Context<A>> + Handler<M>,
     M: Message + Send + 'static,
     M::Result: Send,
-    A::Context: ToEnvelope<A, M>,
 {
     fn from(link: &Link<A>) -> Self {
         Self(Arc::new(link.clone()))
     }
+}
+
+/// Asks again after each panic. An actor that keeps failing is its supervisor's to report.
+pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> T
+where
+    F: Future<Output = Result<T, Unavailable>>,
+{
+    loop {
+        match ask().await {
+            Ok(answer) => return answer,
+            Err(_) => tokio::time::sleep(ASK_AGAIN).await,
+        }
+    }
+}
+
+/// The actor takes no other message until `work` has ended, even if the sender is gone.
+pub(crate) fn in_turn<A: Actor + Clone, T: 'static>(
+    actor: &A,
+    work: impl AsyncFnOnce(A) -> T + 'static,
+) -> AtomicResponse<A, T> {
+    let actor = actor.clone();
+    AtomicResponse::new(Box::pin(actix::fut::wrap_future(async move { work(actor).await })))
 }
 
 /// The supervised actors, for status.

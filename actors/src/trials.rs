@@ -22,12 +22,13 @@ pub use self::peers::{Answer, MeshPeers, Peers};
 pub use self::release::{BootEntry, Count, RELEASE_CHECK, ReleaseTrial};
 use self::turn::{Stage, Survey, is_stopped};
 use crate::facts::{Active, Facts};
+use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::services::{RestartServiceBecause, ServicesActor};
 use crate::settings::{
     self, Change, Changes, Kind, Network, Outcome, Reconcile, Run, Runs, SettingsActor, on_change,
 };
-use crate::supervise::{Link, RESTART_PAUSE};
+use crate::supervise::{Link, Outlet, RestartBook, supervise_forever, until_answered};
 
 /// A node whose peers do not answer on a new network by then goes back to the old one.
 pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
@@ -40,7 +41,7 @@ pub const PROFILE_TRIAL: Duration = Duration::from_secs(60);
 struct ChangesUpdated;
 
 /// What each generation of the actor starts from.
-pub struct Setup<P> {
+pub(crate) struct Setup<P> {
     facts: Facts,
     services: Link<ServicesActor>,
     settings: Link<SettingsActor>,
@@ -48,20 +49,36 @@ pub struct Setup<P> {
     network: Option<Network>,
     profile_limit: Duration,
     /// If the running release is on trial.
-    pub release: Option<ReleaseTrial>,
+    release: Option<ReleaseTrial>,
     changes: watch::Receiver<Changes>,
     runs: watch::Sender<Runs>,
 }
 
-pub struct TrialsActor<P> {
+pub(crate) struct TrialsActor<P> {
     setup: Rc<Setup<P>>,
     /// Each with a number of its own, by which an event for a cancelled one is dropped.
     machines: BTreeMap<Trial, (u64, Machine)>,
     started: u64,
 }
 
+/// Starts the settings actor, which reads the volume on [`Load`], and the trials actor for its changes.
+/// `profile_limit` is [`PROFILE_TRIAL`] on a real node.
+pub fn start<P: Peers + 'static>(
+    settings: settings::Setup,
+    peers: P,
+    profile_limit: Duration,
+    release: Option<ReleaseTrial>,
+    book: &RestartBook,
+) -> Outlet<Load> {
+    let trials = Rc::new(Setup::new(&settings, peers, profile_limit, release));
+    let (settings, link) = (Rc::new(settings), trials.settings.clone());
+    supervise_forever("settings", &link, book, move || SettingsActor::new(Rc::clone(&settings)));
+    supervise_forever("trials", &Link::default(), book, move || TrialsActor::new(Rc::clone(&trials)));
+    (&link).into()
+}
+
 impl<P: Peers + 'static> TrialsActor<P> {
-    pub fn new(setup: Rc<Setup<P>>) -> Self {
+    fn new(setup: Rc<Setup<P>>) -> Self {
         Self { setup, machines: BTreeMap::new(), started: 0 }
     }
 
@@ -118,11 +135,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
                 }
                 record(Some(outcome));
                 // The turn is held until the outcome is reported. The settings actor may be restarting.
-                let reported = async move {
-                    while setup.settings.ask(Reconcile).await.is_err() {
-                        sleep(RESTART_PAUSE).await;
-                    }
-                };
+                let reported = async move { until_answered(|| setup.settings.ask(Reconcile)).await };
                 context.spawn(reported.into_actor(self).map(move |(), actor, context| {
                     actor.setup.runs.send_modify(|runs| drop(runs.remove(&trial)));
                     actor.setup.facts.edit_turns(|turns| drop(turns.remove(&trial)));
@@ -161,17 +174,10 @@ impl<P: Peers + 'static> TrialsActor<P> {
 }
 
 impl<P: Peers> Setup<P> {
-    /// For the changes of that settings actor. `profile_limit` is [`PROFILE_TRIAL`] on a real node.
-    pub fn new(
-        of: &settings::Setup,
-        settings: Link<SettingsActor>,
-        runs: watch::Sender<Runs>,
-        peers: P,
-        profile_limit: Duration,
-    ) -> Self {
+    fn new(of: &settings::Setup, peers: P, profile_limit: Duration, release: Option<ReleaseTrial>) -> Self {
         let (facts, services, network) = (of.facts.clone(), of.services.clone(), of.network.clone());
-        let changes = of.changes.subscribe();
-        Self { facts, services, settings, peers, network, profile_limit, release: None, changes, runs }
+        let (settings, changes, runs) = (Link::default(), of.changes.subscribe(), of.runs.clone());
+        Self { facts, services, settings, peers, network, profile_limit, release, changes, runs }
     }
 
     /// `None`: this node cannot run such a trial.

@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use actix::{Actor, ActorFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture};
+use actix::{
+    Actor, ActorFutureExt, ActorTryFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture,
+};
 use orama_volume::vault::{AgentToken, Vault, VaultError};
 use orama_volume::{
     CloseError, DataVolume, EarlyState, MacKey, MacMismatch, MountError, ProbeError, SealedRecord,
@@ -13,15 +15,17 @@ use orama_wallet::Address;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::facts::{ApiToken, Facts, Identity, Scope};
-use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine::Event;
+use crate::lifecycle::{BootEvent, Load};
 use crate::ports::Console;
+use crate::seed::Ownership;
 use crate::supervise::{Link, Outlet};
 use crate::wg::{Limits, WgActor};
 
 mod challenges;
 mod comeback;
 mod gather;
+mod loading;
 mod machine;
 mod owner;
 mod provision;
@@ -53,6 +57,10 @@ pub struct UnlockActor {
     recovered: Option<owner::Kept>,
     /// One opening at a time: the owner may bring the key while enough guardians answer.
     opening: Arc<Mutex<()>>,
+    ownership: Option<Arc<Ownership>>,
+    readers: Vec<Outlet<Load>>,
+    /// `Close` came after the last `Mount` or `Provision`, which may still be under way.
+    is_closed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +78,8 @@ pub struct Unlock {
     pub state: Arc<EarlyState>,
 }
 
-/// Mounts the open volume, checks the header's record against the key inside, and takes the API token from it.
+/// Mounts the open volume, checks the header's record against the key inside, takes the API token from it, and
+/// has its state loaded.
 #[derive(Clone, Message)]
 #[rtype(result = "Result<(), MountProblem>")]
 pub struct Mount {
@@ -124,8 +133,19 @@ impl UnlockActor {
         console: Arc<dyn Console>,
         settings: UnlockSettings,
     ) -> Self {
-        let links = links.into();
-        Self { links, volume, console, settings, owner: None, recovered: None, opening: Arc::default() }
+        let (links, (owner, recovered, opening, ownership, readers)) = (links.into(), Default::default());
+        Self {
+            links,
+            volume,
+            console,
+            settings,
+            owner,
+            recovered,
+            opening,
+            ownership,
+            readers,
+            is_closed: false,
+        }
     }
 }
 
@@ -179,20 +199,19 @@ impl Handler<Mount> for UnlockActor {
     fn handle(&mut self, Mount { sealed }: Mount, _: &mut Self::Context) -> Self::Result {
         let volume = Arc::clone(&self.volume);
         let recovered = self.recovered.take();
+        self.is_closed = false;
         let mounted = orama_runtime::blocking(move || {
             let mounted = mount(&*volume, &sealed, recovered.as_ref());
             (mounted, recovered)
         });
-        Box::pin(mounted.into_actor(self).map(|result, actor, _| {
+        let verified = mounted.into_actor(self).map(|result, actor, _| {
             let (result, recovered) = result.unwrap_or((Err(MountProblem::Panicked), None));
             let (token, genuine) = result.inspect_err(|_| actor.recovered = recovered)?;
-            // Also when the header was edited: this token is the volume's own, and somebody must be able to ask
-            // the node why it stands still.
+            // Also if the header was edited: this token is the volume's own, and the operator needs it to ask why.
             actor.take_token(&token);
-            genuine?;
-            actor.links.facts.set_volume_ready(true);
-            Ok(())
-        }))
+            genuine
+        });
+        Box::pin(verified.and_then(|(), actor, _| actor.load().map(|(), _, _| Ok(()))))
     }
 }
 
@@ -206,22 +225,23 @@ impl Handler<Provision> for UnlockActor {
         let identity = Identity { node_id, wg_ip, first: setup.first };
         links.facts.set_wireguard_key(setup.private_key.public());
         let successions = setup.successions.clone();
+        self.is_closed = false;
         let work = async move {
             let (token, limits) = provision::provision(&volume, &*console, settings, setup, progress).await?;
             // The node is enrolled either way, and a failure raises an alarm.
             let _ = limits.enforce(&links.wg, &links.facts).await;
             Ok::<_, ProvisionError>(token)
         };
-        Box::pin(work.into_actor(self).map(|result, actor, _| {
-            let token = result?;
+        Box::pin(work.into_actor(self).and_then(|token, actor, _| {
             actor.links.facts.set_successions(successions);
             actor.links.facts.set_identity(identity);
             actor.take_token(&token);
             actor.links.facts.set_enrolled_now();
-            actor.links.facts.set_volume_ready(true);
-            // Said from here and not by whoever asked: the node is enrolled now even if the asker is gone.
-            let _ = actor.links.boot.tell(BootEvent(Event::Provisioned));
-            Ok(())
+            actor.load().map(|(), actor, _| {
+                // From here, because the node is enrolled even if the sender is gone.
+                let _ = actor.links.boot.tell(BootEvent(Event::Provisioned));
+                Ok(())
+            })
         }))
     }
 }
@@ -230,6 +250,7 @@ impl Handler<Close> for UnlockActor {
     type Result = ResponseActFuture<Self, Result<(), CloseProblem>>;
 
     fn handle(&mut self, _: Close, _: &mut Self::Context) -> Self::Result {
+        self.is_closed = true;
         self.links.facts.set_volume_ready(false);
         let volume = Arc::clone(&self.volume);
         let closed = orama_runtime::blocking(move || volume.unmount_and_close());

@@ -4,7 +4,7 @@
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::GetStatus;
 use orama_actors::describe;
-use orama_actors::statements::{GetRelease, ObeyFinalize, Taken};
+use orama_actors::statements::Taken;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
 use orama_protocol::statement::{OwnerStatement, STATEMENT_LIMIT_BYTES};
@@ -49,7 +49,7 @@ pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query
     report.profiles = facts.profiles_in_use();
     report.secrets = facts.secrets().status();
     let healthy = node.registry.boot.ask(GetStatus).await.is_ok_and(|status| status.healthy);
-    match facts.statements().link().ask(GetRelease).await {
+    match facts.statements().release().await {
         Ok(Ok(release)) => report.release = Some(NodeRelease { healthy, ..release }),
         Ok(Err(error)) => tracing::debug!("{}", describe(&error)),
         Err(_) => {}
@@ -58,7 +58,7 @@ pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query
 }
 
 pub async fn finalize(node: web::Data<Node>, command: web::Json<FinalizeCommand>) -> HttpResponse {
-    match node.registry.facts.statements().link().ask(ObeyFinalize(command.into_inner())).await {
+    match node.registry.facts.statements().finalize(command.into_inner()).await {
         Ok(Ok(())) => done("done"),
         Ok(Err(error)) => refuse(error.status(), describe(&error)),
         Err(why) => refuse(503, format!("cannot finalize the release: {why}; see the agent's log")),

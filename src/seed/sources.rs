@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use orama_actors::describe;
 use orama_actors::ports::Console;
+use orama_actors::seed::Seeds;
 use orama_config::network::UplinkConfig;
 use orama_config::seed::{FILE, LIMIT_BYTES, Seed};
 use orama_slots::drive::Drive;
@@ -38,15 +39,6 @@ const KINDS: [Kind; 2] = [
     },
 ];
 
-/// What is absent or unusable is empty.
-#[derive(Default)]
-pub struct Seeds {
-    pub(super) flashed: Seed,
-    pub(super) user_data: Seed,
-    /// The provider's static network.
-    pub(super) provided: Option<UplinkConfig>,
-}
-
 type Content = Result<Option<Vec<u8>>, String>;
 
 /// The files of a config drive.
@@ -68,30 +60,28 @@ pub fn block_devices() -> Vec<PathBuf> {
     devices
 }
 
-impl Seeds {
-    /// Of several config drives, the first NoCloud one counts, else the first of OpenStack.
-    pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) -> Self {
-        let mut seeds = Self::default();
-        if let Some(esp) = esp {
-            let name = format!("{FILE} on the boot partition");
-            seeds.flashed = usable(&name, flashed(esp), Seed::parse, console);
-        }
-        if devices.is_empty() {
-            return seeds;
-        }
-        let (sender, receiver) = mpsc::channel();
-        let searching = orama_runtime::thread("config-drive", move || drop(sender.send(search(&devices))));
-        match searching.ok().and_then(|_| receiver.recv_timeout(SEARCH_LIMIT).ok()) {
-            Some(Some(Found { kind, device, user_data, network })) => {
-                let name = |file| format!("{file} on {} ({})", device.display(), kind.label);
-                seeds.user_data = usable(&name(kind.user_data), user_data, parse_user_data, console);
-                seeds.provided = usable(&name(kind.network), network, kind.parse, console);
-            }
-            Some(None) => {}
-            None => console.line("seed: cannot look for a config drive: a disk does not answer"),
-        }
-        seeds
+/// Of several config drives, the first NoCloud one counts, else the first of OpenStack.
+pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) -> Seeds {
+    let mut seeds = Seeds::default();
+    if let Some(esp) = esp {
+        let name = format!("{FILE} on the boot partition");
+        seeds.flashed = usable(&name, flashed(esp), Seed::parse, console);
     }
+    if devices.is_empty() {
+        return seeds;
+    }
+    let (sender, receiver) = mpsc::channel();
+    let searching = orama_runtime::thread("config-drive", move || drop(sender.send(search(&devices))));
+    match searching.ok().and_then(|_| receiver.recv_timeout(SEARCH_LIMIT).ok()) {
+        Some(Some(Found { kind, device, user_data, network })) => {
+            let name = |file| format!("{file} on {} ({})", device.display(), kind.label);
+            seeds.user_data = usable(&name(kind.user_data), user_data, parse_user_data, console);
+            seeds.provided = usable(&name(kind.network), network, kind.parse, console);
+        }
+        Some(None) => {}
+        None => console.line("seed: cannot look for a config drive: a disk does not answer"),
+    }
+    seeds
 }
 
 fn flashed(esp: &Path) -> Content {

@@ -1,20 +1,31 @@
 //! Boots of one machine, with a real FAT boot partition and config drives made by cloud-localds and genisoimage.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
+use orama_actors::facts::Facts;
+use orama_actors::ports::{Console, Power};
+use orama_actors::seed::Ownership;
+use orama_config::Config;
+use orama_config::network::{Mode, UplinkConfig};
 use orama_protocol::claim::{CLAIM_PATH, Claim, parse_code};
+use orama_slots::Slot;
+use orama_slots::disk::BootDisk;
 use orama_slots::kept;
 use orama_testing::releases::PREVIOUS;
+use orama_volume::vault::AGENT_DIRECTORY;
 use tokio::sync::watch;
 
 use super::*;
+use crate::settings::Esp;
 use crate::test_disk::put_previous_release;
 
+const RECORD: &str = "trust";
+const VOLUME_FILE: &str = "trust.json";
 const ALICE: &str = "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A";
 const BOB: &str = "0x1563915e194D8CfBA1943570603F7606A3115508";
 const NETWORK: &str = "version: 2\nethernets:\n  eth0:\n    addresses: [203.0.113.7/24]\n";
@@ -120,27 +131,34 @@ impl Machine {
     }
 
     /// Until the volume is open; the first such boot enrolls the node. A release is known by its `agent.toml`.
-    async fn boot_with(&self, agent_toml: &str, said: &Said) -> Boot {
+    async fn boot_with(&self, agent_toml: &str, said: &Arc<Said>) -> Boot {
         let mut config = orama_config::parse(Path::new("agent.toml"), agent_toml).unwrap();
         let devices = ["absent", "esp", "drive"].map(|name| self.at(name)).into();
-        let seeds = Seeds::read(Some(&self.disk.esp), devices, said);
+        let seeds = read(Some(&self.disk.esp), devices, &**said);
         let network = seeds.configure(&mut config);
         let is_new = !std::mem::replace(&mut *self.is_enrolled.lock().unwrap(), true);
-        let mut ownership = Ownership::of_image(&config, &self.disk, (Slot::B, agent_toml));
-        ownership.settle(seeds, || is_new, &mut config, (Ipv4Addr::LOCALHOST, 0).into(), said).await.unwrap();
-        if let Err(why) = ownership.verify(&self.at(AGENT_DIRECTORY).join(VOLUME_FILE), said) {
-            said.line(&format!("ALARM {why}"));
+        let [_, record] = Esp::of(&self.disk, (Slot::B, agent_toml), &(said.clone() as _));
+        let mut ownership = Ownership::of_image(&config, agent_toml, record, said.clone());
+        let claim = claim::wait((Ipv4Addr::LOCALHOST, 0).into(), &**said);
+        ownership.settle(seeds, || is_new, &mut config, claim, &**said).await.unwrap();
+        let facts = Facts::default();
+        let may_run = ownership.verify(self.folder.path(), &facts);
+        let is_ending = ["REBOOT", "POWER OFF"].iter().any(|end| said.0.borrow().contains(end));
+        assert!(!(may_run && is_ending), "a node that goes down starts nothing");
+        if !may_run {
+            said.line("HELD");
         }
+        facts.alarms().iter().for_each(|alarm| said.line(&format!("ALARM {}", alarm.text)));
         Boot { config, network, said: said.0.borrow().clone() }
     }
 
     fn boot(&self, agent_toml: &str) -> Boot {
-        actix_rt::System::new().block_on(self.boot_with(agent_toml, &Said::default()))
+        actix_rt::System::new().block_on(self.boot_with(agent_toml, &Arc::default()))
     }
 
     fn forge_record(&self, wallet: &str) {
-        let trusted = Trusted { owner: Some(wallet.parse().unwrap()), signers: None };
-        kept::write_named(&self.esp(), RECORD, &json(&Record::default().with("", trusted))).unwrap();
+        let record = serde_json::json!({ "releases": [["", { "owner": wallet, "signers": null }]] });
+        kept::write_named(&self.esp(), RECORD, record.to_string().as_bytes()).unwrap();
     }
 
     fn fill_esp(&self) {
@@ -275,6 +293,25 @@ fn the_volume_corrects_an_edited_boot_partition_without_a_boot_loop() {
 }
 
 #[test]
+fn an_unreadable_record_in_the_volume_is_not_replaced_by_the_boot_partitions() {
+    let machine = Machine::flashed(&owner(ALICE));
+    machine.boot("");
+    let (file, aside) = (machine.at(AGENT_DIRECTORY).join(VOLUME_FILE), machine.at("aside"));
+    // A link is not followed, so it stands in for a read error.
+    fs::rename(&file, &aside).unwrap();
+    std::os::unix::fs::symlink(&aside, &file).unwrap();
+    machine.forge_record(BOB);
+    let said = machine.boot("").said;
+    assert!(file.is_symlink() && said.contains("ALARM") && said.contains("HELD"), "{said}");
+    let said = machine.boot(&owner(ALICE)).said;
+    assert!(file.is_symlink() && said.contains("ALARM") && !said.contains("HELD"), "{said}");
+
+    fs::rename(&aside, &file).unwrap();
+    assert!(machine.boot("").said.contains("REBOOT"));
+    assert_eq!(machine.boot("").trusts(), [ALICE, ALICE]);
+}
+
+#[test]
 fn a_full_boot_partition_raises_an_alarm_and_keeps_the_owner() {
     let machine = Machine::flashed(&owner(ALICE));
     machine.boot("# 1");
@@ -294,7 +331,7 @@ fn status_of(port: u16, request: &str, body: &str) -> u16 {
 
 #[test]
 fn a_node_without_an_owner_takes_one_only_against_its_console_code() {
-    let (machine, said) = (Machine::flashed("[owner]\nwallet = 'mistyped'\n"), Said::default());
+    let (machine, said) = (Machine::flashed("[owner]\nwallet = 'mistyped'\n"), Arc::<Said>::default());
     let operator = async {
         let shown = said.0.subscribe().wait_for(|all| all.contains("console code")).await.unwrap().clone();
         let port = shown.split_once("(port ").unwrap().1.split_once(')').unwrap().0.parse().unwrap();

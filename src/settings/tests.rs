@@ -24,7 +24,7 @@ fn settings_come_from_a_verified_previous_slot_only_and_then_from_a_real_boot_pa
     run("mkfs.vfat", &["-F", "32", "-s", "1", disk.esp.to_str().unwrap()]);
     run("mmd", &["-i", disk.esp.to_str().unwrap(), "::EFI", "::EFI/Linux"]);
     put_previous_release(folder.path(), &format!("{OWNER}[network]\ninterface = 'previous0'\n"));
-    let esp = Esp::of(&disk, (Slot::B, "running"), &(Arc::new(Quiet) as Arc<dyn Console>));
+    let [esp, _] = Esp::of(&disk, (Slot::B, "running"), &(Arc::new(Quiet) as Arc<dyn Console>));
     let boot = || {
         let (mut config, facts): (Config, _) = (toml::from_str(OWNER).unwrap(), Facts::default());
         Keeper::boot(Some(&*esp), &mut config, None, &facts, &Quiet);

@@ -10,15 +10,17 @@ use orama_actors::custody::{CustodyActor, CustodySettings, Record};
 use orama_actors::enroll::preflight::Survey;
 use orama_actors::enroll::{EnrollActor, EnrollSettings};
 use orama_actors::held::HeldShares;
+use orama_actors::lifecycle::Load;
 use orama_actors::logs::Logs;
 use orama_actors::ports::{Console, Launcher, Mesh, Power};
 use orama_actors::registry::Registry;
 use orama_actors::retire::Retirement;
+use orama_actors::seed::Ownership;
 use orama_actors::service::departures::{self, CommonServices};
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::services::{RestartServiceBecause, Roster, ServicesActor, supervise_services};
 use orama_actors::socket::AgentSocket;
-use orama_actors::supervise::{GaveUp, INTENSITY, Link, supervise};
+use orama_actors::supervise::{GaveUp, INTENSITY, Link, Outlet, supervise};
 use orama_actors::unlock::{UnlockActor, UnlockSettings};
 use orama_actors::wg::WgActor;
 use orama_policy::Policy;
@@ -161,12 +163,20 @@ impl Actors {
 
     /// Those that do the work of enrollment, mesh and volume.
     pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
-        self.start_workers_with(enroll, None, network, guardian_port, Timings::standard());
+        self.start_workers_with(
+            enroll,
+            Default::default(),
+            None,
+            network,
+            guardian_port,
+            Timings::standard(),
+        );
     }
 
     pub(super) fn start_workers_with(
         &self,
         enroll: EnrollSettings,
+        (ownership, readers): (Option<Arc<Ownership>>, Vec<Outlet<Load>>),
         survey: Option<Survey>,
         network: Ipv4Net,
         guardian_port: u16,
@@ -177,6 +187,7 @@ impl Actors {
         let settings = UnlockSettings { guardian_port, owner: enroll.owner };
         self.start("unlock", &registry.unlock, move |it| {
             UnlockActor::new(it.registry, it.volume, it.console, settings)
+                .loading(ownership.clone(), readers.clone())
         });
         let settings = CustodySettings {
             guardian_port,

@@ -3,9 +3,11 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use orama_actors::settings::{self, BootPartition, Keeper, Network, SettingsActor, Shipped};
-use orama_actors::supervise::{Link, supervise_forever};
-use orama_actors::trials::{self, MeshPeers, ReleaseTrial, TrialsActor};
+use orama_actors::lifecycle::Load;
+use orama_actors::ports::BootPartition;
+use orama_actors::settings::{self, Keeper, Network, Shipped};
+use orama_actors::supervise::Outlet;
+use orama_actors::trials::{self, MeshPeers, ReleaseTrial};
 use orama_config::Config;
 use orama_config::network::Mode;
 use orama_uplink::Uplink;
@@ -17,7 +19,6 @@ use crate::timings::Timings;
 use crate::trial::CountedEntry;
 
 impl Actors {
-    /// Before the volume is ready, so that the settings are in effect before any service starts.
     pub(super) fn start_settings(
         &self,
         (keeper, partition): (Keeper, Option<Arc<dyn BootPartition>>),
@@ -25,31 +26,15 @@ impl Actors {
         uplink: Option<Uplink>,
         release: Option<ReleaseTrial>,
         timings: Timings,
-    ) {
-        let (registry, runs, link) = (&self.registry, tokio::sync::watch::Sender::default(), Link::default());
-        let (facts, root) = (&registry.facts, self.volume.root());
+    ) -> Outlet<Load> {
+        let (registry, facts, limit) = (&self.registry, &self.registry.facts, timings.network_trial);
         let mut settings =
-            settings::Setup::attach(facts, &registry.services, Some(keeper), shipped, root, runs.subscribe());
-        settings.partition = partition;
-        settings.network = uplink.map(|uplink| {
-            Network::new(
-                Rc::new(Interface(uplink)),
-                Arc::clone(&self.console),
-                registry.wg.clone(),
-                timings.network_trial,
-            )
-        });
-        let mut trials = trials::Setup::new(
-            &settings,
-            link.clone(),
-            runs,
-            MeshPeers(facts.clone()),
-            timings.profile_trial,
-        );
-        trials.release = release;
-        let (settings, trials, book) = (Rc::new(settings), Rc::new(trials), &registry.restarts);
-        supervise_forever("settings", &link, book, move || SettingsActor::new(Rc::clone(&settings)));
-        supervise_forever("trials", &Link::default(), book, move || TrialsActor::new(Rc::clone(&trials)));
+            settings::Setup::new(facts, &registry.services, Some(keeper), shipped, self.volume.root());
+        let network = |uplink| {
+            Network::new(Rc::new(Interface(uplink)), self.console.clone(), registry.wg.clone(), limit)
+        };
+        (settings.partition, settings.network) = (partition, uplink.map(network));
+        trials::start(settings, MeshPeers(facts.clone()), timings.profile_trial, release, &registry.restarts)
     }
 
     /// `None` unless the running release is on trial.

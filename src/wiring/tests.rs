@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use orama_actors::facts::{ApiToken, Facts, Identity, Scope};
 use orama_actors::ports::{Child, Console, LaunchFailure, Launcher, Mesh, MeshFailure};
 use orama_actors::registry::Registry;
+use orama_actors::unlock::{Keeper, NodeSetup, Provision};
 use orama_config::Config;
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_policy::Policy;
@@ -312,4 +313,37 @@ async fn a_release_on_trial_reboots_when_its_settings_actor_keeps_failing() {
     };
     let end = tokio::select! { biased; end = machine.run() => Some(end), () = test => None };
     assert!(matches!(end, Some(End::Reboot)), "{end:?}");
+}
+
+#[actix::test]
+async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
+    let machine = Machine::new(5);
+    let test = async {
+        let tasks = machine.tasks().await;
+        let Registry { facts, unlock, .. } = machine.registry.get().unwrap();
+        let setup = NodeSetup {
+            node_id: "n".into(),
+            private_key: orama_mesh::PrivateKey::generate(),
+            address: std::net::Ipv4Addr::from(machine.address).into(),
+            listen_port: 51820,
+            peers: Vec::new(),
+            gateway_url: "none".into(),
+            agent_token: orama_volume::vault::AgentToken::generate().unwrap(),
+            cluster_secret: orama_protocol::Redacted::new("secret".into()),
+            keeper: Keeper::Wallet(orama_wallet::SecretKey::from_bytes(&[1; 32]).unwrap().public_key()),
+            first: Some(true),
+            cluster: None,
+            successions: None,
+            recovery: None,
+        };
+        // The settings actor is then down for most of a second, and the volume must wait for it.
+        let settings = tasks.iter().find(|task| task.name() == "settings").unwrap();
+        for _ in 0..5 {
+            machine.panic(settings).await;
+        }
+        unlock.ask(Provision { setup, progress: tokio::sync::mpsc::channel(1).0 }).await.unwrap().unwrap();
+        assert_eq!((settings.status().state, facts.node().volume_ready), (State::Running, true));
+        assert_eq!(facts.statements().release().await.unwrap().unwrap().version, "1.0.0");
+    };
+    tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
 }

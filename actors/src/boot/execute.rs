@@ -9,18 +9,16 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures_util::future::join;
 use orama_volume::{LeaveError, Probe, ProbeError};
 
-use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links, Probed};
+use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links};
 use crate::custody::{AnnounceReboot, MAY_BE_LEFT, WITHDRAW_LIMIT, WithdrawShares};
 use crate::describe;
 use crate::facts::{ApiToken, Identity, Scope};
 use crate::lifecycle::machine::{Event, Exit, Found, Phase};
 use crate::services::StopAll;
-use crate::supervise::Unavailable;
+use crate::supervise::until_answered;
 use crate::unlock::{Close, Mount, MountProblem, Unlock};
 use crate::wg::{BringUp, mesh_state};
 
-/// Pause before an actor that did not answer is asked again: its supervisor needs 50 ms to make it anew.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
 /// How long WireGuard waits for the uplink's address. Its first handshake goes out as it comes up; one that finds no
 /// network is lost, and the next comes 5 s later. A network that takes longer than this is found by those.
 const NETWORK_LIMIT: Duration = Duration::from_secs(30);
@@ -31,16 +29,14 @@ impl BootActor {
     pub(super) fn probe(&self, context: &mut Context<Self>) {
         let volume = Arc::clone(&self.volume);
         let probe = async move { orama_runtime::blocking(move || volume.probe()).await };
-        context.spawn(probe.into_actor(self).map(|result, actor, context| match result {
-            Ok(result) => context.notify(Probed(result)),
-            Err(_) => {
-                let why = "reading the header panicked".to_owned();
-                actor.apply(Event::ProbeFailed { why }, context);
-            }
+        context.spawn(probe.into_actor(self).map(|result, actor, context| {
+            let panicked = Event::ProbeFailed { why: "reading the header panicked".into() };
+            let event = result.map_or(panicked, |result| actor.probed(result));
+            actor.apply(event, context);
         }));
     }
 
-    pub(super) fn probed(&mut self, result: Result<Probe, ProbeError>) -> Event {
+    fn probed(&mut self, result: Result<Probe, ProbeError>) -> Event {
         match result {
             Ok(Probe::Blank) => Event::Probed(Found::NotEnrolled { why: "no data volume yet".into() }),
             Ok(Probe::Unfinished { why }) => {
@@ -87,17 +83,11 @@ impl BootActor {
             if tokio::time::timeout(NETWORK_LIMIT, facts.wait_for(|node| node.network_up)).await.is_err() {
                 tracing::warn!("no network after {} s; starting WireGuard anyway", NETWORK_LIMIT.as_secs());
             }
-            loop {
-                let config = match mesh_state::wg_config(&enrolled.state) {
-                    Ok(config) => config,
-                    Err(why) => return Event::MeshFailed { why },
-                };
-                match wg.ask(BringUp(config)).await {
-                    Ok(Ok(())) => return Event::MeshUp,
-                    Ok(Err(error)) => return Event::MeshFailed { why: describe(&error) },
-                    Err(_) => tokio::time::sleep(ASK_AGAIN).await,
-                }
-            }
+            let bring_up = async || match mesh_state::wg_config(&enrolled.state) {
+                Ok(config) => wg.ask(BringUp(config)).await.map(|up| up.map_err(|error| describe(&error))),
+                Err(why) => Ok(Err(why)),
+            };
+            until_answered(&bring_up).await.map_or_else(|why| Event::MeshFailed { why }, |()| Event::MeshUp)
         };
         self.then_apply(context, up);
     }
@@ -106,12 +96,8 @@ impl BootActor {
         let Some(enrolled) = self.enrolled.clone() else { return };
         let unlock = self.links.unlock.clone();
         let opened = async move {
-            loop {
-                match unlock.ask(Unlock { state: Arc::clone(&enrolled.state) }).await {
-                    Ok(()) => return Event::VolumeOpen,
-                    Err(_) => tokio::time::sleep(ASK_AGAIN).await,
-                }
-            }
+            until_answered(|| unlock.ask(Unlock { state: Arc::clone(&enrolled.state) })).await;
+            Event::VolumeOpen
         };
         self.then_apply(context, opened);
     }
@@ -120,18 +106,11 @@ impl BootActor {
         let Some(enrolled) = self.enrolled.clone() else { return };
         let unlock = self.links.unlock.clone();
         let mounted = async move {
-            loop {
-                match unlock.ask(Mount { sealed: Arc::clone(&enrolled.sealed) }).await {
-                    Ok(Ok(())) => return Event::Mounted,
-                    Ok(Err(MountProblem::Edited(error))) => {
-                        return Event::EarlyStateEdited { why: error.to_string() };
-                    }
-                    Ok(Err(error @ MountProblem::HeldEdited(_))) => {
-                        return Event::EarlyStateEdited { why: describe(&error) };
-                    }
-                    Ok(Err(error)) => return Event::MountFailed { why: describe(&error) },
-                    Err(_) => tokio::time::sleep(ASK_AGAIN).await,
-                }
+            match until_answered(|| unlock.ask(Mount { sealed: Arc::clone(&enrolled.sealed) })).await {
+                Ok(()) => Event::Mounted,
+                Err(MountProblem::Edited(error)) => Event::EarlyStateEdited { why: error.to_string() },
+                Err(error @ MountProblem::HeldEdited(_)) => Event::EarlyStateEdited { why: describe(&error) },
+                Err(error) => Event::MountFailed { why: describe(&error) },
             }
         };
         self.then_apply(context, mounted);
@@ -150,14 +129,10 @@ impl BootActor {
             }
             let orderly = async {
                 let stopped = until_answered(|| links.services.ask(StopAll { why: why.clone() }));
-                match leaves {
-                    true => {
-                        let (asked, _) = join(withdraw_shares(links.clone()), stopped).await;
-                        if !asked {
-                            console.line(MAY_BE_LEFT);
-                        }
-                    }
-                    false => stopped.await,
+                if !leaves {
+                    stopped.await;
+                } else if let (false, ()) = join(withdraw_shares(links.clone()), stopped).await {
+                    console.line(MAY_BE_LEFT);
                 }
                 until_answered(|| links.unlock.ask(Close)).await
             };
@@ -224,22 +199,8 @@ impl BootActor {
     }
 }
 
-/// What the guardians keep for a node that leaves is deleted; without them, and after a limit, it leaves all the same.
-/// False when they were not asked.
+/// Asks the guardians to delete the shares of a node that leaves. False if they were not asked; it leaves anyway.
 pub(super) async fn withdraw_shares(links: Links) -> bool {
     let limit = WITHDRAW_LIMIT + Duration::from_secs(1);
     matches!(tokio::time::timeout(limit, links.custody.ask(WithdrawShares)).await, Ok(Ok(true)))
-}
-
-/// Asks until an answer comes. An actor that is gone for good is the supervisor's to report: the node reboots then.
-pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Result<T, Unavailable>>,
-{
-    loop {
-        match ask().await {
-            Ok(answer) => return answer,
-            Err(_) => tokio::time::sleep(ASK_AGAIN).await,
-        }
-    }
 }

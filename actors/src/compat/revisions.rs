@@ -1,7 +1,6 @@
 //! Replaced by [`crate::settings`] and [`crate::trials`].
 
 use std::path::Path;
-use std::rc::Rc;
 use std::time::Duration;
 
 pub use orama_protocol::trials::PeerState;
@@ -9,10 +8,9 @@ pub use orama_protocol::trials::PeerState;
 use crate::facts::Facts;
 use crate::services::ServicesActor;
 pub use crate::settings::Shipped;
-use crate::settings::{self, SettingsActor};
-use crate::supervise::{Link, RestartBook, supervise_forever};
-use crate::trials::{self, TrialsActor};
+use crate::supervise::Link;
 pub use crate::trials::{Answer, MeshPeers, PROFILE_TRIAL, Peers};
+use crate::{settings, trials};
 
 /// Starts both actors, for profiles and placement only. Call it before the volume is ready.
 pub fn follow<P: Peers + 'static>(
@@ -23,11 +21,9 @@ pub fn follow<P: Peers + 'static>(
     peers: P,
     limit: Duration,
 ) {
-    let (runs, link, book) = (tokio::sync::watch::Sender::default(), Link::default(), RestartBook::default());
-    let mut settings = settings::Setup::attach(facts, services, None, shipped, volume_root, runs.subscribe());
+    let mut settings = settings::Setup::new(facts, services, None, shipped, volume_root);
     settings.retry = limit;
-    let trials = Rc::new(trials::Setup::new(&settings, link.clone(), runs, peers, limit));
-    let settings = Rc::new(settings);
-    supervise_forever("settings", &link, &book, move || SettingsActor::new(Rc::clone(&settings)));
-    supervise_forever("trials", &Link::default(), &book, move || TrialsActor::new(Rc::clone(&trials)));
+    let state = settings.state.clone();
+    facts.on_volume_ready(move |facts| state.load(facts));
+    trials::start(settings, peers, limit, None, &Default::default());
 }

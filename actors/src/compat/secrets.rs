@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use crate::custody::Record;
 use crate::facts::Facts;
-use crate::secrets::SecretsActor;
 use crate::services::ServicesActor;
-use crate::supervise::{Link, supervise_forever};
+use crate::supervise::Link;
 
 /// `pause` is the longest time between two checks of the keyring.
 pub fn follow(
@@ -17,6 +16,5 @@ pub fn follow(
     volume_root: &Path,
     pause: Duration,
 ) {
-    let actor = SecretsActor::new(facts.clone(), services.clone(), record, volume_root, pause);
-    supervise_forever("secrets", facts.secrets().link(), &Default::default(), move || actor.clone());
+    crate::secrets::start(facts, services, record, volume_root, pause, &Default::default());
 }

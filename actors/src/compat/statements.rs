@@ -2,19 +2,15 @@
 
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, LocalBoxFuture};
+use futures_util::future::LocalBoxFuture;
 use orama_config::statement::{Authority, Refusal};
 
 use crate::statements::{AcceptError, Header, Statements, StatementsActor};
-use crate::supervise::supervise_forever;
 
-type Keep = Box<dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync>;
-
-struct Closures<A>(A, Arc<OnceLock<Keep>>);
+struct Closures<A>(A, Statements);
 
 impl<A: Fn() -> F, F: Future<Output = Result<Authority, String>> + 'static> Header for Closures<A> {
     fn authority(&self) -> LocalBoxFuture<'_, Result<Authority, String>> {
@@ -22,7 +18,7 @@ impl<A: Fn() -> F, F: Future<Output = Result<Authority, String>> + 'static> Head
     }
 
     fn keep_successions(&self, text: String) -> LocalBoxFuture<'_, Result<(), AcceptError>> {
-        Box::pin(async move { self.1.get().ok_or(Refusal::NoOwner)?(text).await })
+        Box::pin(async move { self.1.0.keep_successions.get().ok_or(Refusal::NoOwner)?(text).await })
     }
 }
 
@@ -38,16 +34,17 @@ impl Statements {
         volume_root: impl AsRef<Path>,
         authority: impl Fn() -> F + Send + Sync + 'static,
     ) {
-        if self.0.volume_root.set(volume_root.as_ref().into()).is_err() {
+        if self.0.volume_root.set(volume_root.as_ref().into()).is_err()
+            || self.0.is_standalone.set(()).is_err()
+        {
             return;
         }
         let statements = self.clone();
         let start = move || {
-            let (header, link) =
-                (Rc::new(Closures(authority, statements.keep().clone())), statements.link().clone());
-            let (facts, finalizer, restarts) = Default::default();
-            let actor = StatementsActor { statements, header, facts, finalizer, ask_every: Duration::MAX };
-            supervise_forever("statements", &link, &restarts, move || actor.clone());
+            let (header, (facts, finalizer, restarts)) =
+                (Rc::new(Closures(authority, statements.clone())), Default::default());
+            StatementsActor { statements, header, facts, finalizer, ask_every: Duration::MAX }
+                .supervise(&restarts);
         };
         if actix_rt::System::try_current().is_some() {
             return start();
@@ -68,10 +65,6 @@ impl Statements {
         &self,
         keep: impl Fn(String) -> F + Send + Sync + 'static,
     ) {
-        self.keep().get_or_init(|| Box::new(move |text| keep(text).boxed()));
-    }
-
-    fn keep(&self) -> &Arc<OnceLock<Keep>> {
-        self.0.closures.get()
+        self.0.keep_successions.get_or_init(|| Box::new(move |text| keep(text).boxed()));
     }
 }

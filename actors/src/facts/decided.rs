@@ -1,5 +1,5 @@
 //! What the owner has decided, as facts: statements, settings, and whether the release is final.
-//! All of it is loaded from the volume before `volume_ready` turns true, so no service starts with stale settings.
+//! Their actors publish them on `Load`, before `volume_ready` turns true.
 
 use std::sync::{Arc, Mutex};
 
@@ -23,6 +23,7 @@ pub(super) struct Decided {
     in_use: Mutex<SettingsInUse>,
     finalized: watch::Sender<bool>,
     successions: Mutex<Option<String>>,
+    /// Only `compat` and users of earlier releases add any.
     loaders: Mutex<Vec<Loader>>,
 }
 
@@ -55,7 +56,7 @@ impl Facts {
         self.0.decided.settings.subscribe()
     }
 
-    /// Written by the agent's `settings` module.
+    /// Written by the settings actor.
     pub fn set_settings(&self, settings: Settings) {
         self.0.decided.settings.send_replace(Arc::new(settings));
     }
@@ -64,7 +65,7 @@ impl Facts {
         lock(&self.0.decided.in_use).clone()
     }
 
-    /// Written by the agent's `settings` module.
+    /// Written by the settings actor.
     pub fn set_settings_in_use(&self, in_use: SettingsInUse) {
         *lock(&self.0.decided.in_use) = in_use;
     }
@@ -83,8 +84,8 @@ impl Facts {
         self.0.decided.finalized.send_if_modified(|known| std::mem::replace(known, finalized) != finalized);
     }
 
+    /// For a composition of an earlier release; the agent sends its actors [`crate::lifecycle::Load`] instead.
     /// Runs `load` whenever the volume becomes ready, after the statements are read and before anyone is notified.
-    /// It runs on the actors' thread, so it may read a few small files and no more.
     pub fn on_volume_ready(&self, load: impl Fn(&Self) + Send + 'static) {
         lock(&self.0.decided.loaders).push(Box::new(load));
     }
@@ -93,7 +94,7 @@ impl Facts {
         if !ready {
             return self.statements().close();
         }
-        self.statements().load();
+        self.statements().0.is_standalone.get().inspect(|()| self.statements().load());
         lock(&self.0.decided.loaders).iter().for_each(|load| load(self));
     }
 }

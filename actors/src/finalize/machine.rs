@@ -5,39 +5,9 @@
 //! ```
 
 use orama_protocol::finalize::{FinalizeCommand, FinalizeStep, NodeRelease};
-use orama_volume::vault::VaultError;
 use serde::{Deserialize, Serialize};
 
-use crate::ports::SlotFailure;
-
-#[derive(Debug, thiserror::Error)]
-pub enum FinalizeError {
-    #[error("cannot finalize: the volume is not open; unlock the node first")]
-    Locked,
-    #[error("cannot finalize release {asked}: this node runs {running}")]
-    OtherRelease { asked: String, running: String },
-    #[error(
-        "cannot finalize the release: it is on trial or soaking; the owner can run `orama release finalize`"
-    )]
-    NotDue,
-    #[error("cannot finalize the release: an older one still has a boot entry")]
-    Armed,
-    #[error("cannot read or remove the boot entries of older releases")]
-    Slots(#[from] SlotFailure),
-    #[error("cannot record that the release is final")]
-    Store(#[from] VaultError),
-}
-
-impl FinalizeError {
-    /// For an HTTP response.
-    pub fn status(&self) -> u16 {
-        match self {
-            Self::Locked => 503,
-            Self::OtherRelease { .. } | Self::NotDue | Self::Armed => 409,
-            Self::Slots(_) | Self::Store(_) => 500,
-        }
-    }
-}
+use crate::ledger::messages::FinalizeError;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -88,9 +88,9 @@ impl Node {
         facts.statements().attach(volume.path(), Authority::Gateway);
         mesh.borrow_mut().insert(wg_ip, facts.clone());
         let all = [shipped(profile), shipped(&APP.replace("app", "other"))];
-        let (settings, runs) = Running::attach(facts, services, None, &all, volume.path());
-        let actors = Running::start(settings, runs, Others(Rc::clone(mesh), wg_ip), limit, None);
-        facts.set_volume_ready(true);
+        let settings = Running::attach(facts, services, None, &all, volume.path());
+        let actors = Running::start(settings, Others(Rc::clone(mesh), wg_ip), limit, None);
+        actors.unlock().await;
         house.start().await;
         house.running("other").await;
         if facts.runs_here("app") {

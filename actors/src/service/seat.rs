@@ -1,5 +1,5 @@
-//! What part a service of this node takes in data that it has in common with others. A few nodes decide about such data, and the
-//! rest has a copy: more would make each write slower, and none of them safer.
+//! Whether this node's service joins its Raft group as a voter or as a replica. Only a few nodes vote: more would slow
+//! every write.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
 use super::group;
 use crate::facts::Facts;
 use crate::roles::may_ask;
+use crate::state_file::read_if_present;
 
 /// How long another node may take to say whether it has the data.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -19,7 +20,7 @@ const ASK_LIMIT: Duration = Duration::from_secs(5);
 const AS_VOTER: &[u8] = b"voter";
 const AS_REPLICA: &[u8] = b"replica";
 
-/// What the cluster says to a service that has no part yet; none: it begins the data, or has its own. May ask other nodes, and blocks.
+/// The part for a service that has none yet. `None`: it bootstraps the group, or has none. May ask other nodes, and blocks.
 pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs> {
     let identity = facts.node().identity?;
     let first =
@@ -27,7 +28,7 @@ pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs
     let members = facts.others_running(&policy.name);
     let first = first && members.iter().all(|member| may_ask(facts, &member.node_id, &policy.name));
     let others: Vec<Ipv4Addr> = members.iter().map(|member| member.wg_ip).collect();
-    // The node with which data began may have left since others got theirs from it, and this one has been told that it is the next.
+    // The bootstrap node may have left after others joined it, and this node be named in its place.
     if first && (others.is_empty() || !is_begun(policy, &facts.variables()?, &others, volume_root)) {
         return None;
     }
@@ -52,7 +53,7 @@ fn is_begun(policy: &Policy, variables: &Variables, others: &[Ipv4Addr], volume_
 
 /// What the volume remembers of it. Empty files of earlier agents are those of voters.
 pub struct Seat {
-    /// It was started to get the others' data: whatever this node is told later, it begins none.
+    /// It was started to join, and so must never bootstrap.
     joining: PathBuf,
     /// It has been ready with them.
     joined: PathBuf,
@@ -71,13 +72,13 @@ impl Seat {
         if self.has_joined() {
             return Ok(None);
         }
-        if let Ok(joining) = std::fs::read(&self.joining) {
+        if let Some(joining) = read_if_present(&self.joining, AS_REPLICA.len())? {
             if self.left.exists() {
                 remove(&self.left)?;
                 // It also syncs the folder.
                 write_atomically(&self.joining, &joining, 0o600)?;
             }
-            return Ok(Some(if joining == AS_REPLICA { JoinAs::Replica } else { JoinAs::Voter }));
+            return Ok(Some(if *joining == AS_REPLICA { JoinAs::Replica } else { JoinAs::Voter }));
         }
         let told = told();
         match told {
@@ -113,13 +114,13 @@ impl Seat {
         write_atomically(&self.joined, b"", 0o600)
     }
 
-    /// There is nothing to join: it begins from its next start on, and asks the others once more before.
+    /// There is no group to join, so its next start asks the others once more and then bootstraps.
     pub fn begin(&self) -> Result<(), VaultError> {
         std::fs::remove_file(&self.joining)
             .map_err(|source| VaultError::Write { path: self.joining.display().to_string(), source })
     }
 
-    /// From its next start on it joins again, and decides. Who is a replica still is asked again when it is ready.
+    /// From its next start on it joins again, as a voter.
     pub fn join_as_voter(&self) -> Result<(), VaultError> {
         self.join_as(JoinAs::Voter)
     }
@@ -168,5 +169,8 @@ mod tests {
             assert!(!seat(service).may_be_member());
             assert_eq!((joins(service, None), seat(service).may_be_member()), (Some(part), true));
         }
+        // A link is not followed, so it stands in for a read error.
+        std::os::unix::fs::symlink("absent", seat("unreadable").joining).unwrap();
+        assert!(seat("unreadable").joins(|| None).is_err(), "it must not bootstrap a second group");
     }
 }

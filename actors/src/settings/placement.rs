@@ -33,7 +33,7 @@ pub(super) struct Release {
     policies: Vec<Arc<Policy>>,
     /// Every service, and why it cannot be turned off.
     pub pinned: BTreeMap<String, Option<String>>,
-    pub volume_root: PathBuf,
+    volume_root: PathBuf,
 }
 
 /// By their names. The agent uses the service's own for its group.

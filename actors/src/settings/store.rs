@@ -1,11 +1,12 @@
 //! Reads and writes what the settings leave on the boot partition and in the volume. Every call blocks.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use orama_config::Config;
 use orama_config::network::UplinkConfig;
-use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -13,19 +14,13 @@ use super::keeper::Keeper;
 use super::kept::{Kept, describe_network};
 use crate::describe;
 use crate::facts::Facts;
-use crate::ports::Console;
+use crate::ports::{BootPartition, Console};
+use crate::state_file::StateFile;
+use crate::supervise::lock;
 
 pub(super) const KEPT_FILE: &str = "settings.json";
 /// Twice a statement's body, for escapes, and room for a reason.
 const FILE_LIMIT_BYTES: usize = 96 * 1024;
-
-pub trait BootPartition: Send + Sync {
-    /// The settings file, if there is one.
-    fn read(&self) -> Result<Option<Vec<u8>>, String>;
-    fn write(&self, bytes: &[u8]) -> Result<(), String>;
-    /// The verified `agent.toml` of the release in the other slot, if there is one.
-    fn previous_config(&self) -> Result<Option<Config>, String>;
-}
 
 impl Keeper {
     /// Before the network starts: puts the node's own values into `config`. `seed` is the network that a seed names.
@@ -102,31 +97,48 @@ pub(super) fn write_partition(partition: &dyn BootPartition, kept: &Kept) -> Res
     if read_partition(partition).is_ok_and(|stored| stored.as_ref() == Some(kept)) {
         return Ok(());
     }
-    partition.write(&json(kept)).map_err(|why| format!("cannot keep the settings: {why}"))
+    let bytes = serde_json::to_vec(kept).expect("plain data is JSON");
+    partition.write(&bytes).map_err(|why| format!("cannot keep the settings: {why}"))
 }
 
 pub(super) fn profile_file(service: &str) -> String {
     format!("profile-{service}.json")
 }
 
-/// A file that is missing or damaged gives the default: the node starts as its image says, and tries the settings again.
-pub(super) fn read<T: DeserializeOwned + Default>(volume_root: &Path, name: &str) -> T {
-    let bytes = read_bounded(&volume_root.join(AGENT_DIRECTORY).join(name), FILE_LIMIT_BYTES).ok();
-    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+/// The files in the volume.
+pub(super) struct Files {
+    root: PathBuf,
+    /// Why a file could not be read at unlock. It is never written in this boot, which runs without its content.
+    unread: Mutex<BTreeMap<String, String>>,
 }
 
-/// Writes only what differs.
-pub(super) fn write<T>(volume_root: &Path, name: &str, value: &T) -> Result<(), String>
-where
-    T: Serialize + DeserializeOwned + Default + PartialEq,
-{
-    if read::<T>(volume_root, name) == *value {
-        return Ok(());
+impl Files {
+    pub fn new(root: &Path) -> Self {
+        Self { root: root.into(), unread: Mutex::default() }
     }
-    let file = volume_root.join(AGENT_DIRECTORY).join(name);
-    write_atomically(&file, &json(value), 0o600).map_err(|error| describe(&error))
+
+    /// The default unless the file is sound: the node starts as its image says, and tries the settings again.
+    pub fn load<T: Serialize + DeserializeOwned + Default>(&self, name: &str) -> T {
+        let read = file(name).read(&self.root).inspect_err(|error| {
+            lock(&self.unread)
+                .insert(name.into(), format!("{} (check the disk and reboot)", describe(error)));
+        });
+        read.ok().flatten().unwrap_or_default()
+    }
+
+    /// Writes only what differs.
+    pub fn write<T>(&self, name: &str, value: &T) -> Result<(), String>
+    where
+        T: Serialize + DeserializeOwned + Default + PartialEq,
+    {
+        lock(&self.unread).get(name).cloned().map_or(Ok(()), Err)?;
+        let written = file::<T>(name).read(&self.root).and_then(|stored| {
+            if stored.unwrap_or_default() == *value { Ok(()) } else { file(name).write(&self.root, value) }
+        });
+        written.map_err(|error| describe(&error))
+    }
 }
 
-fn json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("plain data is JSON")
+fn file<T: Default>(name: &str) -> StateFile<T, &str> {
+    StateFile { name, limit_bytes: FILE_LIMIT_BYTES, if_damaged: Some(T::default) }
 }

@@ -93,8 +93,8 @@ impl Machine {
             first: None,
         });
         facts.statements().attach(root, Authority::Gateway);
-        let (runs, actor) = (watch::Sender::default(), Link::default());
-        let mut setup = Setup::attach(&facts, &Link::default(), Some(keeper), &[], root, runs.subscribe());
+        let mut setup = Setup::new(&facts, &Link::default(), Some(keeper), &[], root);
+        let (runs, actor) = (setup.runs.clone(), Link::default());
         setup.partition = Some(self.partition.clone());
         let setup = Rc::new(setup);
         let own = Rc::clone(&setup);
@@ -115,6 +115,8 @@ impl Drop for Boot {
 
 impl Boot {
     async fn unlock(self) -> Self {
+        self.facts.statements().load();
+        self.actor.ask(Load).await.unwrap();
         self.facts.set_volume_ready(true);
         self.reconcile().await
     }
@@ -372,4 +374,28 @@ fn every_member_that_the_previous_release_kept_on_the_boot_partition_is_read() {
     let text = include_str!("../../../tests/compatibility/5761bc7/boot/settings.json");
     let kept: super::kept::Kept = serde_json::from_str(text).unwrap();
     assert_eq!(serde_json::json!(kept), serde_json::from_str::<serde_json::Value>(text).unwrap());
+}
+
+#[actix::test]
+async fn a_file_that_cannot_be_read_at_unlock_is_reported_and_not_overwritten() {
+    let machine = Machine::new();
+    let file = machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await.file.clone();
+    let (stored, aside) = (fs::read(&file).unwrap(), file.with_extension("aside"));
+    // A link is not followed, so it stands in for a read error.
+    fs::rename(&file, &aside).unwrap();
+    std::os::unix::fs::symlink(&aside, &file).unwrap();
+    *lock(&machine.partition.file) = None;
+    let node = machine.boot(OTHER_UPDATES).unlock().await;
+    assert!(file.is_symlink());
+
+    fs::rename(&aside, &file).unwrap();
+    let node = node.reconcile().await;
+    assert_eq!(
+        fs::read(&file).unwrap(),
+        stored,
+        "the error has passed, but this boot has not loaded the file"
+    );
+    assert!(node.facts.node().alarms[0].contains("settings.json"), "{:?}", node.facts.node().alarms);
+    drop(node);
+    assert_eq!(machine.boot(OTHER_UPDATES).unlock().await.updates(), own_updates());
 }

@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalize;
+use orama_protocol::statement::{Body as _, OwnerStatement};
 use orama_volume::vault::Vault;
 use orama_wallet::SecretKey;
 

@@ -72,28 +72,33 @@ impl Running {
         keeper: Option<Keeper>,
         shipped: &[Shipped],
         root: &Path,
-    ) -> (settings::Setup, watch::Sender<Runs>) {
-        let runs = watch::Sender::default();
-        let mut setup = settings::Setup::attach(facts, services, keeper, shipped, root, runs.subscribe());
+    ) -> settings::Setup {
+        let mut setup = settings::Setup::new(facts, services, keeper, shipped, root);
         setup.retry = SHORT;
-        (setup, runs)
+        setup
     }
 }
 
 impl<P: Peers + 'static> Running<P> {
     pub fn start(
         settings: settings::Setup,
-        runs: watch::Sender<Runs>,
         peers: P,
         limit: Duration,
         release: Option<ReleaseTrial>,
     ) -> Self {
-        let (link, trials, panics) = (Link::default(), Link::default(), RestartBook::default());
-        let setup = Rc::new(Setup { release, ..Setup::new(&settings, link.clone(), runs, peers, limit) });
+        let (trials, panics) = (Link::default(), RestartBook::default());
+        let setup = Rc::new(Setup::new(&settings, peers, limit, release));
+        let link = setup.settings.clone();
         let (settings, own) = (Rc::new(settings), Rc::clone(&setup));
         supervise("settings", &link, &panics, INTENSITY, drop, move |_| SettingsActor::new(settings.clone()));
         supervise("trials", &trials, &panics, INTENSITY, drop, move |_| TrialsActor::new(own.clone()));
         Self { setup, panics, trials }
+    }
+
+    pub async fn unlock(&self) {
+        self.setup.facts.statements().load();
+        self.setup.settings.ask(Load).await.unwrap();
+        self.setup.facts.set_volume_ready(true);
     }
 
     pub async fn panic_settings(&self) {
@@ -159,7 +164,7 @@ struct Node {
 }
 
 impl Node {
-    fn boot(mesh: &Mesh, last: u8, limit: Duration) -> Self {
+    async fn boot(mesh: &Mesh, last: u8, limit: Duration) -> Self {
         let (volume, facts, wg_ip) =
             (tempfile::tempdir().unwrap(), Facts::default(), Ipv4Addr::new(10, 0, 0, last));
         Vault::at(volume.path()).create().unwrap();
@@ -174,12 +179,11 @@ impl Node {
         facts.set_identity(Identity { node_id: orama_protocol::node_id(wg_ip), wg_ip, first: None });
         facts.statements().attach(volume.path(), Authority::Gateway);
         mesh.borrow_mut().insert(wg_ip, facts.clone());
-        let (mut settings, runs) =
-            Running::attach(&facts, &Link::default(), Some(keeper), &[], volume.path());
+        let mut settings = Running::attach(&facts, &Link::default(), Some(keeper), &[], volume.path());
         settings.partition = Some(partition);
         settings.network = Some(Network::new(card.clone(), Arc::new(Quiet), Link::default(), limit));
-        let actors = Running::start(settings, runs, Others(Rc::clone(mesh), wg_ip), limit, None);
-        facts.set_volume_ready(true);
+        let actors = Running::start(settings, Others(Rc::clone(mesh), wg_ip), limit, None);
+        actors.unlock().await;
         Self { actors, facts, card, _volume: volume }
     }
 
@@ -198,7 +202,7 @@ impl Node {
 #[actix::test]
 async fn a_bad_network_stops_at_the_first_node_and_a_good_one_reaches_all() {
     let mesh = Mesh::default();
-    let nodes = [1, 2, 3].map(|last| Node::boot(&mesh, last, SHORT));
+    let nodes = futures_util::future::join_all([1, 2, 3].map(|last| Node::boot(&mesh, last, SHORT))).await;
     for node in nodes.iter().rev() {
         node.hears(1, "bad").await;
     }
@@ -218,7 +222,7 @@ async fn a_bad_network_stops_at_the_first_node_and_a_good_one_reaches_all() {
 
 #[actix::test]
 async fn a_panic_during_a_trial_restores_the_old_network_and_the_trial_is_repeated() {
-    let node = Node::boot(&Mesh::default(), 1, LONG);
+    let node = Node::boot(&Mesh::default(), 1, LONG).await;
     node.card.is_slow.set(true);
     node.hears(1, "good").await;
     until("it has switched", || node.card.is_on("good")).await;

@@ -9,10 +9,10 @@ use actix_web::{App, HttpServer, web};
 use orama_actors::boot::machine::Phase;
 use orama_actors::custody::Record;
 use orama_actors::facts::{ApiToken, Facts, Member, Scope};
+use orama_actors::lifecycle::Load;
 use orama_actors::registry::Registry;
-use orama_actors::secrets::{self, SecretsActor, SecretsError};
-use orama_actors::statements::StatementsActor;
-use orama_actors::supervise::{INTENSITY, supervise};
+use orama_actors::secrets::{self, SecretsError};
+use orama_actors::statements;
 use orama_actors::unlock::NodeSetup;
 use orama_config::grant::{self, Applicant, Credentials, Entitlement};
 use orama_config::statement::{self, Authority};
@@ -254,24 +254,19 @@ async fn anode_rotates_during_a_soak_period_if_its_older_release_keeps_the_secre
     secrets::accept(&running.facts, granted).await.unwrap();
 }
 
-/// As the agent's wiring does.
-fn start_actors(registry: &Registry, record: Record, root: &Path) {
-    let Registry { facts, restarts, .. } = registry;
-    let parts = (registry.clone(), record, root.to_owned());
-    let (all, record, root) = parts.clone();
-    drop(supervise("statements", facts.statements().link(), restarts, INTENSITY, drop, move |_| {
-        StatementsActor::new(all.facts.clone(), (record.clone(), None), &root, all.finalizer.clone(), PAUSE)
-    }));
-    let (all, record, root) = parts;
-    drop(supervise("secrets", facts.secrets().link(), restarts, INTENSITY, drop, move |_| {
-        SecretsActor::new(all.facts.clone(), all.services.clone(), record.clone(), &root, PAUSE)
-    }));
-}
-
 #[actix::test]
 async fn a_rotation_continues_after_a_panic_of_either_actor() {
     let machine = Machine::enrolled(71, 72).await;
-    let running = machine.boot_with(start_actors).await;
+    let mut reader = None;
+    let start = |Registry { facts, services, finalizer, restarts, .. }: &Registry,
+                 record: Record,
+                 root: &Path| {
+        reader =
+            Some(statements::start(facts, (record.clone(), None), root, finalizer.clone(), PAUSE, restarts));
+        secrets::start(facts, services, record, root, PAUSE, restarts);
+    };
+    let running = machine.boot_with(start).await;
+    reader.unwrap().ask(Load).await.unwrap();
     let (secret, rotation, granted) = machine.rotation(&running, 1).await;
     running.hears(&rotation).await;
     secrets::accept(&running.facts, granted).await.unwrap();

@@ -12,6 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::state_file::{self, damaged, read_if_present};
+
 /// In the service's data directory.
 const DIRECTIVE: &str = "replica.json";
 /// An epoch of 250 nodes takes 5 KiB.
@@ -48,7 +50,7 @@ pub(super) struct Rebuilding {
 }
 
 fn path(service: &str, volume_root: &Path) -> PathBuf {
-    volume_root.join(AGENT_DIRECTORY).join(format!("replica-{service}.json"))
+    state_file::path(volume_root, &format!("replica-{service}.json"))
 }
 
 pub(super) fn address(node_id: &str) -> Option<Ipv4Addr> {
@@ -60,16 +62,10 @@ pub(super) fn rebuilt_by(directive_id: &str) -> Option<u64> {
     directive_id.rsplit(' ').next()?.parse().ok()
 }
 
-/// The default if the file does not exist.
+/// The default if the file does not exist, as for the guardian, which starts before the volume is open.
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
-    match orama_volume::vault::read_bounded(path, LIMIT_BYTES) {
-        Ok(text) => serde_json::from_slice(&text).map_err(|_| VaultError::Content {
-            path: path.display().to_string(),
-            expected: "the record of a replica",
-        }),
-        Err(VaultError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(T::default()),
-        Err(error) => Err(error),
-    }
+    let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
+    serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))
 }
 
 impl Record {

@@ -143,8 +143,8 @@ impl BootEntry for Entry {
 async fn a_verdict_that_a_panic_interrupts_is_repeated() {
     let (entry, facts) = (Arc::new(Entry::default()), Facts::default());
     let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
-    let (settings, runs) = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
-    let node = Running::start(settings, runs, MeshPeers(facts), LIMIT, Some(trial));
+    let settings = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
+    let node = Running::start(settings, MeshPeers(facts), LIMIT, Some(trial));
     until("the trial ends", || node.setup.release.as_ref().unwrap().judge.get().is_none()).await;
     assert_eq!(*lock(&entry.0), ["AsTry", "AsTry", "image next is on trial and unhealthy: phase starting: "]);
     assert_eq!(node.panics.read()["trials"].count, 1);

@@ -1,0 +1,17 @@
+//! A finalizer without the statements actor.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::facts::Facts;
+use crate::finalize::Finalizer;
+use crate::ports::Slots;
+
+impl Finalizer {
+    /// Once, before the volume is ready.
+    pub fn attach(&self, facts: &Facts, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
+        self.set_up(version, slots, volume_root);
+        let this = self.clone();
+        facts.on_volume_ready(move |facts| this.load(facts));
+    }
+}

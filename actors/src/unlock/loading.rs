@@ -1,0 +1,41 @@
+//! Between a verified volume and `volume_ready`, which lets services start: the owner is checked against the volume,
+//! and then each actor that keeps state there loads it.
+
+use std::sync::Arc;
+
+use actix::{ActorFutureExt, ResponseActFuture, WrapFuture};
+
+use super::UnlockActor;
+use crate::lifecycle::Load;
+use crate::lifecycle::machine::RETRY;
+use crate::seed::Ownership;
+use crate::supervise::{Outlet, until_answered};
+
+impl UnlockActor {
+    /// `readers` load in their order, so one may use what an earlier one has published.
+    #[must_use]
+    pub fn loading(self, ownership: Option<Arc<Ownership>>, readers: Vec<Outlet<Load>>) -> Self {
+        Self { ownership, readers, ..self }
+    }
+
+    /// Waits for as long as it takes: no service may start on an unverified owner or without its settings.
+    pub(super) fn load(&self) -> ResponseActFuture<Self, ()> {
+        let (ownership, readers) = (self.ownership.clone(), self.readers.clone());
+        let (facts, volume) = (self.links.facts.clone(), Arc::clone(&self.volume));
+        let loaded = async move {
+            while ownership.as_ref().is_some_and(|it| !it.verify(volume.root(), &facts)) {
+                tokio::time::sleep(RETRY).await;
+            }
+            for reader in readers {
+                until_answered(|| reader.ask(Load)).await;
+            }
+        };
+        Box::pin(
+            loaded.into_actor(self).map(|(), actor, _| actor.links.facts.set_volume_ready(!actor.is_closed)),
+        )
+    }
+}
+
+#[cfg(test)]
+#[path = "loading_tests.rs"]
+mod tests;
