@@ -14,6 +14,7 @@ use orama_actors::service::SandboxLauncher;
 use orama_config::Config;
 use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
+use orama_uplink::UplinkStatus;
 use orama_volume::{LuksVolume, room_for_data};
 use tokio::sync::watch;
 
@@ -42,31 +43,8 @@ pub struct Hardware {
 }
 
 impl Platform for Hardware {
-    /// Watchdog, orphans, the power button and Ctrl-Alt-Del: what PID 1 owes the machine.
     fn attend(&self, registry: &Registry) {
-        let (tasks, all) = (registry.facts.tasks(), registry.clone());
-        tasks.until_done("watchdog", async || {
-            let mut watchdog = match Watchdog::arm(Path::new("/dev/watchdog")) {
-                Ok(watchdog) => watchdog,
-                Err(error) => return tracing::warn!("cannot arm the watchdog: {error}"),
-            };
-            loop {
-                if let Err(error) = watchdog.feed() {
-                    tracing::error!("cannot feed the watchdog: {error}");
-                }
-                tokio::time::sleep(FEED_EVERY).await;
-            }
-        });
-        tasks.forever("orphans", orphans::keep_collecting);
-        tasks.until_done("power-button", move || attend_power_button(all.clone()));
-        let boot = registry.boot.clone();
-        tasks.until_done("ctrl-alt-del", async move || {
-            use tokio::signal::unix::{SignalKind, signal};
-            let Ok(mut pressed) = signal(SignalKind::interrupt()) else { return };
-            while pressed.recv().await.is_some() {
-                let _ = boot.ask(ShutDown { exit: Exit::Reboot, why: "Ctrl-Alt-Del".into() }).await;
-            }
-        });
+        attend(registry, Path::new("/dev/watchdog"), Path::new(button::DEVICES));
     }
 
     fn system(&self) -> Result<System, Failure> {
@@ -98,10 +76,6 @@ impl Platform for Hardware {
         console: &Arc<dyn Console>,
     ) -> Result<Network, Failure> {
         let firewall = Firewall::raise(policies)?;
-        let (filter, known) = (firewall.clone(), facts.clone());
-        facts
-            .tasks()
-            .until_done("enrollment-port", move || filter.clone().close_after_enrollment(known.clone()));
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
         let uplink = bring_up_uplink(config.network.clone(), &[], &mesh, facts, console);
         let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
@@ -112,10 +86,7 @@ impl Platform for Hardware {
             mesh: Arc::clone(&mesh),
             state,
         };
-        let (status, known, console) = (uplink.status(), facts.clone(), Arc::clone(console));
-        facts.tasks().forever("clock", async move || {
-            keeper.keep(status.clone(), known.clone(), console.clone()).await
-        });
+        follow_network(firewall.clone(), keeper, uplink.status(), facts, console);
         Ok(Network { mesh, firewall, addresses: addresses_of(uplink.status()), uplink: Some(uplink), clock })
     }
 
@@ -146,8 +117,48 @@ impl Platform for Hardware {
     }
 }
 
-async fn attend_power_button(registry: Registry) {
-    if let Err(error) = button::pressed(Path::new(button::DEVICES)).await {
+/// The duties of PID 1: watchdog, orphans, the power button and Ctrl-Alt-Del.
+fn attend(registry: &Registry, watchdog: &'static Path, buttons: &'static Path) {
+    let (tasks, all) = (registry.facts.tasks(), registry.clone());
+    tasks.until_done("watchdog", async move || {
+        let mut watchdog = match Watchdog::arm(watchdog) {
+            Ok(watchdog) => watchdog,
+            Err(error) => return tracing::warn!("cannot arm the watchdog: {error}"),
+        };
+        loop {
+            if let Err(error) = watchdog.feed() {
+                tracing::error!("cannot feed the watchdog: {error}");
+            }
+            tokio::time::sleep(FEED_EVERY).await;
+        }
+    });
+    tasks.forever("orphans", orphans::keep_collecting);
+    tasks.until_done("power-button", move || attend_power_button(all.clone(), buttons));
+    let boot = registry.boot.clone();
+    tasks.until_done("ctrl-alt-del", async move || {
+        use tokio::signal::unix::{SignalKind, signal};
+        let Ok(mut pressed) = signal(SignalKind::interrupt()) else { return };
+        while pressed.recv().await.is_some() {
+            let _ = boot.ask(ShutDown { exit: Exit::Reboot, why: "Ctrl-Alt-Del".into() }).await;
+        }
+    });
+}
+
+fn follow_network(
+    firewall: Firewall,
+    clock: Clock,
+    uplink: watch::Receiver<UplinkStatus>,
+    facts: &Facts,
+    console: &Arc<dyn Console>,
+) {
+    let (tasks, known) = (facts.tasks(), facts.clone());
+    tasks.until_done("enrollment-port", move || firewall.clone().close_after_enrollment(known.clone()));
+    let (facts, console) = (facts.clone(), Arc::clone(console));
+    tasks.forever("clock", async move || clock.keep(uplink.clone(), facts.clone(), console.clone()).await);
+}
+
+async fn attend_power_button(registry: Registry, devices: &Path) {
+    if let Err(error) = button::pressed(devices).await {
         return tracing::info!("cannot watch the power button: {error}");
     }
     // A node that still waits for its owner has no actors, and nothing to close.
@@ -156,3 +167,7 @@ async fn attend_power_button(registry: Registry) {
     }
     press_power_button(&registry).await;
 }
+
+#[cfg(test)]
+#[path = "hardware_tests.rs"]
+mod tests;

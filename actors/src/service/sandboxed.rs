@@ -42,17 +42,9 @@ impl SandboxLauncher {
         let policies: Vec<_> = policies.into_iter().collect();
         let limits = Mutex::new(Limits::new(policies.clone(), facts.clone(), volume_root.clone()));
         let policies = policies.into_iter().map(|policy| (policy.name.clone(), policy)).collect();
-        let refusals = facts.refusals().clone();
-        let record = move |refusal: orama_sandbox::Refusal| {
-            let consequence = match refusal.outcome {
-                Outcome::Killed => Consequence::Killed,
-                Outcome::Errno(number) => Consequence::Errno(number),
-                Outcome::Ran => Consequence::Runs,
-            };
-            refusals.record(&refusal.service, refusal.call, consequence);
-        };
+
         let task = facts.tasks().add(Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE));
-        let watcher = Watcher::start_supervised(record, move |round| task.supervise_rounds(round))?;
+        let watcher = watch(task, &facts)?;
         Ok(Self { policies, facts, watcher, limits, volume_root })
     }
 
@@ -107,6 +99,19 @@ impl SandboxLauncher {
         let (broken_promise, joins) = (ready.prepared.fence().broken_promise(), ready.joins);
         Ok(Box::new(Confined { running, notify, account, broken_promise, joins }))
     }
+}
+
+fn watch(task: Task, facts: &Facts) -> std::io::Result<Watcher> {
+    let refusals = facts.refusals().clone();
+    let record = move |refusal: orama_sandbox::Refusal| {
+        let consequence = match refusal.outcome {
+            Outcome::Killed => Consequence::Killed,
+            Outcome::Errno(number) => Consequence::Errno(number),
+            Outcome::Ran => Consequence::Runs,
+        };
+        refusals.record(&refusal.service, refusal.call, consequence);
+    };
+    Watcher::start_supervised(record, move |round| task.supervise_rounds(round))
 }
 
 /// A service that can be started.
@@ -233,6 +238,20 @@ fn counter(text: &str, name: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Only a sandbox wakes a watcher that waits, so the panic comes before its first round.
+    #[test]
+    fn the_seccomp_watcher_recovers_from_a_panic() {
+        let task = Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE);
+        task.inject_panic();
+        let watcher = watch(task.clone(), &Facts::default()).unwrap();
+        let status = || (task.status().restarts, task.status().state);
+        orama_testing::wait::blocking::until("the restart", || {
+            status() == (1, orama_runtime::State::Running)
+        });
+        drop(watcher);
+        assert_eq!(status(), (1, orama_runtime::State::Finished), "its loop has heard the request to end");
+    }
 
     #[test]
     fn counters_of_control_files() {

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[actix_web::test]
-    async fn without_a_key_it_is_ready_at_once_and_stores_nothing() {
+    async fn without_a_key_it_is_ready_at_once_survives_a_panic_and_stores_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let (at, key) = (folder.path().display(), folder.path().join("tls.key"));
         let registry = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -89,6 +89,13 @@ mod tests {
         let running = super::super::start(config, None).await.unwrap();
         let ready = awc::Client::default().get(format!("http://{}/readyz", running.local.unwrap()));
         assert_eq!(ready.force_close().send().await.unwrap().status(), 200);
+        let forwarding = running.tasks().all().pop().unwrap();
+        forwarding.inject_panic();
+        orama_testing::wait::until("the panic", || forwarding.status().restarts == 1).await;
+        // It knows no control-plane node, so it accepts a connection and closes it.
+        let mut caller = tokio::net::TcpStream::connect(running.public.unwrap()).await.unwrap();
+        let closed = tokio::io::AsyncReadExt::read_u8(&mut caller);
+        tokio::time::timeout(std::time::Duration::from_secs(60), closed).await.unwrap().unwrap_err();
         running.stop().await;
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
     }
