@@ -42,8 +42,7 @@ impl AgentLog {
     /// Keeps one line; an over-long one is cut at a character boundary and marked.
     pub fn push(&self, mut line: String) {
         if line.len() > LINE_BYTES {
-            let cut = (0..=LINE_BYTES).rev().find(|&at| line.is_char_boundary(at)).unwrap_or(0);
-            line.truncate(cut);
+            line.truncate(line.floor_char_boundary(LINE_BYTES));
             line.push('…');
         }
         let mut ring = self.lock();
@@ -103,11 +102,7 @@ impl AgentLog {
 }
 
 fn text<'a>(lines: impl Iterator<Item = &'a String>) -> String {
-    lines.fold(String::new(), |mut text, line| {
-        text.push_str(line);
-        text.push('\n');
-        text
-    })
+    lines.flat_map(|line| [line, "\n"]).collect()
 }
 
 /// Feeds [`AgentLog`], and the console with what is a warning or worse.

@@ -29,18 +29,19 @@ use std::time::Duration;
 use actix_web::body::BoxBody;
 use actix_web::dev::{Server, ServiceRequest, ServiceResponse};
 use actix_web::error::{InternalError, JsonPayloadError};
-use actix_web::http::Method;
 use actix_web::http::header::{ALLOW, HeaderValue};
+use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{App, Error, FromRequest, Handler, HttpMessage, HttpRequest, HttpResponse, Responder, web};
+use orama_actors::describe;
 use orama_actors::facts::Scope;
 use orama_actors::registry::Registry;
 use orama_actors::service::departures::CommonServices;
 use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
-use orama_protocol::agent::{LOG_SERVICES, NEEDS_OWNER};
+use orama_protocol::agent::{CommandResponse, LOG_SERVICES, NEEDS_OWNER};
 use orama_protocol::audit::WITNESS_PATH;
-use orama_protocol::backup::AGENT_FILES_PATH;
+use orama_protocol::backup::{AGENT_FILES_PATH, FILES_PIECE_BYTES};
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
@@ -53,7 +54,7 @@ use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use orama_protocol::routes::{self, Caller, Port};
 use orama_protocol::signing::AGENT_SIGNING_PATH;
-use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH};
+use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, STATEMENT_LIMIT_BYTES};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
 use orama_protocol::{AGENT_PORT, ErrorBody};
 use orama_wallet::Address;
@@ -103,7 +104,7 @@ impl Node {
         self.owner.map(|wallet| self.registry.facts.owner(wallet))
     }
 
-    /// The refusal of an order that is for the owner to give, unless he signed it for this boot of this node.
+    /// A refusal, unless the owner has signed this command for this boot of this node.
     fn refuse_unsigned(&self, deed: Deed<'_>, signature: Option<&str>) -> Option<HttpResponse> {
         let owner = self.current_owner()?;
         let node = self.registry.facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
@@ -148,18 +149,16 @@ fn listen(node: Node, sources: Sources, socket: TcpListener) -> std::io::Result<
 
 fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
     let gate = Gate::new(node.registry.facts.clone());
+    // 250 invited peers and as many dismissals take a third of the list's limit, and more under several wallets.
+    let (list, statement) = (json_body(orama_protocol::BODY_LIMIT_BYTES), json_body(STATEMENT_LIMIT_BYTES));
+    let piece = web::PayloadConfig::new(FILES_PIECE_BYTES);
     config
         .app_data(web::Data::new(node))
         .app_data(web::Data::new(sources))
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
         .app_data(web::Data::new(files::OneAtATime::default()))
-        .app_data(
-            web::JsonConfig::default()
-                .limit(BODY_LIMIT_BYTES)
-                .content_type_required(false)
-                .error_handler(bad_json),
-        )
+        .app_data(json_body(BODY_LIMIT_BYTES))
         .app_data(web::QueryConfig::default().error_handler(|error, _| {
             let answer = refuse(400, format!("query string: {error}"));
             InternalError::from_response(error, answer).into()
@@ -169,9 +168,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource("/v1/agent/command", Method::POST, command::command))
         .service(resource("/v1/agent/update", Method::POST, update::update))
         .service(resource(AGENT_ROLLBACK_PATH, Method::POST, update::rollback))
-        .service(
-            resource(AGENT_STATEMENT_PATH, Method::POST, statements::accept).app_data(statements::body()),
-        )
+        .service(resource(AGENT_STATEMENT_PATH, Method::POST, statements::accept).app_data(statement))
         .service(resource(AGENT_STATEMENTS_PATH, Method::GET, statements::list))
         .service(resource(AGENT_SIGNING_PATH, Method::GET, statements::list))
         .service(resource(AGENT_FINALIZE_PATH, Method::POST, statements::finalize))
@@ -179,8 +176,8 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_COMMIT_PATH, Method::POST, rotation::commit))
         .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
-        .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(peers::body()))
-        .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(files::body()))
+        .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(list))
+        .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(piece))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))
         .service(resource("/v1/agent/cluster-secret", Method::GET, peers::cluster_secret))
@@ -249,27 +246,26 @@ async fn check_token(
     let Some(gate) = request.app_data::<web::Data<Gate>>().cloned() else {
         return Ok(request.into_response(refuse(500, "the API has no token to compare with")));
     };
-    match gate.admit(request.request()) {
-        Ok(scope) => {
-            if let Some(refusal) = refusal(request.request(), scope) {
-                return Ok(request.into_response(refusal));
-            }
-            if let (Some(connections), Some(peer)) =
-                (request.app_data::<web::Data<Connections>>(), request.request().peer_addr())
-            {
-                connections.protect(peer, PROTECTED);
-            }
-            request.extensions_mut().insert(scope);
-            let outdated = request
-                .app_data::<web::Data<status::Last>>()
-                .filter(|_| request.method() != Method::GET)
-                .cloned();
-            let answer = next.call(request).await;
-            outdated.inspect(|last| last.outdate());
-            answer
-        }
-        Err(refusal) => Ok(request.into_response(refusal.answer())),
+    let scope = match gate.admit(request.request()) {
+        Ok(scope) => scope,
+        Err(rejection) => return Ok(request.into_response(rejection.answer())),
+    };
+    if let Some(refusal) = refusal(request.request(), scope) {
+        return Ok(request.into_response(refusal));
     }
+    if let Some((connections, peer)) = request.app_data::<web::Data<Connections>>().zip(request.peer_addr()) {
+        connections.protect(peer, PROTECTED);
+    }
+    request.extensions_mut().insert(scope);
+    let is_change = request.method() != Method::GET;
+    let outdated = request.app_data::<web::Data<status::Last>>().filter(|_| is_change).cloned();
+    let answer = next.call(request).await;
+    outdated.inspect(|last| last.outdate());
+    answer
+}
+
+fn json_body(limit_bytes: usize) -> web::JsonConfig {
+    web::JsonConfig::default().limit(limit_bytes).content_type_required(false).error_handler(bad_json)
 }
 
 fn bad_json(error: JsonPayloadError, _: &HttpRequest) -> Error {
@@ -284,12 +280,32 @@ fn bad_json(error: JsonPayloadError, _: &HttpRequest) -> Error {
 
 /// `{"error": …}` with a status.
 fn refuse(status: u16, error: impl Into<String>) -> HttpResponse {
-    let status = actix_web::http::StatusCode::from_u16(status)
-        .unwrap_or(actix_web::http::StatusCode::INTERNAL_SERVER_ERROR);
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     HttpResponse::build(status).json(ErrorBody { error: error.into() })
 }
 
-/// The answer when an actor is between two generations.
+fn ok(status: &str) -> CommandResponse {
+    CommandResponse { status: status.into() }
+}
+
+fn done(status: &str) -> HttpResponse {
+    HttpResponse::Ok().json(ok(status))
+}
+
+/// An actor's reply as a response: `body` makes the JSON of a success, and `status` the code of a refusal.
+fn reply<T, B: serde::Serialize, E: std::error::Error>(
+    answer: Result<Result<T, E>, Unavailable>,
+    body: impl FnOnce(T) -> B,
+    status: impl FnOnce(&E) -> u16,
+) -> HttpResponse {
+    match answer {
+        Ok(Ok(value)) => HttpResponse::Ok().json(body(value)),
+        Ok(Err(error)) => refuse(status(&error), describe(&error)),
+        Err(error) => unavailable(error),
+    }
+}
+
+/// The response while an actor restarts.
 fn unavailable(error: Unavailable) -> HttpResponse {
     refuse(503, format!("{error}; try again in a second"))
 }

@@ -160,11 +160,8 @@ pub fn fix(line: &str) -> &'static str {
 /// Two names of one address have one vote.
 async fn resolve(servers: impl Iterator<Item = String>, for_names: Duration) -> BTreeSet<SocketAddr> {
     let look_up = async |name: String| {
-        timeout(for_names, tokio::net::lookup_host((name, NTP_PORT)))
-            .await
-            .ok()?
-            .ok()?
-            .find(SocketAddr::is_ipv4)
+        let found = timeout(for_names, tokio::net::lookup_host((name, NTP_PORT))).await;
+        found.ok()?.ok()?.find(SocketAddr::is_ipv4)
     };
     join_all(servers.map(look_up)).await.into_iter().flatten().collect()
 }

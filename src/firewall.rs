@@ -78,6 +78,10 @@ fn closed_ports(policies: &[Arc<Policy>], runs: impl Fn(&str) -> bool) -> BTreeS
     &closed - &open
 }
 
+fn alarm_text(error: FirewallError) -> String {
+    format!("{}; reboot this node", orama_actors::describe(&error))
+}
+
 fn entries_of(policy: &Policy) -> Vec<Entry> {
     let orama_policy::Firewall { public_tcp, public_udp, outbound_tcp, outbound_udp } =
         policy.firewall.clone();
@@ -107,13 +111,8 @@ impl Firewall {
         }
         let mut changes = facts.watch_profiles();
         loop {
-            match self.change(|filter| filter.follow(&facts, &services)) {
-                Ok(()) => facts.clear_alarm(PROFILES_ALARM),
-                Err(error) => {
-                    let why = orama_actors::describe(&error);
-                    facts.set_alarm(PROFILES_ALARM, &format!("{why}; reboot this node"));
-                }
-            }
+            let failure = self.change(|filter| filter.follow(&facts, &services)).err();
+            facts.report_alarm(PROFILES_ALARM, failure.map(alarm_text));
             if changes.changed().await.is_err() {
                 return;
             }
@@ -145,10 +144,7 @@ impl Firewall {
         let may_enroll = |phase| matches!(phase, Phase::Starting | Phase::Enrolling | Phase::Provisioning);
         let _ = facts.watch().wait_for(|node| !may_enroll(node.phase)).await;
         if let Err(error) = self.change(|filter| filter.entries.retain(|entry| entry.of != ENROLLMENT)) {
-            facts.set_alarm(
-                "enrollment-port",
-                &format!("{}; reboot this node", orama_actors::describe(&error)),
-            );
+            facts.set_alarm("enrollment-port", &alarm_text(error));
         }
     }
 

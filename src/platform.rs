@@ -160,13 +160,8 @@ pub fn bring_up_uplink(
             let status = told.borrow_and_update().clone();
             console.line(&format!("network: {status}"));
             let Some(lease) = status.lease() else { continue };
-            match lease.overlap() {
-                Some(overlap) => {
-                    console.line(&format!("network: {overlap}"));
-                    facts.set_alarm(OVERLAP_ALARM, &overlap);
-                }
-                None => facts.clear_alarm(OVERLAP_ALARM),
-            }
+            let overlap = lease.overlap().inspect(|overlap| console.line(&format!("network: {overlap}")));
+            facts.report_alarm(OVERLAP_ALARM, overlap);
             let (mesh, mtu) = (Arc::clone(&mesh), lease.mtu);
             if let Ok(Err(error)) = orama_runtime::blocking(move || mesh.fit(mtu)).await {
                 tracing::warn!("{error}");

@@ -98,24 +98,13 @@ pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
     logs.tap(Box::new(move |service, bytes| lock(&tapped).hear(service, bytes)));
     facts.tasks().clone().forever("log-shipping", async move || {
         // The mesh is up by then: nothing for an address in it leaves by the default route.
-        let open = facts
-            .watch()
-            .wait_for(|node| node.volume_ready)
-            .await
-            .ok()
-            .and_then(|node| node.identity.clone());
+        let mut node = facts.watch();
+        let open = node.wait_for(|node| node.volume_ready).await.ok().and_then(|node| node.identity.clone());
         let Some(identity) = open else { return };
         let receiver = |settings: &Settings| settings.logs.clone().map_or_else(|| image.clone(), |set| set.0);
-        let (mut settings, mut shipper) = (
-            facts.watch_settings(),
-            Shipper {
-                node_id: identity.node_id,
-                queue: queue.clone(),
-                own: own.clone(),
-                known: 0,
-                batch: vec![],
-            },
-        );
+        let (mut settings, node_id) = (facts.watch_settings(), identity.node_id);
+        let mut shipper =
+            Shipper { node_id, queue: queue.clone(), own: own.clone(), known: 0, batch: vec![] };
         loop {
             let config = receiver(&facts.settings());
             tokio::select! {

@@ -77,7 +77,7 @@ impl Slots for DiskSlots {
         let uki = RunningUki::find(&self.disk.esp, &self.root).map_err(failure)?;
         let layout =
             Layout { root_bytes: self.root.data_blocks * VERITY_BLOCK_BYTES, uki_bytes: uki.bytes() };
-        Ok(Box::new(Running { slot, uki, layout }))
+        Ok(Box::new(Content { slot, layout, uki: Uki::Running(uki) }))
     }
 
     fn standby(&self, manifest: &Manifest) -> Result<Box<dyn StandbySlot>, SlotFailure> {
@@ -112,7 +112,7 @@ impl Slots for DiskSlots {
         let slot = File::open(self.disk.rootfs(self.slot.standby())).ok()?;
         // The superblock is written last.
         verity::holds(&slot, &root).ok()?;
-        Some(Box::new(Staged { slot, uki_at: uki_offset(&root), layout: manifest.layout() }))
+        Some(Box::new(Content { slot, layout: manifest.layout(), uki: Uki::Staged(uki_offset(&root)) }))
     }
 
     fn is_damaged(&self) -> bool {
@@ -121,34 +121,25 @@ impl Slots for DiskSlots {
     }
 }
 
-/// A release that is complete in the standby slot.
-struct Staged {
+/// The running release, or one that is complete in the standby slot.
+struct Content {
     slot: File,
-    uki_at: u64,
     layout: Layout,
+    uki: Uki,
 }
 
-impl ReadAt for Staged {
+enum Uki {
+    Running(RunningUki),
+    /// At this offset of the slot.
+    Staged(u64),
+}
+
+impl ReadAt for Content {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.layout.read(buffer, offset, |part, buffer, within| match part {
-            Part::Root => self.slot.read_exact_at(buffer, within),
-            Part::Uki => self.slot.read_exact_at(buffer, self.uki_at + within),
-        })
-    }
-}
-
-/// The running release.
-struct Running {
-    slot: File,
-    uki: RunningUki,
-    layout: Layout,
-}
-
-impl ReadAt for Running {
-    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.layout.read(buffer, offset, |part, buffer, within| match part {
-            Part::Root => self.slot.read_exact_at(buffer, within),
-            Part::Uki => self.uki.read_at(buffer, within),
+        self.layout.read(buffer, offset, |part, buffer, within| match (part, &self.uki) {
+            (Part::Root, _) => self.slot.read_exact_at(buffer, within),
+            (Part::Uki, Uki::Running(uki)) => uki.read_at(buffer, within),
+            (Part::Uki, Uki::Staged(at)) => self.slot.read_exact_at(buffer, at + within),
         })
     }
 }

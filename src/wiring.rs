@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
-use orama_actors::enroll::{EnrollMode, EnrollSettings};
+use orama_actors::enroll::{EnrollMode, EnrollSettings, Pin};
 use orama_actors::health::HealthActor;
 use orama_actors::lifecycle::Load;
 use orama_actors::ports::{Console, Power, Slots};
@@ -20,7 +20,7 @@ use orama_actors::seed::Ownership;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::settings::Keeper;
 use orama_actors::supervise::Outlet;
-use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings};
+use orama_actors::update::{CHECK_EVERY, UpdateActor, UpdateSettings, serve_node};
 use orama_actors::{secrets, statements};
 use orama_config::{Config, EnrollmentMode, Gateway};
 use orama_slots::disk::BootDisk;
@@ -108,11 +108,8 @@ pub async fn run_on(
     let sources = Sources::new(platform, &settings, &roster, logs.clone());
     let launcher = platform.launcher(&policies, facts)?;
     let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
-    tracing::info!(
-        "{} services have a profile, {} profiles were rejected",
-        roster.plans.len(),
-        roster.refused.len()
-    );
+    let (valid, rejected) = (roster.plans.len(), roster.refused.len());
+    tracing::info!("{valid} services have a profile, {rejected} profiles were rejected");
     let shipped = roster::shipped(profiles, config.trust().as_ref());
     let release = actors.release_trial(&system, config, timings);
     let node_settings =
@@ -230,12 +227,7 @@ async fn serve_releases(registry: Registry, volume_root: PathBuf, slots: Arc<dyn
     loop {
         let open = facts.wait_for(|facts| facts.identity.is_some() && facts.volume_ready).await;
         let Some(identity) = open.ok().and_then(|facts| facts.identity.clone()) else { return };
-        match orama_actors::update::serve_node(
-            &volume_root,
-            identity.wg_ip,
-            registry.facts.clone(),
-            Arc::clone(&slots),
-        ) {
+        match serve_node(&volume_root, identity.wg_ip, registry.facts.clone(), Arc::clone(&slots)) {
             Ok(server) => tokio::select! {
                 ended = loops::run_server(server) => return tracing::error!("the server for peers ended: {ended:?}"),
                 _ = facts.wait_for(|facts| !facts.volume_ready) => {}
@@ -255,11 +247,7 @@ fn enroll_settings(settings: &Settings, image: &Image, network: &Network) -> Res
             EnrollmentMode::Websocket => EnrollMode::Websocket,
             EnrollmentMode::SealedPush => EnrollMode::SealedPush,
         },
-        gateway: config
-            .gateway
-            .as_ref()
-            .map(|own| Ok::<_, Failure>((own.url.clone(), pin(own)?)))
-            .transpose()?,
+        gateway: config.gateway.as_ref().map(|own| pin(own).map(|pin| (own.url.clone(), pin))).transpose()?,
         owner: config.owner.as_ref().map(|owner| owner.wallet),
         listen: (settings.enrollment_address, orama_protocol::ENROLL_PORT).into(),
         wireguard_port: config.wireguard.port,
@@ -326,14 +314,11 @@ async fn serve_api_with(node: Node, sources: Sources) {
     }
 }
 
-fn pin(gateway: &Gateway) -> Result<orama_actors::enroll::Pin, Failure> {
-    use orama_actors::enroll::Pin;
+fn pin(gateway: &Gateway) -> Result<Pin, Failure> {
     match (&gateway.ca, &gateway.fingerprint) {
         (Some(file), None) => Ok(Pin::Authority(std::fs::read(file)?)),
         (None, Some(text)) => Ok(Pin::fingerprint(text)?),
-        (Some(_), Some(_)) | (None, None) => {
-            Err("exactly one of gateway.ca and gateway.fingerprint is needed".into())
-        }
+        _ => Err("exactly one of gateway.ca and gateway.fingerprint is needed".into()),
     }
 }
 

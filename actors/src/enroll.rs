@@ -10,7 +10,7 @@ use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, Spaw
 use actix_web::dev::ServerHandle;
 use ipnet::Ipv4Net;
 use jiff::SignedDuration;
-use orama_mesh::{MESH_NETWORK, PrivateKey, WgConfig};
+use orama_mesh::{MESH_NETWORK, PrivateKey};
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeMessage, RegistrationCode};
 use orama_protocol::recovery::RecoveryRequest;
@@ -24,7 +24,7 @@ use crate::facts::Facts;
 use crate::lifecycle::BootEvent;
 use crate::ports::Console;
 use crate::supervise::{Link, Outlet};
-use crate::unlock::{Keeper, UnlockActor};
+use crate::unlock::UnlockActor;
 use crate::wg::WgActor;
 
 mod check;
@@ -86,11 +86,11 @@ pub struct EnrollActor {
     outgoing: Option<mpsc::Sender<NodeMessage>>,
     /// Made for the first hello; its private half leaves the actor only into the volume.
     own_key: Option<PrivateKey>,
-    /// An accepted configuration that waits for the gateway's word.
+    /// An accepted configuration, until the gateway has registered the node.
     agreed: Option<Agreed>,
     /// Whom to call: the image's gateway, until the owner names another.
     gateway: Option<(String, Pin)>,
-    /// The owner named it: then it is that of a cluster whose nodes he admits.
+    /// The owner named it, so it must present the owner's admission.
     owner_named: bool,
     /// What the owner has to sign over, until it was used.
     one_time_key: Option<OneTimeKey>,
@@ -105,15 +105,10 @@ pub struct EnrollActor {
 
 /// What a provisioning starts from.
 struct Agreed {
-    node_id: String,
-    address: Ipv4Net,
-    /// With the private key.
-    wireguard: WgConfig,
-    keeper: Keeper,
+    node: check::Checked,
     cluster_secret: Redacted,
     agent_token: AgentToken,
     first: Option<bool>,
-    cluster: Option<String>,
     successions: Option<String>,
     recovery: Option<recovery::Wish>,
     /// Whether a peer will make a WireGuard handshake before the volume is formatted.
@@ -159,10 +154,6 @@ struct Spoke(GatewayMessage);
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Connected(Option<OtherClock>);
-
-#[derive(Message)]
-#[rtype(result = "()")]
-struct BindPage;
 
 impl EnrollActor {
     pub fn new(links: impl Into<Links>, settings: Arc<EnrollSettings>, console: Arc<dyn Console>) -> Self {
@@ -255,10 +246,8 @@ impl EnrollActor {
         let code = match made {
             Ok(code) => code,
             Err(error) => {
-                self.links
-                    .facts
-                    .raise_alarm(&format!("cannot get random bytes for a registration code: {error}"));
-                return;
+                let text = format!("cannot get random bytes for a registration code: {error}");
+                return self.links.facts.raise_alarm(&text);
             }
         };
         let until = orama_runtime::timestamp()
@@ -322,7 +311,13 @@ impl EnrollActor {
             }
             Err(error) => {
                 tracing::warn!("cannot listen on {}: {error}", self.settings.listen);
-                context.notify_later(BindPage, BIND_AGAIN);
+                context.run_later(BIND_AGAIN, |actor, context| {
+                    let is_open = !matches!(actor.state.phase, machine::Phase::Closed | machine::Phase::Done);
+                    if is_open && actor.server.is_none() {
+                        actor.bind_page(context);
+                        actor.server.iter().for_each(|_| actor.announce());
+                    }
+                });
             }
         }
     }
@@ -421,15 +416,11 @@ impl EnrollActor {
         let recovery = recovery.map_err(|error| describe(&error))?;
         let agent_token = AgentToken::generate().map_err(|error| describe(&error))?;
         self.agreed = Some(Agreed {
-            node_id: checked.node_id,
-            address: checked.address,
-            wireguard: checked.wireguard,
-            keeper: checked.keeper,
+            node: checked,
             cluster_secret: config.cluster_secret,
             agent_token,
-            // With whom it begins, the first list of peers says.
+            // The first peer list says which node bootstraps.
             first: config.common_data.then_some(false),
-            cluster: checked.cluster,
             successions: expected.successions,
             recovery,
             handshake: true,
@@ -540,19 +531,5 @@ impl Handler<Spoke> for EnrollActor {
             }
         };
         self.apply(event, context);
-    }
-}
-
-impl Handler<BindPage> for EnrollActor {
-    type Result = ();
-
-    fn handle(&mut self, _: BindPage, context: &mut Self::Context) {
-        let open = !matches!(self.state.phase, machine::Phase::Closed | machine::Phase::Done);
-        if open && self.server.is_none() {
-            self.bind_page(context);
-            if self.server.is_some() {
-                self.announce();
-            }
-        }
     }
 }

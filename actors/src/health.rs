@@ -93,13 +93,10 @@ impl Actor for HealthActor {
 }
 
 async fn send(url: &str, report: &HealthReport) -> Result<(), String> {
-    let client = crate::peers::client(REPORT_TIMEOUT);
+    let client = crate::peers::client(REPORT_TIMEOUT, None);
     let response = client.post(url).send_json(report).await.map_err(|error| error.to_string())?;
-    if response.status().is_success() {
-        Ok(())
-    } else {
-        Err(format!("answered {}", response.status().as_u16()))
-    }
+    let status = response.status();
+    status.is_success().then_some(()).ok_or_else(|| format!("answered {}", status.as_u16()))
 }
 
 #[cfg(test)]

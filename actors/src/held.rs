@@ -1,9 +1,6 @@
-//! What the node's guardian keeps for others, on the agent's side: given out from the header before the volume is open,
-//! changed through the header's one writer once it is. Owns what is in memory of it and what may be done when; its
-//! requests are `held/requests.rs`, the socket is `socket.rs`.
-//!
-//! What is kept is replaced in memory when the header has it, and whoever reads never waits for a write. Whoever changes
-//! something while the header is written goes into the next write together with all others who came meanwhile.
+//! The shares that the node's guardian keeps for others: read from the header before unlock, and changed through the
+//! header's one writer after it. `held/requests.rs` has the requests. Readers never wait for a write: memory is replaced
+//! once the header has the change. Changes that arrive during a write are batched into the next.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -80,6 +77,8 @@ struct Kept {
 enum HeldProblem {
     #[error("{LOCKED}")]
     Locked,
+    #[error("{0} is malformed")]
+    Malformed(&'static str),
     #[error(transparent)]
     Hold(HoldError),
     #[error("cannot read the shares stored in the header")]

@@ -44,6 +44,7 @@ fn rotated(path: &Path) -> PathBuf {
 #[derive(Clone)]
 pub struct Logs(Arc<Folder>);
 
+#[derive(Default)]
 struct Folder {
     path: PathBuf,
     /// Where logs go while `path` is not there yet, and whether it is.
@@ -56,18 +57,13 @@ type Ready = Box<dyn Fn() -> bool + Send + Sync>;
 
 impl Logs {
     pub fn at(path: &Path) -> Self {
-        Self(Arc::new(Folder {
-            path: path.to_owned(),
-            early: None,
-            open: Mutex::default(),
-            tap: OnceLock::new(),
-        }))
+        Self(Arc::new(Folder { path: path.to_owned(), ..Folder::default() }))
     }
 
     /// Logs go to `early` until `ready` says that `path` is there; what was written until then follows them.
     pub fn with_early(path: &Path, early: &Path, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let early = Some((early.to_owned(), Box::new(ready) as Ready));
-        Self(Arc::new(Folder { path: path.to_owned(), early, open: Mutex::default(), tap: OnceLock::new() }))
+        Self(Arc::new(Folder { path: path.to_owned(), early, ..Folder::default() }))
     }
 
     /// Only the first one counts.

@@ -32,12 +32,8 @@ pub(crate) enum PeerError {
     Malformed,
 }
 
-pub(crate) fn client(timeout: Duration) -> awc::Client {
-    client_with(timeout, None)
-}
-
 /// Follows no redirect: a peer must not make this node send a request elsewhere. A password is sent as the user `agent`.
-pub(crate) fn client_with(timeout: Duration, password: Option<&str>) -> awc::Client {
+pub(crate) fn client(timeout: Duration, password: Option<&str>) -> awc::Client {
     let connect = fn_service(async |asked: ConnectInfo<Uri>| {
         let host = asked.hostname().trim_matches(['[', ']']);
         let stream = orama_runtime::connect((host, asked.port())).await.map_err(ConnectError::Io)?;
@@ -89,7 +85,7 @@ impl Request {
     ) -> Result<Option<T>, PeerError> {
         let Self { route, address, path } = self;
         let method = Method::from_bytes(route.method.as_bytes()).unwrap_or_default();
-        let client = client(route.timeout);
+        let client = client(route.timeout, None);
         let exchange = async {
             let sent = send(client.request(method, format!("http://{address}{path}")).force_close()).await;
             let mut reply = sent.map_err(|error| PeerError::Unreachable(describe(&error)))?;

@@ -64,9 +64,8 @@ impl RefusalBook {
         if self.0.news.set(sender).is_ok() {
             policies.iter().cloned().for_each(|policy| self.explain_by(policy));
             let news = tokio::sync::Mutex::new(news);
-            self.0
-                .tasks
-                .until_done("refusal-log", async move || announce(&mut *news.lock().await, &logs).await);
+            let log = async move || announce(&mut *news.lock().await, &logs).await;
+            self.0.tasks.until_done("refusal-log", log);
         }
     }
 
@@ -145,16 +144,14 @@ impl RefusalBook {
 
     pub fn counters(&self) -> Vec<Counter> {
         let ledger = lock(&self.0.ledger);
-        let of_page = |service: &str, page: &Page| {
-            let counter = |(syscall, action, count): (&str, &'static str, u64)| Counter {
-                service: service.to_owned(),
-                syscall: syscall.to_owned(),
-                action,
-                count,
-            };
-            page.counters().map(counter).collect::<Vec<_>>()
+        let all = ledger.pages().flat_map(|(service, page)| page.counters().map(move |it| (service, it)));
+        let counter = |(service, (syscall, action, count)): (&str, (&str, _, _))| Counter {
+            service: service.into(),
+            syscall: syscall.into(),
+            action,
+            count,
         };
-        ledger.pages().flat_map(|(service, page)| of_page(service, page)).collect()
+        all.map(counter).collect()
     }
 
     /// What the API answers, for one service or for all. Takes milliseconds when the lists are full.
@@ -179,9 +176,8 @@ impl RefusalBook {
                     answer.patches.insert(name.clone(), text);
                 }
             }
-            answer
-                .refusals
-                .extend(kinds.iter().zip(&seen).map(|(kind, seen)| self.to_wire(&name, kind, seen)));
+            let listed = kinds.iter().zip(&seen).map(|(kind, seen)| self.to_wire(&name, kind, seen));
+            answer.refusals.extend(listed);
         }
         answer
     }
@@ -198,10 +194,7 @@ impl RefusalBook {
             first_seen: kind.first_seen.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             last_seen: kind.last_seen.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             rule: self.rule(service, &kind.call),
-            patch: self
-                .policy(service)
-                .map(|policy| patch(&policy, std::slice::from_ref(seen)))
-                .unwrap_or_default(),
+            patch: self.policy(service).map(|it| patch(&it, std::slice::from_ref(seen))).unwrap_or_default(),
         }
     }
 }

@@ -49,12 +49,10 @@ impl Retirement {
             let Some(own) = self.facts.variables() else { return };
             let problem = self.retire(&own).await.err();
             stuck = problem.as_ref().map(|_| stuck.unwrap_or_else(orama_runtime::now));
-            match problem
-                .filter(|_| stuck.is_some_and(|since| orama_runtime::elapsed(since) >= self.patience))
-            {
-                Some(why) => self.facts.set_alarm(ALARM, &format!("{why}; bring back the nodes that run it")),
-                None => self.facts.clear_alarm(ALARM),
-            }
+            let is_late = stuck.is_some_and(|since| orama_runtime::elapsed(since) >= self.patience);
+            let text =
+                problem.filter(|_| is_late).map(|why| format!("{why}; bring back the nodes that run it"));
+            self.facts.report_alarm(ALARM, text);
             let is_settled = self.remove_strays(&own, &mut strays).await && stuck.is_none();
             tokio::select! {
                 _ = placed.changed() => {}

@@ -31,15 +31,8 @@ pub struct Run {
 
 impl Run {
     pub(crate) fn new(child: Box<dyn Child>, step: Option<usize>, output: Arc<Output>) -> Self {
-        let before = Usage { oom_kills: 0, forks_refused: 0, ..Usage::default() };
-        Self {
-            child: Arc::from(child),
-            step,
-            since: orama_runtime::now(),
-            ready: Arc::new(AtomicBool::new(false)),
-            output,
-            before,
-        }
+        let (child, since) = (Arc::from(child), orama_runtime::now());
+        Self { child, step, since, ready: Arc::default(), output, before: Usage::default() }
     }
 
     pub(crate) fn is(&self, other: &Run) -> bool {

@@ -247,11 +247,8 @@ fn key_of(facts: &Facts, node_id: &str) -> Result<PublicKey, SecretsError> {
 }
 
 fn note_proof(facts: &Facts, peer: PublicKey, issuer: Address) {
-    facts
-        .secrets()
-        .0
-        .proofs
-        .send_if_modified(|proofs| proofs.insert(peer.to_string(), issuer) != Some(issuer));
+    let proofs = &facts.secrets().0.proofs;
+    proofs.send_if_modified(|proofs| proofs.insert(peer.to_string(), issuer) != Some(issuer));
 }
 
 impl Actor for SecretsActor {

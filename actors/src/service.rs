@@ -45,7 +45,7 @@ use reasons::Wall;
 
 /// Pause between two readiness probes of a start: short against the second that a service takes to start.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// Between two looks at what a running service uses of its box. Limits hold without them: they are for status.
+/// Between two samples of a running service's resource use, for status. The kernel enforces the limits.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// Whom the actor speaks to.
@@ -78,7 +78,7 @@ pub struct ServiceActor {
     hearing: Option<SpawnHandle>,
     /// The last `STATUS=` of this run.
     message: String,
-    /// Walls of its box that the running service stands at.
+    /// The limits that the running service has hit.
     walls: Vec<Wall>,
     /// Who asked for a stop and waits for it.
     waiters: Vec<oneshot::Sender<()>>,
@@ -120,11 +120,6 @@ pub enum CannotReload {
 #[rtype(result = "()")]
 struct Happened(Event);
 
-/// The launch thread has answered; `None`: the prepare step has nothing to do.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct Launched(Result<Option<Run>, String>);
-
 impl ServiceActor {
     pub fn new(
         plan: Arc<ServicePlan>,
@@ -158,7 +153,6 @@ impl ServiceActor {
             return;
         }
         self.follow_profile(&event);
-        // Even a failed random number is only jitter lost.
         let jitter = orama_runtime::jitter();
         let (state, actions) =
             machine::step(&self.plan.rules, &self.state, event, orama_runtime::elapsed(self.started), jitter);
@@ -266,9 +260,25 @@ impl ServiceActor {
             }
             Ok(run)
         };
-        context.spawn(spawned.into_actor(self).map(|launched, _, context| {
-            context.notify(Launched(launched));
-        }));
+        let launched =
+            |launched: Result<_, String>, actor: &mut Self, context: &mut Context<Self>| match launched {
+                Ok(Some(run)) => {
+                    actor.watch(run, context);
+                    actor.apply(Event::Spawned, context);
+                    // The phase is the same, but there is a process now.
+                    let _ = actor.links.services.tell(ServiceChanged);
+                }
+                // The prepare step has nothing to do.
+                Ok(None) => actor.apply(Event::StepDone, context),
+                Err(why) => actor.apply(Event::SpawnFailed(why), context),
+            };
+        context.spawn(spawned.into_actor(self).map(launched));
+    }
+
+    fn watch(&mut self, run: Run, context: &mut Context<Self>) {
+        self.watch_exit(&run, context);
+        self.watch_words(&run, context);
+        self.run = Some(run);
     }
 }
 
@@ -286,9 +296,7 @@ impl Actor for ServiceActor {
         match self.links.facts.run(&self.plan.name) {
             Some(run) => {
                 tracing::info!(service = %self.plan.name, pid = run.child.pid(), "adopted the running service");
-                self.run = Some(run.clone());
-                self.watch_exit(&run, context);
-                self.watch_words(&run, context);
+                self.watch(run.clone(), context);
                 let ready = run.ready.load(Ordering::Acquire);
                 self.apply(Event::Adopted { ready, step: run.step }, context);
                 if let Some(why) =
@@ -350,25 +358,6 @@ impl Handler<Happened> for ServiceActor {
 
     fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
         self.apply(event, context);
-    }
-}
-
-impl Handler<Launched> for ServiceActor {
-    type Result = ();
-
-    fn handle(&mut self, Launched(result): Launched, context: &mut Self::Context) {
-        match result {
-            Ok(Some(run)) => {
-                self.run = Some(run.clone());
-                self.watch_exit(&run, context);
-                self.watch_words(&run, context);
-                self.apply(Event::Spawned, context);
-                // The phase is the same, but there is a process now.
-                let _ = self.links.services.tell(ServiceChanged);
-            }
-            Ok(None) => self.apply(Event::StepDone, context),
-            Err(why) => self.apply(Event::SpawnFailed(why), context),
-        }
     }
 }
 

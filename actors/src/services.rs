@@ -153,11 +153,7 @@ pub enum TailError {
     #[error("cannot read the log: the data volume is locked")]
     Locked,
     #[error("cannot read the log of {name}")]
-    Read {
-        name: String,
-        #[source]
-        source: std::io::Error,
-    },
+    Read { name: String, source: std::io::Error },
 }
 
 /// Starts one supervised actor per service and gives back their addresses.
@@ -366,14 +362,10 @@ impl Handler<StopAll> for ServicesActor {
                 if starts.get() != before {
                     return;
                 }
-                let stops = group.iter().filter_map(|name| links.get(name)).map(|link| {
-                    let why = message.why.clone();
-                    async move {
-                        // An actor that is gone cannot stop its service; the volume's close will tell.
-                        let _ = link.ask(service::Stop { why }).await;
-                    }
-                });
-                futures_util::future::join_all(stops).await;
+                // If an actor is gone and its service runs on, closing the volume fails and says so.
+                let stop = |link| Link::ask(link, service::Stop { why: message.why.clone() });
+                futures_util::future::join_all(group.iter().filter_map(|name| links.get(name)).map(stop))
+                    .await;
             }
         };
         Box::pin(stop.into_actor(self))
@@ -392,11 +384,8 @@ impl Handler<StartService> for ServicesActor {
 impl Handler<RestartService> for ServicesActor {
     type Result = Result<(), OrderError>;
 
-    fn handle(
-        &mut self,
-        RestartService { name }: RestartService,
-        context: &mut Self::Context,
-    ) -> Self::Result {
+    fn handle(&mut self, message: RestartService, context: &mut Self::Context) -> Self::Result {
+        let name = message.name;
         Handler::handle(self, RestartServiceBecause { name, why: "restart requested".into() }, context)
     }
 }
@@ -461,6 +450,6 @@ impl Handler<TailLog> for ServicesActor {
             read.unwrap_or_else(|_| Err(std::io::Error::other("the reader panicked")))
                 .map_err(|source| TailError::Read { name: message.name, source })
         };
-        Box::pin(read.into_actor(self).map(|result, _, _| result))
+        Box::pin(read.into_actor(self))
     }
 }

@@ -213,12 +213,8 @@ impl Setup {
         });
         let failure = written.await.err();
         in_use.problems.extend(failure.clone());
-        match in_use.problems.first() {
-            Some(problem) => {
-                self.facts.set_alarm("settings", &format!("{problem}; see `orama config status`"))
-            }
-            None => self.facts.clear_alarm("settings"),
-        }
+        let text = in_use.problems.first().map(|problem| format!("{problem}; see `orama config status`"));
+        self.facts.report_alarm("settings", text);
         self.facts.set_settings_in_use(in_use);
         failure.is_none()
     }
@@ -232,14 +228,10 @@ impl Setup {
         let failure = written.err().map(|why| format!("{why}, so a reboot would repeat the trial"));
         // A node that was stopped has nothing to add to the alarm of the one that reverted.
         let has_failed = matches!(change, ProfileChange::Reverted | ProfileChange::Refused);
-        match detail.as_ref().filter(|_| has_failed).or(failure.as_ref()) {
-            Some(why) => {
-                let text =
-                    format!("settings of {service} ({}): {why}; see `orama service status`", change.as_str());
-                self.facts.set_alarm(&alarm, &text);
-            }
-            None => self.facts.clear_alarm(&alarm),
-        }
+        let text =
+            |why| format!("settings of {service} ({}): {why}; see `orama service status`", change.as_str());
+        self.facts
+            .report_alarm(&alarm, detail.as_ref().filter(|_| has_failed).or(failure.as_ref()).map(text));
         self.facts.set_progress(&service, sequence, change, detail.or(failure.clone()));
         failure.is_none()
     }

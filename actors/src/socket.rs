@@ -26,7 +26,6 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 pub struct SocketProblem {
     action: &'static str,
     path: PathBuf,
-    #[source]
     source: io::Error,
 }
 
@@ -50,12 +49,12 @@ impl AgentSocket {
             }
             Ok(_) => return Err(failed("replace")(io::Error::other("it is not a socket"))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(failed("look at")(error)),
+            Err(error) => return Err(failed("stat")(error)),
         }
         let listener = UnixListener::bind(path).map_err(failed("bind"))?;
-        // Whoever was quicker than these two is told apart by the credentials of the connection.
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).map_err(failed("close"))?;
-        chown(path, Some(uid), None).map_err(failed("give away"))?;
+        // A client that connects before the chmod is rejected by SO_PEERCRED.
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).map_err(failed("chmod"))?;
+        chown(path, Some(uid), None).map_err(failed("chown"))?;
         Ok(Self { listener, uid })
     }
 

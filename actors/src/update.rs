@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, SpawnHandle, WrapFuture};
 use orama_protocol::agent::{ServiceState, ServiceStatus};
 use orama_protocol::states::CustodyState;
@@ -251,10 +252,9 @@ impl UpdateActor {
 
     fn open(&mut self, context: &mut Context<Self>) {
         let store = Store::at(&self.settings.volume_root);
-        let memory = store
-            .prepare()
-            .map_err(|error| error.to_string())
-            .and_then(|()| Memory::load(&self.settings.volume_root).map_err(|error| describe(&error)));
+        let prepared = store.prepare().map_err(|error| error.to_string());
+        let memory =
+            prepared.and_then(|()| Memory::load(&self.settings.volume_root).map_err(|it| describe(&it)));
         let memory = match memory {
             Ok(memory) => memory,
             Err(why) => {
@@ -312,10 +312,7 @@ impl UpdateActor {
                         context.cancel_future(job);
                     }
                 }
-                Action::Reboot(why) => {
-                    let boot = self.links.boot.clone();
-                    let _ = boot.tell(ShutDown { exit: Exit::Reboot, why });
-                }
+                Action::Reboot(why) => _ = self.links.boot.tell(ShutDown { exit: Exit::Reboot, why }),
                 Action::Tell(text) => self.console.line(&text),
                 Action::Alarm(text) => self.links.facts.set_alarm_for("update-failed", &text, ALARM_STANDS),
             }
@@ -333,7 +330,7 @@ impl UpdateActor {
         open.machine.follow(&self.links.facts.settings().update.channel(&self.track.channel));
         let memory = open.machine.memory.clone();
         let asked = async move { job.check(&memory, &look).await };
-        let handle = context.spawn(asked.into_actor(self).map(|outcome, actor, context| {
+        open.job = Some(context.spawn(wrap_future::<_, Self>(asked).map(|outcome, actor, context| {
             let Some(open) = &mut actor.open else { return };
             let found = match outcome {
                 Ok((found, chosen)) => {
@@ -350,14 +347,7 @@ impl UpdateActor {
             if let Err(why) = actor.happened(Event::Checked(found), context) {
                 drop(actor.happened(Event::Sealed(Err(why)), context));
             }
-        }));
-        self.remember_job(handle);
-    }
-
-    fn remember_job(&mut self, handle: SpawnHandle) {
-        if let Some(open) = &mut self.open {
-            open.job = Some(handle);
-        }
+        })));
     }
 
     fn install(&mut self, context: &mut Context<Self>) {
@@ -371,15 +361,14 @@ impl UpdateActor {
         let (store, progress, actor) = (open.store.clone(), Rc::clone(&open.progress), context.address());
         let written = move || drop(actor.try_send(Happened(Event::Written)));
         let installed = async move { job.install(chosen, &store, &progress, written).await };
-        let handle = context.spawn(installed.into_actor(self).map(|outcome, actor, context| {
+        open.job = Some(context.spawn(wrap_future::<_, Self>(installed).map(|outcome, actor, context| {
             let outcome = outcome.map(|standby| {
                 if let Some(open) = &mut actor.open {
                     open.ready = Some(standby);
                 }
             });
             drop(actor.happened(Event::Sealed(outcome), context));
-        }));
-        self.remember_job(handle);
+        })));
     }
 
     /// Not to be given up once it began.

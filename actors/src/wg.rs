@@ -37,6 +37,14 @@ impl WgActor {
     pub fn new(mesh: Arc<dyn Mesh>, console: Arc<dyn Console>) -> Self {
         Self { mesh, console, before_hints: BTreeMap::new(), removed: BTreeSet::new() }
     }
+
+    fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&dyn Mesh) -> Result<T, MeshFailure> + Send + 'static,
+        failed: impl FnOnce(MeshFailure) -> WgError + 'static,
+    ) -> ResponseActFuture<Self, Result<T, WgError>> {
+        Box::pin(blocking(Arc::clone(&self.mesh), call).into_actor(self).map(|it, _, _| it.map_err(failed)))
+    }
 }
 
 impl Actor for WgActor {
@@ -58,7 +66,7 @@ pub struct SetPeer(pub PeerConfig);
 #[rtype(result = "Result<(), WgError>")]
 pub struct RemovePeer(pub PublicKey);
 
-/// Calls silent peers elsewhere; answered with how many. In the interface only: no record is changed, and no peer is made.
+/// Gives unreachable peers other endpoints, without storing them or adding a peer. Answered with how many changed.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<usize, WgError>")]
 pub struct Redirect(pub Vec<(PublicKey, SocketAddr)>);
@@ -92,17 +100,9 @@ pub enum WgError {
     #[error("cannot bring up {INTERFACE}")]
     Up(#[source] MeshFailure),
     #[error("cannot set peer {peer}")]
-    SetPeer {
-        peer: PublicKey,
-        #[source]
-        source: MeshFailure,
-    },
+    SetPeer { peer: PublicKey, source: MeshFailure },
     #[error("cannot remove peer {peer}")]
-    RemovePeer {
-        peer: PublicKey,
-        #[source]
-        source: MeshFailure,
-    },
+    RemovePeer { peer: PublicKey, source: MeshFailure },
     #[error("cannot try other endpoints of unreachable peers")]
     Redirect(#[source] MeshFailure),
     #[error("cannot restrict peers")]
@@ -116,21 +116,10 @@ impl Handler<BringUp> for WgActor {
 
     fn handle(&mut self, BringUp(config): BringUp, _: &mut Self::Context) -> Self::Result {
         let addresses: Vec<_> = config.addresses.iter().map(ToString::to_string).collect();
-        let line = format!(
-            "wireguard {INTERFACE} up, address {}, {} peers",
-            addresses.join(", "),
-            config.peers.len()
-        );
-        let console = Arc::clone(&self.console);
-        let up = blocking(Arc::clone(&self.mesh), move |mesh| mesh.up(&config));
-        Box::pin(
-            async move {
-                up.await.map_err(WgError::Up)?;
-                console.line(&line);
-                Ok(())
-            }
-            .into_actor(self),
-        )
+        let (addresses, peers) = (addresses.join(", "), config.peers.len());
+        let line = format!("wireguard {INTERFACE} up, address {addresses}, {peers} peers");
+        let up = self.call(move |mesh| mesh.up(&config), WgError::Up);
+        Box::pin(up.map(move |up, actor, _| up.map(|()| actor.console.line(&line))))
     }
 }
 
@@ -140,11 +129,7 @@ impl Handler<SetPeer> for WgActor {
     fn handle(&mut self, SetPeer(peer): SetPeer, _: &mut Self::Context) -> Self::Result {
         let key = peer.public_key;
         self.before_hints.remove(&key);
-        let set = blocking(Arc::clone(&self.mesh), move |mesh| mesh.set_peer(&peer));
-        Box::pin(
-            async move { set.await.map_err(|source| WgError::SetPeer { peer: key, source }) }
-                .into_actor(self),
-        )
+        self.call(move |mesh| mesh.set_peer(&peer), move |source| WgError::SetPeer { peer: key, source })
     }
 }
 
@@ -152,11 +137,7 @@ impl Handler<RemovePeer> for WgActor {
     type Result = ResponseActFuture<Self, Result<(), WgError>>;
 
     fn handle(&mut self, RemovePeer(peer): RemovePeer, _: &mut Self::Context) -> Self::Result {
-        let remove = blocking(Arc::clone(&self.mesh), move |mesh| mesh.remove_peer(&peer));
-        Box::pin(
-            async move { remove.await.map_err(|source| WgError::RemovePeer { peer, source }) }
-                .into_actor(self),
-        )
+        self.call(move |mesh| mesh.remove_peer(&peer), move |source| WgError::RemovePeer { peer, source })
     }
 }
 
@@ -223,8 +204,7 @@ impl Handler<Restrict> for WgActor {
 
     fn handle(&mut self, Restrict(peers): Restrict, _: &mut Self::Context) -> Self::Result {
         self.removed = peers.iter().filter(|(_, it)| *it == Reach::GuardianOnly).map(|(ip, _)| *ip).collect();
-        let restricted = blocking(Arc::clone(&self.mesh), move |mesh| mesh.restrict(&peers));
-        Box::pin(async move { restricted.await.map_err(WgError::Restrict) }.into_actor(self))
+        self.call(move |mesh| mesh.restrict(&peers), WgError::Restrict)
     }
 }
 
@@ -232,18 +212,12 @@ impl Handler<GetWireguard> for WgActor {
     type Result = ResponseActFuture<Self, Result<WireguardStatus, WgError>>;
 
     fn handle(&mut self, _: GetWireguard, _: &mut Self::Context) -> Self::Result {
-        let read = blocking(Arc::clone(&self.mesh), |mesh| mesh.read());
-        Box::pin(
-            async move {
-                read.await.map(|status| to_wire(&status, orama_runtime::system_time())).map_err(WgError::Read)
-            }
-            .into_actor(self),
-        )
+        self.call(|mesh| Ok(to_wire(&mesh.read()?, orama_runtime::system_time())), WgError::Read)
     }
 }
 
-/// The node's own gateway asks for peers, in lines of `orama_protocol::mesh_control`. They are in the interface only, until a list of
-/// peers names them. Where the owner admits each node, the gateway cannot do without his word either.
+/// Serves the node's gateway, in lines of `orama_protocol::mesh_control`. Its peers are not stored until a peer list names
+/// them. In a self-hosted cluster each needs the owner's admission.
 pub async fn answer_line(
     mesh: Arc<dyn Mesh>,
     record: impl DoorSource,
@@ -292,10 +266,8 @@ async fn blocking<T: Send + 'static>(
     mesh: Arc<dyn Mesh>,
     call: impl FnOnce(&dyn Mesh) -> Result<T, MeshFailure> + Send + 'static,
 ) -> Result<T, MeshFailure> {
-    match orama_runtime::blocking(move || call(&*mesh)).await {
-        Ok(result) => result,
-        Err(_) => Err(MeshFailure("the WireGuard backend panicked".into())),
-    }
+    let called = orama_runtime::blocking(move || call(&*mesh)).await;
+    called.unwrap_or_else(|_| Err(MeshFailure("the WireGuard backend panicked".into())))
 }
 
 fn to_wire(status: &InterfaceStatus, now: SystemTime) -> WireguardStatus {

@@ -10,11 +10,11 @@ use orama_actors::lifecycle::BootEvent;
 use orama_actors::lifecycle::machine::{Event, Exit, Verdict};
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
 use orama_actors::supervise::Unavailable;
-use orama_protocol::agent::{Action, CommandRequest, CommandResponse};
+use orama_protocol::agent::{Action, CommandRequest};
 use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
-use super::{Node, refuse, status, unavailable};
+use super::{Node, done, ok, refuse, reply, status, unavailable};
 
 /// Longest time an answer waits for services to stop: the gateway gives up after 15 s.
 const STOP_WAIT: Duration = Duration::from_secs(12);
@@ -89,14 +89,11 @@ async fn start_all(node: &Node) -> HttpResponse {
 }
 
 async fn shut_down(node: &Node, exit: Exit, status: &str) -> HttpResponse {
-    match node.registry.boot.ask(ShutDown { exit, why: "asked for by the gateway".into() }).await {
-        Ok(Ok(())) => done(status),
-        Ok(Err(denied)) => refuse(409, denied.to_string()),
-        Err(error) => unavailable(error),
-    }
+    let answer = node.registry.boot.ask(ShutDown { exit, why: "asked for by the gateway".into() }).await;
+    reply(answer, |()| ok(status), |_| 409)
 }
 
-/// For good; the gateway says so when nobody's shares are here any more. Where the owner admits the cluster's nodes, it is for him to say.
+/// Permanently. The gateway asks once this node holds no shares. A self-hosted cluster needs the owner's dismissal.
 async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
     match node.registry.custody.ask(MayLeave(dismissal)).await {
         Ok(Ok(true)) => {}
@@ -106,37 +103,28 @@ async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
         Ok(Err(problem)) => return refuse(503, describe(&problem)),
         Err(error) => return unavailable(error),
     }
-    // To its end, whoever hangs up: the gateway on this node loses its registry by the first step, and its connections with that.
+    // Not cancelled by a disconnect: the first step costs this node's gateway its registry, and so its connections.
     let node = node.clone();
     let leaves = orama_runtime::spawn("leave", async move {
         node.common.let_go_of_this_node().await;
         node.registry.boot.ask(Leave { why: "the gateway lets this node leave".into() }).await
     });
-    match leaves.await {
-        Ok(Ok(Ok(()))) => done("leaving"),
-        Ok(Ok(Err(error @ LeaveRefused::NotNow(_)))) => refuse(409, error.to_string()),
-        Ok(Ok(Err(error @ LeaveRefused::Mark(_)))) => refuse(500, error.to_string()),
-        Ok(Err(error)) => unavailable(error),
-        Err(_) => refuse(500, "cannot leave: the agent failed internally; see the agent's log"),
-    }
+    let Ok(answer) = leaves.await else {
+        return refuse(500, "cannot leave: the agent failed internally; see the agent's log");
+    };
+    reply(
+        answer,
+        |()| ok("leaving"),
+        |error| if matches!(error, LeaveRefused::NotNow(_)) { 409 } else { 500 },
+    )
 }
 
 fn ordered(answer: Result<Result<(), OrderError>, Unavailable>, status: &str) -> HttpResponse {
-    match answer {
-        Ok(Ok(())) => done(status),
-        Ok(Err(error)) => {
-            let code = match &error {
-                OrderError::Unknown(_) => 404,
-                OrderError::NotReloaded { .. } => 400,
-                OrderError::Refused { .. } | OrderError::NotNow { .. } | OrderError::TurnedOff(_) => 409,
-                OrderError::Unavailable(_) => 503,
-            };
-            refuse(code, error.to_string())
-        }
-        Err(error) => unavailable(error),
-    }
-}
-
-fn done(status: &str) -> HttpResponse {
-    HttpResponse::Ok().json(CommandResponse { status: status.into() })
+    let code = |error: &OrderError| match error {
+        OrderError::Unknown(_) => 404,
+        OrderError::NotReloaded { .. } => 400,
+        OrderError::Refused { .. } | OrderError::NotNow { .. } | OrderError::TurnedOff(_) => 409,
+        OrderError::Unavailable(_) => 503,
+    };
+    reply(answer, |()| ok(status), code)
 }

@@ -18,10 +18,6 @@ use super::{Node, refuse};
 #[derive(Default)]
 pub struct OneAtATime(tokio::sync::Mutex<()>);
 
-pub fn body() -> web::PayloadConfig {
-    web::PayloadConfig::new(FILES_PIECE_BYTES)
-}
-
 pub async fn files(
     node: web::Data<Node>,
     turn: web::Data<OneAtATime>,

@@ -14,12 +14,11 @@ use orama_actors::unlock::{
     CosignedUnlock, GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock,
 };
 use orama_keyshare::VolumeKey;
-use orama_protocol::agent::CommandResponse;
 use orama_protocol::genesis::UnlockRequest;
 use orama_wallet::statement::UnlockKind;
 use zeroize::Zeroizing;
 
-use super::{Node, refuse, unavailable};
+use super::{Node, ok, refuse, unavailable};
 
 /// Bytes of a volume key.
 const KEY_BYTES: usize = 32;
@@ -30,10 +29,9 @@ const UNLOCK_LIMIT: Duration = Duration::from_secs(5);
 
 pub async fn unlock(node: web::Data<Node>, body: web::Payload) -> HttpResponse {
     let mut response = match read(body).await.and_then(|request| message(&request)) {
-        Ok(message) => match node.registry.unlock.ask(message).await {
-            Ok(Ok(())) => HttpResponse::Ok().json(CommandResponse { status: "unlocking".into() }),
-            other => refused(other),
-        },
+        Ok(message) => {
+            respond(node.registry.unlock.ask(message).await.map(|it| it.map(|()| ok("unlocking"))))
+        }
         Err((status, why)) => refuse(status, why),
     };
     // The key still stands in the connection's buffer, which is overwritten when it is freed (`pid1::memory`).
@@ -94,31 +92,22 @@ fn challenge(text: &str) -> Option<[u8; 32]> {
 }
 
 pub async fn sealed_key(node: web::Data<Node>) -> HttpResponse {
-    match node.registry.unlock.ask(GetGenesisKey).await {
-        Ok(Ok(key)) => HttpResponse::Ok().json(key),
-        other => refused(other),
-    }
+    respond(node.registry.unlock.ask(GetGenesisKey).await)
 }
 
 /// For the recovery key that an operator kept.
 pub async fn challenge_for_recovery(node: web::Data<Node>) -> HttpResponse {
-    match node.registry.unlock.ask(GetChallenge).await {
-        Ok(Ok(challenge)) => HttpResponse::Ok().json(challenge),
-        other => refused(other),
-    }
+    respond(node.registry.unlock.ask(GetChallenge).await)
 }
 
-/// The sealed key as something to keep.
+/// The sealed key, for a recovery file.
 pub async fn recovery_key(node: web::Data<Node>) -> HttpResponse {
-    match node.registry.unlock.ask(GetRecoveryKey).await {
-        Ok(Ok(key)) => HttpResponse::Ok().json(key),
-        other => refused(other),
-    }
+    respond(node.registry.unlock.ask(GetRecoveryKey).await)
 }
 
-fn refused<T>(answer: Result<Result<T, OwnerRejection>, Unavailable>) -> HttpResponse {
+fn respond<T: serde::Serialize>(answer: Result<Result<T, OwnerRejection>, Unavailable>) -> HttpResponse {
     match answer {
-        Ok(Ok(_)) => refuse(500, "no refusal"),
+        Ok(Ok(body)) => HttpResponse::Ok().json(body),
         Ok(Err(refusal)) => {
             let status = match &refusal {
                 OwnerRejection::NotWaiting(_) | OwnerRejection::NoOwner => 409,

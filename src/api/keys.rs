@@ -2,10 +2,9 @@
 
 use actix_web::{HttpResponse, web};
 use orama_actors::custody::{CheckKey, RenewRecovery, VerifyShares};
-use orama_actors::describe;
 use orama_protocol::keys::RenewalRequest;
 
-use super::{Node, refuse, unavailable};
+use super::{Node, refuse, reply, unavailable};
 
 pub async fn check(node: web::Data<Node>) -> HttpResponse {
     match node.registry.custody.ask(CheckKey).await {
@@ -24,9 +23,5 @@ pub async fn shares(node: web::Data<Node>) -> HttpResponse {
 }
 
 pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> HttpResponse {
-    match node.registry.custody.ask(RenewRecovery(body.into_inner())).await {
-        Ok(Ok(renewed)) => HttpResponse::Ok().json(renewed),
-        Ok(Err(problem)) => refuse(problem.status(), describe(&problem)),
-        Err(error) => unavailable(error),
-    }
+    reply(node.registry.custody.ask(RenewRecovery(body.into_inner())).await, |it| it, |it| it.status())
 }

@@ -7,11 +7,9 @@ use std::path::Path;
 
 use actix_web::{HttpResponse, web};
 use orama_actors::facts::Facts;
-use orama_actors::lifecycle::machine::Phase;
 use orama_actors::ports::Usage;
 use orama_actors::refusals::Counter;
-use orama_protocol::agent::{ServiceState, ServiceStatus};
-use orama_protocol::alarms::NamedAlarm;
+use orama_protocol::agent::ServiceState;
 use orama_sandbox::CGROUP_BASE;
 
 use super::{Node, refuse};
@@ -22,49 +20,18 @@ use crate::facts;
 /// What Prometheus asks for (exposition formats, text version).
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Everything that is told, gathered before any text is made.
-struct Snapshot {
-    version: String,
-    phase: Phase,
-    alarms: Vec<NamedAlarm>,
-    uptime_seconds: f64,
-    rss_bytes: u64,
-    panics: BTreeMap<String, u32>,
-    services: BTreeMap<String, ServiceStatus>,
-    usage: BTreeMap<String, Usage>,
-    refusals: Vec<Counter>,
-}
-
 pub async fn metrics(node: web::Data<Node>, sources: web::Data<Sources>) -> HttpResponse {
     let programs = tasks::gather(&sources, &node).await.into_iter();
     let known: Vec<_> = programs.filter_map(|(program, tasks)| Some((program, tasks.ok()?))).collect();
     let tasks = orama_runtime::metrics("orama_task", &known);
     // Reads control files and quotas of every service.
-    match orama_runtime::blocking(move || gather(&node)).await {
-        Ok(snapshot) => HttpResponse::Ok().content_type(CONTENT_TYPE).body(render(&snapshot) + &tasks),
+    match orama_runtime::blocking(move || render(&node)).await {
+        Ok(text) => HttpResponse::Ok().content_type(CONTENT_TYPE).body(text + &tasks),
         Err(error) => refuse(503, error.to_string()),
     }
 }
 
-fn gather(node: &Node) -> Snapshot {
-    let facts = &node.registry.facts;
-    let known = facts.node();
-    let services = facts.services();
-    let panics = node.registry.restarts.read().into_iter().map(|(name, panics)| (name, panics.count));
-    Snapshot {
-        version: node.version.to_string(),
-        phase: known.phase,
-        alarms: facts.alarms(),
-        uptime_seconds: uptime_seconds(),
-        rss_bytes: facts::rss_bytes(),
-        panics: panics.collect(),
-        usage: services.keys().filter_map(|name| Some((name.clone(), usage(facts, name)?))).collect(),
-        services,
-        refusals: facts.refusals().counters(),
-    }
-}
-
-/// Of its run, or what is left in the box of one that does not run: 0 unless something outlived its stop.
+/// For a stopped service, the processes left in its cgroup.
 fn usage(facts: &Facts, service: &str) -> Option<Usage> {
     if let Some(run) = facts.run(service) {
         return Some(run.child.usage());
@@ -74,96 +41,66 @@ fn usage(facts: &Facts, service: &str) -> Option<Usage> {
     Some(Usage { pids: u64::try_from(processes.lines().count()).ok(), ..Usage::default() })
 }
 
-fn render(snapshot: &Snapshot) -> String {
-    let mut page = Page::default();
+fn render(node: &Node) -> String {
+    let (known, mut page) = (&node.registry.facts, Page::default());
+    let alarms = known.alarms();
     page.family("orama_agent_info", "gauge", "The image's version.");
-    page.sample(&[("version", &snapshot.version)], 1);
+    page.sample(&[("version", &node.version)], 1);
     page.family("orama_node_phase", "gauge", "1 for the phase that the node is in.");
-    page.sample(&[("phase", snapshot.phase.name())], 1);
+    page.sample(&[("phase", known.node().phase.name())], 1);
     page.family("orama_node_uptime_seconds", "gauge", "Seconds since boot.");
-    page.sample(&[], format_args!("{:.0}", snapshot.uptime_seconds));
+    page.sample(&[], format_args!("{:.0}", uptime_seconds()));
     page.family("orama_node_alarms", "gauge", "Alarms that need an operator.");
-    page.sample(&[], snapshot.alarms.len());
+    page.sample(&[], alarms.len());
     page.family("orama_node_alarm", "gauge", "1 for each alarm that stands.");
-    for alarm in &snapshot.alarms {
-        page.sample(&[("name", &alarm.name)], 1);
-    }
+    alarms.iter().for_each(|alarm| page.sample(&[("name", &alarm.name)], 1));
     page.family("orama_agent_resident_bytes", "gauge", "Resident memory of the agent.");
-    page.sample(&[], snapshot.rss_bytes);
+    page.sample(&[], facts::rss_bytes());
     page.family("orama_actor_restarts_total", "counter", "Actors restarted after a panic.");
-    for (actor, count) in &snapshot.panics {
-        page.sample(&[("actor", actor)], count);
+    for (actor, panics) in &node.registry.restarts.read() {
+        page.sample(&[("actor", actor)], panics.count);
     }
-    services(&mut page, &snapshot.services);
-    boxes(&mut page, &snapshot.usage);
+    services(&mut page, known);
     let help = "System calls that the profile did not allow, by the action taken.";
     page.family("orama_service_refusals_total", "counter", help);
-    for Counter { service, syscall, action, count } in &snapshot.refusals {
+    for Counter { service, syscall, action, count } in &known.refusals().counters() {
         page.sample(&[("service", service), ("syscall", syscall), ("action", action)], count);
     }
     page.text
 }
 
-fn services(page: &mut Page, services: &BTreeMap<String, ServiceStatus>) {
+fn services(page: &mut Page, facts: &Facts) {
+    let services = facts.services();
     page.family("orama_service_state", "gauge", "1 for the state that the service is in, 0 for the others.");
-    for (name, service) in services {
+    for (name, service) in &services {
         for state in ServiceState::ALL.iter().filter(|state| **state != ServiceState::Unknown) {
             page.sample(&[("service", name), ("state", state.name())], u8::from(service.state == *state));
         }
     }
     page.family("orama_service_healthy", "gauge", "1 when the service runs and serves its clients.");
-    for (name, service) in services {
-        page.sample(&[("service", name)], u8::from(service.healthy));
-    }
+    page.each(&services, |it| Some(u8::from(it.healthy)));
     page.family("orama_service_restarts_total", "counter", "Restarts since the agent started.");
-    for (name, service) in services {
-        page.sample(&[("service", name)], service.restarts);
-    }
+    page.each(&services, |it| Some(it.restarts));
     page.family("orama_service_uptime_seconds", "gauge", "Seconds since the service's main process started.");
-    for (name, service) in services {
-        if let Some(seconds) = service.uptime_seconds {
-            page.sample(&[("service", name)], seconds);
-        }
-    }
-}
+    page.each(&services, |it| it.uptime_seconds);
 
-fn boxes(page: &mut Page, usage: &BTreeMap<String, Usage>) {
-    type Gauge = (&'static str, &'static str, fn(&Usage) -> Option<u64>);
-    let gauges: [Gauge; 4] = [
-        ("orama_service_memory_bytes", "Memory used by the service's cgroup.", |usage| usage.memory_bytes),
-        ("orama_service_processes", "Processes and threads.", |usage| usage.pids),
-        ("orama_service_disk_bytes", "Space that the service uses on the data volume.", |usage| {
-            usage.disk_bytes
-        }),
-        ("orama_service_disk_limit_bytes", "The service's disk quota.", |usage| usage.disk_limit_bytes),
-    ];
-    for (family, help, value) in gauges {
-        page.family(family, "gauge", help);
-        for (name, usage) in usage {
-            if let Some(value) = value(usage) {
-                page.sample(&[("service", name)], value);
-            }
-        }
-    }
+    let usage = services.keys().filter_map(|name| Some((name.clone(), usage(facts, name)?))).collect();
+    page.family("orama_service_memory_bytes", "gauge", "Memory used by the service's cgroup.");
+    page.each::<Usage, _>(&usage, |it| it.memory_bytes);
+    page.family("orama_service_processes", "gauge", "Processes and threads.");
+    page.each(&usage, |it| it.pids);
+    page.family("orama_service_disk_bytes", "gauge", "Space that the service uses on the data volume.");
+    page.each(&usage, |it| it.disk_bytes);
+    page.family("orama_service_disk_limit_bytes", "gauge", "The service's disk quota.");
+    page.each(&usage, |it| it.disk_limit_bytes);
     page.family("orama_service_cpu_seconds_total", "counter", "CPU time used by the service's cgroup.");
-    for (name, usage) in usage {
-        if let Some(microseconds) = usage.cpu_microseconds {
-            page.sample(&[("service", name)], format_args!("{:.3}", microseconds as f64 / 1e6));
-        }
-    }
+    page.each(&usage, |it| Some(format!("{:.3}", it.cpu_microseconds? as f64 / 1e6)));
     // Gauges, because the kernel counts from zero again with each start.
     page.family("orama_service_oom_kills", "gauge", "Out-of-memory kills since the service started.");
-    for (name, usage) in usage {
-        page.sample(&[("service", name)], usage.oom_kills);
-    }
-    page.family(
-        "orama_service_forks_refused",
-        "gauge",
-        "Forks refused by the process limit since the service started.",
-    );
-    for (name, usage) in usage {
-        page.sample(&[("service", name)], usage.forks_refused);
-    }
+    page.each(&usage, |it| Some(it.oom_kills));
+    let help = "Forks refused by the process limit since the service started.";
+    page.family("orama_service_forks_refused", "gauge", help);
+    page.each(&usage, |it| Some(it.forks_refused));
 }
 
 /// Text in the exposition format. Families and samples come in turn.
@@ -178,6 +115,17 @@ impl Page {
         self.family = name;
         // Writing to a String cannot fail, here and below.
         let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    }
+
+    /// One sample for each service that has a value.
+    fn each<T, V: std::fmt::Display>(
+        &mut self,
+        services: &BTreeMap<String, T>,
+        value: impl Fn(&T) -> Option<V>,
+    ) {
+        for (name, value) in services.iter().filter_map(|(name, it)| Some((name, value(it)?))) {
+            self.sample(&[("service", name)], value);
+        }
     }
 
     fn sample(&mut self, labels: &[(&str, &str)], value: impl std::fmt::Display) {

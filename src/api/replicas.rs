@@ -2,9 +2,8 @@
 //! starts a comparison. Recoveries and rebuilds arrive as statements.
 
 use actix_web::{HttpResponse, web};
-use orama_protocol::agent::CommandResponse;
 
-use super::{Node, refuse};
+use super::{Node, done, refuse};
 
 pub async fn survey(node: web::Data<Node>) -> HttpResponse {
     HttpResponse::Ok().json(node.common.survey().await)
@@ -12,7 +11,7 @@ pub async fn survey(node: web::Data<Node>) -> HttpResponse {
 
 pub async fn compare(node: web::Data<Node>) -> HttpResponse {
     match node.common.compare().await {
-        Ok(()) => HttpResponse::Ok().json(CommandResponse { status: "comparing".into() }),
+        Ok(()) => done("comparing"),
         Err(why) => refuse(503, why),
     }
 }

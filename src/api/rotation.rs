@@ -3,11 +3,10 @@
 use actix_web::{HttpResponse, web};
 use orama_actors::describe;
 use orama_actors::secrets::{self, SecretsError};
-use orama_protocol::agent::CommandResponse;
 use orama_protocol::rotation::{Commit, Grant};
 use serde::{Deserialize, Serialize};
 
-use super::{Node, refuse};
+use super::{Node, ok, refuse};
 
 #[derive(Deserialize)]
 pub struct RequestQuery {
@@ -23,13 +22,11 @@ pub async fn request(node: web::Data<Node>, query: web::Query<RequestQuery>) -> 
 }
 
 pub async fn accept(node: web::Data<Node>, grant: web::Json<Grant>) -> HttpResponse {
-    let accepted = secrets::accept(&node.registry.facts, grant.into_inner()).await;
-    answer(accepted.map(|()| CommandResponse { status: "accepted".into() }))
+    answer(secrets::accept(&node.registry.facts, grant.into_inner()).await.map(|()| ok("accepted")))
 }
 
 pub async fn commit(node: web::Data<Node>, commit: web::Json<Commit>) -> HttpResponse {
-    let switched = secrets::commit(&node.registry.facts, commit.epoch).await;
-    answer(switched.map(|()| CommandResponse { status: "switched".into() }))
+    answer(secrets::commit(&node.registry.facts, commit.epoch).await.map(|()| ok("switched")))
 }
 
 fn answer(result: Result<impl Serialize, SecretsError>) -> HttpResponse {

@@ -5,18 +5,11 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::GetStatus;
 use orama_actors::describe;
 use orama_actors::statements::Taken;
-use orama_protocol::agent::CommandResponse;
 use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
-use orama_protocol::statement::{OwnerStatement, STATEMENT_LIMIT_BYTES};
+use orama_protocol::statement::OwnerStatement;
 use serde::Deserialize;
 
-use super::{Node, bad_json, refuse};
-
-/// How a statement's body is read.
-pub fn body() -> web::JsonConfig {
-    let config = web::JsonConfig::default().limit(STATEMENT_LIMIT_BYTES);
-    config.content_type_required(false).error_handler(bad_json)
-}
+use super::{Node, done, refuse};
 
 pub async fn accept(node: web::Data<Node>, statement: web::Json<OwnerStatement>) -> HttpResponse {
     match node.registry.facts.statements().accept(statement.into_inner()).await {
@@ -63,8 +56,4 @@ pub async fn finalize(node: web::Data<Node>, command: web::Json<FinalizeCommand>
         Ok(Err(error)) => refuse(error.status(), describe(&error)),
         Err(why) => refuse(503, format!("cannot finalize the release: {why}; see the agent's log")),
     }
-}
-
-fn done(status: &str) -> HttpResponse {
-    HttpResponse::Ok().json(CommandResponse { status: status.into() })
 }

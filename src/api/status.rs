@@ -16,7 +16,7 @@ use super::{Node, unavailable};
 use crate::console::uptime_seconds;
 use crate::facts;
 
-/// A status takes a walk through /proc and a word with WireGuard: however many ask, PID 1 does that no more often.
+/// A status reads /proc and WireGuard, so PID 1 makes at most one in this time.
 const FRESH: Duration = Duration::from_millis(100);
 
 /// The last status, as it was sent.
@@ -27,7 +27,7 @@ pub struct Last {
 }
 
 impl Last {
-    /// Who gave an order sees what it did.
+    /// After a command, so that the next status shows its effect.
     pub fn outdate(&self) {
         self.outdated.store(true, Ordering::Relaxed);
     }
@@ -62,12 +62,9 @@ pub async fn health(node: web::Data<Node>) -> HttpResponse {
 }
 
 fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> StatusWithTrials {
-    let (custody, peers_revision) = match node.registry.facts.custody() {
-        Some((custody, revision)) => (Some(custody), revision),
-        None => (None, 0),
-    };
-    let named_alarms = node.registry.facts.alarms();
-    let trials = node.registry.facts.trials();
+    let known = &node.registry.facts;
+    let ((custody, peers_revision), named_alarms, trials) =
+        (known.custody().unzip(), known.alarms(), known.trials());
     // Every release of the CLI shows the reason.
     let reason = trials.iter().fold(state.reason, |reason, trial| match trial.service() {
         Some(service) => format!("{reason}; {} of {service}", trial.doing()),
@@ -84,20 +81,14 @@ fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> Stat
         slot: node.slot.into(),
         secure_boot: node.secure_boot,
         tpm: (node.tpm_use)(),
-        disk_percent: node
-            .registry
-            .facts
-            .node()
-            .volume_ready
-            .then(|| facts::disk_percent(&node.volume_root))
-            .flatten(),
+        disk_percent: known.node().volume_ready.then(|| facts::disk_percent(&node.volume_root)).flatten(),
         clock: node.clock.borrow().clone(),
         firewall: node.firewall.rules(),
         wireguard: state.wireguard,
         unlock: state.unlock,
-        peers_revision,
+        peers_revision: peers_revision.unwrap_or(0),
         custody,
-        held: node.registry.facts.held(),
+        held: known.held(),
         alarms: named_alarms.iter().map(|alarm| alarm.text.clone()).collect(),
         named_alarms,
         services: state.services,

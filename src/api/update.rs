@@ -2,11 +2,10 @@
 
 use actix_web::{HttpResponse, web};
 use orama_actors::update::{GetUpdate, Order, OrderRefused, RollBack, RollbackRefused};
-use orama_protocol::agent::CommandResponse;
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 
-use super::{Node, refuse, unavailable};
+use super::{Node, done, refuse, unavailable};
 
 /// Longest version that is looked for, characters.
 const VERSION_LIMIT: usize = 64;
@@ -25,10 +24,9 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
     }
     tracing::info!(%order, version, "update command from the gateway");
     match node.registry.update.ask(Order { order, version }).await {
-        Ok(Ok(())) => match node.registry.update.ask(GetUpdate).await {
-            Ok(status) => HttpResponse::Ok().json(CommandResponse { status: status.state.name().into() }),
-            Err(error) => unavailable(error),
-        },
+        Ok(Ok(())) => {
+            node.registry.update.ask(GetUpdate).await.map_or_else(unavailable, |it| done(it.state.name()))
+        }
         Ok(Err(error @ (OrderRefused::Denied(_) | OrderRefused::NotNow(_) | OrderRefused::NoSigner))) => {
             refuse(409, error.to_string())
         }
@@ -40,7 +38,7 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
 /// Answers with the version that boots next. The owner's statement authorizes it.
 pub async fn rollback(node: web::Data<Node>) -> HttpResponse {
     match node.registry.update.ask(RollBack).await {
-        Ok(Ok(version)) => HttpResponse::Ok().json(CommandResponse { status: version }),
+        Ok(Ok(version)) => done(&version),
         Ok(Err(error @ RollbackRefused::Unauthorized)) => refuse(403, error.to_string()),
         Ok(Err(error)) => refuse(409, error.to_string()),
         Err(error) => unavailable(error),

@@ -30,12 +30,8 @@ pub async fn look_up(resolver: SocketAddr, name: &str) -> Result<(), LookupError
     // Recursion desired, one question.
     let mut query = [&id[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
     for label in name.split_terminator('.') {
-        query.push(
-            u8::try_from(label.len())
-                .ok()
-                .filter(|length| (1..64).contains(length))
-                .ok_or(LookupError::NoName)?,
-        );
+        let length = u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length));
+        query.push(length.ok_or(LookupError::NoName)?);
         query.extend(label.as_bytes());
     }
     // The root label, type A, class IN.

@@ -8,47 +8,21 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 
-/// One early mount: what, where, how, and whether a node can live without it.
-struct EarlyMount {
-    kind: &'static str,
-    target: &'static str,
-    flags: MsFlags,
-    data: &'static str,
-    required: bool,
-}
-
 const QUIET: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
-/// In mount order. Sizes bound what a runaway writer can take from memory.
-const EARLY_MOUNTS: [EarlyMount; 8] = [
-    EarlyMount { kind: "proc", target: "/proc", flags: QUIET, data: "", required: true },
-    EarlyMount { kind: "sysfs", target: "/sys", flags: QUIET, data: "", required: true },
-    EarlyMount {
-        kind: "devtmpfs",
-        target: "/dev",
-        flags: MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC),
-        data: "mode=0755",
-        required: true,
-    },
-    EarlyMount { kind: "tmpfs", target: "/run", flags: QUIET, data: "mode=0755,size=16m", required: true },
-    EarlyMount { kind: "tmpfs", target: "/tmp", flags: QUIET, data: "mode=1777,size=16m", required: true },
-    EarlyMount {
-        kind: "cgroup2",
-        target: "/sys/fs/cgroup",
-        flags: QUIET,
-        data: "nsdelegate,memory_recursiveprot",
-        required: true,
-    },
-    // Absent when the kernel was booted without UEFI; boot counting then has nothing to do.
-    EarlyMount {
-        kind: "efivarfs",
-        target: "/sys/firmware/efi/efivars",
-        flags: QUIET,
-        data: "",
-        required: false,
-    },
-    EarlyMount { kind: "pstore", target: super::panic::FOLDER, flags: QUIET, data: "", required: false },
+/// Type, target, flags and options, in mount order. Sizes bound what a runaway writer can take from memory.
+const EARLY_MOUNTS: [(&str, &str, MsFlags, &str); 8] = [
+    ("proc", "/proc", QUIET, ""),
+    ("sysfs", "/sys", QUIET, ""),
+    ("devtmpfs", "/dev", MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC), "mode=0755"),
+    ("tmpfs", "/run", QUIET, "mode=0755,size=16m"),
+    ("tmpfs", "/tmp", QUIET, "mode=1777,size=16m"),
+    ("cgroup2", "/sys/fs/cgroup", QUIET, "nsdelegate,memory_recursiveprot"),
+    ("efivarfs", "/sys/firmware/efi/efivars", QUIET, ""),
+    ("pstore", super::panic::FOLDER, QUIET, ""),
 ];
+/// A machine without UEFI may lack them.
+const OPTIONAL: [&str; 2] = ["efivarfs", "pstore"];
 
 /// Controllers that services are limited by. The agent stays in the root group, which has no limits.
 const CONTROLLERS: [&str; 4] = ["memory", "pids", "cpu", "io"];
@@ -56,12 +30,7 @@ const CONTROLLERS: [&str; 4] = ["memory", "pids", "cpu", "io"];
 #[derive(Debug, thiserror::Error)]
 pub enum EarlyMountError {
     #[error("cannot mount {kind} at {target}")]
-    Mount {
-        kind: &'static str,
-        target: &'static str,
-        #[source]
-        source: Errno,
-    },
+    Mount { kind: &'static str, target: &'static str, source: Errno },
     #[error("cannot enable the cgroup controllers for services")]
     Controllers(#[source] io::Error),
     #[error("cannot create /run/orama")]
@@ -71,14 +40,11 @@ pub enum EarlyMountError {
 /// Mounts everything in [`EARLY_MOUNTS`] and enables the cgroup controllers. A target that the initramfs
 /// already mounted is left as it is.
 pub fn mount_early() -> Result<(), EarlyMountError> {
-    for early in &EARLY_MOUNTS {
-        let done = mount(Some(early.kind), early.target, Some(early.kind), early.flags, Some(early.data));
-        match done {
+    for (kind, target, flags, data) in EARLY_MOUNTS {
+        match mount(Some(kind), target, Some(kind), flags, Some(data)) {
             Ok(()) | Err(Errno::EBUSY) => {}
-            Err(_) if !early.required => {}
-            Err(source) => {
-                return Err(EarlyMountError::Mount { kind: early.kind, target: early.target, source });
-            }
+            Err(_) if OPTIONAL.contains(&kind) => {}
+            Err(source) => return Err(EarlyMountError::Mount { kind, target, source }),
         }
     }
     enable_controllers(Path::new("/sys/fs/cgroup")).map_err(EarlyMountError::Controllers)?;

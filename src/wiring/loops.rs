@@ -24,10 +24,8 @@ pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
     actors.registry.facts.tasks().forever("task-alarm", async move || {
         loop {
             let (facts, actor) = (&registry.facts, registry.restarts.tasks().failing());
-            match actor.clone().or_else(|| facts.tasks().failing()) {
-                Some(what) => facts.set_alarm(ALARM, &format!("{what}; run `orama node doctor`")),
-                None => facts.clear_alarm(ALARM),
-            }
+            let failing = actor.clone().or_else(|| facts.tasks().failing());
+            facts.report_alarm(ALARM, failing.map(|what| format!("{what}; run `orama node doctor`")));
             let slots = Arc::clone(&slots);
             let rolls_back = move || slots.on_trial() && slots.can_roll_back() == Ok(true);
             if let Some(why) = actor

@@ -2,7 +2,7 @@
 //! one-time key goes the way of one from a gateway. Judging it is `genesis_check`, the HTTP is `page`.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use actix::{Context, Handler, Message};
 use orama_mesh::{PrivateKey, WgConfig};
@@ -15,6 +15,7 @@ use orama_wallet::{RandomError, SealError, SecretKey, seal, sealed_to_text};
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
+use super::check::Checked;
 use super::genesis_check::{self, Accepted, Expected, GenesisProblem};
 use super::machine::{Event, Phase};
 use super::preflight::{OtherClock, Unfit};
@@ -143,14 +144,8 @@ impl EnrollActor {
         }
         let one_time_key = self.one_time_key.as_ref().ok_or(GenesisRefused::NotNow)?;
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
-        let now = orama_runtime::system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let expected = Expected {
-            owner,
-            one_time_key,
-            wireguard: key.public(),
-            overlay: self.overlay,
-            now_unix_seconds: now.as_secs(),
-        };
+        let (wireguard, now_unix_seconds) = (key.public(), orama_runtime::unix_seconds());
+        let expected = Expected { owner, one_time_key, wireguard, overlay: self.overlay, now_unix_seconds };
         let accepted = genesis_check::judge(&asked.request, &expected).map_err(GenesisRefused::Problem)?;
         // Only the owner is told about the machine.
         fitness.map_err(GenesisRefused::Unfit)?;
@@ -171,27 +166,16 @@ impl EnrollActor {
 fn agreed(accepted: Accepted, own: PrivateKey, agent_token: AgentToken) -> Result<Agreed, GenesisRefused> {
     // As random as a volume key, and nobody else's: the cluster begins here.
     let secret = SecretKey::generate().map_err(GenesisRefused::Random)?.expose();
-    let mut digits = String::with_capacity(2 * secret.len());
-    for byte in secret.iter() {
-        for nibble in [byte >> 4, byte & 15] {
-            digits.push(char::from_digit(nibble.into(), 16).unwrap_or('0'));
-        }
-    }
+    let digits = base16ct::lower::encode_string(&*secret);
+    let Accepted { node_id, address, listen_port, operator, owner, .. } = accepted;
+    let (private_key, listen_port) = (Some(own), Some(listen_port));
+    let wireguard = WgConfig { private_key, addresses: vec![address], listen_port, peers: vec![operator] };
     Ok(Agreed {
-        node_id: accepted.node_id,
-        address: accepted.address,
-        wireguard: WgConfig {
-            private_key: Some(own),
-            addresses: vec![accepted.address],
-            listen_port: Some(accepted.listen_port),
-            peers: vec![accepted.operator],
-        },
-        keeper: Keeper::Wallet(accepted.owner),
+        // The first peer list names the cluster.
+        node: Checked { node_id, address, wireguard, keeper: Keeper::Wallet(owner), cluster: None },
         cluster_secret: Redacted::new(digits),
         agent_token,
         first: Some(true),
-        // Its gateway's first list of peers names it, if the owner admits each.
-        cluster: None,
         successions: None,
         recovery: None,
         handshake: false,

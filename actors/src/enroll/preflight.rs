@@ -61,14 +61,11 @@ impl OtherClock {
 
     /// By how much this machine's clock differs, and in which direction.
     fn skew(self) -> Option<(Duration, &'static str)> {
-        Some(
-            match orama_runtime::system_time()
-                .duration_since(self.said.checked_add(orama_runtime::elapsed(self.at))?)
-            {
-                Ok(ahead) => (ahead, "ahead"),
-                Err(behind) => (behind.duration(), "behind"),
-            },
-        )
+        let other = self.said.checked_add(orama_runtime::elapsed(self.at))?;
+        Some(match orama_runtime::system_time().duration_since(other) {
+            Ok(ahead) => (ahead, "ahead"),
+            Err(behind) => (behind.duration(), "behind"),
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use orama_protocol::enroll::NodeMessage;
 use orama_protocol::genesis::HANDSHAKE_STEP;
 use tokio::sync::{mpsc, oneshot};
 
+use super::check::Checked;
 use super::machine::Event;
 use super::preflight::Handshake;
 use super::recovery::Answerer;
@@ -81,7 +82,7 @@ impl EnrollActor {
         &mut self,
         agreed: &mut Agreed,
     ) -> Option<(RecoverySeal, (Answerer, mpsc::Receiver<Recovered>))> {
-        let (wish, own) = (agreed.recovery.take()?, agreed.wireguard.private_key.as_ref()?);
+        let (wish, own) = (agreed.recovery.take()?, agreed.node.wireguard.private_key.as_ref()?);
         // One key is sealed.
         let (give, keys) = mpsc::channel(1);
         let (kept, waits) = oneshot::channel();
@@ -96,18 +97,7 @@ impl EnrollActor {
         match self.links.facts.node().phase {
             boot::Phase::Enrolling => self.apply(Event::Open, context),
             boot::Phase::Provisioning => self.await_predecessor(context),
-            boot::Phase::Starting
-            | boot::Phase::Joining
-            | boot::Phase::Unlocking
-            | boot::Phase::WaitingForPeers
-            | boot::Phase::WaitingForOwner
-            | boot::Phase::Mounting
-            | boot::Phase::StartingServices
-            | boot::Phase::Running
-            | boot::Phase::Degraded
-            | boot::Phase::Rebooting
-            | boot::Phase::Leaving
-            | boot::Phase::PoweringOff => {}
+            _ => {}
         }
     }
 
@@ -134,19 +124,8 @@ async fn run(
     gateway_url: String,
     progress: mpsc::Sender<String>,
 ) -> Result<(), String> {
-    let Agreed {
-        node_id,
-        address,
-        mut wireguard,
-        keeper,
-        cluster_secret,
-        agent_token,
-        first,
-        cluster,
-        successions,
-        recovery: _,
-        handshake,
-    } = agreed;
+    let Agreed { node, agent_token, cluster_secret, first, successions, handshake, .. } = agreed;
+    let Checked { node_id, address, mut wireguard, keeper, cluster } = node;
     let begin = boot::Event::BeginProvisioning { node_id: node_id.clone() };
     match links.boot.ask(BootEvent(begin)).await {
         Ok(boot::Verdict::Accepted) => {}
@@ -159,6 +138,9 @@ async fn run(
     let peers = mesh_state::peer_states(&wireguard);
     let listen_port = wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
     let Some(private_key) = wireguard.private_key.take() else { return Err("no WireGuard key".into()) };
+    // The interface and the volume each get a copy, and wipe it.
+    wireguard.private_key =
+        Some(orama_mesh::PrivateKey::from_bytes(zeroize::Zeroizing::new(*private_key.expose())));
     let setup = NodeSetup {
         node_id,
         address,
@@ -174,22 +156,12 @@ async fn run(
         successions,
         recovery,
     };
-    let config = orama_mesh::WgConfig { private_key: Some(copy(&setup)), ..wireguard };
-    match links.wg.ask(BringUp(config)).await {
-        Ok(result) => result.map_err(|error| describe(&error))?,
-        Err(error) => return Err(format!("wireguard actor: {error}")),
-    }
+    let up = links.wg.ask(BringUp(wireguard)).await.map_err(|error| format!("wireguard actor: {error}"))?;
+    up.map_err(|error| describe(&error))?;
     if let Some(handshake) = handshake {
         let _ = progress.try_send(HANDSHAKE_STEP.into());
         handshake.wait(&links.wg).await?;
     }
-    match links.unlock.ask(Provision { setup, progress }).await {
-        Ok(result) => result.map_err(|error| describe(&error)),
-        Err(error) => Err(format!("unlock actor: {error}")),
-    }
-}
-
-/// The interface needs the key now and the volume keeps it: two owners, each wiping its own.
-fn copy(setup: &NodeSetup) -> orama_mesh::PrivateKey {
-    orama_mesh::PrivateKey::from_bytes(zeroize::Zeroizing::new(*setup.private_key.expose()))
+    let provisioned = links.unlock.ask(Provision { setup, progress }).await;
+    provisioned.map_err(|error| format!("unlock actor: {error}"))?.map_err(|error| describe(&error))
 }

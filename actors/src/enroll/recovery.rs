@@ -2,7 +2,7 @@
 //! and answered through the gateway, sealed between this node's WireGuard key and the operator's.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use orama_mesh::{PeerConfig, PrivateKey, PublicKey as WireguardPublic};
@@ -76,8 +76,7 @@ pub(super) struct Expected {
 
 impl Expected {
     pub fn now(owner: Option<Address>, overlay: Ipv4Net) -> Self {
-        let now = orama_runtime::system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { owner, overlay, now_unix_seconds: now.as_secs(), successions: None }
+        Self { owner, overlay, now_unix_seconds: orama_runtime::unix_seconds(), successions: None }
     }
 }
 
@@ -209,11 +208,11 @@ impl Answerer {
 /// An answer that has everything but what provisioning makes.
 pub(super) fn answer(agreed: &Agreed) -> RecoveryAnswer {
     RecoveryAnswer {
-        node_id: agreed.node_id.clone(),
+        node_id: agreed.node.node_id.clone(),
         volume: String::new(),
         sealed_key: String::new(),
-        wireguard_address: agreed.address.to_string(),
-        wireguard_port: agreed.wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT),
+        wireguard_address: agreed.node.address.to_string(),
+        wireguard_port: agreed.node.wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT),
         operator_address: String::new(),
         agent_token: Redacted::new(agreed.agent_token.expose().to_owned()),
     }

@@ -26,6 +26,11 @@ impl Facts {
         self.put_alarm(NamedAlarm::new(name, text), orama_runtime::now().checked_add(lasts));
     }
 
+    /// Sets the alarm while there is a problem, and otherwise clears it.
+    pub fn report_alarm(&self, name: &str, problem: Option<String>) {
+        problem.map_or_else(|| self.clear_alarm(name), |text| self.set_alarm(name, &text));
+    }
+
     pub fn clear_alarm(&self, name: &str) {
         let name = NamedAlarm::new(name, "").name;
         self.clear_alarms(|alarm, _| alarm.name == name);

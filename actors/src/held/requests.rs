@@ -35,50 +35,39 @@ impl HeldShares {
 
     /// Answers one request of the guardian.
     pub async fn answer(&self, request: StoreRequest) -> StoreResponse {
-        let answer = match request {
+        self.serve(request).await.unwrap_or_else(refused)
+    }
+
+    async fn serve(&self, request: StoreRequest) -> Result<StoreResponse, HeldProblem> {
+        let parsed = |identity: String| parse_identity(&identity).ok_or(HeldProblem::Malformed("identity"));
+        match request {
             StoreRequest::Hello {} => self.hello().await,
-            StoreRequest::Get { identity, name } => match parse_identity(&identity) {
-                Some(identity) => self.get(identity, name).await,
-                None => Ok(bad("identity")),
-            },
-            StoreRequest::List { identity } => match parse_identity(&identity) {
-                Some(identity) => self.list(identity).await,
-                None => Ok(bad("identity")),
-            },
+            StoreRequest::Get { identity, name } => self.get(parsed(identity)?, name).await,
+            StoreRequest::List { identity } => self.list(parsed(identity)?).await,
             StoreRequest::Put { identity, name, version, share, now_ns } => {
-                match (parse_identity(&identity), decoded(&share)) {
-                    (Some(identity), Some(share)) => self.put(identity, name, version, share, now_ns).await,
-                    (None, _) => Ok(bad("identity")),
-                    (Some(_), None) => Ok(bad("share")),
-                }
+                self.put(parsed(identity)?, name, version, decoded(&share, "share")?, now_ns).await
             }
-            StoreRequest::Delete { identity, name } => match parse_identity(&identity) {
-                Some(identity) => {
-                    let deleted = self.change(move |held| Ok(held.delete(&identity, &name))).await;
-                    deleted.map(|was| if was { StoreResponse::Done {} } else { StoreResponse::NoSecret {} })
-                }
-                None => Ok(bad("identity")),
-            },
-            StoreRequest::Forget { identity } => match parse_identity(&identity) {
-                Some(identity) => {
-                    self.change(move |held| Ok(held.forget(&identity))).await.map(|_| StoreResponse::Done {})
-                }
-                None => Ok(bad("identity")),
-            },
+            StoreRequest::Delete { identity, name } => {
+                let identity = parsed(identity)?;
+                let was_held = self.change(move |held| Ok(held.delete(&identity, &name))).await?;
+                Ok(if was_held { StoreResponse::Done {} } else { StoreResponse::NoSecret {} })
+            }
+            StoreRequest::Forget { identity } => {
+                let identity = parsed(identity)?;
+                self.change(move |held| Ok(held.forget(&identity))).await.map(|_| StoreResponse::Done {})
+            }
             StoreRequest::Facts {} => {
                 let facts = |held: Option<&Held>| encoded(held.map_or(&[][..], Held::facts));
                 self.read(facts).await.map(|facts| StoreResponse::Facts { facts })
             }
-            StoreRequest::SetFacts { facts } => match decoded(&facts) {
-                Some(facts) => {
-                    let set = move |held: &mut Held| match *held.facts() == **facts {
-                        true => Ok(false),
-                        false => held.set_facts(facts).map(|()| true),
-                    };
-                    self.change(set).await.map(|_| StoreResponse::Done {})
-                }
-                None => Ok(bad("facts")),
-            },
+            StoreRequest::SetFacts { facts } => {
+                let facts = decoded(&facts, "facts")?;
+                let set = move |held: &mut Held| match *held.facts() == **facts {
+                    true => Ok(false),
+                    false => held.set_facts(facts).map(|()| true),
+                };
+                self.change(set).await.map(|_| StoreResponse::Done {})
+            }
             StoreRequest::Endpoint { wg_ip } => self.endpoint(wg_ip).await,
             StoreRequest::Rules {} => {
                 let hold_down = self.0.links.facts.settings().guardian.hold_down;
@@ -90,8 +79,7 @@ impl HeldShares {
             StoreRequest::MayForgetIdentity { identity, wg_ip } => {
                 self.may_forget(Some(identity), wg_ip).await
             }
-        };
-        answer.unwrap_or_else(refused)
+        }
     }
 
     async fn hello(&self) -> Result<StoreResponse, HeldProblem> {
@@ -155,10 +143,6 @@ impl HeldShares {
     }
 }
 
-fn bad(field: &str) -> StoreResponse {
-    StoreResponse::Error { error: format!("{field} is malformed") }
-}
-
 fn refused(problem: HeldProblem) -> StoreResponse {
     let why = problem.to_string();
     match problem {
@@ -167,9 +151,9 @@ fn refused(problem: HeldProblem) -> StoreResponse {
         HeldProblem::Hold(HoldError::TooMany | HoldError::Full { .. } | HoldError::Facts { .. }) => {
             StoreResponse::Full { why }
         }
-        HeldProblem::Hold(HoldError::Name | HoldError::Empty) | HeldProblem::Mesh => {
-            StoreResponse::Error { error: why }
-        }
+        HeldProblem::Hold(HoldError::Name | HoldError::Empty)
+        | HeldProblem::Mesh
+        | HeldProblem::Malformed(_) => StoreResponse::Error { error: why },
         HeldProblem::Read(_)
         | HeldProblem::Edited(_)
         | HeldProblem::Write(_)
@@ -191,6 +175,6 @@ fn encoded(bytes: &[u8]) -> Redacted {
     Redacted::new(STANDARD.encode(bytes))
 }
 
-fn decoded(text: &Redacted) -> Option<Zeroizing<Vec<u8>>> {
-    STANDARD.decode(text.expose()).map(Zeroizing::new).ok()
+fn decoded(text: &Redacted, field: &'static str) -> Result<Zeroizing<Vec<u8>>, HeldProblem> {
+    STANDARD.decode(text.expose()).map(Zeroizing::new).map_err(|_| HeldProblem::Malformed(field))
 }

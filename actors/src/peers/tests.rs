@@ -26,7 +26,7 @@ async fn a_handler_without_a_row_is_closed_and_replies_are_bounded() {
     assert!(matches!(ask("moved").await, Err(PeerError::Refused(302, text)) if !text.contains('\x1b')));
     assert!(matches!(request(node, STATEMENTS).send::<String>().await, Ok(None)));
 
-    let (client, origin) = (client(Duration::from_secs(10)), format!("http://{node}:{RELEASE_PORT}"));
+    let (client, origin) = (client(Duration::from_secs(10), None), format!("http://{node}:{RELEASE_PORT}"));
     for unlisted in [client.get(format!("{origin}/unlisted")), client.post(format!("{origin}/members"))] {
         assert_eq!(unlisted.send().await.unwrap().status(), 404);
     }

@@ -99,10 +99,10 @@ impl Ownership {
             // Without the record, only what the verified image says is certain.
             Err(error) => (self.running == self.image, Err(describe(&error))),
         };
-        match outcome {
-            Ok(()) => facts.clear_alarm(ALARM),
-            Err(why) => facts.set_alarm(ALARM, &format!("{why}; check the disk, then reboot the node")),
-        }
+        facts.report_alarm(
+            ALARM,
+            outcome.err().map(|why| format!("{why}; check the disk, then reboot the node")),
+        );
         may_run
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> a
     let held = crate::keyring::credentials(volume_root)
         .inspect_err(|error| tracing::error!("{}", crate::describe(error)));
     let password = held.ok().map(|held| held.common(Vec::new()).secret_of(service));
-    crate::peers::client_with(patience, password.as_deref().map(String::as_str))
+    crate::peers::client(patience, password.as_deref().map(String::as_str))
 }
 
 pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {

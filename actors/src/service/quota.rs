@@ -45,22 +45,13 @@ pub struct Account {
 #[derive(Debug, thiserror::Error)]
 pub enum QuotaError {
     #[error("cannot find the file system of {path}")]
-    FileSystem {
-        path: PathBuf,
-        #[source]
-        source: io::Error,
-    },
+    FileSystem { path: PathBuf, source: io::Error },
     #[error(
         "filesystem.disk_bytes cannot be enforced: {device} has no quota support; an older image formatted it"
     )]
     NoQuotas { device: PathBuf },
     #[error("cannot limit the disk space of uid {uid} on {device}")]
-    Set {
-        uid: i32,
-        device: PathBuf,
-        #[source]
-        source: Errno,
-    },
+    Set { uid: i32, device: PathBuf, source: Errno },
 }
 
 impl Account {

@@ -130,11 +130,7 @@ impl OwnReplica {
     }
 
     fn alarm(&self, kind: &str, text: Option<String>) {
-        let name = format!("{kind}-{}", self.name());
-        match text {
-            Some(text) => self.facts.set_alarm(&name, &text),
-            None => self.facts.clear_alarm(&name),
-        }
+        self.facts.report_alarm(&format!("{kind}-{}", self.name()), text);
     }
 
     /// One round.

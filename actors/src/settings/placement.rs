@@ -133,12 +133,9 @@ impl Release {
             settings.assigns(&node_id, &it.name) && !runs_on_worker(settings, &node_id, it)
         };
         let refused = self.policies.iter().filter(|_| is_worker).find(is_refused).map(|policy| {
-        format!(
-            "cannot run {} on a worker: it uses a secret of the control plane; promote the node, or change \
-             [services] with `orama config apply`",
-            policy.name
-        )
-    });
+            let next = "promote the node, or change [services] with `orama config apply`";
+            format!("cannot run {} on a worker: it uses a secret of the control plane; {next}", policy.name)
+        });
         let own = settings.clone().for_node(&node_id, Default::default()).services.0;
         // Turning off a service before the release that brings it is no mistake.
         let unknown = own.iter().find(|(name, it)| !self.pinned.contains_key(*name) && it.run != Some(false));
@@ -146,9 +143,6 @@ impl Release {
             let next = "change [services] with `orama config apply`, or install the release that has it";
             format!("the settings name {name}, which is no service of this node; {next}")
         });
-        match refused.or(unknown) {
-            Some(problem) => facts.set_alarm(ALARM, &problem),
-            None => facts.clear_alarm(ALARM),
-        }
+        facts.report_alarm(ALARM, refused.or(unknown));
     }
 }

@@ -6,9 +6,10 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orama_keyshare::{Envelope, ShareSeal, VolumeKey, combine};
-use orama_volume::vault::{AGENT_DIRECTORY, read_bounded, write_atomically};
+use orama_volume::vault::{read_bounded, write_atomically};
 
 use crate::describe;
+use crate::state_file::path;
 
 const FILE: &str = "spare-shares";
 /// Holds 85 envelopes, the largest K.
@@ -16,9 +17,7 @@ const LIMIT_BYTES: usize = 64 * 1024;
 
 /// A full disk must not stop a reshare; the shares of an earlier generation give the same key.
 pub(crate) fn keep(volume_root: &Path, lines: &str) {
-    if let Err(error) =
-        write_atomically(&volume_root.join(AGENT_DIRECTORY).join(FILE), lines.as_bytes(), 0o600)
-    {
+    if let Err(error) = write_atomically(&path(volume_root, FILE), lines.as_bytes(), 0o600) {
         tracing::warn!("cannot store the spare shares: {}", describe(&error));
     }
 }
@@ -29,7 +28,7 @@ pub(crate) fn lines<'a>(envelopes: impl Iterator<Item = &'a super::Encoded>, k: 
 
 /// Not yet tested against the volume. `None` if the file is missing or damaged.
 pub(crate) fn key(volume_root: &Path, seal: &ShareSeal) -> Option<VolumeKey> {
-    let text = read_bounded(&volume_root.join(AGENT_DIRECTORY).join(FILE), LIMIT_BYTES).ok()?;
+    let text = read_bounded(&path(volume_root, FILE), LIMIT_BYTES).ok()?;
     let open = |line: &str| Envelope::decode_sealed(&STANDARD.decode(line).ok()?, seal).ok();
     let envelopes: Vec<Envelope> =
         std::str::from_utf8(&text).ok()?.lines().map(open).collect::<Option<_>>()?;

@@ -90,21 +90,16 @@ impl Gathering {
                     }
                     Action::Done => {
                         let status = collector.status(machine.attempts, None);
-                        orama_runtime::spawn(
-                            "late-guardians",
-                            hear_out(self.facts().clone(), fresh, status, late),
-                        );
+                        let heard_out = hear_out(self.facts().clone(), fresh, status, late);
+                        orama_runtime::spawn("late-guardians", heard_out);
                         return;
                     }
                 };
             }
             let Some(event) = event else { return };
             let (next, actions) = machine::step(machine, event);
-            if let Some(pause) = actions.iter().find_map(|action| match action {
-                Action::Pause(pause) => Some(*pause),
-                Action::Ask | Action::OpenVolume | Action::Forget | Action::Done => None,
-            }) {
-                let pause = until_release(pause, &collector);
+            if let Some(Action::Pause(pause)) = actions.last() {
+                let pause = until_release(*pause, &collector);
                 self.report_waiting(&collector, machine.attempts, event, pause);
             }
             (machine, todo) = (next, actions);
@@ -238,13 +233,8 @@ async fn hear_out(facts: Facts, fresh: impl Fn() -> Collector, mut status: Unloc
         let heard = one.status(status.attempts, None).guardians.into_iter().nth(index);
         if let (Some(place), Some(heard)) = (status.guardians.get_mut(index), heard) {
             if heard.answer != "good" {
-                tracing::warn!(
-                    "guardian {} ({}): {} {}",
-                    heard.node_id,
-                    heard.wg_ip,
-                    heard.answer,
-                    heard.detail
-                );
+                let (node_id, wg_ip) = (&heard.node_id, &heard.wg_ip);
+                tracing::warn!("guardian {node_id} ({wg_ip}): {} {}", heard.answer, heard.detail);
             }
             status.good += u8::from(heard.answer == "good");
             *place = heard;
@@ -275,10 +265,7 @@ pub(super) async fn open_volume(
         drop(turn);
         opened.map(|()| key)
     });
-    match open.await {
-        Ok(result) => result.map_err(OpenProblem::Open),
-        Err(_) => Err(OpenProblem::Panicked),
-    }
+    open.await.map_err(|_| OpenProblem::Panicked)?.map_err(OpenProblem::Open)
 }
 
 fn jitter() -> f64 {

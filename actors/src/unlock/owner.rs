@@ -206,13 +206,22 @@ impl UnlockActor {
         }
     }
 
-    /// Why the node waits for nobody: what the header says now.
-    fn not_waiting(&self, kind: UnlockKind) -> ResponseActFuture<Self, OwnerRejection> {
+    /// `Ok(None)` means that the node waits for nobody. The header then says why.
+    fn unless_idle<T: 'static>(
+        &self,
+        answer: Result<Option<T>, OwnerRejection>,
+        kind: UnlockKind,
+    ) -> ResponseActFuture<Self, Result<T, OwnerRejection>> {
+        if let Some(answer) = answer.transpose() {
+            return Box::pin(fut::ready(answer));
+        }
         let volume = Arc::clone(&self.volume);
-        let read = orama_runtime::blocking(move || why_not(&*volume, kind));
-        Box::pin(read.into_actor(self).map(|why, _, _| {
-            OwnerRejection::NotWaiting(why.unwrap_or_else(|_| "the node does not wait for its owner".into()))
-        }))
+        Box::pin(orama_runtime::blocking(move || why_not(&*volume, kind)).into_actor(self).map(
+            |why, _, _| {
+                let why = why.unwrap_or_else(|_| "the node does not wait for its owner".into());
+                Err(OwnerRejection::NotWaiting(why))
+            },
+        ))
     }
 }
 
@@ -232,11 +241,8 @@ impl Handler<GetGenesisKey> for UnlockActor {
     type Result = ResponseActFuture<Self, Result<GenesisKey, OwnerRejection>>;
 
     fn handle(&mut self, _: GetGenesisKey, _: &mut Self::Context) -> Self::Result {
-        match self.genesis_key() {
-            Ok(Some(key)) => Box::pin(fut::ready(Ok(key))),
-            Ok(None) => Box::pin(self.not_waiting(UnlockKind::Genesis).map(|refusal, _, _| Err(refusal))),
-            Err(refusal) => Box::pin(fut::ready(Err(refusal))),
-        }
+        let key = self.genesis_key();
+        self.unless_idle(key, UnlockKind::Genesis)
     }
 }
 
@@ -244,11 +250,8 @@ impl Handler<GetChallenge> for UnlockActor {
     type Result = ResponseActFuture<Self, Result<UnlockChallenge, OwnerRejection>>;
 
     fn handle(&mut self, _: GetChallenge, _: &mut Self::Context) -> Self::Result {
-        match self.challenge(UnlockKind::Recovery) {
-            Ok(Some(challenge)) => Box::pin(fut::ready(Ok(challenge))),
-            Ok(None) => Box::pin(self.not_waiting(UnlockKind::Recovery).map(|refusal, _, _| Err(refusal))),
-            Err(refusal) => Box::pin(fut::ready(Err(refusal))),
-        }
+        let challenge = self.challenge(UnlockKind::Recovery);
+        self.unless_idle(challenge, UnlockKind::Recovery)
     }
 }
 
@@ -268,24 +271,21 @@ impl Handler<CosignedUnlock> for UnlockActor {
         CosignedUnlock(message, cosignatures): CosignedUnlock,
         context: &mut Self::Context,
     ) -> Self::Result {
-        match self.admit(&message, &cosignatures) {
-            Err(refusal) => {
-                tracing::warn!("an unlock was refused: {refusal}");
-                Box::pin(fut::ready(Err(refusal)))
-            }
-            Ok(None) => Box::pin(self.not_waiting(message.kind).map(|refusal, _, _| Err(refusal))),
-            Ok(Some(())) => {
-                let (volume, opening) = (Arc::clone(&self.volume), Arc::clone(&self.opening));
-                let (answer, result) = oneshot::channel();
-                // The try belongs to the actor, not to the request: one that is given up must not leave it "trying".
-                let tried = async move { open_volume(&volume, &opening, message.key).await };
-                context.spawn(tried.into_actor(self).map(|result, actor, _| {
-                    // A client that is gone hears it from the status.
-                    let _ = answer.send(actor.tried(result));
-                }));
-                let lost = || Err(OwnerRejection::Open("its actor stopped".into()));
-                Box::pin(async move { result.await.unwrap_or_else(|_| lost()) }.into_actor(self))
-            }
+        let admitted = self
+            .admit(&message, &cosignatures)
+            .inspect_err(|refusal| tracing::warn!("an unlock was refused: {refusal}"));
+        if !matches!(admitted, Ok(Some(()))) {
+            return self.unless_idle(admitted, message.kind);
         }
+        let (volume, opening) = (Arc::clone(&self.volume), Arc::clone(&self.opening));
+        let (answer, result) = oneshot::channel();
+        // The try belongs to the actor, not to the request: one that is given up must not leave it "trying".
+        let tried = async move { open_volume(&volume, &opening, message.key).await };
+        context.spawn(tried.into_actor(self).map(|result, actor, _| {
+            // A client that is gone hears it from the status.
+            let _ = answer.send(actor.tried(result));
+        }));
+        let lost = || Err(OwnerRejection::Open("its actor stopped".into()));
+        Box::pin(async move { result.await.unwrap_or_else(|_| lost()) }.into_actor(self))
     }
 }

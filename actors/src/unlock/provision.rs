@@ -96,11 +96,7 @@ pub enum ProvisionError {
     #[error("cannot split the volume key")]
     Split(#[source] SplitError),
     #[error("cannot encode share {x}")]
-    Envelope {
-        x: u8,
-        #[source]
-        source: EncodeEnvelopeError,
-    },
+    Envelope { x: u8, source: EncodeEnvelopeError },
     #[error("cannot list the holders of the shares")]
     ShareSet(#[source] ShareSetError),
     #[error("cannot store shares: {0}")]

@@ -26,6 +26,18 @@ fn buffer(place: &Range<u64>) -> Vec<u8> {
     vec![0; (place.end - place.start) as usize]
 }
 
+/// Whether the standby slot already has this chunk.
+pub fn holds(standby: &dyn StandbySlot, place: &Range<u64>, chunk: &Hash) -> Result<bool, String> {
+    let mut there = buffer(place);
+    let read = standby.read_exact_at(&mut there, place.start);
+    read.map(|()| Hash::of(&there) == *chunk)
+        .map_err(|error| format!("cannot read the standby slot: {error}"))
+}
+
+pub fn put(standby: &dyn StandbySlot, chunk: &[u8], at: u64) -> Result<(), String> {
+    standby.write_all_at(chunk, at).map_err(|error| format!("cannot write the standby slot: {error}"))
+}
+
 /// The peers that have given every chunk that they were asked for.
 pub struct Chunks<'a> {
     pub client: &'a awc::Client,
@@ -53,25 +65,17 @@ impl Chunks<'_> {
         let mut standby = blocking(open).await?;
         for (index, step) in recipe.steps.iter().enumerate() {
             let (place, makes) = (layout.chunk(index), step.makes);
-            let (at, mut there) = (place.start, buffer(&place));
+            let (at, range) = (place.start, place.clone());
             let is_there;
-            (standby, is_there) = blocking(move || {
-                let read = standby.read_exact_at(&mut there, at);
-                read.map_err(|error| format!("cannot read the standby slot: {error}"))?;
-                Ok((standby, Hash::of(&there) == makes))
-            })
-            .await?;
+            (standby, is_there) =
+                blocking(move || holds(&*standby, &range, &makes).map(|it| (standby, it))).await?;
             let chunk = match fetched.take() {
                 _ if is_there => None,
                 Some(chunk) => Some(chunk),
                 None => Some(self.fetch(index, &makes, &place).await?),
             };
             if let Some(chunk) = chunk {
-                let write = move || standby.write_all_at(&chunk, at).map(|()| standby);
-                standby = blocking(move || {
-                    write().map_err(|error| format!("cannot write the standby slot: {error}"))
-                })
-                .await?;
+                standby = blocking(move || put(&*standby, &chunk, at).map(|()| standby)).await?;
             }
             self.progress.borrow_mut().chunks_done = index as u64 + 1;
         }

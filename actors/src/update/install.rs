@@ -12,7 +12,7 @@ use orama_protocol::node_id;
 use orama_protocol::update::Progress;
 use orama_release::{Hash, Manifest, Recipe, RecipeFile};
 
-use super::chunks::Chunks;
+use super::chunks::{self, Chunks};
 use super::select::Chosen;
 use super::source::{self, Source};
 use super::store::Store;
@@ -184,17 +184,11 @@ impl Job {
                 // Dropped with the job: the volume is about to be closed, or an operator said stop.
                 let Some(count) = count.upgrade() else { return Err("the download was cancelled".into()) };
                 let place = layout.chunk(index);
-                let mut there = vec![0; (place.end - place.start) as usize];
-                standby
-                    .read_exact_at(&mut there, place.start)
-                    .map_err(|error| format!("cannot read the standby slot: {error}"))?;
-                if Hash::of(&there) != step.makes {
-                    drop(there);
+                if !chunks::holds(&*standby, &place, &step.makes)? {
                     let piece = step.piece().and_then(|(hash, _)| store.get(&hash));
                     let chunk = step.make(&*running, &*standby, piece.as_deref());
                     let chunk = chunk.map_err(|error| format!("chunk {index}: {}", describe(&error)))?;
-                    let written = standby.write_all_at(&chunk, place.start);
-                    written.map_err(|error| format!("cannot write the standby slot: {error}"))?;
+                    chunks::put(&*standby, &chunk, place.start)?;
                 }
                 count.store(index as u64 + 1, Ordering::Relaxed);
             }
@@ -221,12 +215,8 @@ fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {
     if free >= bytes + SPARE_BYTES {
         return Ok(());
     }
-    let mib = |bytes: u64| bytes.div_ceil(1 << 20);
-    Err(format!(
-        "the release needs {} MiB in the volume, where {} are free",
-        mib(bytes + SPARE_BYTES),
-        mib(free)
-    ))
+    let [needed, free] = [bytes + SPARE_BYTES, free].map(|bytes| bytes.div_ceil(1 << 20));
+    Err(format!("the release needs {needed} MiB in the volume, where {free} are free"))
 }
 
 /// A number of this node's own, the same as long as it runs.

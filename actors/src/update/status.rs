@@ -17,15 +17,22 @@ impl UpdateActor {
             // Known from the first moment, or somebody would take the node for updated.
             let trial = self.settings.slots.on_trial();
             return UpdateStatus {
+                state: if trial { UpdateState::Trial } else { UpdateState::Idle },
                 why,
                 window,
-                ..nothing(if trial { UpdateState::Trial } else { UpdateState::Idle })
+                target: None,
+                newest: None,
+                progress: None,
+                rolled_back: None,
+                checked_seconds_ago: None,
+                server: None,
+                unhealthy_before: vec![],
             };
         };
         let machine = &open.machine;
         let state = machine.state();
         let fetching = state == UpdateState::Fetching;
-        let progress = open.progress.borrow();
+        let (progress, now) = (open.progress.borrow(), orama_runtime::elapsed(self.started));
         let active = fetching || matches!(state, UpdateState::Verifying | UpdateState::Ready);
         UpdateStatus {
             state,
@@ -39,9 +46,7 @@ impl UpdateActor {
                 ..progress.clone()
             }),
             rolled_back: machine.memory.given_up.last().cloned(),
-            checked_seconds_ago: machine
-                .checked_at()
-                .map(|at| (orama_runtime::elapsed(self.started) - at).as_secs()),
+            checked_seconds_ago: machine.checked_at().map(|at| (now - at).as_secs()),
             server: machine.server().cloned(),
             unhealthy_before: self.excused().sick,
         }
@@ -56,21 +61,6 @@ fn why(machine: &Machine) -> Option<String> {
             Some(format!("update server: {error}; from peers: {why}"))
         }
         (why, error) => why.or(error).map(str::to_owned),
-    }
-}
-
-fn nothing(state: UpdateState) -> UpdateStatus {
-    UpdateStatus {
-        state,
-        why: None,
-        target: None,
-        newest: None,
-        progress: None,
-        rolled_back: None,
-        window: None,
-        checked_seconds_ago: None,
-        server: None,
-        unhealthy_before: vec![],
     }
 }
 

@@ -37,11 +37,8 @@ impl Limits {
         async move {
             let answer = wg.ask(Restrict(self.0)).await.map_err(|error| describe(&error));
             let result = answer.and_then(|result| result.map_err(|error| describe(&error)));
-            match &result {
-                Ok(()) => facts.clear_alarm(ALARM),
-                Err(why) => facts
-                    .set_alarm(ALARM, &format!("{why}; removed nodes may reach services: reboot this node")),
-            }
+            let text = |why| format!("{why}; removed nodes may reach services: reboot this node");
+            facts.report_alarm(ALARM, result.as_ref().err().map(text));
             result
         }
     }

@@ -64,13 +64,10 @@ impl Limits {
         let limit = match self.share(policy) {
             Some(share) => self.current(policy, &account, share, self.still_reserved_bytes()),
             // Its data is not on the volume.
-            None => Amounts::for_bytes(
-                policy
-                    .filesystem
-                    .disk_bytes
-                    .unwrap_or(u64::MAX)
-                    .min(division::unweighted_bytes(account.size_bytes())),
-            ),
+            None => {
+                let most = division::unweighted_bytes(account.size_bytes());
+                Amounts::for_bytes(policy.filesystem.disk_bytes.unwrap_or(u64::MAX).min(most))
+            }
         };
         match account.limit(limit) {
             Err(QuotaError::NoQuotas { .. }) if policy.filesystem.disk_bytes.is_none() => Ok(()),
@@ -113,13 +110,8 @@ impl Limits {
         problems.extend(
             unknown.map(|name| format!("the settings name {name}, which is no service of this node")),
         );
-        match problems.is_empty() {
-            true => self.facts.clear_alarm(ALARM),
-            false => {
-                let text = format!("{}; change [quotas] with `orama config apply`", problems.join("; "));
-                self.facts.set_alarm(ALARM, &text);
-            }
-        }
+        let text = format!("{}; change [quotas] with `orama config apply`", problems.join("; "));
+        self.facts.report_alarm(ALARM, (!problems.is_empty()).then_some(text));
     }
 
     fn setting(&self, policy: &Policy) -> Quota {
