@@ -62,13 +62,20 @@ impl Entry {
 pub(super) enum Informant {
     /// By node id. It holds this node's token, so it could as well send a list.
     ControlPlane(String),
-    /// A worker, with the keys that enough workers name. Only those of control-plane nodes count, which name the rest.
-    Worker(BTreeSet<PublicKey>),
+    /// A worker, with the control-plane machines that enough workers name. Those then name the rest.
+    Worker(Machines),
     Other,
 }
 
-/// By node id, the unknown machines in each worker's latest reply.
-type Named = BTreeMap<String, BTreeSet<PublicKey>>;
+/// Node ids with their keys: one key can have been countersigned for several invites.
+type Machines = BTreeSet<(String, PublicKey)>;
+/// By node id, the unknown control-plane machines in each worker's latest reply.
+type Named = BTreeMap<String, Machines>;
+
+fn control_plane_machine(peer: &Peer) -> Option<(String, PublicKey)> {
+    peer.admission.as_deref().filter(|admission| !is_for_worker(admission))?;
+    Some((peer.node_id.clone(), peer.public_key.parse().ok()?))
+}
 
 fn is_control_plane(facts: &Facts, node_id: &str) -> bool {
     !facts.is_worker(node_id) && facts.node().members.iter().any(|it| it.is_node && it.node_id == node_id)
@@ -84,36 +91,30 @@ impl Informant {
         let members = facts.node().members;
         let is_member = |id: &String| members.iter().any(|it| it.node_id == *id);
         let unknown = peers.iter().take(PEERS_MAX).filter(|peer| !is_member(&peer.node_id));
-        named.insert(node_id.to_owned(), unknown.filter_map(|peer| peer.public_key.parse().ok()).collect());
+        named.insert(node_id.to_owned(), unknown.filter_map(control_plane_machine).collect());
         named.retain(|id, _| is_member(id) && facts.is_worker(id));
         let has_control_plane = members.iter().any(|it| it.is_node && !facts.is_worker(&it.node_id));
         let k = facts.custody().map_or(0, |(custody, _)| custody.k).max(K_MIN);
         let needed = if has_control_plane { k.into() } else { 1 };
-        let is_confirmed = |key: &&PublicKey| named.values().filter(|it| it.contains(key)).count() >= needed;
-        Self::Worker(named.get(node_id).into_iter().flatten().filter(is_confirmed).copied().collect())
+        let is_confirmed = |one: &&(_, _)| named.values().filter(|it| it.contains(*one)).count() >= needed;
+        Self::Worker(named.get(node_id).into_iter().flatten().filter(is_confirmed).cloned().collect())
     }
 
     /// Keeps each key once, and invited machines only if this peer may vouch for them.
     pub fn retain_credible(&self, named: &mut Vec<Peer>, volume_root: &Path, has_gateway: bool) {
         let (stored, mut keys) = (admitted(volume_root), BTreeSet::new());
-        let vouches = |key: &str, admission: &str| match self {
+        let vouches = |peer: &Peer| match self {
             _ if has_gateway => false,
             // A worker whose admission could not be stored passes for a control-plane node.
             Self::ControlPlane(id) => stored.iter().any(|peer| peer.node_id == *id),
-            Self::Worker(keys) => {
-                key.parse().is_ok_and(|key| keys.contains(&key)) && !is_for_worker(admission)
-            }
+            Self::Worker(confirmed) => control_plane_machine(peer).is_some_and(|it| confirmed.contains(&it)),
             Self::Other => false,
         };
         // Parsing an invite costs a key recovery.
         named.truncate(PEERS_MAX);
         named.retain(|peer| {
             let is_new = !peer.leaving && keys.insert(peer.public_key.clone());
-            is_new
-                && peer
-                    .admission
-                    .as_deref()
-                    .is_some_and(|text| vouches(&peer.public_key, text) || !is_by_invite(text))
+            is_new && peer.admission.as_deref().is_some_and(|text| vouches(peer) || !is_by_invite(text))
         });
     }
 }

@@ -265,7 +265,9 @@ async fn as_many_workers_as_unlock_a_node_stand_in_for_a_control_plane_that_is_d
     send(&node, list(1, &nodes, &[])).await.unwrap();
     serve_members(151, json!([]));
     let [real, worker, withdrawn] = [invited(155, false), invited(156, true), invited(157, false)];
-    let liar = serve_members(152, json!([real, worker, withdrawn, withdrawn, withdrawn]));
+    // The worker's machine once broke off an enrollment with a control-plane invite.
+    let promoted = invited(156, false);
+    let liar = serve_members(152, json!([real, promoted, withdrawn, withdrawn, withdrawn]));
     serve_members(153, json!([real, worker, withdrawn]));
     serve_members(154, json!([real, worker]));
     ask_peers(&node);

@@ -116,7 +116,7 @@ impl Watch {
             if let Some(home) = machine.home(presented).filter(|_| !may_scope && !machine.knows(&identity)) {
                 return Ok(Err(format!(
                     "{home} has stored shares under this node's identity; if an earlier enrollment had that address, \
-                     reboot the machine and enroll it again, otherwise revoke that peer and finalize the release"
+                     reboot the machine and enroll it with a new invite, otherwise revoke that peer"
                 )));
             }
             machine.admit(&identity, source)?;

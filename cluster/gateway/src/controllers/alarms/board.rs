@@ -79,9 +79,7 @@ pub fn owner_of(lists: &Lists, node: &Node, owners: &Owners) -> Result<String, O
     if let Some(owner) = owners.get(&node.public_key) {
         return Ok(owner.clone());
     }
-    // A peer that showed this node's digest first is remembered with it. Guardians apply a decision only at the node's address.
-    let unclaimed = votes(lists.values(), node, owners);
-    let votes = if unclaimed.is_empty() { votes(lists.values(), node, &Owners::new()) } else { unclaimed };
+    let votes = votes(lists.values(), node, owners);
     let most = votes.values().copied().max().ok_or_else(|| OwnerProblem::Unknown(node.node_id.clone()))?;
     let mut winners = votes.iter().filter(|(_, count)| **count == most).map(|(owner, _)| *owner);
     match (winners.next(), winners.next()) {

@@ -146,13 +146,11 @@ fn an_owner_is_whom_most_guardians_name() {
     assert!(matches!(owner_of(&lists, &node(), &Owners::new()), Err(OwnerProblem::Unknown(_))));
 }
 
+/// A guardian of 5761bc7 would delete that node's shares, whatever address the revocation names.
 #[test]
-fn a_peer_that_showed_a_nodes_digest_first_does_not_hide_the_node() {
-    let mut lists = lists(&[&[], &[], &[]]);
-    let claimed = Owners::from([("the peer's key".into(), "a".repeat(64))]);
-    assert_eq!(owner_of(&lists, &node(), &claimed), Ok("a".repeat(64)));
-    lists.get_mut("g0").unwrap().owners[0].owner = "b".repeat(64);
-    assert_eq!(owner_of(&lists, &node(), &claimed), Ok("b".repeat(64)), "an unclaimed digest goes first");
+fn a_digest_that_is_remembered_for_another_node_is_never_meant() {
+    let claimed = Owners::from([("another node's key".into(), "a".repeat(64))]);
+    assert!(matches!(owner_of(&lists(&[&[], &[], &[]]), &node(), &claimed), Err(OwnerProblem::Unknown(_))));
 }
 
 #[test]

@@ -309,6 +309,15 @@ fn a_workers_word_on_a_group_that_it_is_not_assigned_to_does_not_count() {
 }
 
 #[test]
+fn a_worker_cannot_make_a_raft_group_of_another_service() {
+    let mut cluster = Cluster::self_hosted(4);
+    cluster.worker = Some(4);
+    cluster.status(4)["services"]["gateway"]["voters"] = json!(["x"]);
+    cluster.service(3, "gateway", "stopped", false);
+    cluster.allows(2, Reboot);
+}
+
+#[test]
 fn a_worker_does_not_pass_for_a_voter_while_no_node_names_the_voters() {
     let mut cluster = Cluster::new(4, 0);
     cluster.worker = Some(4);

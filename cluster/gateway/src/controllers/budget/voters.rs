@@ -52,10 +52,11 @@ pub fn check(
     target: &Member,
     disruption: &Disruption,
 ) -> Result<(), String> {
-    let all = members.values().filter_map(Member::status).flat_map(|status| &status.services);
-    let mut services: BTreeSet<&str> =
-        all.filter(|(_, service)| !service.voters.is_empty()).map(|(name, _)| name.as_str()).collect();
-    services.extend(REPLICATED);
+    let mut services = BTreeSet::from(REPLICATED);
+    for (member, status) in members.values().filter_map(|member| Some((member, member.status()?))) {
+        let with_voters = status.services.iter().filter(|(_, service)| !service.voters.is_empty());
+        services.extend(with_voters.map(|(name, _)| name.as_str()).filter(|name| may_run(member, name)));
+    }
     services.retain(|service| disruption.affects(service) && may_vote(target, service));
     let of = |service| groups(members, |member| may_run(member, service), is_replicated, service);
     let mut groups = services.into_iter().flat_map(of);
