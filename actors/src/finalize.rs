@@ -127,6 +127,7 @@ impl Finalizer {
 
 impl Node {
     fn load(&self, facts: &Facts) {
+        facts.clear_alarm(ALARM);
         let stored = FILE.read(&self.volume_root).unwrap_or_else(|error| {
             let text = format!(
                 "cannot tell whether the release is finalized: {}; it soaks again, or run `orama release finalize`",

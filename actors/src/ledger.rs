@@ -40,6 +40,11 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
+    /// Whether a statement of this kind may be on the disk without being held.
+    pub fn may_have_lost(&self, kind: &str) -> bool {
+        self.damaged.contains(kind) || self.damaged.contains(store::ANY_KIND) && !self.held.contains_key(kind)
+    }
+
     pub fn insert(&mut self, Stored { statement, done }: Stored) {
         self.damaged.remove(&statement.kind);
         self.done.remove(&statement.kind);

@@ -21,9 +21,16 @@ fn directory(volume_root: &Path) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join("statements")
 }
 
+/// Stands for every kind when the directory cannot be listed.
+pub(crate) const ANY_KIND: &str = "*";
+
 /// By kind.
 pub(crate) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, String>> {
-    let files = std::fs::read_dir(directory(volume_root)).into_iter().flatten().flatten();
+    let files: Vec<_> = match std::fs::read_dir(directory(volume_root)).and_then(Iterator::collect) {
+        Ok(files) => files,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => return [(ANY_KIND.to_owned(), Err(describe(&error)))].into(),
+    };
     let read = |file: std::fs::DirEntry| {
         let kind = file.file_name().to_str()?.strip_suffix(".json")?.to_owned();
         let bytes = read_bounded(&file.path(), STATEMENT_LIMIT_BYTES).map_err(|error| describe(&error));
@@ -34,7 +41,7 @@ pub(crate) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, St
         });
         Some((kind, stored))
     };
-    files.filter_map(read).collect()
+    files.into_iter().filter_map(read).collect()
 }
 
 /// The statement must have been verified: its kind becomes a file name.

@@ -109,6 +109,20 @@ async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
 }
 
 #[actix::test]
+async fn a_directory_that_cannot_be_listed_repeats_no_action() {
+    let volume = volume("secret");
+    let directory = volume.path().join("agent/statements");
+    fs::write(&directory, "").unwrap();
+    let node = boot(volume.path());
+    assert!(node.accept(signed(CLUSTER, 1, "1.0", None)).await.is_err());
+    fs::remove_file(&directory).unwrap();
+    node.accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
+    assert_eq!(held(&node), Some((1, true)));
+    node.accept(signed(CLUSTER, 2, "1.1", None)).await.unwrap();
+    assert_eq!(held(&node), Some((2, false)));
+}
+
+#[actix::test]
 async fn a_write_that_a_power_cut_interrupted_is_ignored_and_does_not_block_the_next() {
     let volume = volume("secret");
     boot(volume.path()).accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
