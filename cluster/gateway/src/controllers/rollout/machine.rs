@@ -220,9 +220,11 @@ pub fn outcome(lease: &Lease, sight: &Sight) -> Option<Outcome> {
     // An operator who knew that it is lost has nothing new to decide.
     let back = lease.outcome.filter(|known| *known == Outcome::Forgiven).unwrap_or(Outcome::RolledBack);
     let gave_up = sight.update.rolled_back.as_ref().filter(|back| back.release.sha256 == lease.release);
+    // Uptime alone misleads after a quick reboot, if the lease was taken by a gateway whose clock is ahead.
+    let has_rebooted = sight.ready().is_none() && (sight.version == lease.version || gave_up.is_some());
     if since <= 0 {
         None
-    } else if sight.uptime >= since {
+    } else if sight.uptime >= since && !(has_rebooted && since >= STAYED) {
         (since >= STAYED && is_up).then_some(Outcome::Stayed)
     } else if is_up && gave_up.is_some() {
         // Whether its services are well again or not: a better release may help them.

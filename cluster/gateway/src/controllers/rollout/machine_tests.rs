@@ -160,8 +160,14 @@ fn a_node_is_back_when_it_is_well_past_its_trial() {
         (100, 60, "1", "idle", false, None),
         (100, 5000, "1", "ready", true, None),
         (200, 5000, "1", "ready", true, Some(Outcome::Stayed)),
+        // A release of the running version, which it has not booted.
+        (200, 5000, "2", "ready", true, Some(Outcome::Stayed)),
+        // By this gateway's clock it booted before the command.
+        (200, 205, "2", "idle", true, Some(Outcome::Updated)),
+        (200, 205, "2", "trial", true, None),
     ] {
         let mut sight = sight(START + after, version, &format!(r#"{{"state":"{state}"}}"#));
+        sight.update.target = Some(release());
         (sight.uptime, sight.healthy) = (uptime, healthy);
         let just_so = Sight { since: sight.at, ..sight.clone() };
         assert!(matches!(machine::outcome(&lease, &just_so), None | Some(Outcome::Stayed)));
@@ -174,8 +180,10 @@ fn a_node_is_back_when_it_is_well_past_its_trial() {
     // Its database stays sick: nobody waits for it, as a better release may be what it needs.
     let release = serde_json::to_string(&release()).unwrap();
     let back = format!(r#"{{"state":"idle","rolled_back":{{"release":{release},"boots":[]}}}}"#);
-    let sight = Sight { uptime: 60, healthy: false, ..sight(START + 100, "1", &back) };
-    assert_eq!(machine::outcome(&lease, &sight), Some(Outcome::RolledBack));
+    for (after, uptime) in [(100, 60), (200, 205)] {
+        let sight = Sight { uptime, healthy: false, ..sight(START + after, "1", &back) };
+        assert_eq!(machine::outcome(&lease, &sight), Some(Outcome::RolledBack));
+    }
 }
 
 /// Two nodes, of which one runs the release and the other was sent down for it.
