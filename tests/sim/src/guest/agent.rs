@@ -13,7 +13,7 @@ use orama_actors::facts::Facts;
 use orama_actors::ports::{Console, Launcher};
 use orama_actors::registry::Registry;
 use orama_agent::agent_log::{self, AgentLog, LogLayer};
-use orama_agent::console::Terminal;
+use orama_agent::console::{Terminal, uptime_seconds};
 use orama_agent::image::{self, Image};
 use orama_agent::pid1::power::End;
 use orama_agent::pid1::watchdog::FEED_EVERY;
@@ -129,7 +129,8 @@ impl Platform for Simulated {
             slots: Arc::new(DiskSlots::new(self.disk.clone(), self.image.slot, self.root.clone())),
             esp: Some(self.disk.esp.clone()),
             boot_id: self.boot_id.clone(),
-            booted_seconds: 0.0,
+            // The simulated kernel's clock has run since power-on.
+            booted_seconds: uptime_seconds(),
         })
     }
 
