@@ -164,13 +164,11 @@ impl Faults {
     }
 
     async fn crash(&self, fault: Fault, machine: &Machine, name: &str, strike: fn(&Machine, &str) -> bool) {
-        let id = self.world.ledger.inject(Harm::Crash, &[machine.index()]);
         if strike(machine, name) {
             self.note(fault, format_args!("{name} on {}", machine.name()));
+            // It takes effect when the program next runs.
+            self.last(Harm::Crash, std::slice::from_ref(machine), Duration::from_secs(1)).await;
         }
-        // It takes effect when the program next runs.
-        self.world.sim().sleep(Duration::from_secs(1)).await;
-        self.world.ledger.heal(id);
     }
 
     async fn power_cut(&self, fault: Fault, machines: &[Machine], length: Duration) {

@@ -2,6 +2,7 @@
 //! give two contradicting orders on the same subject at once.
 
 mod members;
+mod quorum;
 mod releases;
 
 use std::cell::{Cell, RefCell};
@@ -13,7 +14,7 @@ use crate::cluster::{HOME, OTHER_KEYSTORE, PASSWORD_FILE};
 use crate::coverage::Kind;
 use crate::image::ECHO_PROFILE;
 use crate::ledger::Request;
-use crate::operator::{Command, Ended, Operator, Resolve, node_id};
+use crate::operator::{CALM_ATTEMPTS, Command, Ended, Operator, Resolve, node_id};
 use crate::schedule::Dice;
 use crate::world::World;
 
@@ -78,10 +79,10 @@ impl Operations {
     pub fn new(operator: &Operator, nodes: usize) -> Self {
         let world = operator.world.clone();
         world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
-        world
-            .trace()
-            .coverage()
-            .declare(Kind::Recovery, members::PATHS.into_iter().chain(releases::PATHS).chain([WITHDRAWAL]));
+        world.trace().coverage().declare(
+            Kind::Recovery,
+            members::PATHS.into_iter().chain(quorum::PATHS).chain(releases::PATHS).chain([WITHDRAWAL]),
+        );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (claimed, workers, counter) = Default::default();
         Self { operator: operator.clone(), world, nodes, claimed, workers, counter }
@@ -244,6 +245,20 @@ impl Operations {
         self.world.sim().sleep(dice.span(0, 60)).await;
         let ended =
             self.finish(Request::Restore, format!("cluster restore {file} --replace --yes"), dice).await;
+        let mut calm = 0;
+        // The hold ends by itself once all nodes have answered and agree with the registry.
+        while calm < CALM_ATTEMPTS
+            && self.operator.report().await.is_none_or(|report| report.restored.is_some())
+        {
+            calm += usize::from(self.world.is_healed());
+            self.operator.pause(dice).await;
+        }
+        if let Some(why) = self.operator.report().await.and_then(|report| report.restored) {
+            self.operator.fail(
+                "a registry stays on hold",
+                format!("no node has joined or left since its backup: {why}"),
+            );
+        }
         self.count(Operation::Restore, &ended)
     }
 }

@@ -18,14 +18,29 @@ use crate::cluster::{HOME, OWNER_KEYSTORE, PASSWORD_FILE};
 use crate::coverage::Kind;
 use crate::ledger::{Outcome, Request};
 use crate::machine::{Header, Machine};
+use crate::raft::REGISTRY;
 use crate::schedule::Dice;
 use crate::world::World;
 
 pub(crate) const ENVIRONMENT: &str = "sim";
 /// Longer than all that a command waits for by itself.
 const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
+/// After the faults, for a command that began during them. It may hold credentials that a rotation has replaced.
+const PATIENCE: Duration = Duration::from_secs(120);
 /// How often a command is run once the faults have healed.
 pub(crate) const CALM_ATTEMPTS: usize = 8;
+/// Why a healthy cluster may refuse for good what an interrupted command has asked for.
+const REFUSALS: [&str; 6] = [
+    orama_protocol::gateway::OVER_BUDGET,
+    "too few guardians",
+    "the last control-plane node",
+    // A rollback that an earlier run has completed.
+    "no chosen node runs",
+    // A node has joined with an older release.
+    "cannot finalize the release",
+    // A fault has failed the trial of a profile.
+    "reverted",
+];
 const RERUN: &str = "operator runs a command again";
 const INTERRUPTED: &str = "killed CLI";
 
@@ -35,7 +50,7 @@ pub struct Command {
     /// Separated by spaces.
     pub words: String,
     pub input: String,
-    /// The node that it reaches through the mesh.
+    /// The node that it reaches through the mesh. The word `FILE` stands for its recovery file, which a succession renews.
     pub direct: Option<Machine>,
 }
 
@@ -131,7 +146,11 @@ impl Operator {
     /// While faults last, some commands are killed.
     pub async fn attempt(&self, command: &Command, dice: &mut Dice) -> Ended {
         let is_doomed = dice.one_in(4) && !self.world.is_healed();
-        let limit = if is_doomed { dice.span(0, 10) } else { COMMAND_LIMIT };
+        let limit = match is_doomed {
+            true => dice.span(0, 10),
+            false if self.world.is_healed() => COMMAND_LIMIT,
+            false => self.world.until_healing(COMMAND_LIMIT / 2) + PATIENCE,
+        };
         let ended = self.run_until(command, limit).await;
         if is_doomed && ended.code.is_none() {
             self.world.trace().coverage().reach(Kind::Fault, INTERRUPTED);
@@ -150,21 +169,23 @@ impl Operator {
         let is_forced = command.words.contains("--force")
             || matches!(request, Request::Revoke { .. } | Request::Recover { .. });
         let rotates = matches!(request, Request::Rotate | Request::Role { is_worker: true, .. });
+        let recovers = matches!(request, Request::Recover { .. });
         let id = self.world.ledger.ask(request, is_forced);
         let (mut has_begun, mut refusals, mut calm) = (resolve == Resolve::Insist, dice.below(3), 0);
         let ended = loop {
             calm += usize::from(self.world.is_healed());
             let ended = self.attempt(command, dice).await;
             has_begun |= ended.is_unfinished() || (rotates && self.has_pending_rotation());
-            // Exit codes 2 and 5 do not change with time.
-            if resolve == Resolve::Once
-                || matches!(ended.code, Some(0 | 2 | 5))
-                || (!has_begun && refusals == 0)
-            {
+            // The runbook goes on with other commands.
+            let is_recovered = recovers && self.has_quorum() && matches!(ended.code, Some(1 | 5));
+            if resolve == Resolve::Once || ended.is_ok() || is_recovered || (!has_begun && refusals == 0) {
                 break ended;
             }
-            if calm == CALM_ATTEMPTS {
-                if ended.is_unfinished() || resolve == Resolve::Insist {
+            // What is not found does not appear with time.
+            if ended.code == Some(5) || calm == CALM_ATTEMPTS {
+                let is_refusal =
+                    resolve != Resolve::Insist && REFUSALS.iter().any(|it| ended.error.contains(it));
+                if has_begun && !is_refusal {
                     self.fail(
                         "a command does not finish",
                         format!("orama {}: {}", command.words, ended.error),
@@ -184,6 +205,10 @@ impl Operator {
     pub async fn pause(&self, dice: &mut Dice) {
         let pause = if self.world.is_healed() { dice.span(15, 60) } else { dice.span(1, 20) };
         self.world.sim().sleep(pause).await;
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.world.cluster.raft().groups(REGISTRY).first().is_some_and(|group| group.leader.is_some())
     }
 
     fn has_pending_rotation(&self) -> bool {
@@ -207,15 +232,13 @@ impl Operator {
             Some(machine) => Some(self.connect(machine).await),
             None => None,
         };
+        let file = command.direct.as_ref().and_then(|machine| self.file_of(machine));
+        let words = command.words.replace("FILE", &file.unwrap_or_default());
         let env =
             [("HOME", HOME), ("ORAMA_KEYSTORE", OWNER_KEYSTORE), ("ORAMA_PASSWORD_FILE", PASSWORD_FILE)];
         let process = self.world.cluster.laptop().exec(Exec {
             program: self.world.cluster.programs().cli.clone(),
-            args: ["orama", "--json"]
-                .into_iter()
-                .chain(command.words.split_whitespace())
-                .map(String::from)
-                .collect(),
+            args: ["orama", "--json"].into_iter().chain(words.split_whitespace()).map(String::from).collect(),
             env: env.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             uid: 0,
             cwd: HOME.into(),
@@ -232,11 +255,12 @@ impl Operator {
         let last: Value = serde_json::from_str(stderr.lines().last().unwrap_or_default()).unwrap_or_default();
         let error = last["error"].as_str().unwrap_or(stderr.lines().last().unwrap_or_default()).to_owned();
         let code = match exit {
-            Some(Exit::Code(code @ 0..=6)) => Some(code),
+            // 2 is a wrong command line.
+            Some(Exit::Code(code @ (0 | 1 | 3..=6))) => Some(code),
             None if limit < COMMAND_LIMIT => None,
             _ => {
                 self.fail(
-                    "the CLI crashes or hangs",
+                    "the CLI crashes, hangs or rejects its arguments",
                     format!("orama {}: {exit:?}: {stderr:.2000}", command.words),
                 );
                 None

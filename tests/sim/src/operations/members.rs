@@ -1,5 +1,4 @@
-//! Operations that change who is in the cluster, and in which role: docs/operate/nodes.md and roles.md, and the runbook
-//! for a lost quorum.
+//! Operations that change who is in the cluster, and in which role: docs/operate/nodes.md and roles.md.
 
 use std::time::Duration;
 
@@ -9,7 +8,6 @@ use crate::ledger::{Harm, Outcome, Request};
 use crate::liar::{self, LYING};
 use crate::machine::Machine;
 use crate::operator::{CALM_ATTEMPTS, Command, ENVIRONMENT, Resolve, node_id};
-use crate::raft::REGISTRY;
 use crate::schedule::Dice;
 use crate::world::names;
 
@@ -232,7 +230,7 @@ impl Operations {
         self.world.sim().sleep(length.min(dice.span(30, 240))).await;
     }
 
-    fn lose(&self, machines: &[Machine]) {
+    pub(super) fn lose(&self, machines: &[Machine]) {
         self.world.trace().step(format_args!("lost for good: {}", names(machines)));
         self.world.ledger.inject(Harm::Loss, &Vec::from_iter(machines.iter().map(Machine::index)));
         machines.iter().for_each(|machine| self.world.discard(machine));
@@ -262,38 +260,5 @@ impl Operations {
             self.workers.borrow_mut().remove(&index);
         }
         self.count(operation, &ended)
-    }
-
-    /// A majority of the registry's voters is lost for good. The survivors are recovered, and new nodes replace the lost.
-    pub(super) async fn lose_quorum(&self, dice: &mut Dice) -> Option<()> {
-        let claim = self.claim(Subject::Membership).await?;
-        let (members, group) =
-            (self.operator.members(), self.world.cluster.raft().groups(REGISTRY).into_iter().next()?);
-        let is_voter = |machine: &Machine| node_id(machine).is_some_and(|id| group.voters.contains(&id));
-        let voters = Vec::from_iter(members.iter().filter(|it| is_voter(it)).cloned());
-        (voters.len() == group.voters.len() && voters.len() >= 3 && members.len() >= self.nodes)
-            .then_some(())?;
-        let lost = dice.several(voters, group.voters.len().div_ceil(2));
-        let indices = Vec::from_iter(lost.iter().map(Machine::index));
-        let survivors = Vec::from_iter(members.into_iter().filter(|it| !indices.contains(&it.index())));
-        let entry = dice.pick(&Vec::from_iter(survivors.iter().filter(|it| is_voter(it)).cloned()))?;
-        // Without their files, survivors that lose too many guardians could never be unlocked.
-        survivors.iter().all(|it| self.operator.file_of(it).is_some()).then_some(())?;
-        let mut words = format!("cluster recover --yes {WAIT}");
-        for (flag, machines) in [("--lost", &lost), ("--keep", &survivors)] {
-            words.extend(machines.iter().filter_map(node_id).map(|id| format!(" {flag} {id}")));
-        }
-        words += &format!(" --at {}", self.operator.file_of(&entry)?);
-        self.lose(&lost);
-        self.world.sim().sleep(dice.span(5, 60)).await;
-        let command = Command { direct: Some(entry), ..Command::new(words) };
-        let ended =
-            self.operator.request(Request::Recover { lost: indices }, &command, Resolve::Insist, dice).await;
-        self.count(Operation::Recover, &ended)?;
-        drop(claim);
-        for _ in &lost {
-            self.grow(dice).await?;
-        }
-        Some(())
     }
 }

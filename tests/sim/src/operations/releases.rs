@@ -19,6 +19,8 @@ const BY_HAND: &str = "operator updates a node whose key the wallet keeps";
 pub(super) const PATHS: [&str; 3] = [ALLOW, REINSTALL, BY_HAND];
 
 const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// In a smaller cluster no key has a guardian to spare, so the budget allows no reboot.
+const LEAST_FOR_A_REBOOT: usize = orama_keyshare::K_MIN as usize + 2;
 /// After the faults. A bad release takes three failed trials.
 const ROLLOUT_LIMIT: Duration = Duration::from_secs(90 * 60);
 
@@ -55,6 +57,9 @@ impl Operations {
         let end = sim.now() + self.world.until_healing(Duration::MAX) + ROLLOUT_LIMIT;
         let mut waiting = String::from("no gateway answers");
         while sim.now() < end {
+            if self.world.is_healed() && self.operator.members().len() < LEAST_FOR_A_REBOOT {
+                return false;
+            }
             if let Some(mut report) = self.operator.report().await {
                 let members = Vec::from_iter(self.operator.members().iter().filter_map(node_id));
                 report.nodes.retain(|node| members.contains(&node.node_id));

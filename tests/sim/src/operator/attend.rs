@@ -38,7 +38,7 @@ impl Operator {
     }
 
     /// Whether so many of its guardians were removed or lost that the others cannot unlock it.
-    fn has_lost_guardians(&self, machine: &Machine) -> bool {
+    pub(crate) fn has_lost_guardians(&self, machine: &Machine) -> bool {
         let Header::Enrolled(state) = machine.header() else { return false };
         let present =
             Vec::from_iter(self.world.in_use().iter().filter(|it| !self.was_removed(it)).filter_map(node_id));
@@ -60,9 +60,11 @@ impl Operator {
         if self.file_of(machine).is_none() {
             self.run(&Command::new("node export-recovery")).await;
         }
-        let Some(file) = self.file_of(machine) else { return };
+        if self.file_of(machine).is_none() {
+            return;
+        }
         let words = format!(
-            "node unlock --node-ip {} --no-wait --tunnel never --recovery {file}",
+            "node unlock --node-ip {} --no-wait --tunnel never --recovery FILE",
             machine.host().address()
         );
         self.help(&Command { direct: Some(machine.clone()), ..Command::new(words) }, path).await;

@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> bool {
     }
     if !failed.is_empty() {
         failed.sort_unstable();
-        println!("failed seeds: {failed:?}; `cargo xtask sim --seed N` shows and shrinks one");
+        println!("failed seeds: {failed:?}; `{} N` shows and shrinks one", child::replay(arguments));
     }
     failed.is_empty() && missing.is_empty()
 }

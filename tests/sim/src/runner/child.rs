@@ -5,12 +5,20 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
 use orama_sim::run::Summary;
 
 use crate::Arguments;
 
-/// Real time for each node of the cluster.
+/// Processor time for each node of the cluster.
 const LIMIT_PER_NODE: Duration = Duration::from_secs(150);
+
+/// The command that repeats a run, up to its seed. Other programs take other system calls, and so another course.
+pub fn replay(arguments: &Arguments) -> String {
+    let optimised = if cfg!(debug_assertions) { "" } else { " --optimised" };
+    format!("cargo xtask sim{optimised} --nodes {} --seed", arguments.nodes)
+}
 
 pub fn list(steps: &[usize]) -> String {
     Vec::from_iter(steps.iter().map(usize::to_string)).join(",")
@@ -32,13 +40,21 @@ pub fn run(arguments: &Arguments, seed: u64, steps: Option<&[usize]>) -> Result<
         let mut text = String::new();
         sender.send(stdout.read_to_string(&mut text).map(|_| text))
     });
-    let limit = LIMIT_PER_NODE * u32::from(arguments.nodes);
-    let text = receiver.recv_timeout(limit);
+    let (limit, clock) =
+        (LIMIT_PER_NODE * u32::from(arguments.nodes), clock_getcpuclockid(Pid::from_raw(child.id() as i32)));
+    let used = || clock.and_then(ClockId::now).map_or(Duration::ZERO, Duration::from);
+    let text = loop {
+        match receiver.recv_timeout(Duration::from_secs(1)) {
+            Err(mpsc::RecvTimeoutError::Timeout) if used() < limit => {}
+            text => break text,
+        }
+    };
     if text.is_err() {
         child.kill().map_err(|error| format!("cannot end the run: {error}"))?;
     }
     let status = child.wait().map_err(|error| format!("cannot wait for the run: {error}"))?;
-    let text = text.map_err(|_| format!("the run has not ended after {} s", limit.as_secs()))?;
+    let text =
+        text.map_err(|_| format!("the run has not ended after {} processor seconds", limit.as_secs()))?;
     let summary = text.ok().and_then(|text| serde_json::from_str(text.lines().last()?).ok());
     summary.ok_or_else(|| format!("the run has crashed ({status})"))
 }

@@ -117,11 +117,7 @@ fn one(arguments: &Arguments, seed: u64) -> io::Result<bool> {
             same.map(|summary| shortest = Some(summary)).is_some()
         });
         shortest.iter().for_each(|summary| print(seed, summary));
-        println!(
-            "replay: cargo xtask sim --seed {seed} --nodes {} --steps {}",
-            arguments.nodes,
-            child::list(&steps)
-        );
+        println!("replay: {} {seed} --steps {}", child::replay(arguments), child::list(&steps));
     }
     Ok(false)
 }
