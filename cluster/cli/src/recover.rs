@@ -70,7 +70,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     // A repeated command names nodes that the survivors have dropped since.
     let mut lost = args.lost.clone();
     lost.retain(|node_id| plan::is_known(&survey, node_id) || !is_named(node_id));
-    let plan = Plan::new(&survey, &args.keep, &lost, entry.answering())?;
+    let plan = Plan::new(&survey, &with_replica(&args.keep, &survey, &entry), &lost, entry.answering())?;
     let limit = Duration::from_secs(args.wait);
     if let Some(refusal) = plan.refusal() {
         let may_continue = !args.dry_run && args.lost.iter().all(is_named);
@@ -90,6 +90,14 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     let recovery = plan.statement(&entry.peer_keys()?);
     entry.submit(&recovery, &args.wallet, output)?;
     finish(&recovery, &entry, (connection, &args.wallet), limit, output)
+}
+
+/// A worker without a replica is in no plan, so it is kept anyway. A mistyped id stays, for the plan to refuse.
+fn with_replica(keep: &[String], survey: &Survey, entry: &Entry) -> Vec<String> {
+    let is_worker = |node_id: &str| {
+        !plan::is_known(survey, node_id) && entry.peer_keys().is_ok_and(|peers| peers.contains_key(node_id))
+    };
+    keep.iter().filter(|node_id| !is_worker(node_id)).cloned().collect()
 }
 
 /// For `node leave --at`: if the nodes that were dismissed have made quorum impossible, starts the recovery without the agents' own

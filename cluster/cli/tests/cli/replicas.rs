@@ -137,6 +137,19 @@ fn a_finished_recovery_changes_nothing_and_does_not_hide_a_later_outage() {
 }
 
 #[test]
+fn a_worker_without_a_replica_can_be_kept_but_a_stranger_cannot() {
+    let mut group = with(without_quorum(), 5, Replica::Unreachable);
+    group.replicas.remove(&id(3));
+    let voters = |state: &mut ReplicaState| state.voters = [1, 2, 4, 5].map(id).into();
+    let group = changed(changed(group, 1, voters), 2, voters);
+    let gateway = Cluster { groups: [group.clone(), group], ..cluster(recovered(), &[]) }.serve();
+    for (kept, code) in [("10.0.0.3", 0), ("10.0.0.9", 5)] {
+        let ran = Orama::new().at(&gateway, &["cluster", "recover", "--dry-run", "--keep", kept]);
+        assert_eq!(ran.code, code, "{ran:?}");
+    }
+}
+
+#[test]
 fn a_recovery_that_waits_names_the_survivor_that_is_not_running() {
     let stuck = Cluster { groups: [leaderless(), leaderless()], ..cluster(recovered(), &[3, 4]) };
     let (ran, changed) = stuck.recover(&["--wait", "1s"]);
