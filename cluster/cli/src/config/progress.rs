@@ -44,7 +44,7 @@ pub fn is_under_way(state: &ClusterStatements) -> bool {
         || held.any(|head| head.map_or(0, |head| head.sequence) < sequence(state))
 }
 
-/// Waits until the nodes that have the settings use their networks.
+/// Waits until the nodes that have the settings use their networks, or are removed.
 pub fn follow(gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
     let reached = delivery.nodes.iter().filter(|(_, receipt)| receipt.has);
     // With the last line about each.
@@ -56,8 +56,8 @@ pub fn follow(gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result
                 .next(format!("the other settings apply; correct the file, or run `{revert}`")));
         }
         open.retain(|id, said| {
-            let node = state.nodes.get(*id);
-            node.is_none_or(|node| !is_finished(id, &node.settings, delivery.sequence, said, output))
+            let Some(node) = state.nodes.get(*id) else { return state.silent.contains_key(*id) };
+            !is_finished(id, &node.settings, delivery.sequence, said, output)
         });
         Ok(open.keys().map(|id| (*id).clone()).collect())
     })

@@ -173,7 +173,7 @@ impl Review {
         Ok(())
     }
 
-    /// Waits until the nodes that have the settings have taken on their changes, and prints each step once.
+    /// Waits until the nodes that have the settings have taken on their changes or are removed, and prints each step once.
     pub fn follow(&self, gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
         let reached = self.followed.iter().filter(|(id, _)| delivery.nodes.get(id).is_some_and(|it| it.has));
         // With the last line about each.
@@ -184,7 +184,8 @@ impl Review {
         progress::wait(gateway, delivery.sequence, |state| {
             let mut failed = Vec::new();
             open.retain(|(id, name), said| {
-                let in_use = state.nodes.get(id).and_then(|node| node.profiles.get(name));
+                let Some(node) = state.nodes.get(id) else { return state.silent.contains_key(id) };
+                let in_use = node.profiles.get(name);
                 let Some(in_use) = in_use.filter(|it| it.sequence >= delivery.sequence) else { return true };
                 let step = match in_use.change {
                     ProfileChange::Waiting => "waits for its turn".to_owned(),

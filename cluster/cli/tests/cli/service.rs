@@ -22,7 +22,7 @@ fn wallet(byte: u8) -> Address {
 }
 
 /// The first node has the label `eu`. A profile with the word `crashes` reverts on the second node and stops the first.
-/// All `signers` must sign.
+/// With the word `leaves`, the second node is removed after the delivery. All `signers` must sign.
 fn cluster(signers: &[u8], silent: Value) -> FakeGateway {
     let release = ReleaseProfile {
         service: "cache".into(),
@@ -46,7 +46,13 @@ fn cluster(signers: &[u8], silent: Value) -> FakeGateway {
                 *held = Some(statement.clone());
                 ok(&json!(state(held.as_ref(), &release, &silent).delivery(&statement)).to_string())
             }
-            _ => ok(&json!(state(held.as_ref(), &release, &silent)).to_string()),
+            _ => {
+                let mut state = state(held.as_ref(), &release, &silent);
+                if json!(*held).to_string().contains("leaves") {
+                    state.nodes.remove(NODES[1]);
+                }
+                ok(&json!(state).to_string())
+            }
         }
     })
 }
@@ -121,6 +127,17 @@ fn submitted(gateway: &FakeGateway) -> usize {
 fn status(orama: &Orama, gateway: &FakeGateway, field: &str) -> [Value; 2] {
     let status: Value = serde_json::from_str(&read(orama, gateway, "--json service status").out).unwrap();
     NODES.map(|id| status["services"]["cache"][id][field].clone())
+}
+
+#[test]
+fn a_rollout_does_not_wait_for_a_node_that_is_removed_meanwhile() {
+    let (orama, gateway) = (Orama::new(), cluster(&[0x11], json!({})));
+    orama.file("cache.toml", &format!("description = \"leaves\"\n{PROFILE}"));
+    let ran = change(&orama, &gateway, "service apply cache.toml --approve", 0);
+    assert!(
+        ran.err.contains("node-10.0.0.1: cache runs") && !ran.err.contains("node-10.0.0.2: cache"),
+        "{ran:?}"
+    );
 }
 
 #[test]
