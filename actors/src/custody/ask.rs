@@ -21,7 +21,7 @@ const SWEPT_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Asker {
-    /// For a reshare and what belongs to it.
+    /// For heartbeats, and for a reshare and what belongs to it.
     client: GuardianClient,
     /// For what is repeated soon anyway, and must not use up the turns.
     quick: GuardianClient,
@@ -85,7 +85,9 @@ impl Asker {
     /// Tells a guardian that its owner is there or goes down for a while. False when it does not know of such things.
     pub async fn show(&self, guardian: &Guardian, presence: Presence) -> Result<bool, Failure> {
         let _turn = self.turns.acquire().await;
-        self.quick.show(guardian.wg_ip, presence).await
+        // A node whose heartbeats time out counts as absent, and its key is held. An announcement delays a reboot.
+        let client = if presence == Presence::Alive { &self.client } else { &self.quick };
+        client.show(guardian.wg_ip, presence).await
     }
 
     /// Succeeds if the holder has its share. A list raises no hold, so the share itself is fetched only if its entry is
@@ -182,3 +184,7 @@ fn judged(guardian: &Guardian, what: &str, result: Result<(), Failure>) -> Answe
         }
     }
 }
+
+#[cfg(test)]
+#[path = "ask_tests.rs"]
+mod tests;

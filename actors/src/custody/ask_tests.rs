@@ -1,0 +1,28 @@
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::shares::GUARDIAN_TIMEOUT;
+
+#[actix::test]
+async fn a_heartbeat_waits_for_a_slow_guardian_and_a_reboot_does_not() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let asker =
+        Asker::new(GuardianClient::new("0".repeat(64), listener.local_addr().unwrap().port()), [0; 16]);
+    actix_rt::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            actix_rt::spawn(async move {
+                tokio::time::sleep(GUARDIAN_TIMEOUT + Duration::from_secs(2)).await;
+                client.write_all(b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n").await?;
+                client.read_to_end(&mut Vec::new()).await
+            });
+        }
+    });
+    let guardian = Guardian { wg_ip: [127, 0, 0, 1].into(), node_id: "slow".into() };
+    let (heartbeat, reboot) = tokio::join!(
+        asker.show(&guardian, Presence::Alive),
+        asker.show(&guardian, Presence::Rebooting { for_seconds: 60 })
+    );
+    assert!(matches!(heartbeat, Err(Failure::Refused(_))), "{heartbeat:?}");
+    assert!(matches!(reboot, Err(Failure::TimedOut)), "{reboot:?}");
+}
