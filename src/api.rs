@@ -8,6 +8,7 @@ mod diagnosis;
 mod files;
 mod genesis;
 mod keys;
+mod list;
 mod logs;
 mod metrics;
 mod operator;
@@ -32,7 +33,9 @@ use actix_web::error::{InternalError, JsonPayloadError};
 use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::{Next, from_fn};
-use actix_web::{App, Error, FromRequest, Handler, HttpMessage, HttpRequest, HttpResponse, Responder, web};
+use actix_web::{
+    App, Error, FromRequest, Handler, HttpMessage, HttpRequest, HttpResponse, Responder, guard, web,
+};
 use orama_actors::describe;
 use orama_actors::facts::Scope;
 use orama_actors::registry::Registry;
@@ -47,7 +50,7 @@ use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
 use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
-use orama_protocol::peers::DISMISSAL_PATH;
+use orama_protocol::peers::{DELTA_QUERY, DISMISSAL_PATH};
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
@@ -151,12 +154,15 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
     let gate = Gate::new(node.registry.facts.clone());
     // 250 invited peers and as many dismissals take a third of the list's limit, and more under several wallets.
     let (list, statement) = (json_body(orama_protocol::BODY_LIMIT_BYTES), json_body(STATEMENT_LIMIT_BYTES));
+    let is_delta = guard::fn_guard(|request| request.head().uri.query() == Some(DELTA_QUERY));
+    let delta = web::put().guard(is_delta).to(list::delta);
     let piece = web::PayloadConfig::new(FILES_PIECE_BYTES);
     config
         .app_data(web::Data::new(node))
         .app_data(web::Data::new(sources))
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
+        .app_data(web::Data::new(list::LastList::default()))
         .app_data(web::Data::new(files::OneAtATime::default()))
         .app_data(json_body(BODY_LIMIT_BYTES))
         .app_data(web::QueryConfig::default().error_handler(|error, _| {
@@ -176,7 +182,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_COMMIT_PATH, Method::POST, rotation::commit))
         .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
-        .service(resource("/v1/agent/peers", Method::PUT, peers::peers).app_data(list))
+        .service(web::resource("/v1/agent/peers").route(delta).put(list::whole).app_data(list))
         .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(piece))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))

@@ -94,6 +94,10 @@ impl Door {
         self.dismissed
     }
 
+    pub(crate) fn dismissals(&self) -> &[Dismissed] {
+        &self.dismissed
+    }
+
     /// Whether the owner says that this node has this key, directly or through an invite. A dismissal voids every invite
     /// for its node id: the holder has learned the cluster secret, and could countersign another machine. Once a
     /// checkpoint covers the dismissal, invites that expire after all of those count again.

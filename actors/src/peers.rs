@@ -66,6 +66,11 @@ impl Request {
         Self { path: self.route.path_with(argument), ..self }
     }
 
+    /// Adds the query. The value must need no escaping.
+    pub fn with(self, name: &str, value: &str) -> Self {
+        Self { path: format!("{}?{name}={value}", self.path), ..self }
+    }
+
     pub fn on_port(mut self, port: u16) -> Self {
         self.address.set_port(port);
         self

@@ -26,11 +26,12 @@ pub async fn command(
     gate: web::Data<Gate>,
     node: web::Data<Node>,
     last: web::Data<status::Last>,
+    list: web::Data<super::list::LastList>,
     body: web::Json<CommandRequest>,
 ) -> HttpResponse {
     let CommandRequest { action, service, force: _, dismissal, signature } = body.into_inner();
     if action == Action::Status {
-        return status::status(node, last).await;
+        return status::status(request, node, last, list).await;
     }
     if let Some(refusal) = super::operator::refusal_of_command(&request, &node, action).await {
         return refusal;
@@ -70,7 +71,7 @@ pub async fn command(
             None => shut_down(&node, Exit::PowerOff, "powering off").await,
         },
         (Action::Leave, None) => leave(&node, dismissal).await,
-        (Action::Status, _) => status::status(node, last).await,
+        (Action::Status, _) => status::status(request, node, last, list).await,
         (Action::Start, None) => start_all(&node).await,
         (Action::Restart | Action::Reload, None) => refuse(400, format!("{action} needs a service")),
         (Action::Reboot | Action::Poweroff | Action::Leave, Some(_)) => {

@@ -1,21 +1,16 @@
-//! `PUT /v1/agent/peers`: the cluster as the gateway knows it. `PUT /v1/agent/endpoints`: addresses for unreachable peers.
+//! `PUT /v1/agent/endpoints`: addresses for unreachable peers.
 //! `POST /v1/agent/dismissal`: the owner's dismissal of another node.
 //! `GET /v1/agent/cluster-secret`: for the gateway that takes over the cluster's first node.
 
 use std::net::SocketAddr;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_actors::custody::{Dismiss, GetClusterSecret, PeersProblem, SetPeers};
+use orama_actors::custody::{Dismiss, GetClusterSecret, PeersProblem};
 use orama_actors::wg::Redirect;
 use orama_mesh::PublicKey;
-use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX, PeerList, PeersAccepted};
+use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX};
 
 use super::{Node, ok, operator, refuse, reply};
-
-pub async fn peers(node: web::Data<Node>, list: web::Json<PeerList>) -> HttpResponse {
-    let answer = node.registry.custody.ask(SetPeers(list.into_inner())).await;
-    reply(answer, |revision| PeersAccepted { status: "accepted".into(), revision }, status_of)
-}
 
 /// It needs the token too, but the owner's signature authorizes it.
 pub async fn dismissal(node: web::Data<Node>, machine: web::Json<Dismissal>) -> HttpResponse {
@@ -25,7 +20,7 @@ pub async fn dismissal(node: web::Data<Node>, machine: web::Json<Dismissal>) -> 
     reply(node.registry.custody.ask(Dismiss(machine.into_inner())).await, |()| ok("dismissed"), status_of)
 }
 
-fn status_of(problem: &PeersProblem) -> u16 {
+pub fn status_of(problem: &PeersProblem) -> u16 {
     match problem {
         PeersProblem::NotOpen | PeersProblem::WireGuard(_) => 503,
         PeersProblem::Older { .. } => 409,

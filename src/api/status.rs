@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::{GetStatus, NodeStatus};
 use orama_actors::update::GetUpdate;
 use orama_protocol::agent::{AgentStatus, Health, Status};
 use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateStatus;
 
+use super::list::LastList;
 use super::{Node, unavailable};
 use crate::console::uptime_seconds;
 use crate::facts;
@@ -19,10 +20,10 @@ use crate::facts;
 /// A status reads /proc and WireGuard, so PID 1 makes at most one in this time.
 const FRESH: Duration = Duration::from_millis(100);
 
-/// The last status, as it was sent.
+/// The last status.
 #[derive(Default)]
 pub struct Last {
-    made: tokio::sync::Mutex<Option<(Instant, web::Bytes)>>,
+    made: tokio::sync::Mutex<Option<(Instant, StatusWithTrials)>>,
     outdated: AtomicBool,
 }
 
@@ -33,7 +34,12 @@ impl Last {
     }
 }
 
-pub async fn status(node: web::Data<Node>, last: web::Data<Last>) -> HttpResponse {
+pub async fn status(
+    request: HttpRequest,
+    node: web::Data<Node>,
+    last: web::Data<Last>,
+    list: web::Data<LastList>,
+) -> HttpResponse {
     let mut made = last.made.lock().await;
     let outdated = last.outdated.swap(false, Ordering::Relaxed);
     let fresh = match made.take().filter(|(at, _)| !outdated && orama_runtime::elapsed(at) < FRESH) {
@@ -41,13 +47,18 @@ pub async fn status(node: web::Data<Node>, last: web::Data<Last>) -> HttpRespons
         None => match node.registry.boot.ask(GetStatus).await {
             Ok(state) => {
                 let update = node.registry.update.ask(GetUpdate).await.ok();
-                let body = serde_json::to_vec(&to_wire(&node, state, update)).expect("wire types are JSON");
-                (orama_runtime::now(), body.into())
+                (orama_runtime::now(), to_wire(&node, state, update))
             }
             Err(error) => return unavailable(error),
         },
     };
-    HttpResponse::Ok().content_type("application/json").body(made.insert(fresh).1.clone())
+    let mut reply = made.insert(fresh).1.clone();
+    match (request.query_string().strip_prefix("peers="), &mut reply.status.wireguard) {
+        (Some("none"), interface) => *interface = None,
+        (Some(digest), Some(interface)) => list.retain_unusual(digest, &mut interface.peers),
+        (None, _) | (_, None) => {}
+    }
+    HttpResponse::Ok().json(reply)
 }
 
 pub async fn health(node: web::Data<Node>) -> HttpResponse {

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use futures_util::future::join_all;
 use orama_mesh::PublicKey;
 use orama_protocol::agent::WireguardStatus;
-use orama_protocol::peers::{Endpoints, is_heard};
+use orama_protocol::peers::{Endpoints, is_heard, key_tag};
 use orama_protocol::routes::HEARD;
 use tokio::sync::Mutex;
 
@@ -41,13 +41,16 @@ pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: us
         return drop(wg.ask(UndoHints).await);
     }
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
-    if own.peers.iter().all(|peer| is_heard(peer) || peer.endpoint.is_none()) {
+    let silent = own.peers.iter().filter(|peer| !is_heard(peer) && peer.endpoint.is_some());
+    let tags = Vec::from_iter(silent.map(|peer| key_tag(&peer.public_key))).join(",");
+    if tags.is_empty() {
         return;
     }
     let Ok(removed) = wg.ask(GetRemoved).await else { return };
     let heard = &presence::heard(&own) - &removed;
     let asked = heard.iter().cycle().skip(round % heard.len().max(1)).take(ASKED.min(heard.len()));
-    let answers = join_all(asked.map(|peer| request(*peer, HEARD).on_port(guardian_port).send())).await;
+    let asked = asked.map(|peer| request(*peer, HEARD).on_port(guardian_port).with("only", &tags).send());
+    let answers = join_all(asked).await;
     let found = elsewhere(&own, &Vec::from_iter(answers.into_iter().flatten().flatten()));
     if !found.is_empty() {
         tracing::info!("other nodes hear {} unreachable peers at new addresses", found.len());

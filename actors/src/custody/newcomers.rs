@@ -194,9 +194,11 @@ pub async fn ask(feed: impl Into<Feed>, every: Duration) {
 
 /// Dismissals first: one may be the informant's own.
 async fn learn(feed: &Feed, address: Ipv4Addr, from: &str, named: &mut Named) -> Result<(), String> {
-    let reply = request(address, MEMBERS).send::<Vec<Entry>>().await;
-    let Some(entries) = reply.map_err(|error| describe(&error))? else { return Ok(()) };
     let Feed { facts, custody } = feed;
+    let known = facts.machines().digest();
+    let reply = request(address, MEMBERS).with("known", &known).send::<Vec<Entry>>().await;
+    // Also without news: custody then repeats a change that WireGuard did not take.
+    let entries = reply.map_err(|error| describe(&error))?.unwrap_or_default();
     let mut dismissals: Vec<Dismissal> =
         entries.iter().filter_map(Entry::dismissal).take(PEERS_MAX).collect();
     if !is_control_plane(facts, from) {

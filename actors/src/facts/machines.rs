@@ -1,6 +1,6 @@
 //! The cluster's machines and their admissions, from which [`crate::roles`] derives their roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use orama_mesh::PublicKey;
 use orama_protocol::roles::{NodeRole, Roles};
@@ -37,6 +37,13 @@ impl Machines {
     pub(crate) fn key_of(&self, node_id: &str) -> Option<String> {
         self.others.get(node_id).filter(|it| !it.is_dismissed).map(|machine| machine.public_key.clone())
     }
+
+    /// Of the header's nodes, this one included, and of its dismissals. Nodes that agree on it have no news for each other.
+    pub(crate) fn digest(&self) -> String {
+        let nodes = BTreeSet::from_iter(self.others.values().map(|it| &it.public_key).chain(&self.own_key));
+        let dismissed = self.door.iter().flat_map(Door::dismissals).map(|it| (&it.node_id, &it.public_key));
+        orama_protocol::delta::digest(&serde_json::json!([nodes, BTreeSet::from_iter(dismissed)]).to_string())
+    }
 }
 
 impl Machine {
@@ -70,3 +77,7 @@ impl Facts {
         self.edit_machines(|machines| machines.own_key = Some(key.to_string()));
     }
 }
+
+#[cfg(test)]
+#[path = "machines_tests.rs"]
+mod tests;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use actix_web::body::{BodySize, MessageBody as _};
 use actix_web::dev::Server;
-use actix_web::{HttpResponse, web};
+use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::routes::{MEMBERS, PROFILE, READINESS, SETTINGS, STATEMENTS};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -82,7 +82,15 @@ async fn of_version(store: web::Data<Store>, version: web::Path<String>) -> Http
     .await
 }
 
-async fn members(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> HttpResponse {
+async fn members(
+    request: HttpRequest,
+    store: web::Data<Store>,
+    volume_root: web::Data<PathBuf>,
+) -> HttpResponse {
+    let known = request.app_data::<web::Data<Facts>>().zip(request.query_string().strip_prefix("known="));
+    if known.is_some_and(|(facts, digest)| facts.machines().digest() == digest) {
+        return HttpResponse::NoContent().finish();
+    }
     answer(store, JSON, move |_| newcomers::kept(&volume_root).ok()).await
 }
 

@@ -18,7 +18,7 @@ use orama_actors::socket::AgentSocket;
 use orama_actors::unlock::{GuardianClient, NodeSetup};
 use orama_keyshare::collector::Failure;
 use orama_protocol::guardian_store::{FACTS_LIMIT_BYTES, LINE_LIMIT_BYTES};
-use orama_protocol::peers::{Dismissal, Endpoints, HEARD_PATH};
+use orama_protocol::peers::{Dismissal, Endpoints, HEARD_PATH, key_tag};
 use orama_testing::wait::{eventually, until};
 use orama_volume::{CrashPoint, DirectoryVolume, HELD_FACTS_LIMIT_BYTES, HELD_SECRETS_LIMIT_BYTES};
 use orama_wallet::statement::{self, Admission};
@@ -501,4 +501,7 @@ async fn a_locked_nodes_guardian_is_healthy_and_tells_where_it_hears_its_peers()
     let heard: Endpoints = serde_json::from_slice(&get(HEARD_PATH).await).unwrap();
     let keys: Vec<String> = heard.endpoints.into_iter().map(|peer| peer.public_key).collect();
     assert_eq!(keys, [12, 13, 14, 15].map(|last| removed::key(last).to_string()));
+    let only = format!("{HEARD_PATH}?only={},{}", key_tag(&keys[2]), key_tag("no peer"));
+    let heard: Endpoints = serde_json::from_slice(&get(&only).await).unwrap();
+    assert_eq!(Vec::from_iter(heard.endpoints.iter().map(|peer| &peer.public_key)), [&keys[2]]);
 }

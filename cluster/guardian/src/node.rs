@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::ErrorBody;
+use orama_protocol::peers::key_tag;
 use orama_runtime::Tasks;
 
 use crate::api::State;
@@ -42,10 +43,15 @@ pub(crate) async fn tasks(
     }
 }
 
-pub(crate) async fn heard(state: web::Data<State>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn heard(state: web::Data<State>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
     let store = state.store.clone();
     match orama_runtime::blocking(move || store.heard()).await? {
-        Ok(Some(endpoints)) => Ok(HttpResponse::Ok().json(endpoints)),
+        Ok(Some(mut heard)) => {
+            if let Some(tags) = request.query_string().strip_prefix("only=") {
+                heard.endpoints.retain(|peer| tags.contains(&key_tag(&peer.public_key)));
+            }
+            Ok(HttpResponse::Ok().json(heard))
+        }
         Ok(None) => Err(ApiError::NotFound("unknown path")),
         Err(error) => Ok(unavailable(&error)),
     }
