@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use orama_keyshare::K_MIN;
+use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::sites::COMMITTEE_SIZE;
@@ -214,7 +215,7 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     let settings = node.statements.get("settings").into_iter().flat_map(|(_, body)| body.lines());
     let size = settings.into_iter().find_map(|line| line.strip_prefix("committee = ")?.parse().ok());
     let wanted = (members.len() - 1).min(size.unwrap_or(COMMITTEE_SIZE));
-    if wanted < usize::from(K_MIN) {
+    if wanted < if node.shares.is_some() { usize::from(K_MIN) } else { GENESIS_GUARDIANS } {
         return Ok(());
     }
     let found = node.holders().count();
