@@ -22,6 +22,10 @@ fn can_reboot(node: &Node) -> bool {
     node.shares.as_ref().is_some_and(|split| split.n() > split.k())
 }
 
+fn can_reshare(members: &[&Node], node: &Node) -> bool {
+    members.len() > if node.shares.is_some() { usize::from(K_MIN) } else { GENESIS_GUARDIANS }
+}
+
 /// `report` only tells whether a rollout waits for the operator.
 pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     let members = members(world);
@@ -170,8 +174,7 @@ fn has_exactly_the_members(world: &World, members: &[&Node], node: &Node) -> Ver
     }
     for other in world.nodes.iter().filter(|other| members.iter().all(|it| it.volume != other.volume)) {
         // With too few guardians left, a node cannot reshare and keeps the peers that hold its shares.
-        let is_holder =
-            members.len() <= usize::from(K_MIN) && node.holders().any(|holder| holder.node_id == other.id);
+        let is_holder = !can_reshare(members, node) && node.guardians.contains(&other.id);
         let is_peer = node.peer(other).is_some() || on_the_interface.contains(&other.public_key);
         require!(!is_peer || is_holder, "removed", [node], "the removed {other} is still a peer of {node}");
         // A node that leaves by itself deletes its shares only where it can.
@@ -215,7 +218,7 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     let settings = node.statements.get("settings").into_iter().flat_map(|(_, body)| body.lines());
     let size = settings.into_iter().find_map(|line| line.strip_prefix("committee = ")?.parse().ok());
     let wanted = (members.len() - 1).min(size.unwrap_or(COMMITTEE_SIZE));
-    if wanted < if node.shares.is_some() { usize::from(K_MIN) } else { GENESIS_GUARDIANS } {
+    if !can_reshare(members, node) {
         return Ok(());
     }
     let found = node.holders().count();

@@ -76,6 +76,8 @@ pub struct Node {
     /// At its guardians.
     pub identity: [u8; 32],
     pub shares: Option<ShareSet>,
+    /// The ids of the guardians that its key is with, or that an unfinished reshare may have given a share.
+    pub guardians: BTreeSet<String>,
     pub sealed_key: Option<String>,
     pub peers: Vec<PeerState>,
     /// WireGuard keys.
@@ -144,7 +146,10 @@ impl Node {
     }
 
     fn read_header(&mut self, state: EarlyState) {
-        self.shares = state.custody.shares().cloned();
+        let custody = &state.custody;
+        let unfinished = custody.stale().iter().filter(|_| custody.begun() > custody.generation()).cloned();
+        self.guardians = custody.guardians().into_iter().chain(unfinished).map(|it| it.node_id).collect();
+        self.shares = custody.shares().cloned();
         (self.sealed_key, self.peers) = (state.sealed_key, state.wireguard.peers);
         self.dismissed = state.dismissed.into_iter().map(|it| it.public_key).collect();
         let chain: Value =
