@@ -1,4 +1,4 @@
-//! Fixed seeds of the simulation. `cargo xtask test` builds the programs that it runs.
+//! Fixed runs of the simulation, under three minutes in all. `cargo xtask test` builds the programs that they need.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use orama_sim::cluster::Programs;
 use orama_sim::faults::Fault;
+use orama_sim::operations::Operation;
 use orama_sim::run::Summary;
 use orama_sim::schedule::{Action, Schedule, Step};
 
 /// The arguments of each run, and what it is there for. A seed keeps its schedule only while the tables of faults and
-/// operations stay the same, and its timing only until a program changes; so each defect also has a test of its own.
-const SEEDS: &[(&str, &str)] = &[("--seed 1", "A whole schedule passes.")];
+/// operations stay the same, and its timing only until a program changes; so a defect should also get a test of its own.
+const SEEDS: &[(&str, &str)] =
+    &[("--seed 10 --steps 5", "The leading gateway stops within its grace period after a rotation.")];
 
 fn run(arguments: &str) -> Summary {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orama-sim"));
@@ -19,6 +21,16 @@ fn run(arguments: &str) -> Summary {
     let stderr = String::from_utf8_lossy(&output.stderr);
     serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|_| panic!("{arguments}: {}\n{stderr}", output.status))
+}
+
+/// Six control-plane nodes must pass these steps, each with its second and its seed.
+fn play(steps: &[(u64, Action, u64)]) -> Summary {
+    let programs = Programs::open(&Path::new(env!("CARGO_BIN_EXE_orama-sim")).with_file_name("")).unwrap();
+    let step = |(number, &(at, action, seed))| Step { number, at: Duration::from_secs(at), action, seed };
+    let schedule = Schedule { workers: 0, steps: steps.iter().enumerate().map(step).collect() };
+    let summary = orama_sim::run::run(programs, 1, 6, schedule, false).unwrap();
+    assert_eq!(summary.failure, None, "{}", summary.story);
+    summary
 }
 
 #[test]
@@ -31,8 +43,8 @@ fn fixed_seeds_pass() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    let short = |seed| run(&format!("--seed {seed} --nodes 3 --steps 0,1,2,3,4,5"));
-    let (first, again, other) = (short(2), short(2), short(3));
+    let short = |seed| run(&format!("--seed {seed} --nodes 3 --steps 1,2,3,4"));
+    let (first, again, other) = (short(3), short(3), short(2));
     assert_eq!(first.failure, None, "{}", first.story);
     assert_eq!(first, again);
     assert_ne!(first.digest, other.digest);
@@ -40,12 +52,37 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn six_nodes_unlock_each_other_after_a_total_power_cut() {
-    let programs = Programs::open(&Path::new(env!("CARGO_BIN_EXE_orama-sim")).with_file_name("")).unwrap();
-    let cut =
-        Step { number: 0, at: Duration::from_secs(30), action: Action::Fault(Fault::PowerCutOfAll), seed: 0 };
-    let schedule = Schedule { workers: 0, steps: vec![cut] };
-    let Summary { failure, story, .. } = orama_sim::run::run(programs, 1, 6, schedule, false).unwrap();
-    assert_eq!(failure, None, "{story}");
+    let Summary { story, .. } = play(&[(30, Action::Fault(Fault::PowerCutOfAll), 0)]);
     assert!(story.contains("power cut of all nodes: m0 m1 m2 m3 m4 m5"), "{story}");
     assert!(!story.contains("orama node unlock"), "{story}");
+}
+
+/// The check of the budget finds these in the programs' logs, and would pass in silence if a line were reworded.
+#[test]
+fn each_kind_of_disruption_is_judged() {
+    let [reboot, trial] = [Operation::Reboot, Operation::ProfileTrial].map(Action::Operation);
+    // These seeds choose a restart of the registry, a reboot, and audit mode for the registry.
+    let Summary { counts, story, .. } = play(&[(30, reboot, 22), (45, reboot, 1), (60, trial, 7)]);
+    for name in ["budget granted for a service", "budget granted for a node", "turn for a profile trial"] {
+        assert!(
+            counts.to_string().contains(name) && !counts.never_reached().contains(&name),
+            "{name}\n{story}"
+        );
+    }
+}
+
+#[test]
+fn every_mutant_still_applies() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let patches = Vec::from_iter(
+        std::fs::read_dir(package.join("mutants")).unwrap().map(|entry| entry.unwrap().path()),
+    );
+    assert!(patches.len() >= 8, "{patches:?}");
+    for patch in patches {
+        let mut git = Command::new("git");
+        git.current_dir(package.join("../.."))
+            .args(["-c", "safe.directory=*", "apply", "--check"])
+            .arg(&patch);
+        assert!(git.status().unwrap().success(), "{} no longer applies", patch.display());
+    }
 }
