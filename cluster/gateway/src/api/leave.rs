@@ -68,6 +68,9 @@ pub async fn order(
     let how = if asked.force { Leave::Forced } else { Leave::Orderly };
     let begin = async {
         dismissal::take(&membership, &node, asked.dismissal).await?;
+        if asked.force && node.role == Role::Agent {
+            alarms.identify(&node).await?;
+        }
         Ok::<_, ApiError>(membership.begin_leave(&node, how).await?)
     };
     if let Err(error) = begin.await {

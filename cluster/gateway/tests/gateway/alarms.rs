@@ -211,6 +211,19 @@ async fn a_node_that_was_forced_out_gets_no_shares_and_can_still_be_revoked() {
 }
 
 #[actix_web::test]
+async fn a_forced_leave_deletes_the_shares_of_a_node_that_never_reported_its_guardians() {
+    let (mut gateway, guardians) = cluster().await;
+    assert!(gateway.registry().owners().unwrap().is_empty());
+    let leave = json!({ "node_id": format!("node-{}", gateway.overlay(4)), "force": true });
+    assert_eq!(gateway.post("/v1/node/leave", leave).await.0, 200);
+    let expected = json!({ "owner": "a".repeat(64), "decision": "revoke" });
+    for guardian in &guardians[..2] {
+        assert!(decisions(guardian).iter().any(|(_, decision)| *decision == expected));
+    }
+    gateway.stop().await;
+}
+
+#[actix_web::test]
 async fn an_alarm_reaches_every_target_once_whichever_gateway_leads() {
     const PATH: &str = "/v1/alarms/target";
     let (mut gateway, _guardians) = cluster().await;

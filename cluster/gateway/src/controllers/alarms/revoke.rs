@@ -7,6 +7,7 @@ use orama_protocol::gateway::GuardianAnswer;
 
 use super::{Alarms, DecisionError, Known, board};
 use crate::clients::guardians::Guardians;
+use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
 use crate::registry::{Blocking as _, Leave, Node, Role};
 
@@ -39,6 +40,19 @@ impl Alarms {
             send_lists.await;
         }
         self.carry_on(&Guardians::new(self.own), node).await
+    }
+
+    /// Before a forced leave, which deletes a node's shares only if the registry knows who it is at the guardians. The
+    /// rounds learn that some time after its first split. A wallet's key has no shares, so finding nobody is no error.
+    pub async fn identify(self: &Arc<Self>, node: &Node) -> Result<(), SqlError> {
+        let known = self.registry.store(Known::read).await?;
+        if known.owners.contains_key(&node.public_key) {
+            return Ok(());
+        }
+        self.look(&Guardians::new(self.own), &known).await;
+        let Ok(owner) = board::owner_of(&self.watch.lists(), node, &known.owners) else { return Ok(()) };
+        let public_key = node.public_key.clone();
+        self.store(move |this| this.registry.remember_owner(&public_key, &owner)).await
     }
 
     /// Continues the revocation of a marked node. Nothing is sent to the node itself.
