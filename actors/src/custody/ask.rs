@@ -18,6 +18,8 @@ use crate::shares::{Encoded, GuardianClient, ask_all};
 const PARALLEL: usize = 32;
 /// Most secrets that one sweep deletes at a guardian, which allows 120 requests a minute; the next sweep goes on.
 const SWEPT_MAX: usize = 16;
+/// With more guardians, the heartbeats of one round could wait into the next, and use up the turns.
+const PATIENT_MAX: usize = 64;
 
 #[derive(Clone)]
 pub(super) struct Asker {
@@ -83,10 +85,12 @@ impl Asker {
     }
 
     /// Tells a guardian that its owner is there or goes down for a while. False when it does not know of such things.
-    pub async fn show(&self, guardian: &Guardian, presence: Presence) -> Result<bool, Failure> {
+    /// `of` guardians are told in this round.
+    pub async fn show(&self, guardian: &Guardian, presence: Presence, of: usize) -> Result<bool, Failure> {
         let _turn = self.turns.acquire().await;
         // A node whose heartbeats time out counts as absent, and its key is held. An announcement delays a reboot.
-        let client = if presence == Presence::Alive { &self.client } else { &self.quick };
+        let client =
+            if presence == Presence::Alive && of <= PATIENT_MAX { &self.client } else { &self.quick };
         client.show(guardian.wg_ip, presence).await
     }
 

@@ -19,10 +19,12 @@ async fn a_heartbeat_waits_for_a_slow_guardian_and_a_reboot_does_not() {
         }
     });
     let guardian = Guardian { wg_ip: [127, 0, 0, 1].into(), node_id: "slow".into() };
-    let (heartbeat, reboot) = tokio::join!(
-        asker.show(&guardian, Presence::Alive),
-        asker.show(&guardian, Presence::Rebooting { for_seconds: 60 })
+    let (heartbeat, crowded, reboot) = tokio::join!(
+        asker.show(&guardian, Presence::Alive, 1),
+        asker.show(&guardian, Presence::Alive, PATIENT_MAX + 1),
+        asker.show(&guardian, Presence::Rebooting { for_seconds: 60 }, 1)
     );
     assert!(matches!(heartbeat, Err(Failure::Refused(_))), "{heartbeat:?}");
+    assert!(matches!(crowded, Err(Failure::TimedOut)), "{crowded:?}");
     assert!(matches!(reboot, Err(Failure::TimedOut)), "{reboot:?}");
 }

@@ -116,11 +116,11 @@ impl Open {
         let holders = self.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().guardians());
         self.signs.mute.retain(|guardian, _| self.candidates.contains_key(guardian));
         let holders = self.signs.wanted_by(holders.unwrap_or_default(), orama_runtime::now());
-        let asker = self.asker.clone();
+        let (asker, of) = (self.asker.clone(), holders.len());
         async move {
             let asked = holders.into_iter().map(|guardian| {
                 let asker = asker.clone();
-                async move { (asker.show(&guardian, presence).await, guardian) }
+                async move { (asker.show(&guardian, presence, of).await, guardian) }
             });
             join_all(asked).await.into_iter().map(|(answer, guardian)| (guardian, answer)).collect()
         }
