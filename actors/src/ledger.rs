@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use self::messages::{AcceptError, Writer};
 use self::store::Stored;
 use crate::describe;
+use crate::state_file::damaged;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accepted<B> {
@@ -40,11 +41,6 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Whether a statement of this kind may be on the disk without being held.
-    pub fn may_have_lost(&self, kind: &str) -> bool {
-        self.damaged.contains(kind) || self.damaged.contains(store::ANY_KIND) && !self.held.contains_key(kind)
-    }
-
     pub fn insert(&mut self, Stored { statement, done }: Stored) {
         self.damaged.remove(&statement.kind);
         self.done.remove(&statement.kind);
@@ -123,6 +119,19 @@ impl Statements {
             }
         }
         self.publish(|ledger| *ledger = Ledger { is_worker: ledger.is_worker, ..loaded });
+    }
+
+    /// Reads the statements again if their directory could not be listed: a write might replace a newer one. Blocks.
+    pub(crate) fn ensure_listed(&self, volume_root: &Path) -> Result<(), VaultError> {
+        let is_unlisted = || self.ledger().damaged.contains(store::ANY_KIND);
+        if is_unlisted() {
+            self.load();
+        }
+        if is_unlisted() {
+            Err(damaged(&store::directory(volume_root), "a readable directory"))
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn close(&self) {

@@ -123,6 +123,7 @@ impl StatementsActor {
         let statements = self.statements;
         let written = orama_runtime::blocking(move || {
             let volume_root = statements.open_volume().ok_or(AcceptError::Locked)?;
+            statements.ensure_listed(volume_root)?;
             let (result, changed) = decide(&statements.ledger())?;
             changed.into_iter().try_for_each(|stored| statements.put(volume_root, stored))?;
             Ok(result)

@@ -17,7 +17,7 @@ pub(crate) struct Stored {
     pub done: bool,
 }
 
-fn directory(volume_root: &Path) -> PathBuf {
+pub(super) fn directory(volume_root: &Path) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join("statements")
 }
 

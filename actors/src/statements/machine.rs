@@ -19,7 +19,7 @@ pub(super) fn accept(
     };
     let done = match taken {
         // The lost file may have said that it was done, and the owner can repeat what was not.
-        Taken::New => Some(ledger.may_have_lost(&statement.kind)),
+        Taken::New => Some(ledger.damaged.contains(&statement.kind)),
         Taken::Known => misses_secret(ledger, &statement.kind).then(|| ledger.done.contains(&statement.kind)),
     };
     Ok((taken, done.map(|done| Stored { statement, done })))

@@ -109,16 +109,15 @@ async fn a_failed_write_changes_nothing_and_a_damaged_file_repeats_no_action() {
 }
 
 #[actix::test]
-async fn a_directory_that_cannot_be_listed_repeats_no_action() {
+async fn nothing_is_replaced_while_the_directory_cannot_be_listed() {
     let volume = volume("secret");
-    let directory = volume.path().join("agent/statements");
-    fs::write(&directory, "").unwrap();
+    boot(volume.path()).accept(signed(CLUSTER, 2, "1.1", None)).await.unwrap();
+    let (directory, aside) = (volume.path().join("agent/statements"), volume.path().join("aside"));
+    fs::rename(&directory, &aside).and_then(|()| fs::write(&directory, "")).unwrap();
     let node = boot(volume.path());
-    assert!(node.accept(signed(CLUSTER, 1, "1.0", None)).await.is_err());
-    fs::remove_file(&directory).unwrap();
-    node.accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap();
-    assert_eq!(held(&node), Some((1, true)));
-    node.accept(signed(CLUSTER, 2, "1.1", None)).await.unwrap();
+    assert_eq!(node.accept(signed(CLUSTER, 1, "1.0", None)).await.unwrap_err().status(), 500);
+    fs::remove_file(&directory).and_then(|()| fs::rename(&aside, &directory)).unwrap();
+    assert!(matches!(node.accept(signed(CLUSTER, 1, "1.0", None)).await, Err(AcceptError::Refused(_))));
     assert_eq!(held(&node), Some((2, false)));
 }
 
