@@ -119,14 +119,15 @@ pub async fn converse(
 
 /// Says goodbye and waits for the other side's: a connection that is cut right after the last words can take them along,
 /// because the receiver may see the cut before it has read them.
-async fn hang_up<S>(socket: &mut S)
+async fn hang_up<S, E>(socket: &mut S)
 where
-    S: futures_util::Sink<Message> + futures_util::Stream + Unpin,
+    S: futures_util::Sink<Message> + futures_util::Stream<Item = Result<Frame, E>> + Unpin,
 {
     let goodbye = async {
         if socket.send(Message::Close(Some(CloseCode::Normal.into()))).await.is_ok() {
             // What still comes is not listened to; the end of the stream is what counts.
-            while socket.next().await.is_some() {}
+            // A failed stream repeats its error without ever waiting, so the timeout could not end this loop.
+            while let Some(Ok(_)) = socket.next().await {}
         }
     };
     let _ = tokio::time::timeout(GOODBYE_LIMIT, goodbye).await;
@@ -149,3 +150,7 @@ fn closed(reason: Option<awc::ws::CloseReason>) -> String {
         None => "the gateway closed the connection".into(),
     }
 }
+
+#[cfg(test)]
+#[path = "socket_tests.rs"]
+mod tests;
