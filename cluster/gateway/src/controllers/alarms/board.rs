@@ -74,6 +74,15 @@ pub fn owner_by_holders(
     (count * 2 > custody.holders.len()).then(|| owner.to_owned())
 }
 
+/// The digest to remember for a node that never named its guardians. One of them could name another node's, so it takes
+/// two besides its own, and most of those that name any.
+pub fn owner_by_witnesses(lists: &Lists, node: &Node, owners: &Owners) -> Option<String> {
+    let others = lists.iter().filter(|(guardian, _)| **guardian != node.node_id).map(|(_, list)| list);
+    let votes = votes(others, node, owners);
+    let cast: usize = votes.values().sum();
+    votes.into_iter().find(|(_, count)| *count >= 2 && count * 2 > cast).map(|(owner, _)| owner.to_owned())
+}
+
 /// Who this node is at the guardians: as it was remembered, or else as most of them say.
 pub fn owner_of(lists: &Lists, node: &Node, owners: &Owners) -> Result<String, OwnerProblem> {
     if let Some(owner) = owners.get(&node.public_key) {

@@ -154,6 +154,15 @@ fn a_digest_that_is_remembered_for_another_node_is_never_meant() {
 }
 
 #[test]
+fn one_guardian_and_the_nodes_own_cannot_name_a_node_that_is_forced_out() {
+    let (mut lists, nobody) = (lists(&[&[], &[]]), Owners::new());
+    assert_eq!(owner_by_witnesses(&lists, &node(), &nobody), Some("a".repeat(64)));
+    let second = lists.remove("g1").unwrap();
+    lists.insert(node().node_id, second);
+    assert_eq!(owner_by_witnesses(&lists, &node(), &nobody), None);
+}
+
+#[test]
 fn a_former_node_of_the_address_was_seen_longer_ago() {
     let entry = |digit: &str, seen: Option<&str>| OwnerEntry {
         owner: digit.repeat(64),

@@ -50,7 +50,10 @@ impl Alarms {
             return Ok(());
         }
         self.look(&Guardians::new(self.own), &known).await;
-        let Ok(owner) = board::owner_of(&self.watch.lists(), node, &known.owners) else { return Ok(()) };
+        let Some(owner) = board::owner_by_witnesses(&self.watch.lists(), node, &known.owners) else {
+            tracing::warn!(node_id = node.node_id, "no two guardians name the node; any shares of it stay");
+            return Ok(());
+        };
         let public_key = node.public_key.clone();
         self.store(move |this| this.registry.remember_owner(&public_key, &owner)).await
     }
