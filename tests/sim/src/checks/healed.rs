@@ -143,7 +143,10 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
                 || node.finalized.as_ref() == Some(version)
                 || node.since > entry.began
         }),
-        Request::Settings { marker } if stands(&|it| matches!(it, Request::Settings { .. })) => {
+        // A reset has no marker, and signs nothing if there is nothing to reset.
+        Request::Settings { marker }
+            if !marker.is_empty() && stands(&|it| matches!(it, Request::Settings { .. })) =>
+        {
             lacking(&|node| node.statements.get("settings").is_some_and(|(_, body)| body.contains(marker)))
         }
         Request::Rotate => lacking(&|node| node.secrets.epoch >= count()),
