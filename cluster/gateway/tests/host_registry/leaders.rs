@@ -222,8 +222,9 @@ impl Cluster {
 
     async fn degraded_report(&self, index: usize) -> Answer {
         let report = async || self.ask(index, KEY, REPORT, None).await;
-        let answer =
-            until("a report", report, |it| it.as_ref().is_some_and(|it| it.is_degraded)).await.unwrap();
+        // The leader abandons a read with 503 if the quorum is lost in the middle of it.
+        let is_from_copy = |it: &Answer| it.is_degraded && it.status != 503;
+        let answer = until("a report", report, |it| it.as_ref().is_some_and(is_from_copy)).await.unwrap();
         let nodes = answer.body["nodes"].as_array().unwrap_or_else(|| panic!("{answer:?}"));
         assert!(answer.status == 200 && answer.body["degraded"].is_string(), "{answer:?}");
         assert!(nodes.len() == 3 && nodes.iter().all(|node| node["healthy"] == false), "{answer:?}");
