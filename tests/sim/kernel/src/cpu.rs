@@ -1,6 +1,7 @@
 //! Switches between this kernel and a guest thread. While a guest runs, Linux's syscall user dispatch turns each system
 //! call into SIGSYS. The handler never returns: it switches to our stack, and leaves the guest's vector registers in the
-//! signal frame, from which the next switch restores them.
+//! signal frame, from which the next switch restores them. A signal is slow, so a place that has trapped once is
+//! rewritten to jump here ([`Shortcut`]).
 
 use std::arch::global_asm;
 use std::cell::UnsafeCell;
@@ -17,7 +18,7 @@ const CLOCK_READINGS: u64 = 64;
 pub struct Registers {
     /// In the order of `gregset_t`, up to the flags.
     general: [u64; 18],
-    /// Address of the XSAVE area in the signal frame; 0 for a new thread.
+    /// Address of the XSAVE area in the signal frame, or of an FXSAVE area plus 1; 0 for a new thread.
     vectors: u64,
     /// The thread pointer.
     pub fs: u64,
@@ -48,6 +49,10 @@ impl Registers {
         (self.general[libc::REG_RAX as usize] as i64, names.map(|name| self.general[name as usize]))
     }
 
+    pub fn instruction(&self) -> u64 {
+        self.general[libc::REG_RIP as usize]
+    }
+
     pub fn set_result(&mut self, result: i64) {
         self.general[libc::REG_RAX as usize] = result as u64;
     }
@@ -55,13 +60,14 @@ impl Registers {
 
 thread_local! {
     /// The dispatch selector (1: trap), our stack pointer, our thread pointer, and for the vDSO the wall clock, the
-    /// monotonic clock and the readings left. Code that runs with a guest's thread pointer finds it through GS.
-    static OURS: UnsafeCell<[u64; 6]> = const { UnsafeCell::new([0; 6]) };
+    /// monotonic clock and the readings left; last, the address of the guest's [`Registers`]. Code that runs with a
+    /// guest's thread pointer finds it through GS.
+    static OURS: UnsafeCell<[u64; 7]> = const { UnsafeCell::new([0; 7]) };
 }
 
 // RCX and R11 are not restored: `syscall` clobbers them. 0xe7 selects the x87, SSE, AVX and AVX-512 state.
 global_asm!(
-    ".globl orama_sim_enter, orama_sim_trap",
+    ".globl orama_sim_enter, orama_sim_trap, orama_sim_call",
     "orama_sim_enter:",
     "push rbx; push rbp; push r12; push r13; push r14; push r15",
     "wrgsbase rsi",
@@ -69,6 +75,9 @@ global_asm!(
     "rdfsbase rax; mov gs:[16], rax",
     "mov rax, [rdi + 152]; wrfsbase rax",
     "mov rcx, [rdi + 144]; test rcx, rcx; jz 2f",
+    "btr rcx, 0; jnc 4f",
+    "fxrstor64 [rcx]; jmp 2f",
+    "4:",
     "mov eax, 0xe7; xor edx, edx; xrstor64 [rcx]",
     "2:",
     "mov byte ptr gs:[0], 1",
@@ -78,6 +87,17 @@ global_asm!(
     "mov rsi, [rdi + 72]; mov rbp, [rdi + 80]; mov rbx, [rdi + 88]; mov rdx, [rdi + 96]; mov rax, [rdi + 104]",
     "mov rsp, [rdi + 120]; mov rcx, [rdi + 128]; mov rdi, [rdi + 64]",
     "jmp rcx",
+    // With the return address in RCX. The programs are compiled for SSE2, and use wider registers only in routines
+    // that make no system call. The area lies below the guest's red zone, as a signal frame does.
+    "orama_sim_call:",
+    "mov r11, gs:[48]",
+    "mov [r11], r8; mov [r11 + 8], r9; mov [r11 + 16], r10",
+    "mov [r11 + 32], r12; mov [r11 + 40], r13; mov [r11 + 48], r14; mov [r11 + 56], r15",
+    "mov [r11 + 64], rdi; mov [r11 + 72], rsi; mov [r11 + 80], rbp; mov [r11 + 88], rbx; mov [r11 + 96], rdx",
+    "mov [r11 + 104], rax; mov [r11 + 120], rsp; mov [r11 + 128], rcx",
+    "lea rax, [rsp - 128 - 512]; mov rsp, gs:[8]; pushfq; pop qword ptr [r11 + 136]",
+    "and rax, -16; fxsave64 [rax]; inc rax; mov [r11 + 144], rax",
+    "xor edx, edx",
     "orama_sim_trap:",
     "mov byte ptr gs:[0], 0",
     "mov rax, gs:[16]; wrfsbase rax",
@@ -98,9 +118,34 @@ global_asm!(
 );
 
 unsafe extern "C" {
-    fn orama_sim_enter(guest: *const Registers, ours: *mut [u64; 6]) -> *const libc::ucontext_t;
+    fn orama_sim_enter(guest: *mut Registers, ours: *mut [u64; 7]) -> *const libc::ucontext_t;
+    fn orama_sim_call();
     fn orama_sim_trap();
     fn orama_sim_clock_gettime();
+}
+
+/// Replaces the five-byte instruction before a `syscall` with a jump to a stub, which runs it and enters this kernel.
+pub struct Shortcut {
+    pub place: u64,
+    pub jump: Vec<u8>,
+    pub stub: Vec<u8>,
+}
+
+impl Shortcut {
+    /// `code` is the eight bytes before the guest's instruction pointer. The stub will be at `stub`, within 2 GiB.
+    pub fn new(guest: &Registers, code: [u8; 8], stub: u64) -> Option<Self> {
+        let [prefix, moved @ .., 0x0f, 0x05] = code else { return None };
+        // `mov eax, NUMBER` but not `mov r8d`, or `mov r9, [rsp + 8]` in glibc's `syscall`.
+        let sets_number =
+            prefix != 0x41 && moved[0] == 0xb8 && moved[1..] == guest.call().0.to_le_bytes()[..4];
+        (sets_number || moved == [0x4c, 0x8b, 0x4c, 0x24, 0x08]).then_some(())?;
+        let (next, entry) = (guest.instruction(), orama_sim_call as *const () as u64);
+        let jump = [&[0xe9], &stub.wrapping_sub(next - 2).to_le_bytes()[..4]].concat();
+        // `mov rcx, NEXT; mov r11, ENTRY; jmp r11`
+        let (rcx, r11, go) = ([0x48, 0xb9], [0x49, 0xbb], [0x41, 0xff, 0xe3]);
+        let stub = [&moved[..], &rcx, &next.to_le_bytes(), &r11, &entry.to_le_bytes(), &go].concat();
+        Some(Self { place: next - 7, jump, stub })
+    }
 }
 
 /// The least ELF file that glibc takes for a vDSO, to be put at `base`. Reading a clock is the commonest system call.
@@ -135,16 +180,19 @@ pub fn prepare() -> io::Result<()> {
 }
 
 /// Runs the guest until its next system call. Meanwhile its wall and monotonic clocks stand at these nanoseconds.
+/// Returns whether the call has trapped.
 ///
 /// # Safety
 /// [`prepare`] has succeeded on this thread, and `guest` belongs to a loaded program whose memory is still mapped.
-pub unsafe fn run(guest: &mut Registers, [wall, monotonic]: [u64; 2]) {
-    let ours = OURS.with(UnsafeCell::get);
+pub unsafe fn run(guest: &mut Registers, [wall, monotonic]: [u64; 2]) -> bool {
+    let (ours, registers) = (OURS.with(UnsafeCell::get), &raw mut *guest);
     // SAFETY: no reference to this thread's value exists.
-    unsafe { ours.write([0, 0, 0, wall, monotonic, CLOCK_READINGS]) };
-    // SAFETY: by the caller's promise the guest runs on its own stack and memory until the trap, which restores our
-    // callee-saved registers and returns the context that Linux wrote below the guest's stack pointer.
-    let context = unsafe { &(*orama_sim_enter(guest, ours)).uc_mcontext };
-    guest.general = std::array::from_fn(|index| context.gregs[index] as u64);
-    guest.vectors = context.fpregs as u64;
+    unsafe { ours.write([0, 0, 0, wall, monotonic, CLOCK_READINGS, registers as u64]) };
+    // SAFETY: by the caller's promise the guest runs on its own stack and memory until its call, which restores our
+    // callee-saved registers. A trap returns the context that Linux wrote below the guest's stack pointer; a shortcut
+    // has filled `registers`, and returns null.
+    let Some(context) = (unsafe { orama_sim_enter(registers, ours).as_ref() }) else { return false };
+    guest.general = std::array::from_fn(|index| context.uc_mcontext.gregs[index] as u64);
+    guest.vectors = context.uc_mcontext.fpregs as u64;
+    true
 }

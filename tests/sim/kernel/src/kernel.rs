@@ -237,7 +237,13 @@ impl Kernel {
         let thread = self.threads.get_mut(&tid).expect("it was just found");
         if !thread.wait.is_retry {
             // SAFETY: `Sim::new` prepared this thread, and a guest thread is removed before its memory is unmapped.
-            unsafe { cpu::run(&mut thread.registers, clocks) };
+            if unsafe { cpu::run(&mut thread.registers, clocks) } {
+                self.processes
+                    .get_mut(&thread.pid)
+                    .expect("it has run")
+                    .space
+                    .add_shortcut(&thread.registers);
+            }
             self.stats.system_calls += 1;
             self.now += CALL_COST.div_ceil(self.hosts.len() as Nanos);
         }

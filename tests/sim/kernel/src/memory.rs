@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::rc::Rc;
 
+use crate::cpu::{Registers, Shortcut};
 use crate::syscall::{Outcome, Stop};
 
 pub const PAGE: u64 = 4096;
@@ -17,9 +18,12 @@ const FIRST_SLOT: u64 = 0x1000_0000_0000;
 const SLOTS: u64 = 8192;
 const SLOT_BYTES: u64 = 8 << 30;
 /// Offsets in a slot. The program is at 0.
+const STUBS: u64 = HEAP - 16 * PAGE;
 const HEAP: u64 = 1 << 30;
 const MAPPINGS: u64 = 2 << 30;
 const PATH_MAX: u64 = 4096;
+/// Writable, for the shortcuts.
+const CODE: i32 = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
 
 /// A static, position-independent executable.
 #[derive(Clone, Debug)]
@@ -65,7 +69,7 @@ impl Program {
         let segment = |entry: &[u8]| Segment {
             protection: match field(entry, 4, 4) as u32 & libc::PF_X {
                 0 => libc::PROT_READ | libc::PROT_WRITE,
-                _ => libc::PROT_READ | libc::PROT_EXEC,
+                _ => CODE,
             },
             offset: field(entry, 8, 8),
             address: field(entry, 16, 8),
@@ -73,7 +77,7 @@ impl Program {
             bytes: field(entry, 40, 8),
         };
         let segments: Vec<Segment> = of_type(libc::PT_LOAD).map(segment).collect();
-        if segments.iter().any(|segment| segment.address.saturating_add(segment.bytes) > HEAP) {
+        if segments.iter().any(|segment| segment.address.saturating_add(segment.bytes) > STUBS) {
             return Err(io::Error::other("it is larger than 1 GiB"));
         }
         Ok(Self(Rc::new(Elf { file, entry: field(&head, 24, 8), headers, segments })))
@@ -129,10 +133,11 @@ impl Memory {
     }
 }
 
-/// One slot. All of it is readable and, but for the code, writable: guard pages would use up the real kernel's mappings.
+/// One slot. All of it is readable and writable: guard pages would use up the real kernel's mappings.
 pub struct Space {
     base: u64,
     heap_end: u64,
+    next_stub: u64,
     /// Start and length of the ranges that `mmap` can give.
     free: BTreeMap<u64, u64>,
 }
@@ -159,6 +164,11 @@ impl Space {
                 space.memory().put(end, &zeros).expect("it lies in the slot");
             }
         }
+        // SAFETY: the range lies in the slot, and nothing uses it yet.
+        if unsafe { libc::mprotect(space.next_stub as *mut libc::c_void, (HEAP - STUBS) as usize, CODE) } != 0
+        {
+            return Err(io::Error::last_os_error());
+        }
         let layout = [space.base + entry, space.base + headers.0, headers.1];
         Ok((space, layout))
     }
@@ -174,11 +184,23 @@ impl Space {
             }
         };
         let free = BTreeMap::from([(base + MAPPINGS, SLOT_BYTES - MAPPINGS - PATH_MAX)]);
-        reserved.then(|| Self { base, heap_end: base + HEAP, free })
+        reserved.then(|| Self { base, heap_end: base + HEAP, next_stub: base + STUBS, free })
     }
 
     pub fn memory(&self) -> Memory {
         Memory(self.base)
+    }
+
+    /// After a system call of this guest has trapped.
+    pub fn add_shortcut(&mut self, guest: &Registers) {
+        // The vDSO's own call lies outside the slot.
+        let Ok([code]) = self.memory().words(guest.instruction() - 8) else { return };
+        let has_room = |it: &Shortcut| self.next_stub + it.stub.len() as u64 <= self.base + HEAP;
+        if let Some(shortcut) = Shortcut::new(guest, code.to_le_bytes(), self.next_stub).filter(has_room) {
+            self.memory().put(self.next_stub, &shortcut.stub).expect("it lies in the slot");
+            self.memory().put(shortcut.place, &shortcut.jump).expect("it was just read");
+            self.next_stub += shortcut.stub.len() as u64;
+        }
     }
 
     pub fn set_heap_end(&mut self, end: u64) -> u64 {
