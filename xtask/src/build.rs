@@ -44,17 +44,19 @@ pub fn programs(workspace: &Workspace, names: &[&str]) -> Result<(), BuildError>
     programs_folder(workspace, names, false).map(drop)
 }
 
-/// The same, also optimised; gives the folder that they are in.
+/// The same, also optimised for the simulation; gives the folder that they are in.
 pub fn programs_folder(
     workspace: &Workspace,
     names: &[&str],
     is_optimised: bool,
 ) -> Result<PathBuf, BuildError> {
-    let mut arguments =
-        if is_optimised { vec!["--release"] } else { vec!["--example", "with_dev_dependencies"] };
+    let (mut arguments, folder) = match is_optimised {
+        true => (vec!["--profile", "simulation"], "simulation"),
+        false => (vec!["--example", "with_dev_dependencies"], "debug"),
+    };
     arguments.extend(names.iter().flat_map(|name| ["--bin", name]));
     compile(workspace, &arguments, &names.join(", "))?;
-    Ok(workspace.target.join(TARGET).join(if is_optimised { "release" } else { "debug" }))
+    Ok(workspace.target.join(TARGET).join(folder))
 }
 
 /// Compiles one program and gives its path.
