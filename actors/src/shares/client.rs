@@ -238,6 +238,8 @@ async fn refused(response: &mut Response) -> Failure {
     match response.json::<ErrorBody>().limit(ANSWER_LIMIT_BYTES).await {
         Ok(body) => match (seconds, body.error.strip_prefix(HELD_DOWN)) {
             (Some(seconds), Some(text)) => Failure::HeldDown { seconds, text: text.to_owned() },
+            // Its rate limit ends within a minute, and says nothing about the guardian or the share.
+            _ if status == StatusCode::TOO_MANY_REQUESTS => Failure::Unreachable(body.error),
             _ => Failure::Refused(body.error),
         },
         Err(_) => Failure::Refused(format!("status {}", status.as_u16())),
