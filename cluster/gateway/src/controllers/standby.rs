@@ -194,12 +194,12 @@ impl Standby {
         Err(SqlError::Failed(format!("cannot write {}", self.path.display())))
     }
 
-    /// True if the copy changed. Changes are read from the leader, so a lagging replica cannot bring a key back. Blocks.
+    /// True if the copy changed. The leader confirms each change, so a lagging replica cannot bring a key back. Blocks.
     fn refresh(&self, registry: &Registry, now: i64) -> Result<bool, SqlError> {
         let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
         let State { memory, file } = self.state().clone();
         let mut rows = registry.stale_excerpt()?;
-        if file.is_due(now) || rows != memory.rows {
+        if file.is_due(now) || (rows != memory.rows && !registry.confirms(&memory.rows, &rows)?) {
             rows = registry.excerpt()?;
         }
         self.take(rows, now)

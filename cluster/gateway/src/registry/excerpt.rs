@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
-use zeroize::Zeroize as _;
+use zeroize::{Zeroize as _, Zeroizing};
 
 use super::{Cells, Registry};
 use crate::clients::sql::{Row, SqlError, Statement, Value};
@@ -11,10 +11,17 @@ use crate::clients::sql::{Row, SqlError, Statement, Value};
 /// One query for all tables, which makes it consistent, and the statements that empty and fill each.
 macro_rules! tables {
     ($($name:ident $columns:literal $marks:literal $($filter:literal)?,)+) => {
-        const SELECT: &str = concat!(
-            "SELECT '', '' WHERE 0",
-            $(" UNION ALL SELECT '", stringify!($name), "', json_array(", $columns, ") FROM ", stringify!($name), $(" WHERE ", $filter,)?)+
-        );
+        macro_rules! select {
+            () => {
+                concat!(
+                    "SELECT '' AS source, '' AS cells WHERE 0",
+                    $(" UNION ALL SELECT '", stringify!($name), "', json_array(", $columns, ") FROM ", stringify!($name), $(" WHERE ", $filter,)?)+
+                )
+            };
+        }
+        const SELECT: &str = select!();
+        const SELECT_AMONG: &str =
+            concat!("SELECT * FROM (", select!(), ") WHERE source || cells IN (SELECT value FROM json_each(?))");
         const TABLES: &[(&str, &str, &str)] = &[$((
             stringify!($name),
             concat!("DELETE FROM ", stringify!($name)),
@@ -63,6 +70,10 @@ impl Excerpt {
         Ok(Self(rows))
     }
 
+    fn without<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (String, String)> {
+        self.0.iter().filter(|row| other.0.binary_search(row).is_err())
+    }
+
     pub fn has_nodes(&self) -> bool {
         self.0.iter().any(|(table, _)| table == "wireguard_peers")
     }
@@ -87,6 +98,14 @@ impl Registry {
     /// From the nearest replica, which may be behind.
     pub fn stale_excerpt(&self) -> Result<Excerpt, SqlError> {
         Excerpt::of(self.sql.query_stale(&Statement { sql: SELECT, values: vec![] })?)
+    }
+
+    /// Whether the leader has every row that `new` adds to `old`, and none that it drops. Sends only those rows.
+    pub(crate) fn confirms(&self, old: &Excerpt, new: &Excerpt) -> Result<bool, SqlError> {
+        let changed = old.without(new).chain(new.without(old));
+        let changed = Zeroizing::new(Vec::from_iter(changed.map(|(table, row)| format!("{table}{row}"))));
+        let among = Value::Text(serde_json::to_string(&*changed).expect("strings are JSON"));
+        Ok(Excerpt::of(self.query(SELECT_AMONG, vec![among])?)?.0.iter().eq(new.without(old)))
     }
 
     /// Replaces these tables of a scratch registry.

@@ -1,6 +1,8 @@
 //! The copy across restarts, withdrawals, a damaged file and a disk that takes no more.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use orama_protocol::gateway::OperatorRole;
 
@@ -109,4 +111,32 @@ fn a_truncated_file_lets_nobody_in_and_is_replaced() {
         standby.refresh(&registry, NOW).unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), whole);
     }
+}
+
+/// Counts the rows that the leader returns.
+struct Counting(Sqlite, AtomicUsize);
+
+impl Sql for Counting {
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.0.execute(statements)
+    }
+    fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.0.query(statement).inspect(|rows| _ = self.1.fetch_add(rows.len(), Relaxed))
+    }
+    fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.0.query(statement)
+    }
+}
+
+#[test]
+fn a_join_reads_only_the_new_row_from_the_leader() {
+    let (folder, sql) = (tempfile::tempdir().unwrap(), Arc::new(Counting(Sqlite::in_memory(), 0.into())));
+    let (registry, standby) = (filled(sql.clone()), open(folder.path()));
+    for last in 3..20 {
+        standby.refresh(&registry, NOW).unwrap();
+        enroll_for_test(&registry, &format!("node-10.0.0.{last}"), Ipv4Addr::new(10, 0, 0, last));
+    }
+    sql.1.store(0, Relaxed);
+    assert!(standby.refresh(&registry, NOW).unwrap());
+    assert_eq!((sql.1.load(Relaxed), standby.copy.nodes().unwrap().len()), (1, 18));
 }
