@@ -15,7 +15,10 @@ use orama_protocol::Redacted;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use ureq::Agent;
-use ureq::unversioned::resolver::DefaultResolver;
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::NextTimeout;
 use zeroize::Zeroizing;
 
 use super::{Row, Sql, SqlError, Statement, Value};
@@ -52,6 +55,18 @@ pub struct Rqlite {
     nodes: Mutex<Nodes>,
     /// Who brought something through the log last, and when that was sent.
     confirmed: Mutex<Option<(SocketAddrV4, Instant)>>,
+}
+
+/// For URLs with an address and a port. The default resolver would start a thread for each query.
+#[derive(Debug)]
+struct Numeric;
+
+impl Resolver for Numeric {
+    fn resolve(&self, uri: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let mut found = self.empty();
+        found.push(uri.authority().and_then(|it| it.as_str().parse().ok()).ok_or(ureq::Error::HostNotFound)?);
+        Ok(found)
+    }
 }
 
 /// Whom to ask.
@@ -111,7 +126,7 @@ impl Rqlite {
             .max_idle_connections(0)
             .timeout_connect(Some(CONNECT_LIMIT))
             .build();
-        let agent = Agent::with_parts(config, MeshConnector { own }, DefaultResolver::default());
+        let agent = Agent::with_parts(config, MeshConnector { own }, Numeric);
         let nodes = Mutex::new(Nodes { last: None, configured, spare: vec![] });
         Self { agent, credential: None, nodes, confirmed: Mutex::default() }
     }
