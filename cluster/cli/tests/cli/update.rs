@@ -325,6 +325,31 @@ fn a_rollback_is_signed_once_and_waits_for_the_budget() {
 }
 
 #[test]
+fn a_node_that_the_rollout_updates_meanwhile_is_rolled_back_too() {
+    let back = std::sync::Mutex::new(vec![]);
+    let gateway = FakeGateway::start(move |request, _| {
+        let (mut back, last) = (back.lock().unwrap(), request.line.chars().last().unwrap());
+        back.extend(request.line.starts_with("POST /v1/node/rollback").then_some(last));
+        let is_updated = !back.contains(&last) && (last == '4' || !back.is_empty());
+        let status = serde_json::json!({ "node_id": "n", "reason": "", "uptime_seconds": 1, "slot": "a", "phase": "running",
+            "version": if is_updated { "1.1.0" } else { "1.0.0" }, "healthy": true, "boot_id": is_updated.to_string(),
+            "alarms": [], "services": {}, "update": "",
+            "os_update": { "state": "ready", "target": { "version": "1.1.0", "sequence": 2, "sha256": "aa" } },
+            "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
+        match request.line.as_str() {
+            "GET /v1/fleet/report" => report(&[4, 5].map(|last| node(last, "1.1.0", "null"))),
+            "GET /v1/cluster/statements" => {
+                ok(r#"{"cluster":"0123456789abcdef","statements":[],"nodes":{},"silent":{}}"#)
+            }
+            "POST /v1/cluster/statement" => ok(r#"{"kind":"rollback","sequence":1,"nodes":{}}"#),
+            _ => ok(&status.to_string()),
+        }
+    });
+    let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);
+    assert!(ran.code == 0 && ran.out.contains("rolled back node-10.0.0.4, node-10.0.0.5"), "{ran:?}");
+}
+
+#[test]
 fn a_node_that_refuses_its_rollback_fails_the_command() {
     let gateway = rolling_back("running", || error(409, "the other slot holds no previous release"));
     let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);

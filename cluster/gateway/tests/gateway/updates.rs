@@ -236,7 +236,7 @@ async fn a_rollback_takes_the_budget_and_stops_the_release() {
     nodes[0].1.custody(split(2, &[gateway.overlay(11), gateway.overlay(12)]));
     let (status, body) = gateway.post(&path, json!({})).await;
     assert!(status == 409 && body.to_string().contains("of the 2 guardians it needs"), "{status} {body}");
-    assert_eq!(stopped().await, None);
+    assert!(stopped().await.is_some(), "the rollout must not go on while the rollback waits");
     assert_eq!(gateway.post(&path, json!({ "force": true })).await.0, 200);
     assert_eq!(stopped().await.as_deref(), Some("an operator ordered it"));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::agent::Status;
 use orama_protocol::states::{Keeper, NodePhase};
-use orama_protocol::update::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH, Rollback, RollbackRequest};
+use orama_protocol::update::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH, Rollback, RollbackRequest, UpdateStatus};
 use orama_release::version::compare;
 use serde_json::json;
 
@@ -60,34 +60,52 @@ struct Target<'a> {
 }
 
 pub fn run(args: &RollbackArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let (mut targets, mut failed) = find(args, gateway, output)?;
+    let (targets, mut failed) = find(args, gateway, output)?;
     let from = leaving(args, &targets)?;
-    targets.retain(|target| {
-        if target.status.version != from {
-            output.progress(&format!(
-                "skipping {}: it runs {}",
-                target.id,
-                text::printable(&target.status.version, 32)
-            ));
-        }
-        target.status.version == from
-    });
+    let (targets, skipped): (Vec<_>, Vec<_>) = targets.into_iter().partition(|it| it.status.version == from);
+    for target in &skipped {
+        let version = text::printable(&target.status.version, 32);
+        output.progress(&format!("skipping {}: it runs {version}", target.id));
+    }
     if targets.is_empty() {
         return Err(Failure::new(Exit::NotFound, format!("cannot roll back: no chosen node runs {from}"))
             .next("`orama node update` shows what each node runs"));
     }
+    let mut done = roll_back(args, targets, &from, &mut failed, gateway, output)?;
+    // The rollout may have sent one into the release before that was stopped.
+    let mut late = vec![];
+    for mut target in skipped.into_iter().filter(|target| target.is_offered(&from)) {
+        target.status = target.until_up(args)?;
+        late.extend((target.status.version == from).then_some(target));
+    }
+    if !late.is_empty() {
+        output.progress(&format!("the rollout has brought more nodes to {from}"));
+        done.extend(roll_back(args, late, &from, &mut failed, gateway, output)?);
+    }
+    conclude(&from, &done, failed, output)
+}
+
+/// With one confirmation and one signature. Adds the nodes' refusals to `failed`.
+fn roll_back(
+    args: &RollbackArgs,
+    mut targets: Vec<Target<'_>>,
+    from: &str,
+    failed: &mut Vec<Failure>,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<Vec<serde_json::Value>, Failure> {
     // Rebooting an unhealthy node costs the cluster least.
     targets.sort_by_key(|target| target.status.healthy);
     let ids: Vec<&str> = targets.iter().map(|target| target.id.as_str()).collect();
     args.consent
         .ask(&format!("{} will reboot from release {from} into the previous release", ids.join(", ")))?;
-    authorize(args, &targets, &from, gateway, output)?;
+    authorize(args, &targets, from, gateway, output)?;
     let mut done = vec![];
     for (index, target) in targets.iter().enumerate() {
         output.bar(index, targets.len(), "nodes");
         let resume = |failure| match target.route {
             Route::Gateway(_) => {
-                several::resume(failure, &["node", "rollback", "--from", &from], &ids[index..])
+                several::resume(failure, &["node", "rollback", "--from", from], &ids[index..])
             }
             Route::Direct(_) => failure,
         };
@@ -104,7 +122,7 @@ pub fn run(args: &RollbackArgs, gateway: &Gateway, output: &Output) -> Result<()
             Err(refusal) => failed.push(refusal),
         }
     }
-    conclude(&from, &done, failed, output)
+    Ok(done)
 }
 
 fn conclude(
@@ -224,6 +242,22 @@ impl Route<'_> {
 }
 
 impl Target<'_> {
+    fn is_offered(&self, version: &str) -> bool {
+        let is_it = |update: &UpdateStatus| {
+            update.target.iter().chain(&update.newest).any(|it| it.version == version)
+        };
+        self.status.os_update.as_ref().is_some_and(is_it)
+    }
+
+    /// Its status once it is not in the middle of a reboot.
+    fn until_up(&self, args: &RollbackArgs) -> Result<Status, Failure> {
+        let is_up = |now: &Status| {
+            now.phase != NodePhase::Rebooting && (now.version == self.status.version || !now.is_locked())
+        };
+        let waiting = || format!("waiting for {} to answer", self.id);
+        until(args, || Ok(self.route.status(&self.id).ok().filter(is_up).ok_or_else(waiting)))
+    }
+
     /// The inner error is the node's refusal.
     fn command(&self, args: &RollbackArgs, output: &Output) -> Result<Result<(), Failure>, Failure> {
         let (id, request) = (&self.id, RollbackRequest { force: args.force });

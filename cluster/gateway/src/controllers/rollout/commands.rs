@@ -83,15 +83,16 @@ impl Rollouts {
         force: bool,
     ) -> Result<Result<Reply, AskError>, BudgetError> {
         let ask = Ask::Post(AGENT_ROLLBACK_PATH, "{}".into());
-        let reply = self.budget.send(agents, node, Disruption::Reboot, force, ask).await?;
-        if !stays_up(&reply) && self.is_enabled() {
+        let sent = self.budget.send(agents, node, Disruption::Reboot, force, ask).await;
+        // Also while the rollback waits for the budget, which the rollout would otherwise keep using.
+        if !sent.as_ref().is_ok_and(stays_up) && self.is_enabled() {
             let node_id = node.node_id.clone();
             // This gateway may be on the node that reboots. The next leader then sees the rollback as a failure.
             if let Err(error) = self.store(move |this| this.stop_release_of(&node_id)).await {
                 tracing::warn!(%error, "cannot stop the release that was rolled back");
             }
         }
-        Ok(reply)
+        sent
     }
 
     /// A release that is stopped already keeps its reason.
