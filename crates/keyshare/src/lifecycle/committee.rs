@@ -41,6 +41,11 @@ impl Committee {
         Self { size: size.unwrap_or(COMMITTEE_SIZE).clamp(SIZE_MIN, *COMMITTEE_SIZES.end()), ranked }
     }
 
+    /// Whether some of so many guardians are left out.
+    pub(super) fn is_smaller_than(&self, guardians: usize) -> bool {
+        (1..guardians).contains(&self.size)
+    }
+
     /// The best ranked of `fit`, passing over those that would give an operator K shares, or a site more than half or
     /// more than the key can lose. If that leaves too few, the limit for sites is raised step by step, and only then
     /// that for operators.

@@ -119,6 +119,8 @@ pub struct Lifecycle {
     pub(super) lost: BTreeSet<Guardian>,
     /// Shares that each guardian has lost since the boot.
     pub(super) losses: BTreeMap<Guardian, Blame>,
+    /// When the last member joined, if they are more than a committee.
+    pub(super) joined: Option<Duration>,
     pub(super) failures: u32,
     pub(super) next_attempt: Duration,
     pub(super) next_sweep: Duration,
@@ -179,6 +181,7 @@ impl Lifecycle {
             blamed: BTreeMap::new(),
             lost: BTreeSet::new(),
             losses: BTreeMap::new(),
+            joined: None,
             failures: 0,
             next_attempt: Duration::ZERO,
             next_sweep: now + SWEEP_PAUSE,
@@ -226,8 +229,8 @@ impl Lifecycle {
 
     /// When a split that is wanted and was put off is tried again.
     pub fn next_attempt(&self, now: Duration) -> Option<Duration> {
-        let waits = self.phase == Phase::Settled && self.next_attempt > now;
-        (waits && self.wanted(now).is_some()).then_some(self.next_attempt)
+        let wanted = self.wanted(now).filter(|_| self.phase == Phase::Settled)?;
+        Some(members::attempt_at(self, &wanted)).filter(|at| *at > now)
     }
 
     /// The record as it is on the disk, as far as known.
@@ -265,7 +268,7 @@ impl Lifecycle {
     pub fn wake(&self, now: Duration) -> Option<Duration> {
         match &self.phase {
             Phase::Settled => {
-                let attempt = self.wanted(now).map(|_| self.next_attempt);
+                let attempt = self.wanted(now).map(|wanted| members::attempt_at(self, &wanted));
                 let sweep = (!self.custody.stale().is_empty()).then_some(self.next_sweep);
                 let due = self.outdated.includes(&self.custody) && self.outdated.patience > now;
                 let patience = due.then_some(self.outdated.patience);

@@ -24,6 +24,9 @@ const BLAMED_FOR: Duration = Duration::from_secs(300);
 /// Longest that a guardian which keeps losing shares is left out. It then costs two reshares a day.
 const LOSER_BARRED_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// How long after a join a full committee stays as it is, so that a series of joins costs one reshare.
+const JOIN_PAUSE: Duration = Duration::from_secs(20);
+
 /// How often a guardian spoilt an attempt or lost a share, and when it did so last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Blame {
@@ -108,6 +111,16 @@ pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardia
     let keeping = current.difference(robbed).count();
     let fewest = staying().count().min(keeping).clamp(GUARDIANS_MIN, SPARE_GUARDIANS);
     (fit.len() >= fewest.max(majority)).then_some(chosen)
+}
+
+/// When the attempt at the wanted split is due. One that only replaces healthy holders waits for further joins.
+pub(super) fn attempt_at(life: &Lifecycle, wanted: &BTreeSet<Guardian>) -> Duration {
+    let current = life.custody.guardians();
+    let is_healthy = |holder| life.members.get(holder) == Some(&Presence::Alive);
+    let can_wait = wanted.len() == current.len()
+        && !life.outdated.includes(&life.custody)
+        && current.iter().all(is_healthy);
+    life.joined.filter(|_| can_wait).map_or(life.next_attempt, |at| life.next_attempt.max(at + JOIN_PAUSE))
 }
 
 /// Until when a guardian gets no share, so that it cannot force one reshare after another.

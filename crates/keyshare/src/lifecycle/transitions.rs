@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use super::custody::{Custody, Guardian};
 use super::machine::{Action, Lifecycle, Phase, RECORD_PAUSE, SWEEP_LIMIT, attempt_pause};
-use super::members::{Blame, Members, Outdated, Presence};
+use super::members::{Blame, Members, Outdated, Presence, attempt_at};
 use super::note::{Failure, Note};
 use super::round::{Answer, Progress, Round};
 use crate::holders::ShareSet;
 
 impl Lifecycle {
     pub(super) fn members_changed(&mut self, members: Members, now: Duration, actions: &mut Vec<Action>) {
+        let has_grown = members.keys().any(|guardian| !self.members.contains_key(guardian));
+        if has_grown && self.committee.is_smaller_than(members.len()) {
+            self.joined = Some(now);
+        }
         self.members = members;
         self.blamed.retain(|guardian, _| self.members.contains_key(guardian));
         self.losses.retain(|guardian, _| self.members.contains_key(guardian));
@@ -265,7 +269,7 @@ impl Lifecycle {
     }
 
     fn begin_something(&mut self, now: Duration, actions: &mut Vec<Action>) {
-        if let Some(guardians) = self.wanted(now).filter(|_| self.next_attempt <= now) {
+        if let Some(guardians) = self.wanted(now).filter(|wanted| attempt_at(self, wanted) <= now) {
             actions.push(Action::Gather);
             self.phase = Phase::Gathering { guardians };
         } else if !self.custody.stale().is_empty() && self.next_sweep <= now {
