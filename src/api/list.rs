@@ -1,5 +1,5 @@
 //! `PUT /v1/agent/peers`: the cluster as the gateway knows it, whole or as a delta.
-//! The last accepted list stays in memory only to shorten requests and replies. Each list is judged anew and in full.
+//! The last accepted list stays in memory only to shorten requests and replies. Each list is judged again and in full.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

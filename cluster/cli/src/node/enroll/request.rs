@@ -47,7 +47,8 @@ impl Enrollment<'_> {
             Err(error @ CallError::Untrusted(..)) => Err(error.with_next(
                 &format!("cannot enroll the node at {ip}"),
                 Exit::Unreachable,
-                "the invite is for another cluster: omit --gateway, or use an invite of this one",
+                "the invite is for another cluster, or a rotation has withdrawn it: omit --gateway, or create a new one \
+                 with `orama node invite`",
             )),
             Err(error) => Err(refused(error, ip)),
         }
