@@ -89,6 +89,8 @@ pub(crate) fn flash(host: &Host) {
     let config = format!("owner.wallet = \"{owner}\"\nupdate.url = \"http://{UPDATE_SERVER}\"\n");
     host.write(orama_config::PATH, config);
     for (name, text) in PROFILES.into_iter().chain([("echo.toml", ECHO_PROFILE)]) {
+        // Without pauses between its waves, more of a rollout meets the faults.
+        let text = text.replace("[overlay]\n", "[updates]\nwave_pause_minutes = 0\n[overlay]\n");
         host.write(&format!("/etc/orama/policies/{name}"), text);
     }
 }

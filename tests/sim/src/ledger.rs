@@ -78,7 +78,7 @@ pub enum Harm {
     /// A program is killed, or one of its loops made to panic.
     Crash,
     FullDisk,
-    /// The machine or its disk is gone for good.
+    /// The machine or its disk is gone permanently.
     Loss,
     /// Nothing is expected of this machine any more, and its shares do not count.
     Lying,

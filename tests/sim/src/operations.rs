@@ -1,6 +1,7 @@
 //! What the operator sets out to do, as the commands of the manual. Operations overlap, except that one operator does not
 //! give two contradicting orders on the same subject at once.
 
+mod disruptions;
 mod members;
 mod quorum;
 mod releases;
@@ -14,7 +15,7 @@ use crate::cluster::{HOME, OTHER_KEYSTORE, PASSWORD_FILE};
 use crate::coverage::Kind;
 use crate::image::ECHO_PROFILE;
 use crate::ledger::Request;
-use crate::operator::{CALM_ATTEMPTS, Command, Ended, Operator, Resolve, node_id};
+use crate::operator::{CALM_ATTEMPTS, Command, Ended, Operator, Resolve};
 use crate::schedule::Dice;
 use crate::world::World;
 
@@ -28,6 +29,7 @@ actions! {
     Leave = "leave", 3;
     Revoke = "revoke", 2;
     Reboot = "reboot", 6;
+    Stop = "stop", 3;
     Update = "update", 2;
     Rollback = "rollback", 2;
     Finalize = "finalize", 2;
@@ -95,7 +97,8 @@ impl Operations {
         let _done = match operation {
             Operation::Enroll => self.grow(dice).await,
             Operation::Leave | Operation::Revoke => self.remove(operation, dice).await,
-            Operation::Reboot => self.reboot(dice).await,
+            Operation::Reboot => self.reboot_several(dice).await,
+            Operation::Stop => self.stop(dice).await,
             Operation::Update | Operation::Rollback | Operation::Finalize => {
                 self.release(operation, dice).await
             }
@@ -147,22 +150,6 @@ impl Operations {
 
     async fn finish(&self, request: Request, words: String, dice: &mut Dice) -> Ended {
         self.operator.request(request, &Command::new(words), Resolve::Finish, dice).await
-    }
-
-    async fn reboot(&self, dice: &mut Dice) -> Option<()> {
-        let machine = dice.pick(&self.operator.members())?;
-        let (id, force) = (node_id(&machine)?, if dice.one_in(8) { "--force" } else { "" });
-        let words = match dice.below(4) {
-            0 => format!(
-                "node restart {id} --service {}",
-                dice.pick(&Vec::from_iter(machine.services().into_keys()))?
-            ),
-            1 => format!("node command reboot {id} --yes"),
-            _ => format!("node reboot {id} {WAIT}"),
-        };
-        let (request, command) =
-            (Request::Disrupt { machine: machine.index() }, Command::new(format!("{words} {force}")));
-        self.count(Operation::Reboot, &self.operator.request(request, &command, Resolve::Once, dice).await)
     }
 
     /// The file replaces all settings, so it also ends a service's audit mode.

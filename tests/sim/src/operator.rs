@@ -29,7 +29,7 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 const PATIENCE: Duration = Duration::from_secs(120);
 /// How often a command is run once the faults have healed.
 pub(crate) const CALM_ATTEMPTS: usize = 8;
-/// Why a healthy cluster may refuse for good what an interrupted command has asked for.
+/// Why a healthy cluster may keep refusing what an interrupted command has asked for.
 const REFUSALS: [&str; 6] = [
     orama_protocol::gateway::OVER_BUDGET,
     "too few guardians",

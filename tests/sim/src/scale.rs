@@ -46,6 +46,7 @@ pub(crate) async fn play(
             return operator.failure().map_or(Ok(()), Err);
         }
         if !is_measured {
+            (size % 10 == 0).then(|| eprintln!("{size} of {nodes} nodes have joined"));
             continue;
         }
         sim.sleep((began + WINDOW).saturating_sub(sim.now())).await;

@@ -2,6 +2,7 @@
 //! its targets when it runs, so any step can be dropped without changing the others.
 
 use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
 use orama_sim_kernel::Rng;
@@ -10,12 +11,34 @@ use crate::faults::Fault;
 use crate::operations::Operation;
 
 /// About as many take effect in a run; a fault that finds no target is not counted.
-const FAULTS: usize = 56;
+const FAULTS: usize = 49;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Fault(Fault),
     Operation(Operation),
+}
+
+/// Its name as one word.
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self {
+            Self::Fault(fault) => fault.name(),
+            Self::Operation(operation) => operation.name(),
+        };
+        f.write_str(&name.replace(' ', "-"))
+    }
+}
+
+impl FromStr for Action {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let operations = Operation::ALL.iter().copied().map(Self::Operation);
+        let mut all = Fault::ALL.iter().copied().map(Self::Fault).chain(operations);
+        let names = Vec::from_iter(all.clone().map(|action| action.to_string())).join(", ");
+        all.find(|action| action.to_string() == text).ok_or_else(|| format!("choose from {names}"))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,19 +61,21 @@ pub struct Schedule {
 impl Schedule {
     /// Each seed has its own mix of faults and operations. They come in episodes: operations begin, a burst of faults
     /// strikes while they run, and a calm lets the cluster and the operator make progress.
-    pub fn new(seed: u64) -> Self {
+    /// If `only` names faults or operations, the schedule has no others of that kind.
+    pub fn new(seed: u64, only: &[Action]) -> Self {
         let mut dice = Dice::new(seed);
-        let faults = dice.mix(Fault::ALL.iter().map(|fault| (*fault, fault.weight())));
-        let operations = dice.mix(Operation::ALL.iter().map(|operation| (*operation, operation.weight())));
+        let faults = dice.mix(Fault::ALL.iter().map(|it| (Action::Fault(*it), it.weight())), only);
+        let operations =
+            dice.mix(Operation::ALL.iter().map(|it| (Action::Operation(*it), it.weight())), only);
         let (mut timed, mut now, mut count) = (Vec::new(), Duration::ZERO, 0);
         while count < FAULTS {
             for _ in 0..=dice.below(2) {
-                timed.extend(dice.pick(&operations).map(|it| (now + dice.span(0, 3), Action::Operation(it))));
+                timed.extend(dice.pick(&operations).map(|it| (now + dice.span(0, 3), it)));
             }
             let burst = dice.span(2, 20);
             for _ in 0..4 + dice.below(9) {
                 let at = now + Duration::from_millis(dice.below(burst.as_millis() as usize) as u64);
-                timed.extend(dice.pick(&faults).map(|fault| (at, Action::Fault(fault))));
+                timed.extend(dice.pick(&faults).map(|fault| (at, fault)));
                 count += 1;
             }
             now += burst + dice.span(8, 60);
@@ -65,11 +90,7 @@ impl Schedule {
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.steps.iter().try_for_each(|step| {
-            let name = match step.action {
-                Action::Fault(fault) => fault.name(),
-                Action::Operation(operation) => operation.name(),
-            };
-            writeln!(f, "step {:2} at {:7.3}  {name}", step.number, step.at.as_secs_f64())
+            writeln!(f, "step {:2} at {:7.3}  {}", step.number, step.at.as_secs_f64(), step.action)
         })
     }
 }
@@ -110,11 +131,13 @@ impl Dice {
         Duration::from_millis(from + self.0.below((2 * from).min(most) - from + 1))
     }
 
-    /// About half of the items, and at least one, each as often as its weight.
-    fn mix<T: Clone>(&mut self, weighted: impl Iterator<Item = (T, usize)>) -> Vec<T> {
+    /// Those that `only` names, or else about half of them; each as often as its weight.
+    fn mix(&mut self, weighted: impl Iterator<Item = (Action, usize)>, only: &[Action]) -> Vec<Action> {
         let all = Vec::from_iter(weighted);
+        let named = Vec::from_iter(all.iter().copied().filter(|(action, _)| only.contains(action)));
         let count = 1 + all.len() / 4 + self.below(all.len() * 3 / 4);
-        self.several(all, count).into_iter().flat_map(|(item, weight)| vec![item; weight]).collect()
+        let chosen = if named.is_empty() { self.several(all, count) } else { named };
+        chosen.into_iter().flat_map(|(item, weight)| vec![item; weight]).collect()
     }
 }
 

@@ -96,7 +96,9 @@ impl Operations {
             }
             is_repeated = true;
             self.operator.pause(dice).await;
-            if !command.input.is_empty() && !matches!(ended.code, None | Some(3 | 6)) {
+            let is_withdrawn =
+                ended.error.contains("certificate") || !matches!(ended.code, None | Some(3 | 6));
+            if !command.input.is_empty() && is_withdrawn {
                 command.input.clear();
                 self.world.trace().coverage().reach(Kind::Recovery, NEW_INVITE);
                 self.remove_stale_entries(machine).await;
@@ -231,7 +233,7 @@ impl Operations {
     }
 
     pub(super) fn lose(&self, machines: &[Machine]) {
-        self.world.trace().step(format_args!("lost for good: {}", names(machines)));
+        self.world.trace().step(format_args!("lost permanently: {}", names(machines)));
         self.world.ledger.inject(Harm::Loss, &Vec::from_iter(machines.iter().map(Machine::index)));
         machines.iter().for_each(|machine| self.world.discard(machine));
     }

@@ -1,4 +1,4 @@
-//! docs/runbooks/quorum-lost.md: a majority of the registry's voters is lost for good, the survivors are recovered, and new
+//! docs/runbooks/quorum-lost.md: a majority of the registry's voters is lost permanently, the survivors are recovered, and new
 //! nodes replace the lost.
 
 use std::time::Duration;

@@ -1,8 +1,7 @@
 //! A run in a process of its own, so that one that crashes or hangs ends only itself.
 
-use std::io::Read as _;
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_getcpuclockid};
@@ -17,11 +16,13 @@ const LIMIT_PER_NODE: Duration = Duration::from_secs(150);
 /// The command that repeats a run, up to its seed. Other programs take other system calls, and so another course.
 pub fn replay(arguments: &Arguments) -> String {
     let optimised = if cfg!(debug_assertions) { "" } else { " --optimised" };
-    format!("cargo xtask sim{optimised} --nodes {} --seed", arguments.nodes)
+    let only =
+        if arguments.only.is_empty() { String::new() } else { format!(" --only {}", list(&arguments.only)) };
+    format!("cargo xtask sim{optimised}{only} --nodes {} --seed", arguments.nodes)
 }
 
-pub fn list(steps: &[usize]) -> String {
-    Vec::from_iter(steps.iter().map(usize::to_string)).join(",")
+pub fn list(items: &[impl ToString]) -> String {
+    Vec::from_iter(items.iter().map(ToString::to_string)).join(",")
 }
 
 pub fn run(arguments: &Arguments, seed: u64, steps: Option<&[usize]>) -> Result<Summary, String> {
@@ -29,32 +30,42 @@ pub fn run(arguments: &Arguments, seed: u64, steps: Option<&[usize]>) -> Result<
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--json", "--seed", &seed.to_string(), "--nodes", &arguments.nodes.to_string()]);
         command.arg("--programs").arg(arguments.programs()?);
+        command.args(arguments.only.iter().map(|action| format!("--only={action}")));
+        command.args(arguments.logs.is_some().then_some("--verbose"));
         if let Some(steps) = steps {
             command.arg("--steps").args(steps.iter().map(usize::to_string));
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()
     };
     let mut child = start().map_err(|error| format!("cannot start the run: {error}"))?;
-    let (mut stdout, (sender, receiver)) = (child.stdout.take().expect("piped above"), mpsc::channel());
-    std::thread::spawn(move || {
-        let mut text = String::new();
-        sender.send(stdout.read_to_string(&mut text).map(|_| text))
+    let (stdout, (running, ended)) = (child.stdout.take().expect("piped above"), mpsc::channel::<()>());
+    let reader = std::thread::spawn(move || {
+        let _running = running;
+        std::io::read_to_string(stdout)
     });
     let (limit, clock) =
         (LIMIT_PER_NODE * u32::from(arguments.nodes), clock_getcpuclockid(Pid::from_raw(child.id() as i32)));
     let used = || clock.and_then(ClockId::now).map_or(Duration::ZERO, Duration::from);
-    let text = loop {
-        match receiver.recv_timeout(Duration::from_secs(1)) {
-            Err(mpsc::RecvTimeoutError::Timeout) if used() < limit => {}
-            text => break text,
+    let is_late = loop {
+        match ended.recv_timeout(Duration::from_secs(1)) {
+            Err(RecvTimeoutError::Timeout) if used() < limit => {}
+            outcome => break outcome == Err(RecvTimeoutError::Timeout),
         }
     };
-    if text.is_err() {
+    if is_late {
         child.kill().map_err(|error| format!("cannot end the run: {error}"))?;
     }
     let status = child.wait().map_err(|error| format!("cannot wait for the run: {error}"))?;
-    let text =
-        text.map_err(|_| format!("the run has not ended after {} processor seconds", limit.as_secs()))?;
-    let summary = text.ok().and_then(|text| serde_json::from_str(text.lines().last()?).ok());
-    summary.ok_or_else(|| format!("the run has crashed ({status})"))
+    let text = reader.join().ok().and_then(Result::ok).unwrap_or_default();
+    let summary: Option<Summary> = text.lines().last().and_then(|line| serde_json::from_str(line).ok());
+    let has_passed = summary.as_ref().is_some_and(|summary| summary.failure.is_none());
+    if let Some(folder) = arguments.logs.as_ref().filter(|_| !has_passed) {
+        std::fs::create_dir_all(folder)
+            .and_then(|()| std::fs::write(folder.join(format!("seed-{seed}.log")), text))
+            .map_err(|error| format!("cannot keep its log in {}: {error}", folder.display()))?;
+    }
+    summary.ok_or_else(|| match is_late {
+        true => format!("the run has not ended after {} processor seconds", limit.as_secs()),
+        false => format!("the run has crashed ({status})"),
+    })
 }

@@ -15,7 +15,7 @@ use clap::Parser;
 use orama_sim::cluster::Programs;
 use orama_sim::coverage::Kind;
 use orama_sim::run::{self, Summary};
-use orama_sim::schedule::Schedule;
+use orama_sim::schedule::{Action, Schedule};
 
 /// Runs a whole cluster on virtual time, under faults and operations that a seed decides.
 #[derive(Parser)]
@@ -33,6 +33,9 @@ struct Arguments {
     /// Size of the cluster at the start.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..=250))]
     nodes: u8,
+    /// Schedule only these faults and operations, such as `reboot,update`. If it names no fault, all faults occur.
+    #[arg(long, value_name = "A,B,C", conflicts_with = "scale", value_delimiter = ',')]
+    only: Vec<Action>,
     /// Run only these steps of the schedule; without a number, none.
     #[arg(long, value_name = "A,B,C", requires = "seed", value_delimiter = ',', num_args = 0..)]
     steps: Option<Vec<usize>>,
@@ -42,8 +45,8 @@ struct Arguments {
     /// Do not look for a shorter schedule that fails in the same way.
     #[arg(long, requires = "seed")]
     no_shrink: bool,
-    /// Print the result as JSON, and do not shrink.
-    #[arg(long, requires = "seed", conflicts_with = "verbose")]
+    /// Print the result as a last line of JSON, and do not shrink.
+    #[arg(long, requires = "seed")]
     json: bool,
     /// Runs at once [default: the number of processors].
     #[arg(long, value_name = "N", requires = "seeds")]
@@ -51,6 +54,9 @@ struct Arguments {
     /// Start no further seed after this time.
     #[arg(long, value_name = "M", requires = "seeds")]
     minutes: Option<u64>,
+    /// Keep the verbose output of each seed that fails in this folder.
+    #[arg(long, value_name = "DIR", requires = "seeds")]
+    logs: Option<PathBuf>,
     /// The folder with orama, orama-gateway, vault-guardian and orama-sim-guest [default: that of this program].
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
@@ -94,7 +100,7 @@ fn scale(arguments: &Arguments, nodes: u8) -> io::Result<bool> {
 }
 
 fn one(arguments: &Arguments, seed: u64) -> io::Result<bool> {
-    let mut schedule = Schedule::new(seed);
+    let mut schedule = Schedule::new(seed, &arguments.only);
     schedule.steps.retain(|step| arguments.steps.as_ref().is_none_or(|kept| kept.contains(&step.number)));
     let steps = Vec::from_iter(schedule.steps.iter().map(|step| step.number));
     if arguments.verbose {
