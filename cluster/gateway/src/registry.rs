@@ -58,7 +58,7 @@ pub use seal::Seal;
 pub use signed_invites::StoredInvite;
 pub use updates::{Lease, Outcome, Rollout};
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::clients::sql::{Sql, SqlError, Statement, Value};
 pub use crate::node::{Node, Role};
@@ -67,6 +67,7 @@ pub struct Registry {
     sql: Arc<dyn Sql>,
     /// Where others than gateways have a copy of the store.
     seal: Option<Arc<Seal>>,
+    deciding: Arc<Mutex<()>>,
 }
 
 impl Registry {
@@ -80,7 +81,13 @@ impl Registry {
 
     /// For a store that is, or will be, migrated through another handle.
     pub(crate) fn migrated(sql: Box<dyn Sql>) -> Self {
-        Self { sql: sql.into(), seal: None }
+        Self { sql: sql.into(), seal: None, deciding: Arc::default() }
+    }
+
+    /// Held from the checks of a statement, rotation or revocation until its write, as each may exclude another and an
+    /// enrollment. Only the leading gateway writes them. Blocks.
+    pub(crate) fn deciding(&self) -> MutexGuard<'_, ()> {
+        self.deciding.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Other hosts with a replica of the store, to ask when the configured one does not answer.

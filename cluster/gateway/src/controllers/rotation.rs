@@ -159,6 +159,7 @@ impl Rotations {
     /// Verifies and stores the request. From here on the rotation cannot be cancelled. Blocks.
     pub fn begin(&self, request: RotationRequest) -> Result<(), BeginError> {
         let invalid = |why: &dyn std::fmt::Display| BeginError::Invalid(why.to_string());
+        let _alone = self.registry.deciding();
         let handover = self.registry.handover()?;
         // The same again, as when the answer was lost.
         if handover.is_some_and(|known| known.request.statement.sha256() == request.statement.sha256()) {

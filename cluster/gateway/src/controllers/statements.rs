@@ -57,8 +57,6 @@ pub struct Statements {
     configured_owner: Option<PublicKey>,
     /// From the last survey that any node answered.
     reported: Mutex<Option<Reported>>,
-    /// Held from the check of a sequence number to its write.
-    writing: Mutex<()>,
     submitted: Notify,
 }
 
@@ -83,7 +81,6 @@ impl Statements {
             control_plane,
             configured_owner: owner,
             reported: Mutex::default(),
-            writing: Mutex::default(),
             submitted: Notify::new(),
         }
     }
@@ -255,7 +252,7 @@ impl Statements {
     }
 
     fn store_statement(&self, statement: &OwnerStatement, is_submitted: bool) -> Result<(), SubmitError> {
-        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.registry.deciding();
         let Ledger { authority, cluster, held } = self.ledger()?;
         let taken = authority.admit(&held, statement)?;
         if statement.cluster != cluster {

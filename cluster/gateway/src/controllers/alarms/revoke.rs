@@ -25,6 +25,7 @@ impl Alarms {
         let (node_id, has_secrets) = (node.node_id.clone(), node.role == Role::Agent);
         let public_key = node.public_key.clone();
         let marked = self.store(move |this| {
+            let _alone = this.registry.deciding();
             // One that was revoked before has learned no secret since.
             if has_secrets && !this.registry.expelled()?.contains(&public_key) {
                 this.registry.note_exposure(&node_id)?;

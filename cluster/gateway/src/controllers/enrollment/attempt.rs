@@ -114,6 +114,8 @@ impl Enrollment {
             (request.invite_signature(), request.node_ip, request.admission.clone());
         let (own, nodes, (address, for_owner), (owner, admissions, authority), (cluster_secret, common_data)) =
             self.blocking(move |this| {
+                // A rotation or succession that has not seen the invite's reservation is stored by now.
+                drop(this.registry.deciding());
                 if this.registry.handover()?.is_some() {
                     return Err(AttemptError::Rotating);
                 }

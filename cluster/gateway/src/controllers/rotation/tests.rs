@@ -18,7 +18,7 @@ use rustls::sign::CertifiedKey;
 use super::reseal::{certificate_of, tls_key_of};
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;
-use crate::clients::sql::{Sql, Statement};
+use crate::clients::sql::{Row, Sql, Statement};
 use crate::controllers::certificates::resolver::Certificates;
 use crate::registry::{AlarmTarget, Leave, Operator, Role, Seal};
 use crate::token::digest;
@@ -451,4 +451,36 @@ fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
     );
     assert!(chosen(["", LOCKED, UNREACHABLE]).unwrap_err().contains("only 1 of 3"));
     assert!(choose(Vec::new()).is_err());
+}
+
+/// Runs a step just before the first write.
+struct BeforeWrite(Arc<dyn Sql>, Mutex<Option<Box<dyn FnOnce() + Send>>>);
+
+impl Sql for BeforeWrite {
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        self.1.lock().unwrap().take().into_iter().for_each(|step| step());
+        self.0.execute(statements)
+    }
+    fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        self.0.query(statement)
+    }
+}
+
+#[test]
+fn an_enrollment_cannot_come_between_the_checks_of_a_rotation_and_its_write() {
+    let mut cluster = Cluster::new();
+    let (request, _) = cluster.request(1, |_| ());
+    let sql = Arc::new(BeforeWrite(cluster.sql, Mutex::default()));
+    cluster.sql = sql.clone();
+    let (controller, (sender, enrollment)) = (cluster.controller(), std::sync::mpsc::channel());
+    let registry = Arc::clone(&controller.registry);
+    *sql.1.lock().unwrap() = Some(Box::new(move || {
+        orama_runtime::thread("enrollment", move || {
+            drop(registry.deciding());
+            sender.send(registry.handover().unwrap().is_some()).unwrap();
+        })
+        .unwrap();
+    }));
+    controller.begin(request).unwrap();
+    assert!(enrollment.recv().unwrap(), "it would give its node the old secret");
 }
