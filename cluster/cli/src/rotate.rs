@@ -271,15 +271,22 @@ impl Cluster {
     fn follow(&self, access: &Access, wait_seconds: u64) -> Result<Rotated, Failure> {
         let new = access.open(&self.urls)?;
         let mut wait = Wait::up_to(Duration::from_secs(wait_seconds));
-        let done = loop {
+        let mut adopted = None;
+        let (done, (ca, api_key_file)) = loop {
             let step = match poll(&new) {
-                Ok(state) => match state.nodes.iter().filter(|node| node.behind && !node.absent).count() {
-                    0 => break state,
-                    left => format!(
+                Ok(state) => {
+                    // At once: the operator may need other commands to deal with a node that does not switch.
+                    let files = adopted.take().map_or_else(|| access.adopt(&self.environment), Ok)?;
+                    let left = state.nodes.iter().filter(|node| node.behind && !node.absent).count();
+                    if left == 0 {
+                        break (state, files);
+                    }
+                    adopted = Some(files);
+                    format!(
                         "the registry is resealed; {left} of {} nodes have yet to switch",
                         state.nodes.len()
-                    ),
-                },
+                    )
+                }
                 Err(_) => match poll(&self.gateway) {
                     Ok(old) if !is_stored(access, &old) => {
                         let what = format!("{DOING}: the gateway did not store the request");
@@ -295,7 +302,6 @@ impl Cluster {
                 return Err(unfinished(&step));
             }
         };
-        let (ca, api_key_file) = access.adopt(&self.environment)?;
         let behind = done.nodes.into_iter().filter(|node| node.behind).map(|node| node.node_id).collect();
         let RotationState { epoch, withdrawn, external, .. } = done;
         Ok(Rotated { status: "rotated", epoch, behind, withdrawn, external, ca, api_key_file })
