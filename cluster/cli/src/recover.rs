@@ -65,7 +65,14 @@ fn parse_node(text: &str) -> Result<String, String> {
 pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let entry = Entry::find(&args.at, &args.lost, connection, output)?;
     let survey = entry.survey()?;
-    let begun = entry.latest_recovery().filter(|recovery| has_begun(recovery, &survey));
+    let begun = match entry.latest_recovery() {
+        Ok(latest) => latest.filter(|recovery| has_begun(recovery, &survey)),
+        // Only a group that was recovered before can have an unfinished recovery.
+        Err(failure) if !args.dry_run && survey.groups.iter().any(|group| group.epoch.is_some()) => {
+            return Err(failure.next("give the node or recovery file of an unlocked survivor with --at"));
+        }
+        Err(_) => None,
+    };
     let is_named = |node_id: &String| begun.as_ref().is_some_and(|begun| begun.remove.contains_key(node_id));
     // A repeated command names nodes that the survivors have dropped since.
     let mut lost = args.lost.clone();
@@ -87,7 +94,13 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     }
     crate::output::stderr_line(&plan.to_string());
     args.consent.ask(&plan.consequence())?;
-    let recovery = plan.statement(&entry.peer_keys()?);
+    let keys = entry.peer_keys()?;
+    let mut recovery = plan.statement(&keys);
+    // The plan that this one replaces may not have reached every survivor, nor the registry.
+    let is_dropped = |(node_id, key): &(String, String)| {
+        !plan::is_known(&survey, node_id) && keys.get(node_id).is_none_or(|peer| peer == key)
+    };
+    recovery.remove.extend(begun.into_iter().flat_map(|begun| begun.remove).filter(is_dropped));
     entry.submit(&recovery, &args.wallet, output)?;
     finish(&recovery, &entry, (connection, &args.wallet), limit, output)
 }

@@ -146,21 +146,18 @@ impl Entry {
         Ok(named.collect())
     }
 
-    pub fn latest_recovery(&self) -> Option<Recovery> {
+    pub fn latest_recovery(&self) -> Result<Option<Recovery>, Failure> {
+        let doing = "cannot read the owner's statements";
         let statements = match &self.way {
             Way::Direct(agent, _) => {
                 let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
-                gateway::decode::<NodeStatements>(&path, &agent.get(&path).ok()?).ok()?.statements
+                let held = agent.get(&path).and_then(|body| gateway::decode::<NodeStatements>(&path, &body));
+                held.map_err(|error| failure(error, doing))?.statements
             }
-            Way::Gateway(gateway) => {
-                gateway
-                    .read::<ClusterStatements>(STATEMENTS_PATH, "cannot read the statements")
-                    .ok()?
-                    .statements
-            }
+            Way::Gateway(gateway) => gateway.read::<ClusterStatements>(STATEMENTS_PATH, doing)?.statements,
         };
-        orama_config::statement::body(statements.iter().find(|statement| statement.kind == Recovery::KIND)?)
-            .ok()
+        let latest = statements.iter().find(|statement| statement.kind == Recovery::KIND);
+        Ok(latest.and_then(|statement| orama_config::statement::body(statement).ok()))
     }
 
     /// Signs it, and gives it to this node and to the new voters. It reaches the others from there.

@@ -111,8 +111,16 @@ impl Cluster {
 #[test]
 fn a_recovery_that_is_interrupted_at_any_step_is_finished_by_running_it_again() {
     let still_member = with(recovered(), 3, Replica::Unreachable);
+    // The second survivor has not got the plan.
+    let stalled = changed(recovered(), 2, |state| *state = ReplicaState::default());
+    let stalled = changed(stalled, 1, |state| (state.leader, state.position.index) = (None, 9));
+    let mut later = recovered();
+    later.epoch = Some(Epoch { number: PLANNED + 1, ..epoch() });
+    let later = [1, 2].into_iter().fold(later, |group, last| changed(group, last, |state| state.epoch += 1));
+    let restarted = Cluster { groups: [stalled, later], ..cluster(recovered(), &[3, 4]) };
     for (step, cluster, flags, changes) in [
-        ("signed", cluster(without_quorum(), &[3, 4]), &[][..], vec!["plan".to_owned(), id(3), id(4)]),
+        ("planned again", restarted, &[][..], vec!["plan".to_owned(), id(3), id(4)]),
+        ("signed", cluster(without_quorum(), &[3, 4]), &[], vec!["plan".to_owned(), id(3), id(4)]),
         ("copying", cluster(leaderless(), &[3, 4]), &[], vec![id(3), id(4)]),
         ("still in the mesh", cluster(still_member, &[3, 4]), &[], vec![id(3), id(4)]),
         ("partly removed", cluster(recovered(), &[4]), &["--lost", "10.0.0.3"], vec![id(4)]),
