@@ -15,6 +15,8 @@ use crate::schedule::Dice;
 
 /// At which a join is measured, besides the last one.
 const SIZES: [usize; 4] = [12, 25, 50, 100];
+/// Between two measurements, so many join at once.
+const BATCH: usize = 25;
 /// The other nodes are workers.
 const CONTROL_PLANE: usize = 5;
 /// Longer than a join with its reshares and their sweeps. It includes what an idle cluster sends.
@@ -35,20 +37,30 @@ pub(crate) async fn play(
     let settle = async || checks.settle(async || operator.read("monitor report").await.ok()).await;
     operations.set_up(0, &mut dice).await;
     let mut smaller: Vec<(usize, Costs)> = Vec::new();
-    for size in 2..=nodes {
-        let (machine, is_measured) = (world.add_machine(), SIZES.contains(&size) || size == nodes);
-        if is_measured {
-            settle().await?;
-            sim.sleep(WINDOW).await;
+    let mut join = async |count: usize| {
+        let tasks = Vec::from_iter((0..count).map(|_| {
+            let (operations, machine, mut dice) =
+                (operations.clone(), world.add_machine(), Dice::new(dice.seed()));
+            sim.spawn(async move {
+                operations.enroll(&machine, machine.index() >= CONTROL_PLANE, &mut dice).await
+            })
+        }));
+        for task in tasks {
+            task.await;
         }
+        operator.failure().map_or(Ok(()), Err)
+    };
+    for size in SIZES.into_iter().filter(|size| *size < nodes).chain([nodes]) {
+        while let present = world.in_use().len()
+            && present + 1 < size
+        {
+            join(if present < CONTROL_PLANE { 1 } else { BATCH.min(size - 1 - present) }).await?;
+            eprintln!("{} of {nodes} nodes have joined", world.in_use().len());
+        }
+        settle().await?;
+        sim.sleep(WINDOW).await;
         let (began, before) = (sim.now(), totals(&operator));
-        if operations.enroll(&machine, size > CONTROL_PLANE, &mut dice).await.is_none() {
-            return operator.failure().map_or(Ok(()), Err);
-        }
-        if !is_measured {
-            (size % 10 == 0).then(|| eprintln!("{size} of {nodes} nodes have joined"));
-            continue;
-        }
+        join(1).await?;
         sim.sleep((began + WINDOW).saturating_sub(sim.now())).await;
         let mut costs = totals(&operator);
         costs.iter_mut().for_each(|(name, cost)| *cost = (*cost - before[name]) / size as f64);

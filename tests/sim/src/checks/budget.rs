@@ -16,6 +16,8 @@ use crate::ledger::{Entry, Harm, Injected, Request};
 
 /// From a poll to its command: the poll's 3 s, the 15 s for which it is good, the 15 s of the request, and two samples.
 pub const NOTICE: Duration = Duration::from_secs(35);
+/// A registry that has no leader for longer fails its readiness probes.
+const ELECTION: Duration = Duration::from_secs(5);
 /// A process that still runs this long after an order to end has not obeyed it.
 const ORDER_LIFE: Duration = Duration::from_secs(120);
 /// The gateway learns of new shares when it next visits the node.
@@ -83,6 +85,8 @@ pub struct Budget {
     outages: BTreeMap<(String, &'static str), Outage>,
     /// The registry's voters, since when they are known, and when they last had a leader.
     voters: (BTreeSet<String>, Duration, Duration),
+    /// Until when a node may believe that the registry serves nowhere.
+    unserved_until: Duration,
     /// By node id: the generation of its shares, and since when that is known.
     generations: BTreeMap<String, (u64, Duration)>,
 }
@@ -119,6 +123,8 @@ impl Budget {
         }
         if world.registry.has_leader {
             *led_at = now;
+        } else if now > *led_at + ELECTION {
+            self.unserved_until = now + NOTICE;
         }
     }
 
@@ -173,8 +179,8 @@ impl Budget {
 
     /// One or two voters cannot keep a quorum, and a group that serves nowhere has none to lose.
     fn keeps_quorum(&self, world: &World, node: &Node, order: Order, at: Duration) -> Verdict {
-        let (voters, known_from, led_at) = &self.voters;
-        let is_judged = voters.len() > 2 && *known_from <= at && at <= *led_at + NOTICE;
+        let (voters, known_from, _) = &self.voters;
+        let is_judged = voters.len() > 2 && *known_from <= at && self.unserved_until <= at;
         if is_judged && voters.contains(&node.id) && self.takes(node, order, REGISTRY) {
             let down: Vec<_> = voters.iter().filter(|id| self.is_down(id, REGISTRY, at)).collect();
             require!(

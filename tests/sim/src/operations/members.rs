@@ -170,6 +170,8 @@ impl Operations {
             |it: &Machine| self.can_spare(it) && self.operator.members().len() + SPREAD > self.nodes;
         let (machine, claim) = self.claim_member(is_wanted, dice).await?;
         let (id, index) = (node_id(&machine)?, machine.index());
+        // From now on it does not count as control plane.
+        let was_control_plane = self.workers.borrow_mut().insert(index);
         if operation == Operation::Revoke && !dice.one_in(3) {
             self.let_lie(&machine, dice).await;
         }
@@ -192,6 +194,7 @@ impl Operations {
         let ended = self.operator.request(request, &Command::new(words), resolve, dice).await;
         if self.count(operation, &ended).is_none() {
             self.operator.members.borrow_mut().insert(index);
+            self.workers.borrow_mut().retain(|it| *it != index || !was_control_plane);
             return None;
         }
         drop(claim);
