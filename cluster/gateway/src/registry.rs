@@ -84,10 +84,15 @@ impl Registry {
         Self { sql: sql.into(), seal: None, deciding: Arc::default() }
     }
 
-    /// Held from the checks of a statement, rotation or revocation until its write, as each may exclude another and an
+    /// Held from the checks of a statement, rotation or removal until its write, as each may exclude another and an
     /// enrollment. Only the leading gateway writes them. Blocks.
     pub(crate) fn deciding(&self) -> MutexGuard<'_, ()> {
         self.deciding.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_deciding(&self) -> bool {
+        self.deciding.try_lock().is_err()
     }
 
     /// Other hosts with a replica of the store, to ask when the configured one does not answer.

@@ -18,9 +18,10 @@ use futures_util::future::join_all;
 use orama_config::grant::agent_token;
 use orama_config::statement::{self, Refusal, Taken};
 use orama_protocol::backup::BackupKey;
+use orama_protocol::roles::Roles;
 use orama_protocol::rotate::{RotationNode, RotationRequest, RotationState};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Commit, Grant, Rotation};
-use orama_protocol::statement::AGENT_STATEMENTS_PATH;
+use orama_protocol::statement::{AGENT_STATEMENTS_PATH, Body as _};
 use orama_wallet::statement::Certificate;
 use tokio::sync::Notify;
 
@@ -181,6 +182,9 @@ impl Rotations {
         let staying = self.registry.staying()?.into_iter().map(|node| (node.node_id, node.public_key));
         if rotation.nodes != staying.collect() {
             return Err(BeginError::Obstacle("a node has joined or left since the plan was made".into()));
+        }
+        if rotation.after.get(Roles::KIND) != held.get(Roles::KIND).map(|roles| &roles.sequence) {
+            return Err(BeginError::Obstacle("a node's role has changed since the plan was made".into()));
         }
         let mut grants = request.grants.iter();
         if request.grants.is_empty()

@@ -31,6 +31,7 @@ impl Membership {
     ) -> Result<(), DismissalError> {
         let node = node.clone();
         self.blocking(move |Self { registry, control_plane, .. }| {
+            let _alone = registry.deciding();
             let authority = registry.authority(*control_plane)?;
             match signature {
                 _ if authority.may_remove_unsigned(&node) => Ok(()),

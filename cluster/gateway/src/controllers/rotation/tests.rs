@@ -124,13 +124,14 @@ impl Cluster {
     fn request(&self, epoch: u64, change: impl FnOnce(&mut Rotation)) -> (RotationRequest, Redacted) {
         let new =
             secret(&ClusterSecret::of(fresh_secret(epoch).unwrap().expose()).following(self.secret.expose()));
-        let staying = self.registry().staying().unwrap();
+        let (staying, roles) =
+            (self.registry().staying().unwrap(), self.registry().statement(Roles::KIND).unwrap());
         let mut rotation = Rotation {
             epoch,
             certificate: certificate_of(new.expose()).unwrap(),
             replaces: vec![certificate_of(self.secret.expose()).unwrap()],
             nodes: staying.into_iter().map(|node| (node.node_id, node.public_key)).collect(),
-            ..Rotation::default()
+            after: roles.into_iter().map(|roles| (roles.kind, roles.sequence)).collect(),
         };
         let mut sha256 = [0; 32];
         base16ct::lower::decode(&rotation.certificate, &mut sha256).unwrap();
@@ -376,6 +377,7 @@ fn bad_requests_are_refused_and_store_nothing() {
         (changed(|it| it.epoch = 0), "was used before"),
         (changed(|it| it.replaces.clear()), "another certificate"),
         (changed(|it| drop(it.nodes.pop_last())), "joined or left"),
+        (changed(|it| it.after = [(Roles::KIND.into(), 7)].into()), "role has changed"),
     ] {
         let found = refusal(&cluster, request);
         assert!(found.contains(why), "{found}");
@@ -472,15 +474,9 @@ fn an_enrollment_cannot_come_between_the_checks_of_a_rotation_and_its_write() {
     let (request, _) = cluster.request(1, |_| ());
     let sql = Arc::new(BeforeWrite(cluster.sql, Mutex::default()));
     cluster.sql = sql.clone();
-    let (controller, (sender, enrollment)) = (cluster.controller(), std::sync::mpsc::channel());
-    let registry = Arc::clone(&controller.registry);
-    *sql.1.lock().unwrap() = Some(Box::new(move || {
-        orama_runtime::thread("enrollment", move || {
-            drop(registry.deciding());
-            sender.send(registry.handover().unwrap().is_some()).unwrap();
-        })
-        .unwrap();
-    }));
+    let (controller, (sender, was_held)) = (cluster.controller(), std::sync::mpsc::channel());
+    let registry = controller.registry.for_request("an enrollment");
+    *sql.1.lock().unwrap() = Some(Box::new(move || sender.send(registry.is_deciding()).unwrap()));
     controller.begin(request).unwrap();
-    assert!(enrollment.recv().unwrap(), "it would give its node the old secret");
+    assert_eq!(was_held.try_recv(), Ok(true), "it would give its node the old secret");
 }
