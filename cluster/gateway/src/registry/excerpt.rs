@@ -1,6 +1,8 @@
 //! The part of the registry that a gateway needs without quorum: who may call, and how to reach the nodes.
 //! Rows are copied as they are stored, so what is sealed stays sealed.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use zeroize::{Zeroize as _, Zeroizing};
@@ -100,8 +102,14 @@ impl Registry {
         Excerpt::of(self.sql.query_stale(&Statement { sql: SELECT, values: vec![] })?)
     }
 
-    /// Whether the leader has every row that `new` adds to `old`, and none that it drops. Sends only those rows.
+    /// Whether `new` only adds rows to `old` or replaces them, and the leader has done the same. Sends only those rows.
     pub(crate) fn confirms(&self, old: &Excerpt, new: &Excerpt) -> Result<bool, SqlError> {
+        // That a row is gone does not show that the leader has no later version of it.
+        let key = |(table, row): &(String, String)| (table.clone(), row.split(',').next().map(str::to_owned));
+        let added = BTreeSet::from_iter(new.without(old).map(key));
+        if !old.without(new).all(|dropped| added.contains(&key(dropped))) {
+            return Ok(false);
+        }
         let changed = old.without(new).chain(new.without(old));
         let changed = Zeroizing::new(Vec::from_iter(changed.map(|(table, row)| format!("{table}{row}"))));
         let among = Value::Text(serde_json::to_string(&*changed).expect("strings are JSON"));
