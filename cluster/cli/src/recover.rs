@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::gateway::{DismissalText, LeaveRequest};
 use orama_protocol::quorum::Quorum;
-use orama_protocol::replicas::{Recovery, Replica, Survey};
+use orama_protocol::replicas::{Group, Recovery, Replica, Survey};
 use orama_wallet::statement::Dismissal;
 use serde_json::json;
 
@@ -88,19 +88,15 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
         output.progress("continuing the recovery that has already begun");
         return finish(&recovery, &entry, (connection, &args.wallet), limit, output);
     }
+    let dropped = begun.map(|begun| dropped_by(begun, &survey, &entry)).transpose()?.unwrap_or_default();
+    let plan = plan.also_removing(dropped.keys().cloned());
     if args.dry_run {
         output.answer(&plan.to_json(), &plan.to_string());
         return Ok(());
     }
     crate::output::stderr_line(&plan.to_string());
     args.consent.ask(&plan.consequence())?;
-    let keys = entry.peer_keys()?;
-    let mut recovery = plan.statement(&keys);
-    // The plan that this one replaces may not have reached every survivor, nor the registry.
-    let is_dropped = |(node_id, key): &(String, String)| {
-        !plan::is_known(&survey, node_id) && keys.get(node_id).is_none_or(|peer| peer == key)
-    };
-    recovery.remove.extend(begun.into_iter().flat_map(|begun| begun.remove).filter(is_dropped));
+    let recovery = plan.statement(&entry.peer_keys()?.into_iter().chain(dropped).collect());
     entry.submit(&recovery, &args.wallet, output)?;
     finish(&recovery, &entry, (connection, &args.wallet), limit, output)
 }
@@ -141,22 +137,41 @@ fn has_begun(recovery: &Recovery, survey: &Survey) -> bool {
         .any(|group| group.epoch.is_some() && group.epoch.as_ref() == recovery.restart.get(&group.service))
 }
 
+fn is_member(survey: &Survey, node_id: &str) -> bool {
+    let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
+    replicas.any(|replica| *replica != Replica::Removed)
+}
+
+/// The number of an epoch is the time of its plan.
+fn is_recent(recovery: &Recovery, survey: &Survey) -> bool {
+    recovery.restart.values().any(|epoch| survey.now.saturating_sub(epoch.number) < RECENT_SECONDS)
+}
+
 /// Without the ids that other machines have by now. A lost node is itself still a member until the survivor has dropped it, and
 /// again if an external gateway has listed it since.
 fn rest_of(mut recovery: Recovery, survey: &Survey, entry: &Entry) -> Result<Recovery, Failure> {
     let keys = entry.peer_keys()?;
-    let is_member = |node_id: &String| {
-        let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
-        replicas.any(|replica| *replica != Replica::Removed)
-    };
-    recovery.remove.retain(|node_id, key| !is_member(node_id) || keys.get(node_id) == Some(&*key));
+    recovery.remove.retain(|node_id, key| !is_member(survey, node_id) || keys.get(node_id) == Some(&*key));
     Ok(recovery)
 }
 
+/// The lost nodes of a recovery that has stalled. This survivor no longer lists them, but the others and the registry may.
+fn dropped_by(
+    mut begun: Recovery,
+    survey: &Survey,
+    entry: &Entry,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let lags = |group: &Group| group.running().any(|(_, state)| state.epoch < group.epoch_number());
+    let (has_stalled, keys) =
+        (is_recent(&begun, survey) || survey.groups.iter().any(lags), entry.peer_keys()?);
+    begun.remove.retain(|node_id, key| {
+        has_stalled && !is_member(survey, node_id) && keys.get(node_id).is_none_or(|peer| peer == key)
+    });
+    Ok(begun.remove)
+}
+
 fn is_unfinished(recovery: &Recovery, survey: &Survey, connection: &Connection) -> bool {
-    // The number of an epoch is the time of its plan.
-    let is_recent =
-        recovery.restart.values().any(|epoch| survey.now.saturating_sub(epoch.number) < RECENT_SECONDS);
+    let is_recent = is_recent(recovery, survey);
     if survey.groups.iter().any(|group| group.epoch.is_some() && group.leader().is_none()) {
         return is_recent;
     }

@@ -240,6 +240,12 @@ impl Cluster {
         let (request, mut access) =
             plan.sign(&Wallet::find(wallet)?, Verifiers::Cluster(&self.gateway), output)?;
         access.cause.clone_from(&self.cause);
+        // A rotation whose credentials are in use is followed no further, or it could be taken for this one.
+        let in_use = |earlier: &Access| earlier.sha256().ok() == self.gateway.own().map(|(_, pin)| pin);
+        Access::pending(&self.environment)
+            .into_iter()
+            .filter(in_use)
+            .for_each(|it| it.discard(&self.environment));
         access.keep(&self.environment)?;
         // A refusal may be that of a repeated request whose first attempt has succeeded.
         let is_unused =

@@ -113,6 +113,12 @@ impl<'a> Plan<'a> {
         Ok(Self { lost, groups })
     }
 
+    /// These must be members of no group.
+    pub fn also_removing(mut self, node_ids: impl Iterator<Item = String>) -> Self {
+        self.lost.extend(node_ids);
+        self
+    }
+
     fn epochs(&self) -> impl Iterator<Item = (&Group, &Epoch)> {
         self.groups.iter().filter_map(|(group, plan)| Some((*group, plan.as_ref().ok()?)))
     }

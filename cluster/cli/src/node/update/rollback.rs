@@ -74,9 +74,11 @@ pub fn run(args: &RollbackArgs, gateway: &Gateway, output: &Output) -> Result<()
     let mut done = roll_back(args, targets, &from, &mut failed, gateway, output)?;
     // The rollout may have sent one into the release before that was stopped.
     let mut late = vec![];
-    for mut target in skipped.into_iter().filter(|target| target.is_offered(&from)) {
-        target.status = target.until_up(args)?;
-        late.extend((target.status.version == from).then_some(target));
+    for target in skipped.into_iter().filter(|target| target.is_offered(&from)) {
+        match target.until_up(args) {
+            Ok(status) => late.extend((status.version == from).then_some(Target { status, ..target })),
+            Err(failure) => failed.push(failure),
+        }
     }
     if !late.is_empty() {
         output.progress(&format!("the rollout has brought more nodes to {from}"));
