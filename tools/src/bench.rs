@@ -67,7 +67,7 @@ enum What {
     },
     /// Status through the gateway, from the agent and from a bare handler; 250 nodes; an operator under load. Fails when an aim is missed.
     Fleet,
-    /// Share writes per join, idle cost and a total power loss: processes at 25 nodes and more, a simulation at 250. Needs root.
+    /// Share writes per join, idle cost and a total power loss: processes at 25 nodes and more. Needs root.
     Scale {
         /// The larger size.
         #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u8).range(26..=100))]

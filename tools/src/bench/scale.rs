@@ -1,5 +1,4 @@
-//! `cargo xtask bench scale`: what a growing cluster costs. The measurements are two tests: one simulates the production
-//! state machines at 250 nodes, the other runs real agents and guardians as processes.
+//! `cargo xtask bench scale`: what a growing cluster costs. The measurement is a test, with real agents and guardians as processes.
 
 use super::BenchError;
 use crate::setup::{self, For};
@@ -8,7 +7,6 @@ use crate::workspace::{Workspace, cargo};
 pub fn run(workspace: &Workspace, nodes: u8) -> Result<(), BenchError> {
     setup::ensure(For::Test)?;
     for step in [
-        "test --release -porama-keyshare --test keyshare -- --nocapture scale::a_join",
         // Both with the test, so that both want the same features.
         "build --release -porama-dev -porama -pvault-guardian --test host_fleet --bins",
         "test --release -porama-dev -porama -pvault-guardian --test host_fleet -- --nocapture scale::",

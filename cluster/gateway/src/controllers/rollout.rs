@@ -11,8 +11,6 @@ mod machine_tests;
 #[cfg(test)]
 mod scale_tests;
 mod spread;
-#[cfg(test)]
-mod tests;
 mod updated;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -252,18 +252,6 @@ impl Survey {
         survey.see(statuses.map(|(node_id, status)| (node_id, look(status))).collect(), now);
         survey
     }
-
-    /// A cluster of guardians without Raft groups, in which earlier leases do not count.
-    #[cfg(test)]
-    pub fn of_keys(registry: &Registry, keys: Vec<SplitKey>, reachable: BTreeSet<Ipv4Addr>) -> Self {
-        let mut survey = Self::read(registry).unwrap();
-        survey.leases.held.clear();
-        survey.keys = keys.into_iter().map(|key| (key.owner_id.clone(), key)).collect();
-        for member in survey.members.values_mut().filter(|it| reachable.contains(&it.node.wg_ip)) {
-            member.look = Some(Look::Host);
-        }
-        survey
-    }
 }
 
 /// How the member goes away as a guardian; none if it does not.

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 
-use super::tests::START;
+use super::machine_tests::START;
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::config::UpdatesForm;

@@ -3,11 +3,16 @@
 use std::net::Ipv4Addr;
 
 use super::machine::{Sight, Trouble};
-use super::tests::{START, release};
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::config::UpdatesForm;
 use crate::registry::Lease;
+
+pub const START: i64 = 1_767_225_600;
+
+pub fn release() -> Release {
+    Release { version: "2".into(), sequence: 2, sha256: "b".repeat(64) }
+}
 
 fn sight(now: i64, version: &str, update: &str) -> Sight {
     let custody = Some(("guardians".into(), "settled".into()));
@@ -47,6 +52,14 @@ fn planned(count: usize, updated: usize, failed: usize, text: &str, now: i64) ->
     let rules = toml::from_str::<UpdatesForm>(text).unwrap().check().unwrap();
     let view = View { now, nodes: &nodes, sights: &sights, rollout: &rollout, rules: &rules };
     (view.plan(), view.halts())
+}
+
+#[test]
+fn nodes_reboot_only_in_the_gateways_window() {
+    for (hour, goes) in [(0, true), (1, false), (21, false), (22, true)] {
+        let (plan, _) = planned(4, 0, 0, "window = \"22:00-01:00\"", START + hour * 3600);
+        assert_eq!(!plan.candidates.is_empty(), goes, "{hour}: {:?}", plan.waiting);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use orama_keyshare::lifecycle::{Committee, Guardian, Seat};
 use serde_json::json;
 
-use super::tests::{START, release};
+use super::machine_tests::{START, release};
 use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::config::UpdatesForm;

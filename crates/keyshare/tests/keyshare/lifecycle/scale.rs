@@ -1,5 +1,4 @@
-//! The production machines in clusters of 25 and 250, simulated: the cost of a join, the move to committees, and the way
-//! back from a total power loss. `cargo xtask bench scale` prints these figures.
+//! Committees in clusters of 30 and more: a series of joins, a change of their size, and the loss of a site.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +10,6 @@ use crate::lifecycle::world::{Happening, Id, World, id_of};
 
 /// Longer than a reshare and its sweep.
 const REST: Duration = Duration::from_secs(300);
-const JOINS: usize = 10;
 
 /// At rest. Its nodes learn of each other once, which saves the simulation a round for each.
 fn cluster(nodes: usize, committee: usize) -> Run {
@@ -37,49 +35,20 @@ fn holders(world: &World, id: Id) -> BTreeSet<Id> {
     world.nodes[id].disk.iter().flat_map(Custody::guardians).map(|holder| id_of(&holder)).collect()
 }
 
-/// The mean over [`JOINS`] further nodes.
-fn share_writes_per_join(run: &mut Run) -> usize {
-    let before = run.world.share_writes;
-    for _ in 0..JOINS {
-        run.world.enroll();
-        settle(run);
-    }
-    (run.world.share_writes - before) / JOINS
-}
-
-/// All boot within half a minute. Returns how long after the last one's power-on all are unlocked.
-fn lose_power(run: &mut Run) -> Duration {
-    let (all, mut last) = (0..run.world.nodes.len(), run.world.now);
-    for node in all {
-        run.world.power_off(node);
-        let dark = run.world.dice.millis(0, 30_000);
-        run.world.later(dark, Happening::Boot { node });
-        last = last.max(run.world.now + dark);
-    }
-    while !run.world.nodes.iter().all(|node| node.up.as_ref().is_some_and(|up| up.machine.is_some())) {
-        assert!(run.world.now < last + REST, "some nodes stay locked");
-        run.pass(Duration::from_millis(100));
-    }
-    run.world.now - last
-}
-
 #[test]
-fn a_join_costs_no_more_at_250_nodes_than_at_25() {
-    let [small, large] = [20, 240].map(|first| {
-        let mut run = cluster(first, 15);
-        let writes = share_writes_per_join(&mut run);
-        let most = run.world.nodes.iter().map(|node| node.shares.len()).max().unwrap();
-        let unlocked = lose_power(&mut run).as_secs_f64();
-        settle(&mut run);
-        println!(
-            "simulated, nodes {} to {}: {writes} share writes per join, at most {most} shares at a guardian, \
-             all unlocked {unlocked:.1} s after the last power-on",
-            first + 1,
-            first + JOINS,
-        );
-        writes
-    });
-    assert!(small >= 15 && 2 * large <= 3 * small, "{large} against {small}");
+fn a_series_of_joins_costs_each_key_one_reshare() {
+    let mut run = cluster(30, 15);
+    let begun =
+        |run: &Run| Vec::from_iter(run.world.nodes[..30].iter().flat_map(|it| &it.disk).map(Custody::begun));
+    let before = begun(&run);
+    run.world.is_quiet = false;
+    for _ in 0..10 {
+        run.world.enroll();
+        run.pass(Duration::from_secs(5));
+    }
+    settle(&mut run);
+    let reshares = begun(&run).into_iter().zip(before).map(|(after, before)| after - before);
+    assert_eq!(reshares.max(), Some(1));
 }
 
 #[test]

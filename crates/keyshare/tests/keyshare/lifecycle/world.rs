@@ -130,8 +130,6 @@ pub struct World {
     pub handled: u64,
     /// The setting for the most guardians of a key.
     pub committee: usize,
-    /// Shares that guardians have stored.
-    pub share_writes: usize,
     /// Nobody hears of changes.
     pub is_quiet: bool,
 }
@@ -152,7 +150,6 @@ impl World {
             torn: 0,
             handled: 0,
             committee: orama_protocol::sites::COMMITTEE_SIZE,
-            share_writes: 0,
             is_quiet: false,
         }
     }
@@ -189,7 +186,6 @@ impl World {
             let guardians = members.iter().map(|peer| guardian(*peer)).collect();
             let guardians = self.committee_of(id).choose(&guardians);
             let (set, envelopes) = deal(&secret, id, 1, &guardians).unwrap();
-            self.share_writes += envelopes.len();
             for (holder, envelope) in &envelopes {
                 self.nodes[id_of(holder)].shares.insert((id, 1), envelope.clone());
             }
@@ -286,7 +282,6 @@ impl World {
                 true => Reply::Refused,
                 false => {
                     node.shares.insert((owner, generation), envelope);
-                    self.share_writes += 1;
                     Reply::Stored
                 }
             },
