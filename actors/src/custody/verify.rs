@@ -37,7 +37,7 @@ type Verdict = Result<Option<SecretEntry>, Failure>;
 
 impl Verified {
     /// Whether the holder has its share; `None` if that is not known. Errors are a loss, as from a damaged store, once they
-    /// have lasted for one and a half check intervals. That outlasts a guardian's rate limit, however many checks fall into it.
+    /// have lasted for one and a half check intervals, however many checks fall into them.
     fn judge(
         &mut self,
         holder: Ipv4Addr,

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use self::budget::{Budget, Order};
 use self::history::History;
+pub(crate) use self::world::CALM;
 use self::world::{Node, World};
 use crate::cluster::Cluster;
 use crate::coverage::Kind;
@@ -264,6 +265,8 @@ impl Checks {
             self.disk_changed(state, &machine)?;
         }
         state.budget.sample(&state.world);
+        let led = self.cluster.raft().groups(world::REGISTRY).iter().filter(|it| it.leader.is_some()).count();
+        require!(led <= 1, "raft", [], "the registry is split into {led} groups with a leader");
         let lost = self.cluster.raft().overwrites();
         require!(lost.is_empty(), "raft", [], "the registry lost committed writes: {}", list(&lost));
         for node in &state.world.nodes {

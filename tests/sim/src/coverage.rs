@@ -18,7 +18,7 @@ pub enum Kind {
 const LOGGED: &[(&str, &str)] = &[
     ("failed reshare", "cannot reshare the volume key"),
     ("resumed enrollment", "is being enrolled; resuming"),
-    ("hold-down", "held until"),
+    ("hold-down", "held down until"),
     ("gateway steps down", ": stepping down"),
     ("gateway takes the leader lease", "this gateway holds the leader lease"),
     ("restarted loop", "a task failed"),
@@ -26,7 +26,7 @@ const LOGGED: &[(&str, &str)] = &[
     ("reverted profile", "service stopping: reverting its profile"),
     ("member learned from a peer", "a peer presented the owner's signature"),
     ("replica promoted to voter", "from replica to voter"),
-    ("raft recovery", "enters epoch"),
+    ("replica enters a new epoch", "enters epoch"),
     ("stopped rollout", "no more nodes get release"),
     ("volume key replaced", "the volume key is replaced"),
 ];

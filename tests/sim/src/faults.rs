@@ -16,6 +16,8 @@ use crate::schedule::Dice;
 use crate::world::{World, names};
 
 const DAY_SECONDS: i64 = 24 * 3600;
+/// Longer than a guardian waits for a heartbeat before it holds a key down.
+const ABSENCE: Duration = Duration::from_secs(17 * 60);
 /// How long a machine is watched for the write at which it loses power.
 const WRITE_WINDOW: Duration = Duration::from_secs(90);
 
@@ -129,6 +131,12 @@ impl Faults {
                 self.crash(fault, &one, &name, Machine::kill_service).await;
             }
         }
+    }
+
+    /// After the other faults have healed.
+    pub async fn keep_away(&self, mut dice: Dice) {
+        self.world.heal_at(self.world.sim().now() + ABSENCE);
+        self.power_cut(Fault::PowerCut, &dice.several(self.world.in_use(), 1), ABSENCE).await;
     }
 
     fn note(&self, fault: Fault, detail: impl std::fmt::Display) {

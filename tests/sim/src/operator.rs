@@ -176,6 +176,8 @@ impl Operator {
             calm += usize::from(self.world.is_healed());
             let ended = self.attempt(command, dice).await;
             has_begun |= ended.is_unfinished() || (rotates && self.has_pending_rotation());
+            // A demotion has taken effect before its rotation begins.
+            has_begun |= command.words.starts_with("node demote") && ended.error.starts_with("cannot rotate");
             // The runbook goes on with other commands.
             let is_recovered = recovers && self.has_quorum() && matches!(ended.code, Some(1 | 5));
             if resolve == Resolve::Once || ended.is_ok() || is_recovered || (!has_begun && refusals == 0) {

@@ -6,14 +6,14 @@ use std::time::Duration;
 use orama_sim_kernel::Sim;
 use serde::{Deserialize, Serialize};
 
-use crate::checks::{Checks, Violation};
+use crate::checks::{CALM, Checks, Violation};
 use crate::cluster::{Cluster, Programs};
 use crate::coverage::Counts;
 use crate::faults::Faults;
 use crate::operations::Operations;
 use crate::operator::Operator;
 use crate::raft::REGISTRY;
-use crate::schedule::{Action, Dice, Schedule};
+use crate::schedule::{Action, Dice, Epilogue, Schedule};
 use crate::world::World;
 
 /// From the last step until all faults have healed.
@@ -99,6 +99,7 @@ async fn play(
     let _attendant = sim.spawn(async move { attendant.attend(approves).await });
     operations.set_up(schedule.workers, &mut dice).await;
 
+    schedule.is_busy.then(|| sim.keep_hosts_busy());
     let start = sim.now();
     world.trace().step("the cluster is set up");
     world.heal_at(schedule.steps.last().map_or(start, |step| start + step.at + AFTERMATH));
@@ -120,5 +121,13 @@ async fn play(
         task.await;
     }
     world.trace().step("the operator has finished");
-    checks.settle(async || operator.read("monitor report").await.ok()).await.map(drop)
+    let settle = async || checks.settle(async || operator.read("monitor report").await.ok()).await.map(drop);
+    let Some(epilogue) = schedule.epilogue else { return settle().await };
+    settle().await?;
+    sim.sleep(CALM).await;
+    match epilogue {
+        Epilogue::Removal(operation) => operations.perform(operation, dice).await,
+        Epilogue::Absence => faults.keep_away(dice).await,
+    }
+    settle().await
 }

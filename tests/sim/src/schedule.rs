@@ -56,6 +56,17 @@ pub struct Schedule {
     /// How many of the first nodes are workers, if that leaves three for the control plane.
     pub workers: usize,
     pub steps: Vec<Step>,
+    pub epilogue: Option<Epilogue>,
+    /// Whether threads are stalled at random.
+    pub is_busy: bool,
+}
+
+/// What follows once the cluster has settled, because it needs more calm or more time than the faults leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Epilogue {
+    Removal(Operation),
+    /// Of one node, until its guardians hold its key down.
+    Absence,
 }
 
 impl Schedule {
@@ -83,7 +94,16 @@ impl Schedule {
         timed.sort_by_key(|(at, _)| *at);
         let step = |(number, (at, action))| Step { number, at, action, seed: dice.seed() };
         let steps = timed.into_iter().enumerate().map(step).collect();
-        Self { workers: dice.below(4), steps }
+        let workers = dice.below(4);
+        let removals = [Operation::Leave, Operation::Revoke].map(Action::Operation);
+        let epilogue = match (only.iter().find(|action| removals.contains(action)), dice.below(20)) {
+            (Some(Action::Operation(removal)), _) => Some(Epilogue::Removal(*removal)),
+            (_, 0) if only.is_empty() => Some(Epilogue::Absence),
+            (_, 1..=3) if only.is_empty() => Some(Epilogue::Removal(Operation::Leave)),
+            (_, 4) if only.is_empty() => Some(Epilogue::Removal(Operation::Revoke)),
+            _ => None,
+        };
+        Self { workers, steps, epilogue, is_busy: dice.one_in(2) }
     }
 }
 

@@ -10,11 +10,6 @@ use orama_sim::operations::Operation;
 use orama_sim::run::Summary;
 use orama_sim::schedule::{Action, Schedule, Step};
 
-/// The arguments of each run, and what it is there for. A seed keeps its schedule only while the tables of faults and
-/// operations stay the same, and its timing only until a program changes; so a defect should also get a test of its own.
-const SEEDS: &[(&str, &str)] =
-    &[("--seed 10 --steps 5", "The leading gateway stops within its grace period after a rotation.")];
-
 fn run(arguments: &str) -> Summary {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orama-sim"));
     let output = command.arg("--json").args(arguments.split(' ')).output().unwrap();
@@ -27,18 +22,45 @@ fn run(arguments: &str) -> Summary {
 fn play(steps: &[(u64, Action, u64)]) -> Summary {
     let programs = Programs::open(&Path::new(env!("CARGO_BIN_EXE_orama-sim")).with_file_name("")).unwrap();
     let step = |(number, &(at, action, seed))| Step { number, at: Duration::from_secs(at), action, seed };
-    let schedule = Schedule { workers: 0, steps: steps.iter().enumerate().map(step).collect() };
+    let schedule = Schedule {
+        workers: 0,
+        steps: steps.iter().enumerate().map(step).collect(),
+        epilogue: None,
+        is_busy: false,
+    };
     let summary = orama_sim::run::run(programs, 1, 6, schedule, false).unwrap();
     assert_eq!(summary.failure, None, "{}", summary.story);
     summary
 }
 
-#[test]
-fn fixed_seeds_pass() {
-    for (arguments, purpose) in SEEDS {
-        let Summary { failure, story, .. } = run(arguments);
-        assert_eq!(failure, None, "{purpose}\n{story}\nreplay: cargo xtask sim {arguments}");
+fn assert_reached(Summary { counts, story, .. }: &Summary, names: &[&str]) {
+    for name in names {
+        assert!(
+            counts.to_string().contains(name) && !counts.never_reached().contains(name),
+            "{name}\n{story}"
+        );
     }
+}
+
+#[test]
+fn a_rollout_that_loses_all_power_is_finished_and_finalized() {
+    let steps =
+        [(0, Action::Operation(Operation::Finalize), 0), (120, Action::Fault(Fault::PowerCutOfAll), 0)];
+    assert_reached(&play(&steps), &["update", "finalize"]);
+}
+
+#[test]
+fn a_rollback_ends_a_rollout() {
+    assert_reached(&play(&[(0, Action::Operation(Operation::Rollback), 0)]), &["rollback"]);
+}
+
+#[test]
+fn commands_that_overlap_and_are_killed_finish_when_they_are_run_again() {
+    let all =
+        [Operation::Enroll, Operation::Rotate, Operation::Succession, Operation::Leave, Operation::Demote];
+    let mut steps = Vec::from_iter((0..).zip(all).map(|(seed, it)| (30, Action::Operation(it), seed)));
+    steps.extend([31, 45, 90].map(|at| (at, Action::Fault(Fault::PowerCutAtWrite), at)));
+    assert_reached(&play(&steps), &[&all.map(Operation::name)[..], &["killed CLI"]].concat());
 }
 
 #[test]
@@ -62,13 +84,11 @@ fn six_nodes_unlock_each_other_after_a_total_power_cut() {
 fn each_kind_of_disruption_is_judged() {
     let [reboot, trial] = [Operation::Reboot, Operation::ProfileTrial].map(Action::Operation);
     // These seeds choose a restart of the registry, a reboot, and audit mode for the registry.
-    let Summary { counts, story, .. } = play(&[(30, reboot, 22), (45, reboot, 1), (60, trial, 7)]);
-    for name in ["budget granted for a service", "budget granted for a node", "turn for a profile trial"] {
-        assert!(
-            counts.to_string().contains(name) && !counts.never_reached().contains(&name),
-            "{name}\n{story}"
-        );
-    }
+    let summary = play(&[(30, reboot, 22), (45, reboot, 1), (60, trial, 7)]);
+    assert_reached(
+        &summary,
+        &["budget granted for a service", "budget granted for a node", "turn for a profile trial"],
+    );
 }
 
 #[test]

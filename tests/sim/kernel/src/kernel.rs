@@ -32,6 +32,8 @@ const EPOCH: Nanos = 1_800_000_000 * SECOND;
 const CALL_COST: Nanos = 4000;
 /// After one system call in so many, another thread may run.
 const PREEMPT_EVERY: u64 = 24;
+/// On busy hosts, one woken thread in so many waits for a processor, for up to 256 ms.
+const STALL_EVERY: u64 = 32;
 
 /// Counts since the start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,6 +87,7 @@ pub struct Wait {
 
 pub enum Event {
     Timeout(Tid),
+    EndOfStall(Tid),
     Driver(Waker),
     Retransmit(Id),
     /// A TCP keepalive, and how many in a row were lost.
@@ -133,6 +136,7 @@ pub struct Kernel {
     pub interrupt: bool,
     /// Set while the driver asks about a path: the packets change nothing.
     pub is_looking: bool,
+    pub is_busy: bool,
     pub current: Option<Tid>,
     runnable: Vec<Tid>,
     events: BTreeMap<TimerKey, Event>,
@@ -159,6 +163,7 @@ impl Kernel {
             log: Vec::new(),
             interrupt: false,
             is_looking: false,
+            is_busy: false,
             current: None,
             runnable: Vec::new(),
             events: BTreeMap::new(),
@@ -214,6 +219,7 @@ impl Kernel {
     fn fire(&mut self, event: Event) {
         match event {
             Event::Timeout(tid) => self.wake(tid),
+            Event::EndOfStall(tid) => self.runnable.push(tid),
             Event::Driver(waker) => {
                 self.interrupt = true;
                 waker.wake();
@@ -300,7 +306,13 @@ impl Kernel {
 
     /// Lets a blocked thread try its call again. Waking one without a reason is harmless.
     pub fn wake(&mut self, tid: Tid) {
-        if self.threads.get_mut(&tid).is_some_and(|thread| std::mem::take(&mut thread.wait.is_blocked)) {
+        if !self.threads.get_mut(&tid).is_some_and(|thread| std::mem::take(&mut thread.wait.is_blocked)) {
+            return;
+        }
+        if self.is_busy && self.rng.below(STALL_EVERY) == 0 {
+            let end = self.now + (MILLISECOND << self.rng.below(9));
+            self.at(end, Event::EndOfStall(tid));
+        } else {
             self.runnable.push(tid);
         }
     }

@@ -151,6 +151,11 @@ impl Sim {
         Process { sim: self.clone(), pid }
     }
 
+    /// From now on threads are stalled at random, which reorders work that otherwise always ends in the same order.
+    pub fn keep_hosts_busy(&self) {
+        self.kernel().is_busy = true;
+    }
+
     pub fn set_link(&self, from: &Host, to: &Host, link: Link) {
         self.kernel().links.insert((from.id, to.id), link);
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use orama_keyshare::K_MIN;
 use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
+use orama_keyshare::{K_MIN, secret_name};
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::sites::COMMITTEE_SIZE;
@@ -183,7 +183,12 @@ fn has_exactly_the_members(world: &World, members: &[&Node], node: &Node) -> Ver
         // A node that leaves by itself deletes its shares only where it can.
         let is_expelled =
             world.removals(other).any(|(entry, is_forced)| is_forced && entry.outcome == Outcome::Accepted);
-        let has_shares = node.holds_of(other) > 0;
+        // A share that was never acknowledged is bound to no machine, and its split was never committed.
+        let holds = |generation| {
+            let name = secret_name(other.volume, generation);
+            node.held.as_ref().is_some_and(|held| held.secret(&other.identity, &name).is_some())
+        };
+        let has_shares = (1..=other.generation()).any(holds);
         require!(
             !is_expelled || !has_shares,
             "removed",

@@ -64,9 +64,6 @@ impl History {
             events.push(story(None, "is enrolled".into()));
             Seen { generation: node.generation(), secrets: node.secrets, ..Seen::default() }
         });
-        if world.suffers(node, Harm::Lying) {
-            return Ok(events);
-        }
         if node.disk != std::mem::replace(&mut seen.disk, node.disk.clone()) {
             let is_expected = world.suffers(node, Harm::Loss) || world.removals(node).next().is_some();
             let text = match &node.disk {
@@ -221,7 +218,7 @@ pub fn check_removal(world: &World, entry: &Entry) -> Result<Option<&'static str
             [node],
             "{node} is reported as removed, and has not begun to erase itself"
         );
-        return Ok((is_judged || node.disk != Disk::Enrolled).then_some(LEFT));
+        return Ok(is_judged.then_some(LEFT));
     }
     // Each run of the command tells the guardians again.
     if !world.is_calm(entry, world.now, Some(machine)) {

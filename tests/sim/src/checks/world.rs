@@ -25,7 +25,7 @@ pub const GATEWAY: &str = "gateway";
 pub const REGISTRY: &str = "registry";
 pub const SERVICES: [&str; 3] = [GUARDIAN, GATEWAY, REGISTRY];
 /// After a fault or a command, the time that the nodes need to find each other again.
-const CALM: Duration = Duration::from_secs(45);
+pub const CALM: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub struct World {

@@ -172,7 +172,7 @@ impl Operations {
         let (id, index) = (node_id(&machine)?, machine.index());
         // From now on it does not count as control plane.
         let was_control_plane = self.workers.borrow_mut().insert(index);
-        if operation == Operation::Revoke && !dice.one_in(3) {
+        if operation == Operation::Revoke && !dice.one_in(3) && !self.world.is_healed() {
             self.let_lie(&machine, dice).await;
         }
         let is_dead = operation == Operation::Leave && dice.one_in(4);

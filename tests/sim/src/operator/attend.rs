@@ -29,7 +29,7 @@ impl Operator {
                 } else if is_waiting && self.has_lost_guardians(&machine) {
                     self.unlock(&machine, RECOVERY_FILE).await;
                 } else if let Some(id) =
-                    node_id(&machine).filter(|_| is_waiting && approves && phase.contains("held"))
+                    node_id(&machine).filter(|_| is_waiting && approves && phase.contains("withholds"))
                 {
                     self.help(&Command::new(format!("node approve {id}")), APPROVAL).await;
                 }
