@@ -68,8 +68,15 @@ pub fn position(state: &ClusterStatements, kind: &str) -> Result<(u64, Option<Ow
 
 /// An unsigned statement, and who must sign it.
 pub fn next<B: Body>(gateway: &Gateway, body: &B) -> Result<(OwnerStatement, Option<Owner>), Failure> {
-    let state = state(gateway)?;
-    let (sequence, owner) = position(&state, B::KIND)?;
+    following(&state(gateway)?, body)
+}
+
+/// The same for a body that was derived from `state`: the gateway refuses it if another has been stored since.
+pub(crate) fn following<B: Body>(
+    state: &ClusterStatements,
+    body: &B,
+) -> Result<(OwnerStatement, Option<Owner>), Failure> {
+    let (sequence, owner) = position(state, B::KIND)?;
     Ok((draft(&state.cluster, sequence, body).map_err(unwritable)?, owner))
 }
 
@@ -80,7 +87,15 @@ pub fn sign<B: Body>(
     wallet: &WalletArgs,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
-    let (statement, owner) = next(gateway, body)?;
+    sign_draft(gateway, next(gateway, body)?, wallet, output)
+}
+
+pub(crate) fn sign_draft(
+    gateway: &Gateway,
+    (statement, owner): (OwnerStatement, Option<Owner>),
+    wallet: &WalletArgs,
+    output: &Output,
+) -> Result<OwnerStatement, Failure> {
     match owner {
         Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, Verifiers::Cluster(gateway), output),
         None => Ok(statement),

@@ -7,7 +7,7 @@ use orama_config::statement::{Authority, body};
 use orama_protocol::agent::Status;
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_protocol::statement::Body as _;
+use orama_protocol::statement::{Body as _, ClusterStatements};
 use orama_protocol::states::NodePhase;
 use serde_json::json;
 
@@ -103,6 +103,8 @@ struct Change<'a> {
     role: NodeRole,
     /// What the owner is to sign.
     roles: Roles,
+    /// What `roles` was derived from.
+    state: ClusterStatements,
     is_needed: bool,
     had_entry: bool,
     /// Begins every error.
@@ -147,11 +149,12 @@ impl<'a> Change<'a> {
         roles.nodes.retain(|id, entry| nodes.get(id).is_some_and(|node| node.wireguard == entry.wireguard));
         let (is_needed, had_entry) = (node.role != role, roles.nodes.contains_key(&node_id));
         roles.set(&node_id, &node.wireguard, role);
-        Ok(Self { args, gateway, output, node_id, role, roles, is_needed, had_entry, doing })
+        Ok(Self { args, gateway, output, node_id, role, roles, state, is_needed, had_entry, doing })
     }
 
     fn submit(&self, force: bool) -> Result<(), Failure> {
-        let statement = statement::sign(self.gateway, &self.roles, &self.args.wallet, self.output)?;
+        let draft = statement::following(&self.state, &self.roles)?;
+        let statement = statement::sign_draft(self.gateway, draft, &self.args.wallet, self.output)?;
         let request = RoleChange { node_id: self.node_id.clone(), statement, force };
         // A leader that demotes its own node is stopped before it can answer.
         let gateway = self.gateway.with_patience(PATIENCE.max(Duration::from_secs(self.args.wait)));

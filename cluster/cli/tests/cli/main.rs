@@ -21,6 +21,7 @@ mod recovery;
 mod release;
 mod release_checks;
 mod replicas;
+mod roles;
 mod scripting;
 mod sealing;
 mod service;
