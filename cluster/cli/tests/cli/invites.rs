@@ -107,6 +107,19 @@ fn an_invite_is_not_shown_to_another_cluster_nor_used_on_another_owners_node() {
 }
 
 #[test]
+fn a_node_that_names_the_gateway_but_does_not_wait_there_gets_its_certificate_once() {
+    let cluster = Cluster::refusing(Some(("POST /v1/node/enroll", 404, "no node is waiting with this code")));
+    let shown = json!({
+        "code": "7K3M9QXZ", "expires": "", "wireguard_public_key": PrivateKey::generate().public().to_string(),
+        "gateway": cluster.url, "genesis": { "one_time_key": "00", "owner": owner().public_key().address().to_string() },
+    });
+    let node = FakeGateway::answering(ok(&shown.to_string()));
+    let ran = enroll(&cluster.invite(WALLET).out, &node, "--wait 3s");
+    let introductions = node.requests().iter().filter(|request| request.line.starts_with("POST")).count();
+    assert_eq!((ran.code, introductions), (5, 1), "{ran:?}");
+}
+
+#[test]
 fn a_plain_token_is_the_fallback_unless_a_signed_invite_is_required() {
     for (is_finalized, wallet, why) in [(true, "", "no wallet"), (false, WALLET, "finalized")] {
         let cluster = Cluster::start(is_finalized);

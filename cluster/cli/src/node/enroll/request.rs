@@ -27,6 +27,8 @@ pub struct Signed {
     owner: Option<Owner>,
     admission: Option<Admission>,
     pub recovery: Option<PendingRecovery>,
+    /// Whether this run has given the node the gateway's certificate.
+    is_introduced: bool,
 }
 
 #[derive(serde::Serialize)]
@@ -71,8 +73,9 @@ impl Enrollment<'_> {
         let Self { args, gateway, token, output, .. } = *self;
         let signed = match signed {
             Some(signed) if signed.machine == shown.wireguard => {
-                // The gateway at which it waited may be gone.
-                self.introduce(&shown, signed.owner.as_ref())?;
+                // The gateway at which it waited may be gone, or have a new certificate after a rotation.
+                signed.is_introduced |=
+                    self.introduce(&shown, signed.owner.as_ref(), !signed.is_introduced)?;
                 signed
             }
             Some(_) => {
@@ -123,12 +126,13 @@ impl Enrollment<'_> {
             return Err(Failure::new(Exit::Unauthorized, what)
                 .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
         };
-        self.introduce(shown, Some(&current)).map_err(|failure| match failure.exit {
-            Exit::Unauthorized if failure.what().contains("401: signature") => {
-                failure.next("the node's image does not support signed invites: flash a newer one")
-            }
-            _ => failure,
-        })?;
+        let is_introduced =
+            self.introduce(shown, Some(&current), false).map_err(|failure| match failure.exit {
+                Exit::Unauthorized if failure.what().contains("401: signature") => {
+                    failure.next("the node's image does not support signed invites: flash a newer one")
+                }
+                _ => failure,
+            })?;
         let machine = statement::Admission {
             node: invite.node.clone(),
             wireguard: WireguardKey::from_bytes(*node.as_bytes()),
@@ -140,14 +144,20 @@ impl Enrollment<'_> {
             cluster: invite.cluster.to_string(),
             signature: invitation.sign(&machine.to_string()),
         };
-        Ok(Signed { machine: Some(node), owner: Some(current), admission: Some(admission), recovery: None })
+        Ok(Signed {
+            machine: Some(node),
+            owner: Some(current),
+            admission: Some(admission),
+            recovery: None,
+            is_introduced,
+        })
     }
 
     /// With a plain token, the owner's wallet signs whatever the node and the cluster require.
     fn by_wallet(&self, shown: &Shown) -> Result<Signed, Failure> {
         let Self { args, gateway, token, wallet, output, .. } = *self;
         let owner = shown.owner.map(|wallet| crate::ownership::at_gateway(gateway, &wallet)).transpose()?;
-        self.introduce(shown, owner.as_ref())?;
+        let is_introduced = self.introduce(shown, owner.as_ref(), false)?;
         let is_wanted =
             args.recovery.is_some() || (owner.is_some() && recovery::is_default(args, gateway, token));
         let node = (shown.wireguard, owner.as_ref());
@@ -159,18 +169,18 @@ impl Enrollment<'_> {
             }
             _ => None,
         };
-        Ok(Signed { machine: shown.wireguard, owner, admission, recovery })
+        Ok(Signed { machine: shown.wireguard, owner, admission, recovery, is_introduced })
     }
 
-    /// Redirects the node to this self-hosted cluster, if it is waiting at another gateway.
-    fn introduce(&self, shown: &Shown, owner: Option<&Owner>) -> Result<(), Failure> {
+    /// Redirects the node to this self-hosted cluster, if it names another gateway or `always`. Returns whether it did.
+    fn introduce(&self, shown: &Shown, owner: Option<&Owner>, always: bool) -> Result<bool, Failure> {
         let Self { args, gateway, output, .. } = *self;
         let (Some((url, certificate)), Some(node), Some(owner)) = (gateway.own(), shown.wireguard, owner)
         else {
-            return Ok(());
+            return Ok(false);
         };
-        if shown.gateway.as_deref() == Some(url) {
-            return Ok(());
+        if shown.gateway.as_deref() == Some(url) && !always {
+            return Ok(false);
         }
         let malformed = |error: &dyn std::error::Error| Failure::because(Exit::Usage, error);
         let statement = statement::Gateway {
@@ -191,7 +201,7 @@ impl Enrollment<'_> {
             NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
         match sent {
             // It is being enrolled, perhaps by an earlier run of this command.
-            Ok(_) | Err(CallError::Status { status: 409, .. }) => Ok(()),
+            Ok(_) | Err(CallError::Status { status: 409, .. }) => Ok(true),
             Err(error) => Err(error.into_failure("cannot direct the node to this gateway")),
         }
     }
