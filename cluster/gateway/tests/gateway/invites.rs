@@ -213,6 +213,15 @@ async fn an_open_invite_ends_when_a_machine_is_dismissed_under_its_node_id() {
 }
 
 #[actix_web::test]
+async fn a_dismissed_key_is_not_enrolled_under_another_node_id() {
+    let gateway = cluster().await;
+    let (invite, token) = invite(&gateway).await;
+    gateway.sql(&format!("INSERT INTO dismissals VALUES ('{}', 'node-10.9.9.9', '00', 1)", public_key(4)));
+    let _node = FakeNode::waiting(&gateway, "ABCD2345", 4).await;
+    refused(enroll(&gateway, (&invite, &token), HOLDER, ("ABCD2345", 4)).await, 409, "for a new key");
+}
+
+#[actix_web::test]
 async fn a_node_may_not_commit_if_its_recovery_file_cannot_be_stored() {
     let gateway = cluster().await;
     let (invite, token) = invite(&gateway).await;

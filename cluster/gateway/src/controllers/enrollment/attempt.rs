@@ -119,6 +119,12 @@ impl Enrollment {
                 if this.registry.handover()?.is_some() {
                     return Err(AttemptError::Rotating);
                 }
+                // A node keeps its key after a failed enrollment, whose entry may have been removed since.
+                if this.registry.dismissal(&key)?.is_some() {
+                    return Err(AttemptError::KeyTaken(
+                        "a removed node; reboot this one for a new key".into(),
+                    ));
+                }
                 if resumed.is_none() {
                     // First, so that its old address is free again.
                     this.forget_unfinished(&key)?;

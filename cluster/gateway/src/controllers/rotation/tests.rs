@@ -132,6 +132,7 @@ impl Cluster {
             replaces: vec![certificate_of(self.secret.expose()).unwrap()],
             nodes: staying.into_iter().map(|node| (node.node_id, node.public_key)).collect(),
             after: roles.into_iter().map(|roles| (roles.kind, roles.sequence)).collect(),
+            ..Rotation::default()
         };
         let mut sha256 = [0; 32];
         base16ct::lower::decode(&rotation.certificate, &mut sha256).unwrap();
