@@ -95,9 +95,15 @@ impl Operations {
                 return None;
             }
             is_repeated = true;
+            if ended.error.contains("reboot this one") && machine.is_on() {
+                machine.power_cut();
+                machine.power_on();
+            }
             self.operator.pause(dice).await;
-            let is_withdrawn =
-                ended.error.contains("certificate") || !matches!(ended.code, None | Some(3 | 6));
+            // A rotation withdraws the invite, which does not show while its first gateway is off.
+            let is_withdrawn = !matches!(ended.code, None | Some(3 | 6))
+                || ended.error.contains("certificate")
+                || calm == CALM_ATTEMPTS - 2;
             if !command.input.is_empty() && is_withdrawn {
                 command.input.clear();
                 self.world.trace().coverage().reach(Kind::Recovery, NEW_INVITE);
