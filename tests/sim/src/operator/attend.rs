@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Command, Operator, node_id};
 use crate::coverage::Kind;
+use crate::ledger::Outcome;
 use crate::ledger::Request::{Leave, Revoke};
 use crate::machine::{Header, Machine};
 
@@ -21,8 +22,9 @@ impl Operator {
         loop {
             self.world.sim().sleep(LOOK_EVERY).await;
             for machine in self.world.in_use() {
-                let phase =
-                    if self.was_removed(&machine) { String::new() } else { self.world.phase(&machine) };
+                // Until its removal is done, the registry may need its vote.
+                let is_out = self.removals(&machine).contains(&Outcome::Accepted);
+                let phase = if is_out { String::new() } else { self.world.phase(&machine) };
                 let is_waiting = phase.starts_with("waiting-for-peers");
                 if phase.starts_with("waiting-for-owner") {
                     self.unlock(&machine, WALLET).await;
@@ -40,8 +42,9 @@ impl Operator {
     /// Whether so many of its guardians were removed or lost that the others cannot unlock it.
     pub(crate) fn has_lost_guardians(&self, machine: &Machine) -> bool {
         let Header::Enrolled(state) = machine.header() else { return false };
-        let present =
-            Vec::from_iter(self.world.in_use().iter().filter(|it| !self.was_removed(it)).filter_map(node_id));
+        let present = Vec::from_iter(
+            self.world.in_use().iter().filter(|it| self.removals(it).is_empty()).filter_map(node_id),
+        );
         state.custody.shares().is_some_and(|shares| {
             shares.holders().iter().filter(|holder| present.contains(&holder.node_id)).count()
                 < usize::from(shares.k())
@@ -49,10 +52,11 @@ impl Operator {
     }
 
     /// By force, which does not wait for the others to reshare.
-    fn was_removed(&self, machine: &Machine) -> bool {
-        self.world.ledger.entries().iter().any(|entry| {
+    fn removals(&self, machine: &Machine) -> Vec<Outcome> {
+        let forced = self.world.ledger.entries().into_iter().filter(|entry| {
             entry.is_forced && matches!(entry.request, Leave { machine: it } | Revoke { machine: it } if it == machine.index())
-        })
+        });
+        forced.map(|entry| entry.outcome).collect()
     }
 
     async fn unlock(&self, machine: &Machine, path: &str) {
