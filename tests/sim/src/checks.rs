@@ -97,7 +97,7 @@ impl Checks {
 
         let (state, clock) = (checks.state.clone(), sim.clone());
         trace.on_log(move |host, program, line| {
-            if programs::is_suspect(line) || Order::of(line).is_some() {
+            if programs::is_suspect(line) || Order::of(line).is_some() || budget::started(line).is_some() {
                 state.borrow_mut().lines.push((clock.now(), host.into(), program.into(), line.into()));
             }
         });
@@ -253,8 +253,9 @@ impl Checks {
             let machine = self.cluster.machines().into_iter().find(|machine| machine.name() == host);
             let index = machine.map(|machine| machine.index());
             programs::check_line(&state.world, index, &host, &program, &line)?;
-            if let (Some(order), Some(node)) =
-                (Order::of(&line), index.and_then(|it| state.world.node_on(it)))
+            let Some(node) = index.and_then(|it| state.world.node_on(it)) else { continue };
+            budget::started(&line).into_iter().for_each(|service| state.budget.end_outage(node, service));
+            if let Some(order) = Order::of(&line)
                 && let Some(judged) = state.budget.check(&state.world, node, &order, time)?
             {
                 self.cluster.trace().coverage().reach(Kind::Recovery, judged);

@@ -38,13 +38,20 @@ pub enum Order {
     Trial(&'static str),
 }
 
+fn service_in(line: &str) -> Option<&'static str> {
+    let name = line.split_once(" service=")?.1.split(' ').next()?.trim_matches('"');
+    SERVICES.into_iter().find(|service| *service == name)
+}
+
+/// The service whose start this line reports. The next order may come before the next sample.
+pub fn started(line: &str) -> Option<&'static str> {
+    line.contains("service running: ").then(|| service_in(line))?
+}
+
 impl Order {
     /// The order that an agent carries out when it logs this line.
     pub fn of(line: &str) -> Option<Self> {
-        let service = || {
-            let name = line.split_once(" service=")?.1.split(' ').next()?.trim_matches('"');
-            SERVICES.into_iter().find(|service| *service == name)
-        };
+        let service = || service_in(line);
         if let Some((_, why)) = line.split_once("phase rebooting: ") {
             let reasons = ["asked for by the gateway", "into release", "rollback from release"];
             reasons.iter().any(|reason| why.starts_with(reason)).then_some(Self::Reboot)
@@ -126,6 +133,10 @@ impl Budget {
         } else if now > *led_at + ELECTION {
             self.unserved_until = now + NOTICE;
         }
+    }
+
+    pub fn end_outage(&mut self, node: &Node, service: &'static str) {
+        self.outages.remove(&(node.id.clone(), service));
     }
 
     /// Returns the kind of order that was judged, for the coverage; none if it was forced.
