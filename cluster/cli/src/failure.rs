@@ -50,6 +50,12 @@ impl Failure {
         self
     }
 
+    /// Adds a step after the one that it may have.
+    pub(crate) fn and_then(mut self, step: &str) -> Self {
+        let first = self.next.take().map(|first| format!("{first}; ")).unwrap_or_default();
+        self.next(first + step)
+    }
+
     /// What happened, without what to do next.
     pub fn what(&self) -> &str {
         &self.what
@@ -69,3 +75,7 @@ impl fmt::Display for Failure {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "failure_tests.rs"]
+mod tests;

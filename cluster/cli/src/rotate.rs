@@ -171,7 +171,7 @@ fn failed(error: CallError) -> Failure {
             error.with_next(DOING, Exit::Failed, "update the cluster: this release has no rotation")
         }
         CallError::Status { status: 409, .. } => {
-            error.with_next(DOING, Exit::Failed, "this command changed nothing; run it again")
+            error.with_next(DOING, Exit::Failed, "no rotation has begun; run the command again")
         }
         error => error.into_failure(DOING),
     }

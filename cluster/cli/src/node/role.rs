@@ -88,10 +88,8 @@ pub fn demote(args: &RoleArgs, force: bool, connection: &Connection, output: &Ou
         change.wait()?;
     }
     output.progress(&format!("rotating the cluster secret, which {node_id} still knows"));
-    let again = || format!("{node_id} is a worker now; run the same command again to rotate the secret");
-    let unfinished =
-        |failure: Failure| if failure.exit == Exit::Failed { failure.next(again()) } else { failure };
-    report(Some(rotate::now(node_id, connection, &args.wallet, output).map_err(unfinished)?));
+    let again = format!("{node_id} is a worker now, and the same command rotates the secret");
+    report(Some(rotate::now(node_id, connection, &args.wallet, output).map_err(|it| it.and_then(&again))?));
     Ok(())
 }
 
