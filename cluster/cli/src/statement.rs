@@ -66,12 +66,7 @@ pub fn position(state: &ClusterStatements, kind: &str) -> Result<(u64, Option<Ow
     Ok((authority.next_sequence(state.latest(kind), claimed), authority.current().cloned()))
 }
 
-/// An unsigned statement, and who must sign it.
-pub fn next<B: Body>(gateway: &Gateway, body: &B) -> Result<(OwnerStatement, Option<Owner>), Failure> {
-    following(&state(gateway)?, body)
-}
-
-/// The same for a body that was derived from `state`: the gateway refuses it if another has been stored since.
+/// An unsigned statement, and who must sign it. The gateway refuses it if another has been stored since `state`.
 pub(crate) fn following<B: Body>(
     state: &ClusterStatements,
     body: &B,
@@ -87,7 +82,7 @@ pub fn sign<B: Body>(
     wallet: &WalletArgs,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
-    sign_draft(gateway, next(gateway, body)?, wallet, output)
+    sign_draft(gateway, following(&state(gateway)?, body)?, wallet, output)
 }
 
 pub(crate) fn sign_draft(

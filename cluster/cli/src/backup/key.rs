@@ -3,7 +3,7 @@
 use orama_backup::age::Identity;
 use orama_backup::earlier;
 use orama_protocol::backup::{BackupKey, BackupStatus};
-use orama_protocol::statement::Body as _;
+use orama_protocol::statement::{Body as _, ClusterStatements};
 use orama_wallet::owner::Owner;
 use orama_wallet::sealing::seal_to_owner;
 use serde_json::json;
@@ -26,9 +26,8 @@ pub fn init(rotate: bool, wallet: &WalletArgs, gateway: &Gateway, output: &Outpu
 }
 
 /// The cluster's latest key, whether the gateway uses it or not.
-pub fn latest(gateway: &Gateway) -> Result<Option<BackupKey>, Failure> {
-    let state = statement::state(gateway)?;
-    Ok(state.latest(BackupKey::KIND).and_then(|key| orama_config::statement::body(key).ok()))
+pub fn latest(state: &ClusterStatements) -> Option<BackupKey> {
+    orama_config::statement::body(state.latest(BackupKey::KIND)?).ok()
 }
 
 /// Its identity, then those of the keys before it.
@@ -39,7 +38,7 @@ pub fn open(key: &BackupKey, wallet: &Wallet) -> Result<Vec<Identity>, Failure> 
 /// Returns the new key's recipient.
 pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Result<String, Failure> {
     let failed = |error: &dyn std::error::Error| Failure::because(Exit::Failed, error);
-    let found = status(gateway)?;
+    let (found, state) = (status(gateway)?, statement::state(gateway)?);
     let identity = Identity::generate().map_err(|error| failed(&error))?;
     let known = owner(&found)?;
     let sealed =
@@ -48,7 +47,7 @@ pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Resul
         Some((owner, sealed)) => {
             let sealed = sealed.map_err(|error| failed(&error))?;
             prove(&sealed, &identity, wallet)?;
-            (owner, sealed, carried(&identity, gateway, wallet, output)?)
+            (owner, sealed, carried(&identity, &state, wallet, output)?)
         }
         None => {
             let sealing = SealingKey::prove(wallet, known.map(|owner| owner.founder()).as_ref(), output)?;
@@ -64,7 +63,7 @@ pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Resul
         earlier,
     };
     // Signed even where the nodes ask for no signature: a restore trusts nothing else.
-    let (draft, _) = statement::next(gateway, &key)?;
+    let (draft, _) = statement::following(&state, &key)?;
     statement::send(
         gateway,
         &statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?,
@@ -92,11 +91,11 @@ fn prove(sealed: &str, identity: &Identity, wallet: &Wallet) -> Result<(), Failu
 /// A wallet that cannot open the former key must still be able to replace it: the other may be lost.
 fn carried(
     new: &Identity,
-    gateway: &Gateway,
+    state: &ClusterStatements,
     wallet: &Wallet,
     output: &Output,
 ) -> Result<Option<String>, Failure> {
-    let Some(former) = latest(gateway)? else { return Ok(None) };
+    let Some(former) = latest(state) else { return Ok(None) };
     match open(&former, wallet) {
         Ok(identities) => {
             earlier::carry(new, &identities).map(Some).map_err(|error| Failure::because(Exit::Failed, &error))

@@ -49,7 +49,7 @@ impl Lineage {
     fn at_cluster(&self) -> Option<(Owner, Option<BackupKey>)> {
         let gateway = Connection::of_this_run()?.with_key().ok()?;
         let owner = Owner::of(self.wallet, Some(&status(&gateway).ok()?.successions?)).ok()?;
-        Some((owner, key::latest(&gateway).ok().flatten()))
+        Some((owner, crate::statement::state(&gateway).ok().as_ref().and_then(key::latest)))
     }
 
     /// The owner of this cluster's backups.
