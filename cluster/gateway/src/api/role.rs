@@ -73,7 +73,8 @@ pub async fn change(
         .map_err(|error| ApiError::bad_request(orama_failure::chain(&error)))?;
     let node = lookup::find_agent(&registry, Some(node_id), None).await?;
     let before = roles(&config, &registry, &statements, &agents).await?;
-    let is_demotion = check(&before, &signed, &node.node_id).map_err(conflict)?;
+    let (_, stored) = registry.store(Registry::decided::<Roles>).await?.unwrap_or_default();
+    let is_demotion = check(&before, &stored, &signed, &node.node_id).map_err(conflict)?;
     let mut leases = Vec::new();
     let submitted = async {
         if is_demotion {
@@ -97,13 +98,15 @@ fn conflict(why: String) -> ApiError {
 }
 
 /// Whether the statement demotes the node. It may change no other, as only this one's services are checked.
-fn check(before: &RoleList, signed: &Roles, node_id: &str) -> Result<bool, String> {
+fn check(before: &RoleList, stored: &Roles, signed: &Roles, node_id: &str) -> Result<bool, String> {
     if let Some(why) = &before.fixed {
         return Err(why.clone());
     }
     let after = |id: &str, node: &RoleOfNode| signed.of(id, &node.wireguard).unwrap_or(node.role);
+    // Without its entry, a node has the role of its admission again.
+    let is_dropped = |id: &str, key: &str| stored.of(id, key).is_some() && signed.of(id, key).is_none();
     let mut others = before.nodes.iter().filter(|(id, _)| *id != node_id);
-    if let Some((id, _)) = others.find(|(id, node)| after(id, node) != node.role) {
+    if let Some((id, _)) = others.find(|(id, it)| after(id, it) != it.role || is_dropped(id, &it.wireguard)) {
         return Err(format!("the statement also changes the role of {id}; run the command again"));
     }
     if before.nodes.iter().all(|(id, node)| after(id, node).is_worker()) {
@@ -191,16 +194,26 @@ mod tests {
             let node =
                 |(id, role): (&str, NodeRole)| (id.to_owned(), RoleOfNode { role, wireguard: "key".into() });
             let nodes = ["a", "b"].into_iter().zip(before).map(node).collect();
-            let mut signed = Roles::default();
+            let (mut stored, mut signed) = (Roles::default(), Roles::default());
+            if before[1].is_worker() {
+                stored.set("b", "key", Worker);
+            }
             entries.iter().for_each(|(id, key, role)| signed.set(id, key, *role));
-            format!("{:?}", check(&RoleList { nodes, fixed: fixed.map(str::to_owned) }, &signed, "a"))
+            format!(
+                "{:?}",
+                check(&RoleList { nodes, fixed: fixed.map(str::to_owned) }, &stored, &signed, "a")
+            )
         };
         let (demote, promote) = (("a", "key", Worker), ("a", "key", ControlPlane));
         for (found, expected) in [
             (verdict([ControlPlane; 2], None, &[demote]), "Ok(true)"),
             (verdict([Worker, ControlPlane], None, &[promote]), "Ok(false)"),
             (verdict([Worker, ControlPlane], None, &[demote]), "Ok(false)"),
-            (verdict([ControlPlane, Worker], None, &[demote]), "the last control-plane node"),
+            (
+                verdict([ControlPlane, Worker], None, &[demote, ("b", "key", Worker)]),
+                "the last control-plane",
+            ),
+            (verdict([Worker; 2], None, &[promote]), "also changes the role of b"),
             (verdict([Worker, ControlPlane], None, &[promote, ("b", "key", Worker)]), "also changes"),
             (verdict([ControlPlane; 2], None, &[("a", "its predecessor", Worker)]), "gives no role"),
             (verdict([ControlPlane; 2], Some("not finalized"), &[demote]), "not finalized"),
