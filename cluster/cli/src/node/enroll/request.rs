@@ -200,8 +200,9 @@ impl Enrollment<'_> {
         let sent =
             NodeClient::enrollment_port(args.node_ip, args.node_port)?.post(GATEWAY_PATH, &introduction);
         match sent {
-            // It is being enrolled, perhaps by an earlier run of this command.
-            Ok(_) | Err(CallError::Status { status: 409, .. }) => Ok(true),
+            Ok(_) => Ok(true),
+            // It is being enrolled, perhaps by an earlier run of this command, which may yet fail.
+            Err(CallError::Status { status: 409, .. }) => Ok(false),
             Err(error) => Err(error.into_failure("cannot direct the node to this gateway")),
         }
     }
