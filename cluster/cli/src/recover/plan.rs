@@ -56,8 +56,8 @@ impl<'a> Plan<'a> {
         if let Some(node_id) = keep.iter().chain(lost).find(|node_id| !is_known(survey, node_id)) {
             return Err(refuse(
                 Exit::NotFound,
-                &format!("{node_id} is not a node of this cluster"),
-                "check --keep and --lost",
+                &format!("{node_id} is not a node of this cluster, as far as {} knows", survey.node_id),
+                "check --keep and --lost; if it joined while that node was off, try again in a few minutes",
             ));
         }
         if let Some(node_id) = keep.iter().find(|node_id| lost.contains(node_id)) {
@@ -252,6 +252,11 @@ impl fmt::Display for Plan<'_> {
                 }
             });
         }
+        let is_shown = |node_id: &str| self.epochs().any(|(group, _)| group.replicas.contains_key(node_id));
+        let unshown = Vec::from_iter(self.lost.iter().map(String::as_str).filter(|it| !is_shown(it)));
+        if !unshown.is_empty() {
+            parts.push(format!("Also removed: {}.", unshown.join(", ")));
+        }
         out.write_str(text::printable_lines(&parts.join("\n\n")).trim_end())
     }
 }
@@ -294,6 +299,16 @@ mod tests {
         plan.map_or_else(Some, |plan| plan.refusal())
             .map(|failure| failure.what().to_owned())
             .unwrap_or_default()
+    }
+
+    #[test]
+    fn the_plan_shows_a_removal_that_is_in_no_table() {
+        let survey = survey();
+        let plan = Plan::new(&survey, &[], &[], &Default::default()).ok().unwrap();
+        assert!(!plan.to_string().contains("Also removed"));
+        assert!(
+            plan.also_removing([id(9)].into_iter()).to_string().ends_with("Also removed: node-10.0.0.9.")
+        );
     }
 
     #[test]
