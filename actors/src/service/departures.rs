@@ -30,6 +30,8 @@ const AGAIN: Duration = Duration::from_secs(15);
 pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
 /// Where it is certain that quorum cannot return, a recovery waits only this part of that limit.
 const PROVEN_SHARE: u32 = 5;
+/// Between two promotions of one replica, so many times that limit.
+const PROMOTION_TURNS: u32 = 4;
 
 /// The services of this node that have data in common with those of others.
 #[derive(Clone, Default)]
@@ -50,6 +52,8 @@ struct Service {
     seat: Seat,
     /// This node is taking a place among those that decide.
     rises: bool,
+    /// When this node last asked for a vote.
+    promoted: Option<Instant>,
     /// When its members are next looked at; none: they are settled.
     due: Option<Instant>,
 }
@@ -112,6 +116,7 @@ impl CommonServices {
             vacant: None,
             seat: Seat::of(&policy.name, &self.volume_root),
             rises: false,
+            promoted: None,
             due: None,
         };
         self.policies.iter().map(service).collect()
@@ -367,7 +372,9 @@ impl Service {
         let before =
             others.filter(|other| other.node_id < *own && !voters.contains_key(&other.node_id)).count();
         let vacant = orama_runtime::elapsed(*self.vacant.get_or_insert_with(orama_runtime::now));
-        if vacant < turn * u32::try_from(before).unwrap_or(u32::MAX) {
+        // A leaving node does not know that it leaves, and the others remove it again each time that it joins.
+        let rests = self.promoted.is_some_and(|at| orama_runtime::elapsed(at) < turn * PROMOTION_TURNS);
+        if rests || vacant < turn * u32::try_from(before).unwrap_or(u32::MAX) {
             return Ok(Outcome::Later);
         }
         // First on the disk: a node that is taken out and does not know it would wait for the others for ever.
@@ -377,7 +384,7 @@ impl Service {
             // An answer that was lost may have been a good one, after which there is nobody to ask here.
             Err(why) if !is_again => Err(why),
             _ => {
-                (self.vacant, self.rises) = (None, false);
+                (self.vacant, self.rises, self.promoted) = (None, false, Some(orama_runtime::now()));
                 Ok(Outcome::Decides)
             }
         }
@@ -406,3 +413,7 @@ impl Service {
             .map_err(|error| format!("cannot write {file}: {error}"))
     }
 }
+
+#[cfg(test)]
+#[path = "departures_tests.rs"]
+mod tests;
