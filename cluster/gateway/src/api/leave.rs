@@ -14,7 +14,7 @@ use crate::controllers::alarms::Alarms;
 use crate::controllers::budget::{Budget, Disruption};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::leave::FinishError;
-use crate::registry::{Leave, Registry, Role};
+use crate::registry::{Blocking as _, Leave, Registry, Role};
 
 /// How long an order waits for the others to move their shares, so that a caller who knows only one answer gets
 /// it when that is quick.
@@ -44,6 +44,12 @@ pub async fn order(
         if asked.force {
             shut_out(&membership, &alarms, &agents, &asked.node_id).await;
         }
+        return Ok(removed(wg_ip));
+    }
+    let node_id = asked.node_id.clone();
+    if found.is_err()
+        && let Some(wg_ip) = registry.store(move |registry| registry.forget_failure(&node_id)).await?
+    {
         return Ok(removed(wg_ip));
     }
     let node = found?;

@@ -192,7 +192,7 @@ impl Fleet {
                 update.why = Some(why.clone());
             }
         }
-        // A failed enrollment is shown until a node with the same id is enrolled.
+        // A failed enrollment is hidden while the next attempt has its id.
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
         let heard = self.health.fresh(orama_runtime::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));

@@ -201,8 +201,23 @@ impl Registry {
                 sql: "DELETE FROM settings WHERE name = 'invite:' || ?",
                 values: vec![node_id.into()],
             },
+            // With a new invite, the machine may have got another id.
+            Statement {
+                sql: "DELETE FROM enrollment_failures
+                      WHERE node_id = ? OR public_ip IN (SELECT public_ip FROM wireguard_peers WHERE node_id = ?)",
+                values: vec![node_id.into(), node_id.into()],
+            },
         ])?;
         Ok(())
+    }
+
+    /// Takes a failed enrollment out of the report. Returns its mesh address, if there was one.
+    pub(crate) fn forget_failure(&self, node_id: &str) -> Result<Option<Ipv4Addr>, SqlError> {
+        let Some(failure) = self.failures()?.into_iter().find(|it| it.node_id == node_id) else {
+            return Ok(None);
+        };
+        self.execute("DELETE FROM enrollment_failures WHERE node_id = ?", vec![node_id.into()])?;
+        Ok(failure.wg_ip.parse().ok())
     }
 
     /// Removes a node that failed to provision and keeps the reason; false when it was confirmed or gone.

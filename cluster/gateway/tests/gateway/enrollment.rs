@@ -440,6 +440,31 @@ async fn failed_provisioning_removes_the_node_and_keeps_the_reason() {
 }
 
 #[actix_web::test]
+async fn a_failed_enrollment_is_reported_until_it_is_removed_or_its_machine_joins() {
+    let gateway = Gateway::start().await;
+    let (mut nodes, mut ids) = (Vec::new(), Vec::new());
+    for (key, code) in [(1, CODE), (2, "BBBB2345"), (3, "CCCC2345")] {
+        let mut node = FakeNode::waiting(&gateway, code, key).await;
+        ids.push(gateway.enroll_node(&mut node, code, &format!("203.0.113.{key}")).await.node_id);
+        nodes.push(node);
+    }
+    let has_failed =
+        async |id: &str| gateway.report_of(id).await.is_some_and(|report| report.phase == "failed");
+    for (node, id) in nodes.iter_mut().zip(&ids) {
+        node.say(NodeMessage::Failed { reason: "disk full".into() }).await;
+        eventually("the failure is reported", async || has_failed(id).await).await;
+    }
+    let (status, body) = gateway.post("/v1/node/leave", json!({ "node_id": ids[1] })).await;
+    assert!(status == 200 && body["status"] == "removed", "{body}");
+    assert!(!has_failed(&ids[1]).await && has_failed(&ids[2]).await);
+
+    let mut again = FakeNode::waiting(&gateway, "DDDD2345", 4).await;
+    assert_ne!(gateway.enroll_node(&mut again, "DDDD2345", "203.0.113.3").await.node_id, ids[2]);
+    again.say(NodeMessage::Provisioned).await;
+    eventually("the failure is forgotten", async || !has_failed(&ids[2]).await).await;
+}
+
+#[actix_web::test]
 async fn a_node_lost_while_provisioning_is_kept_until_it_begins_anew() {
     let gateway = Gateway::start().await;
     let mut node = FakeNode::waiting(&gateway, CODE, 1).await;

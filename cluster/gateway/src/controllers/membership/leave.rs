@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix_web::web::Bytes;
 use futures_util::{StreamExt as _, stream};
+use orama_keyshare::K_MIN;
 use orama_protocol::gateway::{LeaveProgress, LeaveWait};
 use orama_protocol::peers::{CustodyStatus, LEAVE_LIMIT};
 use orama_protocol::sites::COMMITTEE_SIZE;
@@ -102,6 +103,19 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
     waits
 }
 
+/// A leave begins only if enough guardians stay, but others may be forced out while it waits.
+fn lack_of_guardians(node: &Node, cluster: &Cluster) -> Option<LeaveWait> {
+    let stays = |it: &&Node| !cluster.leaving.contains_key(&it.node_id);
+    let is_stuck = |owner: &Node| {
+        let key = cluster.last.get(&owner.node_id);
+        let others = cluster.nodes.iter().filter(stays).filter(|it| it.node_id != owner.node_id);
+        key.is_some_and(|(_, key)| status::holders(key).any(|holder| holder == node.wg_ip))
+            && others.filter(|it| it.keeps_shares()).count() < usize::from(K_MIN)
+    };
+    let why = "too few guardians would stay; enroll one, or force the leave".to_owned();
+    cluster.agents().filter(stays).any(is_stuck).then(|| LeaveWait { node_id: "a new node".to_owned(), why })
+}
+
 impl Membership {
     /// Records that the member leaves. From here on the controller finishes the leave, also after a restart.
     pub async fn begin_leave(self: &Arc<Self>, node: &Node, how: Leave) -> Result<(), SqlError> {
@@ -122,6 +136,9 @@ impl Membership {
     ) -> Result<LeaveProgress, SqlError> {
         let cluster = self.store(Self::cluster).await?;
         let mut waiting_for = waiting(node, &cluster, &self.visits.all());
+        if let Some(lack) = lack_of_guardians(node, &cluster).filter(|_| !waiting_for.is_empty()) {
+            waiting_for.insert(0, lack);
+        }
         let why = self.held_back.lock().await.get(&node.public_key).cloned();
         waiting_for.extend(why.map(|why| LeaveWait { node_id: node.node_id.clone(), why }));
         Ok(LeaveProgress {
@@ -305,6 +322,18 @@ mod tests {
         ] {
             assert_eq!(reasons(seen, &[2, 4, 5]), [format!("node-10.0.0.3: {expected}")]);
         }
+    }
+
+    #[test]
+    fn a_leave_asks_for_a_new_node_when_too_few_guardians_would_stay() {
+        let lacks = |nodes: u8, holders: &[u8]| {
+            let mut cluster = cluster((2..2 + nodes).map(Node::example).collect(), Leave::Orderly);
+            let Seen::Shown { custody: Some(key), .. } = shown(7, holders) else { panic!("it shows one") };
+            cluster.last.insert("node-10.0.0.3".to_owned(), (0, key));
+            lack_of_guardians(&cluster.nodes[0], &cluster).is_some()
+        };
+        assert!(lacks(4, &[2, 4, 5]));
+        assert!(!lacks(5, &[2, 4, 5]) && !lacks(4, &[]));
     }
 
     #[test]
