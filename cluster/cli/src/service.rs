@@ -253,6 +253,10 @@ impl Cluster {
     fn holders(&self, name: &str) -> Result<Vec<(&String, &ProfileInUse)>, Failure> {
         let mut found = holders(&self.state, name);
         found.retain(|(id, _)| self.selected.contains(id));
+        if !self.selected.is_empty() && self.selected.iter().all(|id| self.state.silent.contains_key(id)) {
+            let what = format!("cannot find the service {}: no selected node answers", printable(name, 64));
+            return Err(Failure::new(Exit::Unreachable, what).next("see `orama status`, and try again"));
+        }
         if found.is_empty() {
             let what =
                 format!("cannot find the service {}: no selected node reports it", printable(name, 64));

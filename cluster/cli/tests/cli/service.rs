@@ -257,4 +257,5 @@ fn status_shows_modes_and_a_node_that_is_off_leaves_commands_unfinished() {
     let ran = read(&orama, &gateway, "service refusals cache.toml");
     assert!(ran.code == 6 && ran.out.contains("fsync") && ran.err.contains("node-10.0.0.3"), "{ran:?}");
     change(&orama, &gateway, "service mode cache audit --approve", 6);
+    change(&orama, &gateway, "service mode cache audit --approve --node node-10.0.0.3", 3);
 }
