@@ -499,7 +499,8 @@ async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
 async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let [own, next] = addresses(7, 2)[..] else { panic!("two") };
     let node = Node::with_release(own).await;
-    for (service, state) in [("olric", "backoff"), ("rqlite", "running"), ("ipfs", "stopped")] {
+    let states = [("olric", "backoff"), ("rqlite", "running"), ("ipfs", "stopped"), ("gateway", "stopping")];
+    for (service, state) in states {
         let status = serde_json::json!({
             "state": state, "healthy": state == "running", "restarts": 0, "reason": "", "seccomp": "enforce"
         });
@@ -512,7 +513,9 @@ async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let node = Node::start(next, vec![], &root(b"another line"), None);
     memory.store(node.volume.path()).unwrap();
     node.wait(|status| status.why.is_none()).await;
-    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["olric"]);
+    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["gateway", "olric"]);
+    let must_run = node.link.ask(GetExcused).await.unwrap().unready;
+    assert_eq!(must_run, ["gateway"], "a restart on request excuses no crash");
 }
 
 #[actix::test]
