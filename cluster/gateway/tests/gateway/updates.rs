@@ -242,6 +242,20 @@ async fn a_rollback_takes_the_budget_and_stops_the_release() {
 }
 
 #[actix_web::test]
+async fn a_rollback_stops_the_release_also_after_a_restore_has_deleted_its_lease() {
+    let (gateway, nodes) = after_the_canary().await;
+    rusqlite::Connection::open(&gateway.config.store)
+        .unwrap()
+        .execute_batch("DELETE FROM update_leases")
+        .unwrap();
+    nodes[0].1.serves("/v1/agent/rollback", r#"{"status":"1.0.0"}"#.into());
+    let path = format!("/v1/node/rollback?node_id={}", nodes[0].0);
+    assert_eq!(gateway.post(&path, json!({ "force": true })).await.0, 200);
+    let release = gateway.report().await.rollout.unwrap().releases.pop().unwrap();
+    assert_eq!(release.stopped.as_deref(), Some("an operator ordered it"));
+}
+
+#[actix_web::test]
 async fn a_restored_registry_holds_back_updates_and_rollbacks() {
     let (gateway, nodes) = after_the_canary().await;
     let hold = "INSERT INTO settings VALUES ('restored', 'it was restored')";

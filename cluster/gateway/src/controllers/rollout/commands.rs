@@ -83,12 +83,13 @@ impl Rollouts {
         force: bool,
     ) -> Result<Result<Reply, AskError>, BudgetError> {
         let ask = Ask::Post(AGENT_ROLLBACK_PATH, "{}".into());
+        let runs = self.lock().sights.shown.get(&node.node_id).map(|sight| sight.version.clone());
         let sent = self.budget.send(agents, node, Disruption::Reboot, force, ask).await;
         // Also while the rollback waits for the budget, which the rollout would otherwise keep using.
         if !sent.as_ref().is_ok_and(stays_up) && self.is_enabled() {
             let node_id = node.node_id.clone();
             // This gateway may be on the node that reboots. The next leader then sees the rollback as a failure.
-            if let Err(error) = self.store(move |this| this.stop_release_of(&node_id)).await {
+            if let Err(error) = self.store(move |this| this.stop_release_of(&node_id, runs)).await {
                 tracing::warn!(%error, "cannot stop the release that was rolled back");
             }
         }
@@ -96,9 +97,12 @@ impl Rollouts {
     }
 
     /// A release that is stopped already keeps its reason.
-    fn stop_release_of(&self, node_id: &str) -> Result<(), SqlError> {
+    fn stop_release_of(&self, node_id: &str, runs: Option<String>) -> Result<(), SqlError> {
         let rollout = self.registry.rollout()?;
-        let Some(lease) = rollout.leases.iter().find(|lease| lease.node_id == node_id) else { return Ok(()) };
+        let Some(lease) = rollout.leases.iter().find(|lease| lease.node_id == node_id) else {
+            // A restore deletes the leases, and a node may have got the release without this gateway.
+            return runs.map_or(Ok(()), |version| self.stop(&version).map(drop));
+        };
         if rollout.stops.get(&lease.release).is_none_or(|stop| stop.why.is_none()) {
             self.registry.stop_release(&lease.release, &lease.version, ORDERED, now())?;
         }
