@@ -95,7 +95,7 @@ pub fn export<'a>(
         return Ok(exported);
     }
     Err(Failure::new(Exit::Failed, format!("cannot export the new recovery files of {}", failed.join(", ")))
-        .next("run `orama node export-recovery` again when they are running; their former files still work"))
+        .next("run `orama node export-recovery` again when they are running; until then, try each of their files"))
 }
 
 fn export_one<'a>(
