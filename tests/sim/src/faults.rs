@@ -18,6 +18,8 @@ use crate::world::{World, names};
 const DAY_SECONDS: i64 = 24 * 3600;
 /// Longer than a guardian waits for a heartbeat before it holds a key down.
 const ABSENCE: Duration = Duration::from_secs(17 * 60);
+/// Longer than the first node takes to try a new release.
+const ROLLOUT_START: Duration = Duration::from_secs(10 * 60);
 /// How long a machine is watched for the write at which it loses power.
 const WRITE_WINDOW: Duration = Duration::from_secs(90);
 
@@ -137,6 +139,24 @@ impl Faults {
     pub async fn keep_away(&self, mut dice: Dice) {
         self.world.heal_at(self.world.sim().now() + ABSENCE);
         self.power_cut(Fault::PowerCut, &dice.several(self.world.in_use(), 1), ABSENCE).await;
+    }
+
+    /// After the other faults have healed. The first node that boots another release loses power until it is back on its own.
+    pub async fn spoil_trial(self) {
+        self.world.heal_at(self.world.sim().now() + ROLLOUT_START);
+        let before = Vec::from_iter(self.world.in_use().into_iter().map(|it| (it.version(), it)));
+        let on_trial =
+            || before.iter().find(|(version, it)| it.agent().is_some() && it.version() != *version);
+        let look = Duration::from_millis(200);
+        while self.world.wait(self.world.until_healing(Duration::MAX), look, || on_trial().is_some()).await {
+            let Some((version, machine)) = on_trial().filter(|_| !self.world.is_healed()) else { break };
+            self.power_cut(Fault::PowerCut, std::slice::from_ref(machine), Duration::from_secs(1)).await;
+            self.world.wait(WRITE_WINDOW, look, || machine.is_unlocked() || on_trial().is_some()).await;
+            if machine.version() == *version {
+                break;
+            }
+        }
+        self.world.heal_at(self.world.sim().now());
     }
 
     fn note(&self, fault: Fault, detail: impl std::fmt::Display) {

@@ -177,7 +177,7 @@ impl Operations {
         }
         let (marker, file) =
             (format!("revision-{}-of-echo", self.next_number()), format!("{HOME}/echo.toml"));
-        let (mut profile, is_bad) = (ECHO_PROFILE.replace("answers every request", &marker), dice.one_in(3));
+        let (mut profile, is_bad) = (ECHO_PROFILE.replace("answers every request", &marker), dice.one_in(2));
         if is_bad {
             profile = profile.replace(":8000\"]", ":8000\", \"--fail\"]");
         }

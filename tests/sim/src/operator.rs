@@ -183,8 +183,8 @@ impl Operator {
             if resolve == Resolve::Once || ended.is_ok() || is_recovered || (!has_begun && refusals == 0) {
                 break ended;
             }
-            // What is not found does not appear with time.
-            if ended.code == Some(5) || calm == CALM_ATTEMPTS {
+            // What is not found does not appear with time, except to a survivor that has missed a join.
+            if (ended.code == Some(5) && !recovers) || calm == CALM_ATTEMPTS {
                 let is_refusal =
                     resolve != Resolve::Insist && REFUSALS.iter().any(|it| ended.error.contains(it));
                 if has_begun && !is_refusal {

@@ -10,7 +10,7 @@ use crate::checks::{CALM, Checks, Violation};
 use crate::cluster::{Cluster, Programs};
 use crate::coverage::Counts;
 use crate::faults::Faults;
-use crate::operations::Operations;
+use crate::operations::{Operation, Operations};
 use crate::operator::Operator;
 use crate::raft::REGISTRY;
 use crate::schedule::{Action, Dice, Epilogue, Schedule};
@@ -38,6 +38,7 @@ pub struct Summary {
     pub virtual_seconds: u64,
 }
 
+/// Once in a process: see [`Sim::new`].
 pub fn run(
     programs: Programs,
     seed: u64,
@@ -120,14 +121,23 @@ async fn play(
     for task in tasks {
         task.await;
     }
+    operations.renew_lost_shares(&mut dice).await;
     world.trace().step("the operator has finished");
     let settle = async || checks.settle(async || operator.read("monitor report").await.ok()).await.map(drop);
     let Some(epilogue) = schedule.epilogue else { return settle().await };
     settle().await?;
     sim.sleep(CALM).await;
+    let mut last_dice = Dice::new(dice.seed());
     match epilogue {
-        Epilogue::Removal(operation) => operations.perform(operation, dice).await,
+        Epilogue::Operation(operation) => operations.perform(operation, dice).await,
         Epilogue::Absence => faults.keep_away(dice).await,
+        Epilogue::SpoiltTrial => {
+            let spoiler = sim.spawn(faults.spoil_trial());
+            operations.perform(Operation::Finalize, dice).await;
+            spoiler.await;
+        }
+        Epilogue::SmallUpdate => operations.update_a_small_cluster(dice).await,
     }
+    operations.renew_lost_shares(&mut last_dice).await;
     settle().await
 }

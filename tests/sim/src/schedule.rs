@@ -51,6 +51,18 @@ pub struct Step {
     pub seed: u64,
 }
 
+/// `SECOND:ACTION:SEED`.
+impl FromStr for Step {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || "give a step such as 30:reboot:1, with its second and its seed".to_owned();
+        let [at, action, seed] = Vec::from_iter(text.split(':'))[..] else { return Err(wrong()) };
+        let (at, seed) = at.parse().ok().zip(seed.parse().ok()).ok_or_else(wrong)?;
+        Ok(Self { number: 0, at: Duration::from_secs(u32::into(at)), action: action.parse()?, seed })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     /// How many of the first nodes are workers, if that leaves three for the control plane.
@@ -64,12 +76,23 @@ pub struct Schedule {
 /// What follows once the cluster has settled, because it needs more calm or more time than the faults leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Epilogue {
-    Removal(Operation),
+    Operation(Operation),
     /// Of one node, until its guardians hold its key down.
     Absence,
+    /// A good release, whose first trial loses power at every try.
+    SpoiltTrial,
+    /// An update of a cluster so small that the wallet keeps a key.
+    SmallUpdate,
 }
 
 impl Schedule {
+    /// These steps alone, on control-plane nodes that are not busy.
+    pub fn of(steps: &[Step]) -> Self {
+        let mut steps = Vec::from_iter(steps.iter().enumerate().map(|(number, it)| Step { number, ..*it }));
+        steps.sort_by_key(|step| step.at);
+        Self { workers: 0, steps, epilogue: None, is_busy: false }
+    }
+
     /// Each seed has its own mix of faults and operations. They come in episodes: operations begin, a burst of faults
     /// strikes while they run, and a calm lets the cluster and the operator make progress.
     /// If `only` names faults or operations, the schedule has no others of that kind.
@@ -96,11 +119,16 @@ impl Schedule {
         let steps = timed.into_iter().enumerate().map(step).collect();
         let workers = dice.below(4);
         let removals = [Operation::Leave, Operation::Revoke].map(Action::Operation);
-        let epilogue = match (only.iter().find(|action| removals.contains(action)), dice.below(20)) {
-            (Some(Action::Operation(removal)), _) => Some(Epilogue::Removal(*removal)),
-            (_, 0) if only.is_empty() => Some(Epilogue::Absence),
-            (_, 1..=3) if only.is_empty() => Some(Epilogue::Removal(Operation::Leave)),
-            (_, 4) if only.is_empty() => Some(Epilogue::Removal(Operation::Revoke)),
+        let epilogue = match (only.iter().find(|action| removals.contains(action)), dice.below(40)) {
+            (Some(Action::Operation(removal)), _) => Some(Epilogue::Operation(*removal)),
+            _ if !only.is_empty() => None,
+            (_, 0..2) => Some(Epilogue::Absence),
+            (_, 2..7) => Some(Epilogue::Operation(Operation::Leave)),
+            (_, 7..9) => Some(Epilogue::Operation(Operation::Revoke)),
+            (_, 9..11) => Some(Epilogue::Operation(Operation::Recover)),
+            (_, 11) => Some(Epilogue::SpoiltTrial),
+            (_, 12) => Some(Epilogue::SmallUpdate),
+            (_, 13..17) => Some(Epilogue::Operation(Operation::ProfileTrial)),
             _ => None,
         };
         Self { workers, steps, epilogue, is_busy: dice.one_in(2) }
@@ -111,7 +139,8 @@ impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.steps.iter().try_for_each(|step| {
             writeln!(f, "step {:2} at {:7.3}  {}", step.number, step.at.as_secs_f64(), step.action)
-        })
+        })?;
+        self.epilogue.iter().try_for_each(|epilogue| writeln!(f, "after the calm: {epilogue:?}"))
     }
 }
 

@@ -2,14 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use orama_sim::cluster::Programs;
-use orama_sim::faults::Fault;
-use orama_sim::operations::Operation;
 use orama_sim::run::Summary;
-use orama_sim::schedule::{Action, Schedule, Step};
 
+/// In a process of its own, or the other tests would change its course.
 fn run(arguments: &str) -> Summary {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orama-sim"));
     let output = command.arg("--json").args(arguments.split(' ')).output().unwrap();
@@ -18,17 +14,9 @@ fn run(arguments: &str) -> Summary {
         .unwrap_or_else(|_| panic!("{arguments}: {}\n{stderr}", output.status))
 }
 
-/// Six control-plane nodes must pass these steps, each with its second and its seed.
-fn play(steps: &[(u64, Action, u64)]) -> Summary {
-    let programs = Programs::open(&Path::new(env!("CARGO_BIN_EXE_orama-sim")).with_file_name("")).unwrap();
-    let step = |(number, &(at, action, seed))| Step { number, at: Duration::from_secs(at), action, seed };
-    let schedule = Schedule {
-        workers: 0,
-        steps: steps.iter().enumerate().map(step).collect(),
-        epilogue: None,
-        is_busy: false,
-    };
-    let summary = orama_sim::run::run(programs, 1, 6, schedule, false).unwrap();
+/// Six control-plane nodes must pass these steps.
+fn play(steps: &[&str]) -> Summary {
+    let summary = run(&format!("--seed 1 --play {}", steps.join(",")));
     assert_eq!(summary.failure, None, "{}", summary.story);
     summary
 }
@@ -44,23 +32,22 @@ fn assert_reached(Summary { counts, story, .. }: &Summary, names: &[&str]) {
 
 #[test]
 fn a_rollout_that_loses_all_power_is_finished_and_finalized() {
-    let steps =
-        [(0, Action::Operation(Operation::Finalize), 0), (120, Action::Fault(Fault::PowerCutOfAll), 0)];
+    let steps = ["0:finalize:0", "120:power-cut-of-all-nodes:0"];
     assert_reached(&play(&steps), &["update", "finalize"]);
 }
 
 #[test]
 fn a_rollback_ends_a_rollout() {
-    assert_reached(&play(&[(0, Action::Operation(Operation::Rollback), 0)]), &["rollback"]);
+    assert_reached(&play(&["0:rollback:0"]), &["rollback"]);
 }
 
 #[test]
 fn commands_that_overlap_and_are_killed_finish_when_they_are_run_again() {
-    let all =
-        [Operation::Enroll, Operation::Rotate, Operation::Succession, Operation::Leave, Operation::Demote];
-    let mut steps = Vec::from_iter((0..).zip(all).map(|(seed, it)| (30, Action::Operation(it), seed)));
-    steps.extend([31, 45, 90].map(|at| (at, Action::Fault(Fault::PowerCutAtWrite), at)));
-    assert_reached(&play(&steps), &[&all.map(Operation::name)[..], &["killed CLI"]].concat());
+    let summary = play(&[
+        "30:enroll:0,30:rotate:1,30:succession:2,30:leave:3,30:demote:4",
+        "31:power-cut-at-a-write:31,45:power-cut-at-a-write:45,90:power-cut-at-a-write:90",
+    ]);
+    assert_reached(&summary, &["enroll", "rotate", "succession", "leave", "demote", "killed CLI"]);
 }
 
 #[test]
@@ -74,7 +61,7 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn six_nodes_unlock_each_other_after_a_total_power_cut() {
-    let Summary { story, .. } = play(&[(30, Action::Fault(Fault::PowerCutOfAll), 0)]);
+    let Summary { story, .. } = play(&["30:power-cut-of-all-nodes:0"]);
     assert!(story.contains("power cut of all nodes: m0 m1 m2 m3 m4 m5"), "{story}");
     assert!(!story.contains("orama node unlock"), "{story}");
 }
@@ -82,9 +69,8 @@ fn six_nodes_unlock_each_other_after_a_total_power_cut() {
 /// The check of the budget finds these in the programs' logs, and would pass in silence if a line were reworded.
 #[test]
 fn each_kind_of_disruption_is_judged() {
-    let [reboot, trial] = [Operation::Reboot, Operation::ProfileTrial].map(Action::Operation);
-    // These seeds choose a restart of the registry, a reboot, and audit mode for the registry.
-    let summary = play(&[(30, reboot, 22), (45, reboot, 1), (60, trial, 7)]);
+    // These seeds choose a service that the budget guards, audit mode, and reboots. None overlaps the next.
+    let summary = play(&["30:stop:2,90:profile-trial:7,250:reboot:22"]);
     assert_reached(
         &summary,
         &["budget granted for a service", "budget granted for a node", "turn for a profile trial"],

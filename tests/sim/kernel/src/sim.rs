@@ -22,6 +22,7 @@ type Logger = Box<dyn FnMut(Duration, &str, &str, &str)>;
 pub struct Sim(Rc<(RefCell<Kernel>, Executor, RefCell<Vec<Logger>>)>);
 
 impl Sim {
+    /// A seed repeats only if the process has no other simulation: they share the addresses for guests, which seed hashes.
     pub fn new(seed: u64) -> std::io::Result<Self> {
         crate::cpu::prepare()?;
         Ok(Self(Rc::new((RefCell::new(Kernel::new(seed)), Executor::default(), RefCell::default()))))

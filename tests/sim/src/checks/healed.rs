@@ -183,12 +183,14 @@ fn has_exactly_the_members(world: &World, members: &[&Node], node: &Node) -> Ver
         // A node that leaves by itself deletes its shares only where it can.
         let is_expelled =
             world.removals(other).any(|(entry, is_forced)| is_forced && entry.outcome == Outcome::Accepted);
-        // A share that was never acknowledged is bound to no machine, and its split was never committed.
+        // A share that was never acknowledged is bound to no machine. Its split was never committed, and opens nothing.
         let holds = |generation| {
             let name = secret_name(other.volume, generation);
             node.held.as_ref().is_some_and(|held| held.secret(&other.identity, &name).is_some())
         };
-        let has_shares = (1..=other.generation()).any(holds);
+        let holders = || members.iter().filter(|it| it.holds_of(other) > 0).count();
+        let has_shares = node.holds_of(other) > 0
+            && ((1..=other.generation()).any(holds) || holders() >= usize::from(K_MIN));
         require!(
             !is_expelled || !has_shares,
             "removed",

@@ -98,6 +98,11 @@ fn forget(world: &mut World, guardian: usize) {
     assert!(world.nodes[guardian].held.as_mut().unwrap().forget(&[0; 32]));
 }
 
+/// As a liar does, under the first node's identity.
+fn plant(world: &mut World) {
+    world.nodes[0].held.as_mut().unwrap().put(&[0; 32], "luks-false", 1, vec![0; 3].into(), 0).unwrap();
+}
+
 /// A change to the sound cluster, and a part of the violation's text; empty if there must be none.
 type Case = (fn(&mut World), &'static str);
 
@@ -256,8 +261,9 @@ fn only_a_fault_explains_a_panic_or_an_exit() {
 
 #[test]
 fn a_healed_cluster_is_whole_and_agrees() {
-    let cases: [Case; 17] = [
+    let cases: [Case; 18] = [
         (|_| (), ""),
+        (plant, ""),
         (|it| it.nodes[1].live.is_unlocked = false, "m1 (n1) is still locked"),
         (|it| it.nodes[1].live.services.clear(), "does not run vault-guardian"),
         (|it| it.nodes[1].secrets.epoch = 2, "differ in the secret epoch"),

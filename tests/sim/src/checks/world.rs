@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use orama_config::grant::Keyring;
-use orama_keyshare::{Holder, ShareSet};
+use orama_keyshare::{Envelope, Holder, ShareSeal, ShareSet};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::AGENT_PORT;
 use orama_protocol::statement::OwnerStatement;
@@ -132,8 +132,11 @@ impl Node {
     }
 
     /// The number of that node's shares that this one holds.
+    /// Only shares that the owner has dealt: a lying peer may store anything under its identity.
     pub fn holds_of(&self, owner: &Self) -> usize {
-        self.held.as_ref().map_or(0, |held| held.secrets_of(&owner.identity).count())
+        let seal = ShareSeal::new(&owner.private_key, owner.volume);
+        let secrets = self.held.iter().flat_map(|held| held.secrets_of(&owner.identity));
+        secrets.filter(|(_, secret)| Envelope::decode_sealed(&secret.share, &seal).is_ok()).count()
     }
 
     pub fn mesh_keys(&self) -> BTreeSet<String> {

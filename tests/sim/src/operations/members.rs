@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Claim, Operation, Operations, Subject, WAIT};
 use crate::coverage::Kind;
-use crate::ledger::{Harm, Outcome, Request};
+use crate::ledger::{Entry, Harm, Outcome, Request};
 use crate::liar::{self, LYING};
 use crate::machine::Machine;
 use crate::operator::{CALM_ATTEMPTS, Command, ENVIRONMENT, Resolve, node_id};
@@ -72,6 +72,7 @@ impl Operations {
         let words =
             format!("node enroll --node-ip {} --token-file - {role} {WAIT}", machine.host().address());
         let (mut command, mut calm, mut is_repeated) = (Command::new(words), 0, false);
+        let began = self.world.sim().now();
         self.until_enrolling(machine).await;
         loop {
             calm += usize::from(self.world.is_healed());
@@ -99,11 +100,18 @@ impl Operations {
                 machine.power_cut();
                 machine.power_on();
             }
-            self.operator.pause(dice).await;
+            // A command that was killed is at times run again at once, while the node is still being enrolled.
+            if ended.code.is_some() || dice.one_in(3) {
+                self.operator.pause(dice).await;
+            }
             // A rotation withdraws the invite, which does not show while its first gateway is off.
+            let rotates = |it: &Entry| {
+                matches!(it.request, Request::Rotate | Request::Role { is_worker: true, .. })
+                    && it.ended.is_none_or(|ended| ended >= began)
+            };
             let is_withdrawn = !matches!(ended.code, None | Some(3 | 6))
                 || ended.error.contains("certificate")
-                || calm == CALM_ATTEMPTS - 2;
+                || (calm == CALM_ATTEMPTS - 2 && self.world.ledger.entries().iter().any(rotates));
             if !command.input.is_empty() && is_withdrawn {
                 command.input.clear();
                 self.world.trace().coverage().reach(Kind::Recovery, NEW_INVITE);
@@ -197,7 +205,13 @@ impl Operations {
             self.lose(std::slice::from_ref(&machine));
         }
         self.operator.members.borrow_mut().remove(&index);
-        let ended = self.operator.request(request, &Command::new(words), resolve, dice).await;
+        let command = Command::new(words);
+        let mut ended = self.operator.request(request.clone(), &command, resolve, dice).await;
+        if ended.error.contains("waiting for a new node") {
+            let _claim = self.claim_now(Subject::Machine(self.world.cluster.machines().len()));
+            self.enroll(&self.world.add_machine(), false, dice).await;
+            ended = self.operator.request(request, &command, resolve, dice).await;
+        }
         if self.count(operation, &ended).is_none() {
             self.operator.members.borrow_mut().insert(index);
             self.workers.borrow_mut().retain(|it| *it != index || !was_control_plane);

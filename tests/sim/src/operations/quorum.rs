@@ -53,10 +53,15 @@ impl Operations {
         for _ in &lost {
             self.grow(dice).await;
         }
-        for machine in &survivors {
-            self.renew_shares(machine, dice).await;
-        }
+        self.renew_lost_shares(dice).await;
         Some(())
+    }
+
+    /// After nodes were removed by force.
+    pub async fn renew_lost_shares(&self, dice: &mut Dice) {
+        for machine in self.operator.members() {
+            self.renew_shares(&machine, dice).await;
+        }
     }
 
     /// A running node does not have its key. [`crate::operator::Operator::attend`] unlocks it after the reboot.

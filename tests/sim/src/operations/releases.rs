@@ -35,7 +35,7 @@ impl Operations {
         self.world.trace().step(format_args!("{} release {version}", if is_good { "good" } else { "bad" }));
         self.world.cluster.publish(&version, is_good).await;
         let wanted = if operation == Operation::Rollback { 1 + dice.below(3) } else { usize::MAX };
-        let has_ended = self.follow(&version, is_good, wanted).await;
+        let has_ended = self.follow(&version, is_good, wanted, dice).await;
         self.world.ledger.end(id, if has_ended { Outcome::Accepted } else { Outcome::Unknown });
         has_ended.then(|| self.world.trace().coverage().reach(Kind::Operation, Operation::Update.name()))?;
         let (request, words) = match operation {
@@ -51,14 +51,28 @@ impl Operations {
         self.count(operation, &self.finish(request, words, dice).await)
     }
 
+    /// A node that joins fewer than five others leaves its key with the wallet.
+    pub async fn update_a_small_cluster(&self, mut dice: Dice) {
+        while self.operator.members().len() >= LEAST_FOR_A_REBOOT {
+            if self.remove(Operation::Leave, &mut dice).await.is_none() {
+                return;
+            }
+        }
+        self.grow(&mut dice).await;
+        self.release(Operation::Finalize, &mut dice).await;
+    }
+
     /// Until `wanted` nodes or all have passed the trial of a good release, or a bad one is stopped.
-    async fn follow(&self, version: &str, is_good: bool, wanted: usize) -> bool {
+    async fn follow(&self, version: &str, is_good: bool, wanted: usize, dice: &mut Dice) -> bool {
         let sim = self.world.sim();
         let end = sim.now() + self.world.until_healing(Duration::MAX) + ROLLOUT_LIMIT;
         let mut waiting = String::from("no gateway answers");
         while sim.now() < end {
             if self.world.is_healed() && self.operator.members().len() < LEAST_FOR_A_REBOOT {
                 return false;
+            }
+            if self.world.is_healed() {
+                self.renew_lost_shares(dice).await;
             }
             if let Some(mut report) = self.operator.report().await {
                 let members = Vec::from_iter(self.operator.members().iter().filter_map(node_id));

@@ -56,10 +56,17 @@ impl Operator {
 
     fn find_file(&self, machine: &Machine) -> Option<(String, NodeFile)> {
         let laptop = self.world.cluster.laptop();
-        // An enrollment that was broken off has left a file with another key.
-        let key = match machine.header() {
-            Header::Enrolled(state) => Some(public_key(state.wireguard.private_key.expose())?),
+        // An enrollment or an export that was broken off has left a file with other keys. A person would try each.
+        let mesh = match machine.header() {
+            Header::Enrolled(state) => Some(state.wireguard),
             _ => None,
+        };
+        let fits = |file: &NodeFile| {
+            let operator = public_key(&file.operator.wireguard_private_key).map(|key| key.to_string());
+            mesh.as_ref().is_none_or(|mesh| {
+                public_key(mesh.private_key.expose()) == Some(file.wireguard_public_key)
+                    && mesh.peers.iter().any(|peer| Some(&peer.public_key) == operator.as_ref())
+            })
         };
         let paths = ["recovery", "nodes"].into_iter().flat_map(|name| {
             let folder = format!("{}/{name}", folder());
@@ -67,8 +74,7 @@ impl Operator {
         });
         paths.filter(|path| path.ends_with(".toml")).find_map(|path| {
             let file: NodeFile = toml::from_slice(&laptop.read(&path)?).ok()?;
-            let is_its = file.node_ip == machine.host().address()
-                && key.is_none_or(|key| key == file.wireguard_public_key);
+            let is_its = file.node_ip == machine.host().address() && fits(&file);
             is_its.then_some((path, file))
         })
     }

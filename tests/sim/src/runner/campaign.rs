@@ -48,7 +48,8 @@ pub fn run(arguments: &Arguments) -> bool {
         "\n{counts}\n{runs} seeds, {faults} faults, {:.0} faults per processor minute",
         faults as f64 / processor_minutes()
     );
-    let missing = counts.never_reached();
+    let is_focused = !arguments.only.is_empty() || !arguments.play.is_empty();
+    let missing = if is_focused { Vec::new() } else { counts.never_reached() };
     if !missing.is_empty() {
         println!("never reached: {}", missing.join(", "));
     }

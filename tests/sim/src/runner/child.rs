@@ -16,9 +16,18 @@ const LIMIT_PER_NODE: Duration = Duration::from_secs(150);
 /// The command that repeats a run, up to its seed. Other programs take other system calls, and so another course.
 pub fn replay(arguments: &Arguments) -> String {
     let optimised = if cfg!(debug_assertions) { "" } else { " --optimised" };
-    let only =
-        if arguments.only.is_empty() { String::new() } else { format!(" --only {}", list(&arguments.only)) };
-    format!("cargo xtask sim{optimised}{only} --nodes {} --seed", arguments.nodes)
+    format!("cargo xtask sim{optimised} {} --seed", choices(arguments).join(" "))
+}
+
+/// What decides a run beside its seed.
+fn choices(arguments: &Arguments) -> Vec<String> {
+    let steps = arguments.play.iter().map(|it| format!("{}:{}:{}", it.at.as_secs(), it.action, it.seed));
+    let lists = [("--only", list(&arguments.only)), ("--play", list(&Vec::from_iter(steps)))];
+    let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    given
+        .map(|(flag, list)| format!("{flag}={list}"))
+        .chain([format!("--nodes={}", arguments.nodes)])
+        .collect()
 }
 
 pub fn list(items: &[impl ToString]) -> String {
@@ -28,9 +37,8 @@ pub fn list(items: &[impl ToString]) -> String {
 pub fn run(arguments: &Arguments, seed: u64, steps: Option<&[usize]>) -> Result<Summary, String> {
     let start = || {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--json", "--seed", &seed.to_string(), "--nodes", &arguments.nodes.to_string()]);
+        command.args(["--json", "--seed", &seed.to_string()]).args(choices(arguments));
         command.arg("--programs").arg(arguments.programs()?);
-        command.args(arguments.only.iter().map(|action| format!("--only={action}")));
         command.args(arguments.logs.is_some().then_some("--verbose"));
         if let Some(steps) = steps {
             command.arg("--steps").args(steps.iter().map(usize::to_string));

@@ -15,7 +15,7 @@ use clap::Parser;
 use orama_sim::cluster::Programs;
 use orama_sim::coverage::Kind;
 use orama_sim::run::{self, Summary};
-use orama_sim::schedule::{Action, Schedule};
+use orama_sim::schedule::{Action, Schedule, Step};
 
 /// Runs a whole cluster on virtual time, under faults and operations that a seed decides.
 #[derive(Parser)]
@@ -36,6 +36,9 @@ struct Arguments {
     /// Schedule only these faults and operations, such as `reboot,update`. If it names no fault, all faults occur.
     #[arg(long, value_name = "A,B,C", conflicts_with = "scale", value_delimiter = ',')]
     only: Vec<Action>,
+    /// Play these steps instead of a random schedule, such as `30:leave:1,31:power-cut-of-all-nodes:1`.
+    #[arg(long, value_name = "SECOND:ACTION:SEED,...", conflicts_with_all = ["scale", "only"], value_delimiter = ',')]
+    play: Vec<Step>,
     /// Run only these steps of the schedule; without a number, none.
     #[arg(long, value_name = "A,B,C", requires = "seed", value_delimiter = ',', num_args = 0..)]
     steps: Option<Vec<usize>>,
@@ -100,7 +103,10 @@ fn scale(arguments: &Arguments, nodes: u8) -> io::Result<bool> {
 }
 
 fn one(arguments: &Arguments, seed: u64) -> io::Result<bool> {
-    let mut schedule = Schedule::new(seed, &arguments.only);
+    let mut schedule = match &arguments.play[..] {
+        [] => Schedule::new(seed, &arguments.only),
+        steps => Schedule::of(steps),
+    };
     schedule.steps.retain(|step| arguments.steps.as_ref().is_none_or(|kept| kept.contains(&step.number)));
     let steps = Vec::from_iter(schedule.steps.iter().map(|step| step.number));
     if arguments.verbose {

@@ -36,3 +36,13 @@ fn a_named_operation_replaces_the_other_operations_and_no_fault() {
     assert!(faults.len() >= FAULTS);
     assert!("trial".parse::<Action>().unwrap_err().contains("profile-trial"));
 }
+
+#[test]
+fn written_steps_are_played_in_order_of_time() {
+    let steps = ["9:reboot:1", "3:full-disk:2"].map(|text| text.parse().unwrap());
+    let played = Schedule::of(&steps).steps.into_iter().map(|it| (it.number, it.at.as_secs(), it.seed));
+    assert_eq!(Vec::from_iter(played), [(1, 3, 2), (0, 9, 1)]);
+    for wrong in ["9:reboot", "x:reboot:1", "9:boot:1", "9:reboot:1:1"] {
+        assert!(wrong.parse::<Step>().is_err(), "{wrong}");
+    }
+}
