@@ -396,6 +396,10 @@ fn is_steady(service: &ServiceStatus) -> bool {
     service.uptime_seconds.is_some_and(|seconds| seconds >= STEADY_SECONDS)
 }
 
+fn ran_steadily(service: &ServiceStatus) -> bool {
+    (service.is_unready() || service.state == ServiceState::Stopping) && is_steady(service)
+}
+
 /// It is only on its way up, or is restarted on request, as for a new secret.
 fn has_not_failed(service: &ServiceStatus) -> bool {
     !matches!(service.state, ServiceState::Backoff | ServiceState::Failed | ServiceState::Refused)
@@ -447,7 +451,7 @@ impl Handler<Order> for UpdateActor {
             // What an operator stopped starts again with the new release, and must be well in it.
             sick.retain(|_, service| is_failing(service));
             installed.sick = sick.keys().cloned().collect();
-            sick.retain(|_, service| service.is_unready() && is_steady(service) || has_not_failed(service));
+            sick.retain(|_, service| ran_steadily(service) || has_not_failed(service));
             installed.unready = sick.into_keys().collect();
         }
         let done = self.carry_out(actions, context);

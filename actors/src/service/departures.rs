@@ -30,7 +30,7 @@ const AGAIN: Duration = Duration::from_secs(15);
 pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
 /// Where it is certain that quorum cannot return, a recovery waits only this part of that limit.
 const PROVEN_SHARE: u32 = 5;
-/// Between two promotions of one replica, so many times that limit.
+/// A node that the others have removed since its promotion waits so many times that limit.
 const PROMOTION_TURNS: u32 = 4;
 
 /// The services of this node that have data in common with those of others.
@@ -373,7 +373,8 @@ impl Service {
             others.filter(|other| other.node_id < *own && !voters.contains_key(&other.node_id)).count();
         let vacant = orama_runtime::elapsed(*self.vacant.get_or_insert_with(orama_runtime::now));
         // A leaving node does not know that it leaves, and the others remove it again each time that it joins.
-        let rests = self.promoted.is_some_and(|at| orama_runtime::elapsed(at) < turn * PROMOTION_TURNS);
+        let rests = self.promoted.is_some_and(|at| orama_runtime::elapsed(at) < turn * PROMOTION_TURNS)
+            && !nodes(client, &self.policy.expand(members, variables)).await?.contains_key(own);
         if rests || vacant < turn * u32::try_from(before).unwrap_or(u32::MAX) {
             return Ok(Outcome::Later);
         }

@@ -37,8 +37,12 @@ pub async fn order(
         Err(error) if error.status != StatusCode::NOT_FOUND => return Err(error),
         found => found,
     };
+    let failures = if found.is_err() { registry.store(Registry::failures).await? } else { Vec::new() };
+    let failure = failures.iter().find(|failure| failure.node_id == asked.node_id);
+    let failed_at: Option<Ipv4Addr> = failure.and_then(|failure| failure.wg_ip.parse().ok());
     // An earlier attempt may have removed it, and another machine may have its id by now.
     let member = found.as_ref().ok().map(|node| (node.wg_ip, node.public_key.clone()));
+    let member = member.or(failed_at.map(|wg_ip| (wg_ip, String::new())));
     let first = once::of_first_attempt(&request, &body, member.clone()).await?;
     if let Some((wg_ip, _)) = first.filter(|first| Some(first) != member.as_ref()) {
         if asked.force {
@@ -46,10 +50,8 @@ pub async fn order(
         }
         return Ok(removed(wg_ip));
     }
-    let node_id = asked.node_id.clone();
-    if found.is_err()
-        && let Some(wg_ip) = registry.store(move |registry| registry.forget_failure(&node_id)).await?
-    {
+    if let Some(wg_ip) = failed_at {
+        registry.store(move |registry| registry.forget_failure(&asked.node_id)).await?;
         return Ok(removed(wg_ip));
     }
     let node = found?;

@@ -211,13 +211,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Takes a failed enrollment out of the report. Returns its mesh address, if there was one.
-    pub(crate) fn forget_failure(&self, node_id: &str) -> Result<Option<Ipv4Addr>, SqlError> {
-        let Some(failure) = self.failures()?.into_iter().find(|it| it.node_id == node_id) else {
-            return Ok(None);
-        };
-        self.execute("DELETE FROM enrollment_failures WHERE node_id = ?", vec![node_id.into()])?;
-        Ok(failure.wg_ip.parse().ok())
+    /// Takes a failed enrollment out of the report.
+    pub(crate) fn forget_failure(&self, node_id: &str) -> Result<(), SqlError> {
+        self.execute("DELETE FROM enrollment_failures WHERE node_id = ?", vec![node_id.into()]).map(drop)
     }
 
     /// Removes a node that failed to provision and keeps the reason; false when it was confirmed or gone.

@@ -99,12 +99,16 @@ impl Rollouts {
     /// A release that is stopped already keeps its reason.
     fn stop_release_of(&self, node_id: &str, runs: Option<String>) -> Result<(), SqlError> {
         let rollout = self.registry.rollout()?;
-        let Some(lease) = rollout.leases.iter().find(|lease| lease.node_id == node_id) else {
+        let (releases, version) = match (rollout.leases.iter().find(|lease| lease.node_id == node_id), runs) {
+            (Some(lease), _) => ([lease.release.clone()].into(), lease.version.clone()),
             // A restore deletes the leases, and a node may have got the release without this gateway.
-            return runs.map_or(Ok(()), |version| self.stop(&version).map(drop));
+            (None, Some(version)) => (self.lock().sights.releases(&version), version),
+            (None, None) => return Ok(()),
         };
-        if rollout.stops.get(&lease.release).is_none_or(|stop| stop.why.is_none()) {
-            self.registry.stop_release(&lease.release, &lease.version, ORDERED, now())?;
+        for release in
+            releases.iter().filter(|it| rollout.stops.get(*it).is_none_or(|stop| stop.why.is_none()))
+        {
+            self.registry.stop_release(release, &version, ORDERED, now())?;
         }
         self.decided()
     }
