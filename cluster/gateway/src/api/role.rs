@@ -211,7 +211,7 @@ mod tests {
             (verdict([Worker, ControlPlane], None, &[demote]), "Ok(false)"),
             (
                 verdict([ControlPlane, Worker], None, &[demote, ("b", "key", Worker)]),
-                "the last control-plane",
+                "the last control-plane node",
             ),
             (verdict([Worker; 2], None, &[promote]), "also changes the role of b"),
             (verdict([Worker, ControlPlane], None, &[promote, ("b", "key", Worker)]), "also changes"),
