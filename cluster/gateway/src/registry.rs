@@ -113,6 +113,16 @@ impl Registry {
     fn query(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Vec<Value>>, SqlError> {
         self.sql.query(&Statement { sql, values })
     }
+
+    /// Reads every row with `read`, and fails at the first that it cannot read.
+    fn select<T, C: FromIterator<T>>(
+        &self,
+        sql: &'static str,
+        values: Vec<Value>,
+        mut read: impl FnMut(&mut Cells) -> Result<T, SqlError>,
+    ) -> Result<C, SqlError> {
+        self.query(sql, values)?.into_iter().map(|row| read(&mut Cells::new(row))).collect()
+    }
 }
 
 /// Takes a row apart, cell by cell, in the order of its SELECT.

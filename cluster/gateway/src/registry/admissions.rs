@@ -37,12 +37,9 @@ impl Registry {
 
     pub fn admissions(&self) -> Result<Admissions, SqlError> {
         let cluster = self.setting("cluster")?;
-        let rows = self.query("SELECT public_key, signature FROM admissions", vec![])?;
-        let pair = |row| {
-            let mut cells = Cells::new(row);
-            Ok((cells.text()?, cells.text()?))
-        };
-        Ok(Admissions { cluster, signatures: rows.into_iter().map(pair).collect::<Result<_, SqlError>>()? })
+        let sql = "SELECT public_key, signature FROM admissions";
+        let signatures = self.select(sql, vec![], |cells| Ok((cells.text()?, cells.text()?)))?;
+        Ok(Admissions { cluster, signatures })
     }
 
     /// Before the node is stored, so that no list names it without.
@@ -77,12 +74,9 @@ impl Registry {
 
     fn latest_dismissals(&self, limit: i64) -> Result<Vec<Dismissal>, SqlError> {
         let sql = "SELECT node_id, public_key, signature FROM dismissals ORDER BY dismissed_at DESC LIMIT ?";
-        let rows = self.query(sql, vec![limit.into()])?;
-        let dismissal = |row| {
-            let mut cells = Cells::new(row);
+        self.select(sql, vec![limit.into()], |cells| {
             Ok(Dismissal { node_id: cells.text()?, public_key: cells.text()?, signature: cells.text()? })
-        };
-        rows.into_iter().map(dismissal).collect()
+        })
     }
 
     /// What comes with a node that is taken over. Whether its cluster wants the owner's word, the first one says.

@@ -2,7 +2,7 @@
 
 use orama_protocol::audit::{ENTRIES_KEPT, Entry, Head, PAGE_MAX};
 
-use super::{Cells, Registry};
+use super::Registry;
 use crate::clients::sql::{SqlError, Statement, Value};
 
 /// Each one that fails was beaten by another gateway on the same store.
@@ -53,8 +53,7 @@ impl Registry {
     }
 
     fn entries(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Entry>, SqlError> {
-        let entry = |row| {
-            let mut cells = Cells::new(row);
+        self.select(sql, values, |cells| {
             let (number, answers) = (cells.integer()?.unsigned_abs(), cells.integer()?.unsigned_abs());
             Ok(Entry {
                 number,
@@ -65,8 +64,7 @@ impl Registry {
                 what: cells.text()?,
                 hash: cells.text()?,
             })
-        };
-        self.query(sql, values)?.into_iter().map(entry).collect()
+        })
     }
 }
 

@@ -46,8 +46,7 @@ impl Registry {
         let sql =
             "SELECT node_id FROM former_nodes WHERE node_id NOT IN (SELECT node_id FROM wireguard_peers)
                    ORDER BY node_id LIMIT ?";
-        let rows = self.query(sql, vec![(PEERS_MAX as i64).into()])?;
-        rows.into_iter().map(|row| Cells::new(row).text()).collect()
+        self.select(sql, vec![(PEERS_MAX as i64).into()], Cells::text)
     }
 
     pub(super) fn set(&self, name: &'static str, value: &str) -> Result<(), SqlError> {
@@ -60,8 +59,7 @@ impl Registry {
     }
 
     pub(super) fn setting(&self, name: &'static str) -> Result<Option<String>, SqlError> {
-        let rows = self.query("SELECT value FROM settings WHERE name = ?", vec![name.into()])?;
-        rows.into_iter().next().map(|row| Cells::new(row).text()).transpose()
+        self.record_text(name)
     }
 }
 

@@ -32,17 +32,12 @@ impl Registry {
 
     /// Those that are neither used nor expired, the next to expire first.
     pub fn open_invites(&self, now: i64) -> Result<Vec<Shown>, SqlError> {
-        let rows = self.query(
-            "SELECT token, created_by, expires_at FROM invite_tokens
-             WHERE used_at IS NULL AND expires_at > ? ORDER BY expires_at LIMIT 1000",
-            vec![now.into()],
-        )?;
-        let shown = rows.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        let sql = "SELECT token, created_by, expires_at FROM invite_tokens
+                   WHERE used_at IS NULL AND expires_at > ? ORDER BY expires_at LIMIT 1000";
+        self.select(sql, vec![now.into()], |cells| {
             let id = cells.text()?.chars().take(INVITE_ID_CHARS).collect();
             Ok(Shown { id, created_by: cells.text()?, expires: rfc3339(cells.integer()?) })
-        });
-        shown.collect()
+        })
     }
 
     /// Forgets an invite that nobody has used and nobody is using. `id` is the beginning of its digest.

@@ -22,8 +22,8 @@ pub enum LabelsRefused {
 impl Registry {
     /// By node id.
     pub fn names(&self) -> Result<BTreeMap<String, String>, SqlError> {
-        let rows = self.query("SELECT node_id, name FROM node_names WHERE name IS NOT NULL", vec![])?;
-        rows.into_iter().map(Cells::new).map(|mut cells| Ok((cells.text()?, cells.text()?))).collect()
+        let sql = "SELECT node_id, name FROM node_names WHERE name IS NOT NULL";
+        self.select(sql, vec![], |cells| Ok((cells.text()?, cells.text()?)))
     }
 
     /// False when another node has this name.
@@ -39,11 +39,9 @@ impl Registry {
     }
 
     pub fn labels(&self) -> Result<BTreeMap<String, Vec<String>>, SqlError> {
-        let of_node = |row| {
-            let mut cells = Cells::new(row);
+        self.select("SELECT node_id, labels FROM node_labels", vec![], |cells| {
             Ok((cells.text()?, cells.text()?.split_whitespace().map(String::from).collect()))
-        };
-        self.query("SELECT node_id, labels FROM node_labels", vec![])?.into_iter().map(of_node).collect()
+        })
     }
 
     /// By node id: those with a named site or operator.

@@ -104,8 +104,7 @@ impl Registry {
     /// WireGuard keys of revoked nodes, the latest first, as many as a node has peers.
     pub fn expelled(&self) -> Result<Vec<String>, SqlError> {
         let sql = "SELECT public_key FROM expelled ORDER BY expelled_at DESC LIMIT ?";
-        let rows = self.query(sql, vec![(PEERS_MAX as i64).into()])?;
-        rows.into_iter().map(|row| Cells::new(row).text()).collect()
+        self.select(sql, vec![(PEERS_MAX as i64).into()], Cells::text)
     }
 
     /// The host stays after all.
@@ -124,13 +123,9 @@ impl Registry {
 
     /// By node id.
     pub fn leaving(&self) -> Result<BTreeMap<String, Leaving>, SqlError> {
-        let rows = self.query(
-            "SELECT node_id, leaving_at, leaving_revision, leaving_forced FROM wireguard_peers
-             WHERE leaving_at IS NOT NULL",
-            vec![],
-        )?;
-        let leaving = rows.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        let sql = "SELECT node_id, leaving_at, leaving_revision, leaving_forced FROM wireguard_peers
+                   WHERE leaving_at IS NOT NULL";
+        self.select(sql, vec![], |cells| {
             let node_id = cells.text()?;
             let since = cells.integer()?;
             let revision = u64::try_from(cells.integer()?).map_err(|_| {
@@ -142,8 +137,7 @@ impl Registry {
                 _ => Leave::Revoked,
             };
             Ok((node_id, Leaving { since, revision, how }))
-        });
-        leaving.collect()
+        })
     }
 
     /// Forgets a node or host that was leaving; false when it is gone already. A node that was enrolled at its place
@@ -206,15 +200,12 @@ impl Registry {
 
     /// What each node told last, and when.
     pub fn custody_seen(&self) -> Result<Custodies, SqlError> {
-        let rows = self.query("SELECT node_id, seen_at, custody FROM custody_seen", vec![])?;
-        let seen = rows.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        self.select("SELECT node_id, seen_at, custody FROM custody_seen", vec![], |cells| {
             let (node_id, seen_at) = (cells.text()?, cells.integer()?);
             let custody = serde_json::from_str(&cells.text()?)
                 .map_err(|error| SqlError::Failed(format!("the custody of {node_id}: {error}")))?;
             Ok((node_id, (seen_at, custody)))
-        });
-        seen.collect()
+        })
     }
 }
 

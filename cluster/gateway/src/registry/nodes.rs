@@ -239,22 +239,17 @@ impl Registry {
     }
 
     pub fn failures(&self) -> Result<Vec<Failure>, SqlError> {
-        let rows = self.query(
-            "SELECT node_id, wg_ip, public_ip, failed_at, reason FROM enrollment_failures ORDER BY id DESC",
-            vec![],
-        )?;
-        rows.into_iter()
-            .map(|row| {
-                let mut cells = Cells::new(row);
-                Ok(Failure {
-                    node_id: cells.text()?,
-                    wg_ip: cells.text()?,
-                    public_ip: cells.text()?,
-                    failed_at: cells.integer()?,
-                    reason: cells.text()?,
-                })
+        let sql =
+            "SELECT node_id, wg_ip, public_ip, failed_at, reason FROM enrollment_failures ORDER BY id DESC";
+        self.select(sql, vec![], |cells| {
+            Ok(Failure {
+                node_id: cells.text()?,
+                wg_ip: cells.text()?,
+                public_ip: cells.text()?,
+                failed_at: cells.integer()?,
+                reason: cells.text()?,
             })
-            .collect()
+        })
     }
 
     /// Forgets an enrolled node.

@@ -122,17 +122,14 @@ impl Registry {
 
     /// As they are stored: a row counts only when the owner's signature is in it.
     pub fn operator_wallets(&self) -> Result<Vec<OperatorWallet>, SqlError> {
-        let rows =
-            self.query("SELECT address, role, signature FROM operator_wallets ORDER BY address", vec![])?;
-        let wallet = |row| {
-            let mut cells = Cells::new(row);
+        let sql = "SELECT address, role, signature FROM operator_wallets ORDER BY address";
+        self.select(sql, vec![], |cells| {
             Ok(OperatorWallet {
                 address: cells.text()?,
                 role: role(&cells.text()?)?,
                 signature: cells.text()?,
             })
-        };
-        rows.into_iter().map(wallet).collect()
+        })
     }
 
     /// False when there are too many.

@@ -19,12 +19,10 @@ impl Registry {
     /// The records whose names start with `prefix`, by their full names.
     pub fn records<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, SqlError> {
         let sql = "SELECT name, value FROM settings WHERE substr(name, 1, length(?1)) = ?1";
-        let record = |row| {
-            let mut cells = Cells::new(row);
+        self.select(sql, vec![prefix.into()], |cells| {
             let name = cells.text()?;
             decode(&name, &cells.text()?).map(|value| (name, value))
-        };
-        self.query(sql, vec![prefix.into()])?.into_iter().map(record).collect()
+        })
     }
 
     pub fn set_record<T: Serialize>(&self, name: &str, value: &T) -> Result<(), SqlError> {

@@ -31,12 +31,9 @@ impl Registry {
 
     /// Also of nodes that have left.
     pub fn owners(&self) -> Result<Owners, SqlError> {
-        let rows = self.query("SELECT public_key, owner FROM owners", vec![])?.into_iter();
-        let owners = rows.map(|row| {
-            let mut cells = Cells::new(row);
+        self.select("SELECT public_key, owner FROM owners", vec![], |cells| {
             Ok((cells.text()?, cells.text()?))
-        });
-        owners.collect()
+        })
     }
 
     pub fn add_revocation(&self, owner: &str, node_id: &str, now: i64) -> Result<(), SqlError> {
@@ -65,14 +62,11 @@ impl Registry {
             let mut cells = Cells::new(row);
             told.entry(cells.text()?).or_default().insert(cells.text()?);
         }
-        let rows = self.query("SELECT owner, node_id FROM revocations ORDER BY revoked_at", vec![])?;
-        let revocations = rows.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        self.select("SELECT owner, node_id FROM revocations ORDER BY revoked_at", vec![], |cells| {
             let (owner, node_id) = (cells.text()?, cells.text()?);
             let told = told.remove(&owner).unwrap_or_default();
             Ok(Revocation { owner, node_id, told })
-        });
-        revocations.collect()
+        })
     }
 
     /// The operator token of the guardian of a host without enrollment; false when there is no such host.
@@ -85,13 +79,11 @@ impl Registry {
     /// By node id.
     pub fn guardian_tokens(&self) -> Result<BTreeMap<String, Redacted>, SqlError> {
         let sql = "SELECT node_id, guardian_token FROM wireguard_peers WHERE guardian_token IS NOT NULL";
-        let tokens = self.query(sql, vec![])?.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        self.select(sql, vec![], |cells| {
             let node_id = cells.text()?;
             let token = self.reveal(&token_of(&node_id), cells.text()?)?;
             Ok((node_id, token))
-        });
-        tokens.collect()
+        })
     }
 }
 

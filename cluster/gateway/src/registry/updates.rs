@@ -99,42 +99,32 @@ impl Registry {
         );
         let (revision, paused) = (cells.integer()?, cells.integer()? != 0);
         let sql = "SELECT node_id, release, version, taken_at, ended_at, outcome FROM update_leases";
-        let leases = self.query(sql, vec![])?.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        let leases = self.select(sql, vec![], |cells| {
             let (node_id, release, version) = (cells.text()?, cells.text()?, cells.text()?);
             let (taken_at, ended_at) = (cells.integer()?, cells.optional_integer()?);
             let known = |name: String| Outcome::ALL.into_iter().find(|outcome| outcome.name() == name);
             // Nothing follows from a word of a newer gateway.
             let outcome = cells.optional_text()?.map(|name| known(name).unwrap_or(Outcome::Stayed));
             Ok(Lease { node_id, release, version, taken_at, ended_at, outcome })
-        });
-        let leases = leases.collect::<Result<_, SqlError>>()?;
-        let heard = self.query("SELECT node_id, release, heard_at FROM update_heard", vec![])?;
-        let heard = heard.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
-            Ok((cells.text()?, (cells.text()?, cells.integer()?)))
-        });
-        let heard = heard.collect::<Result<_, SqlError>>()?;
-        let stops = self.query("SELECT release, version, stopped_at, why FROM update_stops", vec![])?;
-        let stops = stops.into_iter().map(|row| {
-            let mut cells = Cells::new(row);
+        })?;
+        let sql = "SELECT node_id, release, heard_at FROM update_heard";
+        let heard =
+            self.select(sql, vec![], |cells| Ok((cells.text()?, (cells.text()?, cells.integer()?))))?;
+        let sql = "SELECT release, version, stopped_at, why FROM update_stops";
+        let stops = self.select(sql, vec![], |cells| {
             let release = cells.text()?;
             let (version, stopped_at) = (cells.text()?, cells.integer()?);
             Ok((release, Stop { version, stopped_at, why: cells.optional_text()? }))
-        });
-        let (stops, begins) = (stops.collect::<Result<_, SqlError>>()?, self.begins()?);
-        Ok(Rollout { revision, paused, leases, heard, stops, begins })
+        })?;
+        Ok(Rollout { revision, paused, leases, heard, stops, begins: self.begins()? })
     }
 
     /// Mesh addresses of nodes that are down for an update, or not known to be well again.
     pub fn down_for_update(&self) -> Result<BTreeSet<Ipv4Addr>, SqlError> {
         let sql = "SELECT wg_ip FROM wireguard_peers
                    WHERE node_id IN (SELECT node_id FROM update_leases WHERE ended_at IS NULL)";
-        let rows = self.query(sql, vec![])?.into_iter().map(|row| Cells::new(row).text());
-        rows.map(|ip| {
-            ip?.parse().map_err(|_| SqlError::Failed("cannot read an update lease: invalid address".into()))
-        })
-        .collect()
+        let bad = || SqlError::Failed("cannot read an update lease: invalid address".into());
+        self.select(sql, vec![], |cells| cells.text()?.parse().map_err(|_| bad()))
     }
 
     /// `revision`: only when nothing was decided since. None: whatever others do. Nothing for a node that is on its way into
