@@ -10,7 +10,7 @@ use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use crate::MESH_NETWORK;
-use crate::link::{accept_existing, request};
+use crate::link::{ignoring, request};
 
 /// Where the kernel has the rule for the table `local`, which says which addresses are the machine's own.
 const LOCAL_FIRST: u32 = 0;
@@ -47,14 +47,11 @@ fn rules(interface: &str) -> [RuleMessage; 4] {
 }
 
 fn add(rule: RuleMessage) -> io::Result<()> {
-    accept_existing(request(RouteNetlinkMessage::NewRule(rule), NLM_F_CREATE | NLM_F_EXCL))
+    ignoring(libc::EEXIST, request(RouteNetlinkMessage::NewRule(rule), NLM_F_CREATE | NLM_F_EXCL))
 }
 
 fn remove(rule: RuleMessage) -> io::Result<()> {
-    match request(RouteNetlinkMessage::DelRule(rule), 0) {
-        Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(()),
-        other => other.map(drop),
-    }
+    ignoring(libc::ENOENT, request(RouteNetlinkMessage::DelRule(rule), 0))
 }
 
 fn local(priority: u32) -> RuleMessage {

@@ -78,20 +78,14 @@ pub fn set_up(index: u32, mtu_bytes: u32) -> io::Result<()> {
 pub fn set_mtu(name: &str, mtu_bytes: u32) -> io::Result<()> {
     let mut message = LinkMessage::default();
     message.attributes.extend([LinkAttribute::IfName(name.into()), LinkAttribute::Mtu(mtu_bytes)]);
-    match request(RouteNetlinkMessage::SetLink(message), 0) {
-        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
-        other => other.map(drop),
-    }
+    ignoring(libc::ENODEV, request(RouteNetlinkMessage::SetLink(message), 0))
 }
 
 /// Removes the link; one that is not there any more is success.
 pub fn delete(index: u32) -> io::Result<()> {
     let mut message = LinkMessage::default();
     message.header.index = index;
-    match request(RouteNetlinkMessage::DelLink(message), 0) {
-        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
-        other => other.map(drop),
-    }
+    ignoring(libc::ENODEV, request(RouteNetlinkMessage::DelLink(message), 0))
 }
 
 /// The IPv4 addresses of the link, in the kernel's order: the first is the source of unbound connections.
@@ -116,18 +110,16 @@ pub fn addresses(index: u32) -> io::Result<Vec<Ipv4Net>> {
 
 /// Adds the address, without a broadcast address; one that is there already is success.
 pub fn add_address(index: u32, address: Ipv4Net) -> io::Result<()> {
-    accept_existing(request(
-        RouteNetlinkMessage::NewAddress(address_message(index, address)),
-        NLM_F_CREATE | NLM_F_EXCL,
-    ))
+    let message = RouteNetlinkMessage::NewAddress(address_message(index, address));
+    ignoring(libc::EEXIST, request(message, NLM_F_CREATE | NLM_F_EXCL))
 }
 
 /// Removes the address; the kernel may remove secondaries of the same network with it.
 pub fn remove_address(index: u32, address: Ipv4Net) -> io::Result<()> {
-    match request(RouteNetlinkMessage::DelAddress(address_message(index, address)), 0) {
-        Err(error) if error.raw_os_error() == Some(libc::EADDRNOTAVAIL) => Ok(()),
-        other => other.map(drop),
-    }
+    ignoring(
+        libc::EADDRNOTAVAIL,
+        request(RouteNetlinkMessage::DelAddress(address_message(index, address)), 0),
+    )
 }
 
 fn address_message(index: u32, address: Ipv4Net) -> AddressMessage {
@@ -143,15 +135,12 @@ fn address_message(index: u32, address: Ipv4Net) -> AddressMessage {
 /// Adds a route to `network` through the link; one that is there already is success.
 pub fn add_route(index: u32, network: Ipv4Net) -> io::Result<()> {
     let message = RouteNetlinkMessage::NewRoute(route_message(index, network));
-    accept_existing(request(message, NLM_F_CREATE | NLM_F_EXCL))
+    ignoring(libc::EEXIST, request(message, NLM_F_CREATE | NLM_F_EXCL))
 }
 
 /// Removes the route to `network` through the link; one that is not there is success.
 pub fn remove_route(index: u32, network: Ipv4Net) -> io::Result<()> {
-    match request(RouteNetlinkMessage::DelRoute(route_message(index, network)), 0) {
-        Err(error) if error.raw_os_error() == Some(libc::ESRCH) => Ok(()),
-        other => other.map(drop),
-    }
+    ignoring(libc::ESRCH, request(RouteNetlinkMessage::DelRoute(route_message(index, network)), 0))
 }
 
 /// Networks routed through the link by [`add_route`]; connected routes of addresses are not among them.
@@ -194,9 +183,10 @@ fn route_message(index: u32, network: Ipv4Net) -> RouteMessage {
     message
 }
 
-pub(crate) fn accept_existing(result: io::Result<Vec<RouteNetlinkMessage>>) -> io::Result<()> {
+/// Counts `errno` as success.
+pub(crate) fn ignoring(errno: i32, result: io::Result<Vec<RouteNetlinkMessage>>) -> io::Result<()> {
     match result {
-        Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(()),
+        Err(error) if error.raw_os_error() == Some(errno) => Ok(()),
         other => other.map(drop),
     }
 }
