@@ -4,7 +4,7 @@
 mod send;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -13,6 +13,7 @@ use orama_actors::logs::Logs;
 use orama_config::logs::Logs as Config;
 use orama_config::settings::Settings;
 use orama_protocol::logs::plain;
+use orama_runtime::lock;
 
 use crate::agent_log::AgentLog;
 
@@ -79,10 +80,6 @@ impl Queue {
         (self.bytes, self.dropped) = (0, 0);
         std::mem::take(&mut self.lines)
     }
-}
-
-fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Before any service is started.

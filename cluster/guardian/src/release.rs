@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use orama_protocol::guardian::{
     HELD_DOWN, Hold, HoldDecided, HoldList, OldHeader, OwnerEntry, Presence, REBOOT_SECONDS_MAX,
 };
+use orama_runtime::lock;
 
 use crate::auth::SessionOrder;
 use crate::clock::Clock;
@@ -389,10 +390,6 @@ impl Watch {
     fn machine(&self) -> MutexGuard<'_, Machine> {
         lock(&self.machine)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn steady(clock: &Clock) -> Duration {

@@ -22,8 +22,8 @@ pub use status::{State, TASKS_PATH, TaskStatus, metrics};
 pub use task::{Ending, GaveUp, Intensity, Policy, RESTART_PAUSE, Task};
 pub use tasks::Tasks;
 
-/// Every critical section here only replaces values, so the data is whole after a panic.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+/// Ignores poisoning. For critical sections that only replace values, so that the data is whole after a panic.
+pub fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 

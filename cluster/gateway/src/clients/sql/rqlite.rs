@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orama_mesh::connector::{MeshConnector, NotConnected};
 use orama_protocol::Redacted;
+use orama_runtime::lock;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use ureq::Agent;
@@ -212,10 +213,6 @@ impl Nodes {
         self.configured.sort_by_key(|other| *other == address);
         self.spare.sort_by_key(|other| *other == address);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Asks one node after another until one gives a result. `ask` gets the address, whether the node shall name the leader instead

@@ -3,7 +3,7 @@
 
 use std::io::{Error, ErrorKind, Read, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use orama_backup::context;
@@ -12,6 +12,7 @@ use orama_backup::pins::Pin;
 use orama_protocol::backup::{
     BackupList, BackupStatus, CHALLENGE_TERM_CHARS, CreateRequest, REGISTRY_PART, Restore,
 };
+use orama_runtime::lock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::Receiver;
 
@@ -77,10 +78,6 @@ pub struct BackupJobs {
     challenge: Mutex<Option<String>>,
     /// The start of every challenge of this leader.
     term: OnceLock<String>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn conflict(why: impl Into<String>) -> Error {
