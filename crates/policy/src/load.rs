@@ -176,7 +176,7 @@ fn tell_apart(loaded: &mut Loaded) {
 }
 
 /// The `*.toml` files of a directory, sorted by name; sub-directories and other files are not looked at.
-pub(crate) fn toml_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn toml_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

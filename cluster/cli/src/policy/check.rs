@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use orama_policy::{
-    Finding, MAX_FILE_BYTES, Sets, Severity, Source, lint_directory, lint_with_upgrade_advice,
+    Finding, MAX_FILE_BYTES, Sets, Severity, Source, lint_directory, lint_with_upgrade_advice, toml_files,
 };
 use serde_json::json;
 
@@ -105,18 +105,6 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if files.is_empty() {
         return Err(unreadable(path, &"it contains no *.toml files"));
     }
-    Ok(files)
-}
-
-fn toml_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            files.push(path);
-        }
-    }
-    files.sort();
     Ok(files)
 }
 
