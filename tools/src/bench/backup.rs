@@ -1,8 +1,6 @@
 //! `cargo xtask bench backup`: a backup of rqlite into an S3 server on loopback, against `curl | age | rclone rcat` in
 //! the same run, and the peak memory of the whole gateway. The measurement is a test beside the real programs.
 
-use std::process::Stdio;
-
 use super::cluster::{ClusterError, Measured};
 use super::samples::{aim, busy, line, median};
 use crate::setup::{self, For};
@@ -67,9 +65,5 @@ fn measure(workspace: &Workspace, megabytes: u32) -> Result<Measured, ClusterErr
         "--nocapture",
         TEST,
     ]);
-    let output = test.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
-    match output.status.success() {
-        true => Ok(Measured(String::from_utf8_lossy(&output.stdout).into_owned())),
-        false => Err(ClusterError::Failed { test: TEST, status: output.status }),
-    }
+    Measured::of(&mut test, TEST)
 }

@@ -2,7 +2,7 @@
 //! that nothing is lost by it; how much longer an enrollment takes than with a database in one place; and what a node's services need while
 //! nobody uses them, alone and as one of six. The measurements are tests beside what they measure.
 
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
 use crate::setup::{self, For, SetupError};
 use crate::workspace::Workspace;
@@ -85,18 +85,23 @@ impl Measurement {
         command.envs(settings.iter().copied());
         command.args(["--quiet", "--test", self.program, "--"]);
         command.args(["--exact", "--nocapture", "--include-ignored", self.test]);
-        let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
-        if !output.status.success() {
-            return Err(ClusterError::Failed { test: self.test, status: output.status });
-        }
-        Ok(Measured(String::from_utf8_lossy(&output.stdout).into_owned()))
+        Measured::of(&mut command, self.test)
     }
 }
 
 /// Among what the test runner says.
-pub(super) struct Measured(pub String);
+pub(super) struct Measured(String);
 
 impl Measured {
+    /// Runs `command`, the test runner for `test`.
+    pub fn of(command: &mut Command, test: &'static str) -> Result<Self, ClusterError> {
+        let output = command.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
+        if !output.status.success() {
+            return Err(ClusterError::Failed { test, status: output.status });
+        }
+        Ok(Self(String::from_utf8_lossy(&output.stdout).into_owned()))
+    }
+
     pub fn number(&self, name: &'static str) -> Result<f64, ClusterError> {
         let mut words = self.0.split_whitespace().skip_while(|word| *word != name);
         words.nth(1).and_then(|word| word.parse().ok()).ok_or(ClusterError::Answer(name))

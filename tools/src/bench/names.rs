@@ -1,8 +1,6 @@
 //! `cargo xtask bench names`: a connection for a public name through the gateway, against HAProxy in TCP mode in the same
 //! run. The measurement is a test of the gateway, on loopback.
 
-use std::process::Stdio;
-
 use super::cluster::{ClusterError, Measured};
 use super::samples::{aim, busy, line, median};
 use crate::setup::{self, For};
@@ -36,9 +34,5 @@ fn measure(workspace: &Workspace) -> Result<Measured, ClusterError> {
     test.current_dir(&workspace.root).env("ORAMA_TEST_PACKAGES", setup::unpacked_folder(workspace));
     test.args(["test", "--quiet", "--release", "--test", "gateway", "--"]);
     test.args(["--exact", "--nocapture", "--ignored", TEST]);
-    let output = test.stderr(Stdio::inherit()).output().map_err(ClusterError::Start)?;
-    match output.status.success() {
-        true => Ok(Measured(String::from_utf8_lossy(&output.stdout).into_owned())),
-        false => Err(ClusterError::Failed { test: TEST, status: output.status }),
-    }
+    Measured::of(&mut test, TEST)
 }
