@@ -23,7 +23,7 @@ use self::folder::MARK;
 use crate::cluster::LAST_LINE;
 use crate::place::{DEFAULT_FOLDER, Place};
 use crate::segment::{BRIDGE, Port, Subnet};
-use crate::{Failure, background, machine, say};
+use crate::{Failure, background, escape, machine, say};
 
 const BANNER: &str = "DEVELOPMENT CLUSTER: the data volumes are NOT ENCRYPTED, and the image's programs run on \
                       this machine's kernel. Keep nothing of value in it.";
@@ -83,7 +83,7 @@ pub fn run(image: &Path, count: u8, place: &Place, cli: PathBuf) -> Result<(), F
     for number in 1..=count {
         say(&machines.switch((number, true, false))?);
     }
-    let quoted = folder.display().to_string().replace('\'', r"'\''");
+    let quoted = escape(folder.display());
     say("\nenroll      with `orama node enroll`, without sudo, and the first with --genesis");
     say(&format!(
         "this host   {}, as the machines see it; they reach nothing else",

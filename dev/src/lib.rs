@@ -98,6 +98,11 @@ impl Command {
     }
 }
 
+/// For use between single quotes in a shell.
+fn escape(text: impl ToString) -> String {
+    text.to_string().replace('\'', r"'\''")
+}
+
 /// Prints a line. A detached cluster outlives the reader of its output, so a failed write is ignored.
 fn say(line: &str) {
     use std::io::Write as _;
