@@ -206,6 +206,12 @@ pub fn list(folder: &Path) -> Vec<PathBuf> {
     list_where(folder, |extension| extension == "toml")
 }
 
+/// The files in these subfolders of an environment's folder, in that order. Skips an unreadable one with a warning.
+pub fn read_all(folder: &Path, kinds: [&str; 2], warn: impl Fn(&str)) -> Vec<(PathBuf, NodeFile)> {
+    let read = |path: PathBuf| read_path(&path).map_err(|why| warn(why.what())).ok().map(|file| (path, file));
+    kinds.iter().flat_map(|kind| list(&folder.join(kind))).filter_map(read).collect()
+}
+
 /// The `nodes` folder of an environment.
 pub struct NodeFiles {
     folder: PathBuf,

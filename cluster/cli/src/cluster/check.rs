@@ -101,12 +101,9 @@ fn is_of(file: &NodeFile, node: &KeyCheck) -> bool {
 
 /// The environment's recovery files, then its node files.
 fn files(connection: &Connection, output: &Output) -> Result<Vec<NodeFile>, Failure> {
-    let mut files = Vec::new();
     let folder = connection.target()?.environment.map_or_else(config_folder, |found| Ok(found.folder))?;
-    for path in ["recovery", "nodes"].iter().flat_map(|kind| node_file::list(&folder.join(kind))) {
-        files.extend(node_file::read_path(&path).map_err(|failure| output.warning(failure.what())).ok());
-    }
-    Ok(files)
+    let files = node_file::read_all(&folder, ["recovery", "nodes"], |why| output.warning(why));
+    Ok(files.into_iter().map(|(_, file)| file).collect())
 }
 
 /// The file must open with the wallet, have a key of the volume, and reach the node as an unlock would.

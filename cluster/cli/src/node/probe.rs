@@ -98,9 +98,7 @@ pub fn without_file(probes: &[Probe]) -> BTreeSet<String> {
 /// One file for each tunnel, and rather a recovery file. One without a token is from an enrollment that never completed.
 fn files(environment: &Environment) -> Vec<(PathBuf, NodeFile)> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
-    for path in ["recovery", "nodes"].iter().flat_map(|kind| node_file::list(&environment.folder.join(kind)))
-    {
-        let Ok(file) = node_file::read_path(&path).map_err(|failure| warn(failure.what())) else { continue };
+    for (path, file) in node_file::read_all(&environment.folder, ["recovery", "nodes"], warn) {
         let tunnel = (file.wireguard_public_key, file.operator_key().ok().map(|key| key.public()));
         if file.agent_token.is_some() && seen.insert(tunnel) {
             files.push((path, file));

@@ -45,13 +45,9 @@ impl Entry {
             && let Ok(target) = connection.target()
             && let Some(environment) = &target.environment
         {
-            paths = ["nodes", "recovery"]
-                .iter()
-                .flat_map(|name| node_file::list(&environment.folder.join(name)))
-                .collect();
-            paths.retain(|path| {
-                node_file::read_path(path).inspect_err(|why| output.warning(why.what())).is_ok()
-            });
+            let files =
+                node_file::read_all(&environment.folder, ["nodes", "recovery"], |why| output.warning(why));
+            paths.extend(files.into_iter().map(|(path, _)| path));
         }
         if let Some(entry) = Self::of_files(&paths, lost, output)? {
             return Ok(entry);

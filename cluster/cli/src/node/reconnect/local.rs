@@ -28,14 +28,12 @@ struct Entry {
 impl Local {
     pub fn read(args: &ReconnectArgs, connection: &Connection) -> Result<Self, Failure> {
         let environment = if args.at.is_empty() { connection.target()?.environment } else { None };
-        let folders =
-            environment.iter().flat_map(|found| ["nodes", "recovery"].map(|kind| found.folder.join(kind)));
         let read = |path: PathBuf| Ok(Entry::moved(node_file::read_path(&path)?, path, &args.moves));
         let mut files = args.at.iter().cloned().map(read).collect::<Result<Vec<_>, Failure>>()?;
-        let found = folders.flat_map(|folder| node_file::list(&folder)).map(read);
-        files.extend(
-            found.filter_map(|entry| entry.map_err(|failure| crate::output::warn(failure.what())).ok()),
-        );
+        if let Some(environment) = &environment {
+            let found = node_file::read_all(&environment.folder, ["nodes", "recovery"], crate::output::warn);
+            files.extend(found.into_iter().map(|(path, file)| Entry::moved(file, path, &args.moves)));
+        }
         // A file without a token is left from an enrollment that never completed.
         if files.iter().all(|entry| entry.file.agent_token.is_none()) {
             return Err(Failure::new(
