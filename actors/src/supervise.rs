@@ -3,12 +3,13 @@
 //! each actor ([`Link`]); does not decide what a restarted actor does first.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler, Message};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
+pub(crate) use orama_runtime::lock;
 use orama_runtime::{Ending, Policy, Task, Tasks};
 pub use orama_runtime::{GaveUp, Intensity, RESTART_PAUSE, install_panic_hook};
 
@@ -241,11 +242,6 @@ fn run<A: Actor<Context = Context<A>>>(link: &Link<A>, actor: A) -> LocalBoxFutu
     link.set(Some(context.address()));
     let unlink = Unlink(link.clone());
     context.into_future(actor).map(move |()| drop(unlink)).boxed_local()
-}
-
-/// A lock whose holder panicked still guards whole data here: every critical section only replaces values.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
