@@ -27,8 +27,12 @@ pub fn digest(token: &Redacted) -> String {
 
 /// Whether the text has the form of a token: 64 lowercase hex characters.
 pub fn well_formed(token: &Redacted) -> bool {
-    let text = token.expose();
-    text.len() == 2 * TOKEN_BYTES && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    is_hex(token.expose(), 2 * TOKEN_BYTES)
+}
+
+/// Whether the text is exactly this many lowercase hex digits.
+pub(crate) fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// Compares two digests in constant time.

@@ -15,8 +15,10 @@ use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody, GUARDIAN_PORT, Redacted};
 use serde::de::DeserializeOwned;
 use sha2::Sha256;
 
+use super::status::printable;
 use super::transport;
 use crate::node::Node;
+use crate::token::is_hex;
 
 /// Begins the reason if a guardian did not answer at all.
 pub const SILENT: &str = "unreachable";
@@ -113,7 +115,7 @@ pub fn tame(mut list: HoldList) -> HoldList {
     list.old_headers.truncate(ENTRIES_MAX);
     list.owners.truncate(ENTRIES_MAX);
     list.holds.retain(|hold| {
-        is_digest(&hold.owner)
+        is_hex(&hold.owner, 64)
             && is_address(&hold.wg_ip)
             && [&hold.address, &hold.usual_wg_ip, &hold.usual_address]
                 .into_iter()
@@ -122,21 +124,17 @@ pub fn tame(mut list: HoldList) -> HoldList {
             && [&hold.since, &hold.until].into_iter().all(|text| is_time(text))
     });
     list.old_headers.retain(|old| {
-        is_digest(&old.owner)
+        is_hex(&old.owner, 64)
             && is_address(&old.wg_ip)
             && old.address.iter().all(|text| is_address(text))
             && is_time(&old.at)
     });
     list.owners.retain(|owner| {
-        is_digest(&owner.owner)
+        is_hex(&owner.owner, 64)
             && owner.wg_ip.iter().all(|text| is_address(text))
             && owner.seen.iter().all(|text| is_time(text))
     });
     list
-}
-
-fn is_digest(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 pub fn is_address(text: &str) -> bool {
@@ -145,10 +143,6 @@ pub fn is_address(text: &str) -> bool {
 
 fn is_time(text: &str) -> bool {
     text.parse::<jiff::Timestamp>().is_ok()
-}
-
-fn printable(text: &str, limit: usize) -> String {
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(limit).collect()
 }
 
 #[cfg(test)]

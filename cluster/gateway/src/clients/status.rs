@@ -161,7 +161,12 @@ fn shorten(update: &mut UpdateStatus) {
 }
 
 fn tame(text: &mut String, limit: usize) {
-    *text = text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(limit).collect();
+    *text = printable(text, limit);
+}
+
+/// At most `limit` characters, with spaces for control characters.
+pub(crate) fn printable(text: &str, limit: usize) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(limit).collect()
 }
 
 /// A custody is decided by and stored: what it says must be possible, and is bounded.

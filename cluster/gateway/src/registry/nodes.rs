@@ -306,5 +306,5 @@ fn token_of(node_id: &str, wg_ip: Ipv4Addr, public_key: &str) -> String {
 
 /// Text from a node as it may be shown to an operator: no control characters, bounded.
 fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(DETAIL_LIMIT_CHARS).collect()
+    crate::clients::status::printable(text, DETAIL_LIMIT_CHARS)
 }

@@ -17,6 +17,7 @@ use crate::clock::now;
 use crate::node::{Node, Role, mesh_peer, well_formed_public_key};
 use crate::overlay::Network;
 use crate::registry::Blocking as _;
+use crate::token::is_hex;
 
 /// The node's own, and those of hosts that belong to the gateway.
 const ADMISSIONS_MAX: usize = 16;
@@ -196,10 +197,6 @@ fn parse(request: AdoptRequest, network: Network) -> Result<Candidate, AdoptErro
     };
     let AdoptRequest { cluster_secret, cluster, admissions, force, .. } = request;
     Ok(Candidate { node, owner_public_key: owner, operator, cluster_secret, cluster, admissions, force })
-}
-
-fn is_hex(text: &str, digits: usize) -> bool {
-    text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 #[cfg(test)]
