@@ -162,3 +162,9 @@ fn yaml_cannot_exhaust_memory_or_the_stack() {
     }
     assert!(network_config(&"[".repeat(60_000)).is_err() && network_data(&"[".repeat(60_000)).is_err());
 }
+
+#[test]
+fn no_break_spaces_do_not_hide_the_address() {
+    let text = "version: 2\nethernets:\n  eth0:\n    addresses: [203.0.113.7/24]\n".replace("  ", "\u{a0} ");
+    assert_eq!(described(network_config, &text), "203.0.113.7/24 via - on - mtu - dns []");
+}

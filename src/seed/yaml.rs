@@ -20,7 +20,9 @@ struct Reader<'a> {
 
 /// The first document; null if there is none.
 pub fn parse(text: &str) -> Result<Value, String> {
-    let mut reader = Reader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), bytes: 0 };
+    // Text that was pasted from a web page is indented with no-break spaces, which YAML takes for part of a key.
+    let text = text.replace('\u{a0}', " ");
+    let mut reader = Reader { parser: Parser::new_from_str(&text), anchors: BTreeMap::new(), bytes: 0 };
     Ok(reader.value(0)?.unwrap_or_default())
 }
 

@@ -247,7 +247,7 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
     match Document::parse_part(&file, &Document::default(), &scope) {
         Ok(_) | Err(SettingsError::NoSecret(_)) => {}
         Err(SettingsError::Invalid(_)) if args.part.node.is_some() => {}
-        Err(error @ SettingsError::Syntax { line, .. }) if has_odd_space(&file, line) => {
+        Err(error @ SettingsError::Syntax { line, .. }) if orama_config::has_odd_space(&file, line) => {
             return Err(
                 invalid(path, &error).next("that line has a no-break space; replace it with a plain one")
             );
@@ -352,12 +352,6 @@ fn lines(changes: &[Change]) -> Vec<String> {
         text::printable(&Change { key: key.clone(), from: shown(from), to: shown(to) }.to_string(), 1000)
     };
     changes.iter().map(line).collect()
-}
-
-/// Text that was copied from a web page often has one, and no editor shows it. `line` counts from 1.
-fn has_odd_space(file: &str, line: usize) -> bool {
-    let text = file.lines().nth(line.saturating_sub(1)).unwrap_or_default();
-    text.contains(|c: char| c.is_whitespace() && !c.is_ascii())
 }
 
 /// Whether a node has settings that the gateway's cannot replace. A new revision does.

@@ -280,6 +280,12 @@ impl Config {
     }
 }
 
+/// Whether this line, counted from 1, has a no-break space. Text from a web page often does, and no editor shows it.
+pub fn has_odd_space(file: &str, line: usize) -> bool {
+    let text = file.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+    text.contains(|c: char| c.is_whitespace() && !c.is_ascii())
+}
+
 /// Reads and checks the file at `path`.
 pub fn load(path: &Path) -> Result<Config, ConfigError> {
     let read_error = |source| ConfigError::Read { path: path.into(), source };

@@ -38,7 +38,8 @@ impl Seed {
         let seed: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().map_or(0, |span| span.start);
             let line = 1 + text.bytes().take(before).filter(|byte| *byte == b'\n').count();
-            format!("line {line}: {}", error.message())
+            let odd = if crate::has_odd_space(text, line) { " has a no-break space" } else { "" };
+            format!("line {line}{odd}: {}", error.message())
         })?;
         seed.check().map(|()| seed)
     }
@@ -91,6 +92,7 @@ mod tests {
         for (text, words) in [
             (format!("\n[owner]\nwallet = '{}'", WALLET.replace("E7E3", "e7E3")), "line 3: the address was"),
             (format!("[owner]\nwallet = '0x{:040}'", 0), "zero address"),
+            ("[network]\nmtu =\u{a0}1400".into(), "line 2 has a no-break space"),
             ("[tpm]\nseal = false".into(), "unknown field `tpm`"),
             (gateway("ca = '/etc/orama/gateway-ca.pem'"), "by `fingerprint`"),
             (gateway("fingerprint = 'AB:CD'"), "by `fingerprint`"),
