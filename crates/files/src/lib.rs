@@ -7,4 +7,4 @@ mod read;
 mod write;
 
 pub use read::{read_secret, read_secret_from, read_text};
-pub use write::{TEMPORARY_PREFIX, create, replace, replace_via};
+pub use write::{TEMPORARY_PREFIX, create, create_directory, replace, replace_via};

@@ -1,9 +1,9 @@
 //! Atomic writes: temporary file, fsync, rename, fsync of the directory.
 //! After a crash the path holds the old content or the new, never a part. Concurrent writers do not disturb each other.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -36,8 +36,18 @@ pub fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
         Ok(()) => fs::remove_file(temporary),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(error),
         // FAT, as on a USB drive, has no hard links. Reserve the name instead; a crash can then leave an empty file.
-        Err(_) => open_new(path, mode).and_then(|_| fs::rename(temporary, path)),
+        Err(_) => open_new(path, mode)
+            .and_then(|_| fs::rename(temporary, path).inspect_err(|_| drop(fs::remove_file(path)))),
     })
+}
+
+/// Creates a directory and its missing parents. Each is synced into its own parent, or a power cut could take it away
+/// with the synced files in it.
+pub fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| !path.exists()) else { return Ok(()) };
+    create_directory(parent, mode)?;
+    DirBuilder::new().recursive(true).mode(mode).create(path)?;
+    File::open(directory_of(path))?.sync_all()
 }
 
 fn write(

@@ -2,7 +2,6 @@
 //! The gateway sees neither key nor token: the response is sealed between the node's WireGuard key and one made here.
 
 use std::net::Ipv4Addr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -103,7 +102,7 @@ pub fn own_path(
     code: &str,
 ) -> Result<PathBuf, Failure> {
     let folder = folder(environment)?;
-    let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+    let made = orama_files::create_directory(&folder, 0o700);
     made.map_err(|error| Failure::new(Exit::Usage, format!("cannot create {}: {error}", folder.display())))?;
     let code: String = code.chars().filter(char::is_ascii_alphanumeric).take(16).collect();
     Ok(folder.join(format!("{node_ip}-{code}.toml")))

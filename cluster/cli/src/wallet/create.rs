@@ -1,9 +1,7 @@
 //! `orama wallet new`: a fresh key in a keystore file, which other wallets can import.
 
-use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use orama_wallet::keystore::Cost;
@@ -40,6 +38,11 @@ pub fn run(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), 
             return Failure::new(Exit::Usage, format!("{what}: {error}"))
                 .next("name a file in a writable folder, on a disk that is not full");
         }
+        // What a power cut can leave on a FAT drive.
+        if path.symlink_metadata().is_ok_and(|found| found.is_file() && found.len() == 0) {
+            return Failure::new(Exit::Usage, format!("{what}: an empty file has that name"))
+                .next(format!("remove it with `rm {}`, and try again", suggest::quote(&operand)));
+        }
         let show = suggest::local_command(&["wallet", "--keystore", &operand]);
         Failure::new(Exit::Usage, format!("{what}: the file exists, and is never overwritten"))
             .next(format!("`{show}` prints its address; for a second wallet, run `orama wallet new FILE`"))
@@ -52,9 +55,7 @@ pub fn run(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), 
     let key = SecretKey::generate().map_err(|error| Failure::because(Exit::Failed, &error))?;
     let text = Keystore::write(&key, password.as_bytes(), Cost::Standard)
         .map_err(|error| Failure::because(Exit::Failed, &error))?;
-    std::path::absolute(&path)
-        .and_then(|path| path.parent().map_or(Ok(()), create_folder))
-        .map_err(failed)?;
+    path.parent().map_or(Ok(()), |folder| orama_files::create_directory(folder, 0o700)).map_err(failed)?;
     orama_files::create(&path, (text + "\n").as_bytes(), 0o600).map_err(failed)?;
 
     let (public, file) = (key.public_key(), path.display().to_string());
@@ -97,12 +98,4 @@ fn new_password(args: &NewArgs, output: &Output) -> Result<Zeroizing<String>, Fa
         output.warning("the password is short: whoever gets the keystore can guess it");
     }
     Ok(password)
-}
-
-/// Each new folder is synced into its parent, so that a power cut cannot take the wallet with it.
-fn create_folder(folder: &Path) -> io::Result<()> {
-    let Some(parent) = folder.parent().filter(|_| !folder.exists()) else { return Ok(()) };
-    create_folder(parent)?;
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    File::open(parent)?.sync_all()
 }

@@ -1,9 +1,7 @@
 //! The passphrase-protected sealing keys of this machine, in `sealing-keys/` of the configuration folder. They belong
 //! to a wallet, not to an environment. None is ever replaced: a node's header may be sealed to it.
 
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -90,7 +88,7 @@ pub fn keep(key: &PassphraseKey) -> Result<PathBuf, Failure> {
     if read(&path).is_ok() {
         return Ok(path);
     }
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+    let made = orama_files::create_directory(&folder, 0o700);
     // The name is that of the key, so only a damaged copy of the same key can be in the way.
     made.and_then(|()| orama_files::replace(&path, (key.to_text() + "\n").as_bytes(), 0o600))
         .map_err(|error| Failure::new(Exit::Usage, format!("cannot write {}: {error}", path.display())))?;

@@ -79,6 +79,32 @@ fn a_new_wallet_is_private_found_without_a_flag_and_never_overwritten() {
 }
 
 #[test]
+fn a_new_wallet_that_is_not_written_shows_no_address_and_blocks_no_retry() {
+    let orama = Orama::new();
+    orama.file("password", "a long enough password");
+    let (new, folder) =
+        (["wallet", "new", "a/b/wallet.json", "--password-file", "password"], orama.folder.path());
+    // No file may grow. The write fails as on a full disk, or the signal ends the process in it as a power cut does.
+    for (signal, code, left) in [("trap '' XFSZ", Some(2), 0), ("ulimit -c 0", None, 1)] {
+        let script = format!("{signal}; ulimit -f 0; exec \"$0\" \"$@\"");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &script, env!("CARGO_BIN_EXE_orama")]).args(new);
+        let ran = command.env_clear().env("HOME", folder).current_dir(folder).output().unwrap();
+        assert!(ran.status.code() == code && ran.stdout.is_empty(), "{ran:?}");
+        assert_eq!(folder.join("a/b").read_dir().unwrap().count(), left, "temporary files");
+    }
+    let ran = orama.run(&new, "");
+    assert!(
+        ran.out.contains(&shown(&orama, &["--keystore", new[2], "--password-file", "password"])),
+        "{ran:?}"
+    );
+    assert_eq!(folder.join("a").metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
+    orama.file("empty.json", "");
+    assert_fails(&orama.run(&["wallet", "new", "empty.json"], ""), 2, "`rm empty.json`");
+}
+
+#[test]
 fn the_desktop_wallet_is_used_when_there_is_no_other_or_on_request() {
     let orama = Orama::new().variable("ALL_PROXY", "http://127.0.0.1:1");
     let home = orama.folder.path().to_owned();
