@@ -78,6 +78,7 @@ pub async fn run_on(
     let seeds = seed::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
     let mut seeded = Seeded::default();
     (seeded.network, seeded.has_dhcp_beside) = (seeds.configure(config), seeds.has_dhcp_beside);
+    seeded.is_incomplete = seeds.is_incomplete;
     for network in seeded.network.iter_mut().chain([&mut config.network]) {
         orama_uplink::pin_card(network, Path::new("/sys"));
     }
@@ -114,7 +115,7 @@ pub async fn run_on(
     let statements = start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
-    let sources = Sources::new(platform, &settings, &roster, logs.clone());
+    let sources = Sources::new(platform, &settings, &roster, logs.clone(), system.image.date);
     let launcher = platform.launcher(&policies, facts)?;
     let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
     let (valid, rejected) = (roster.plans.len(), roster.refused.len());

@@ -20,6 +20,10 @@ pub struct Seeds {
     pub provided: Option<UplinkConfig>,
     /// Its address is private, the provider names DHCP for another card, and no seed names a network of its own.
     pub has_dhcp_beside: bool,
+    /// The provider describes a network without a static address.
+    pub is_dhcp: bool,
+    /// A disk or file could not be read, so a seed may be missing here.
+    pub is_incomplete: bool,
 }
 
 impl Seeds {
@@ -37,6 +41,8 @@ impl Seeds {
             {
                 UplinkConfig { dns, mtu: mtu.or(provided.mtu), ..provided }
             }
+            // It leaves an image's own network alone, but a drive that turns to DHCP has changed.
+            (None, None) => return self.is_dhcp.then(UplinkConfig::default),
             (own, provided) => own.or(provided)?,
         };
         config.network = network.clone();

@@ -1,6 +1,8 @@
 //! Finds and reads the seeds: the file on the boot partition, and a NoCloud or OpenStack config drive on any block device.
 
+use std::cell::Cell;
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -11,6 +13,7 @@ use orama_actors::ports::Console;
 use orama_actors::seed::Seeds;
 use orama_config::network::{Mode, UplinkConfig};
 use orama_config::seed::{FILE, LIMIT_BYTES, Seed};
+use orama_slots::Device;
 use orama_slots::drive::Drive;
 
 use super::cloud::{self, Provided};
@@ -54,6 +57,37 @@ struct Found {
     network: Option<(NetworkFile, Content)>,
 }
 
+/// Remembers a failed read, which [`Drive::labelled`] takes for another file system.
+struct Watched {
+    file: File,
+    has_failed: Cell<bool>,
+}
+
+impl Device for Watched {
+    fn bytes(&self) -> io::Result<u64> {
+        Device::bytes(&self.file)
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let read = self.file.read_at(buffer, offset);
+        self.has_failed.set(self.has_failed.get() || read.as_ref().is_err_and(is_failure));
+        read
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A device that is absent, empty or too short has not failed.
+fn is_failure(error: &io::Error) -> bool {
+    error.raw_os_error().is_some_and(|code| ![libc::ENOENT, libc::ENXIO, libc::ENOMEDIUM].contains(&code))
+}
+
 /// Every disk, partition and CD drive of this machine.
 pub fn block_devices() -> Vec<PathBuf> {
     let names = fs::read_dir("/sys/class/block").into_iter().flatten().flatten().map(|it| it.file_name());
@@ -70,25 +104,34 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
     let mut seeds = Seeds::default();
     if let Some(esp) = esp {
         let name = format!("{FILE} on the boot partition");
-        seeds.flashed = usable(&name, flashed(esp), Seed::parse, console);
+        let content = flashed(esp);
+        seeds.is_incomplete = content.is_err();
+        seeds.flashed = usable(&name, content, Seed::parse, console).unwrap_or_default();
     }
     if devices.is_empty() {
         return seeds;
     }
     let (sender, receiver) = mpsc::channel();
     let searching = orama_runtime::thread("config-drive", move || drop(sender.send(search(&devices))));
-    match searching.ok().and_then(|_| receiver.recv_timeout(SEARCH_LIMIT).ok()) {
-        Some(Some(Found { kind, device, user_data, network })) => {
+    let found = searching.ok().and_then(|_| receiver.recv_timeout(SEARCH_LIMIT).ok());
+    match found.unwrap_or_else(|| Err("a disk does not answer".into())) {
+        Ok(Some(Found { kind, device, user_data, network })) => {
+            seeds.is_incomplete |= user_data.is_err() || matches!(network, Some((_, Err(_))));
             let name = |file| format!("{file} on {} ({})", device.display(), kind.label);
-            seeds.user_data = usable(&name(kind.user_data), user_data, parse_user_data, console);
+            seeds.user_data =
+                usable(&name(kind.user_data), user_data, parse_user_data, console).unwrap_or_default();
             let provided =
                 network.and_then(|((file, parse), content)| usable(&name(file), content, parse, console));
-            if let Some(provided) = provided {
+            seeds.is_dhcp = matches!(provided, Some(None));
+            if let Some(provided) = provided.flatten() {
                 provide(&mut seeds, provided, console);
             }
         }
-        Some(None) => {}
-        None => console.line("seed: cannot look for a config drive: a disk does not answer"),
+        Ok(None) => {}
+        Err(why) => {
+            seeds.is_incomplete = true;
+            console.line(&format!("seed: cannot look for a config drive: {why}"));
+        }
     }
     seeds
 }
@@ -117,21 +160,33 @@ fn flashed(esp: &Path) -> Content {
     orama_slots::kept::read_file(&device, FILE).map_err(|error| describe(&error))
 }
 
-fn search(devices: &[PathBuf]) -> Option<Found> {
+/// An error if there is no drive, but a device could not be read.
+fn search(devices: &[PathBuf]) -> Result<Option<Found>, String> {
     // Without O_NONBLOCK, opening a CD drive waits for its tray.
-    let open =
-        |path| Some((path, File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path).ok()?));
-    let opened: Vec<(&PathBuf, File)> = devices.iter().filter_map(open).collect();
-    KINDS.iter().find_map(|kind| {
-        opened.iter().find_map(|(path, file)| {
-            let drive = Drive::labelled(file, kind.label)?;
+    let open = |path: &PathBuf| {
+        let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path);
+        file.map(|file| Watched { file, has_failed: Cell::new(false) })
+    };
+    let opened = Vec::from_iter(devices.iter().map(|path| (path, open(path))));
+    let found = KINDS.iter().find_map(|kind| {
+        opened.iter().find_map(|(path, device)| {
+            let drive = Drive::labelled(device.as_ref().ok()?, kind.label)?;
             let read = |name| drive.read(name, LIMIT_BYTES).map_err(|error| describe(&error));
             let mut networks = kind.networks.iter().map(|file| (*file, read(file.0)));
             let network = networks.find(|(_, content)| !matches!(content, Ok(None)));
             let user_data = read(kind.user_data);
             Some(Found { kind, device: path.to_path_buf(), user_data, network })
         })
-    })
+    });
+    if found.is_some() {
+        return Ok(found);
+    }
+    let failed = opened.iter().find(|(path, device)| match device {
+        // Reading an empty CD drive fails too. Only a blocking open tells that it has no medium.
+        Ok(device) => device.has_failed.get() && File::open(path).err().is_none_or(|it| is_failure(&it)),
+        Err(error) => is_failure(error),
+    });
+    failed.map_or(Ok(None), |(path, _)| Err(format!("{} cannot be read", path.display())))
 }
 
 pub(super) fn parse_user_data(text: &str) -> Result<Seed, String> {
@@ -163,24 +218,24 @@ fn printable(text: &str) -> String {
 }
 
 /// Says on the console what became of a file.
-fn usable<T: Default>(
+fn usable<T>(
     name: &str,
     content: Content,
     parse: fn(&str) -> Result<T, String>,
     console: &dyn Console,
-) -> T {
-    let Some(content) = content.transpose() else { return T::default() };
+) -> Option<T> {
+    let content = content.transpose()?;
     let decode = |bytes: Vec<u8>| {
         orama_files::read_secret_from(bytes.as_slice(), LIMIT_BYTES).map_err(|error| describe(&error))
     };
     match content.and_then(decode).and_then(|text| parse(&text)) {
         Ok(value) => {
             console.line(&format!("seed: read {name}"));
-            value
+            Some(value)
         }
         Err(why) => {
             console.line(&format!("seed: ignoring {name}: {}", printable(&why)));
-            T::default()
+            None
         }
     }
 }

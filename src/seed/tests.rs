@@ -24,6 +24,9 @@ use super::*;
 use crate::settings::Esp;
 use crate::test_disk::put_previous_release;
 
+#[path = "read_tests.rs"]
+mod reading;
+
 const RECORD: &str = "trust";
 const VOLUME_FILE: &str = "trust.json";
 const ALICE: &str = "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A";

@@ -9,7 +9,7 @@ use orama_config::settings::Settings;
 use orama_protocol::statement::{NetworkChange, Progress, SettingsInUse};
 
 use super::change::{Change, Kind, Outcome};
-use super::kept::{Kept, Next, Seeded, describe_network, is_same_address};
+use super::kept::{Kept, Next, Seeded, describe_network};
 use super::latest::Latest;
 
 #[derive(Clone)]
@@ -23,6 +23,8 @@ pub struct Keeper {
     pub(super) running: UplinkConfig,
     /// The network to try if no peer answers before unlock.
     pub(super) other: Option<UplinkConfig>,
+    /// See [`Self::beside_dhcp`].
+    pub(super) mixed: Vec<UplinkConfig>,
     pub(super) next: Option<Next>,
     /// The revision whose network is not tried, and the node on which it failed.
     pub(super) stopped: Option<(u64, Ipv4Addr)>,
@@ -37,13 +39,9 @@ pub(super) struct NetworkReport {
 }
 
 impl Keeper {
-    /// Before unlock: the static networks that have DHCP beside them, of the seed that is tried and of the one to go back
-    /// to. An update alone adds none, as that would move the node.
+    /// The static networks that have DHCP beside them in this boot.
     pub fn beside_dhcp(&self) -> Vec<UplinkConfig> {
-        let tried = self.kept.new_seed(&self.seed);
-        let is_replaced = |own: &UplinkConfig| tried.as_ref().is_some_and(|it| is_same_address(it, own));
-        let own = self.kept.beside_dhcp.clone().filter(|own| !is_replaced(own));
-        own.into_iter().chain(tried.and(self.seed.beside_dhcp())).collect()
+        self.mixed.clone()
     }
 
     /// Before unlock: returns the other network, which is in use from now on.
@@ -61,14 +59,16 @@ impl Keeper {
         let (kept, seed) = (&mut self.kept, &self.seed);
         let changed = kept.changed_seed(seed);
         if let Some(network) = changed.clone().or(kept.doubtful_seed(seed)).filter(|it| *it == self.running) {
-            kept.beside_dhcp = kept.new_seed(seed).and(seed.beside_dhcp());
             (kept.network, kept.original, kept.seed) = (network.clone(), None, Some(network));
         }
         kept.seed = changed.or(kept.seed.take());
+        if seed.is_incomplete {
+            return;
+        }
         if seed.network.is_some() {
             kept.seen = Some(seed.clone());
         }
-        kept.seen.get_or_insert(Seeded { network: kept.seed.clone(), has_dhcp_beside: false });
+        kept.seen.get_or_insert(Seeded { network: kept.seed.clone(), ..Seeded::default() });
     }
 
     /// The settings with all layers applied.
@@ -93,6 +93,10 @@ impl Keeper {
 
     /// `settings` are the resolved ones.
     pub(super) fn plan(&mut self, latest: &Latest, settings: &Settings) -> (NetworkReport, Option<Change>) {
+        // The address in use is stored as it works now, with or without DHCP beside it.
+        let is_running = |it: &UplinkConfig| it.has_address_of(&self.running);
+        let unused = self.kept.beside_dhcp.take().filter(|it| !is_running(it));
+        self.kept.beside_dhcp = self.beside_dhcp().into_iter().find(is_running).or(unused);
         let (sequence, mut problems, own) =
             (latest.sequence, latest.problems.clone(), self.kept.own_network());
         let wanted = match settings.network.as_ref().map(|keys| keys.over(own)) {
@@ -119,7 +123,8 @@ impl Keeper {
             problems,
             progress: Some(Progress { sequence, network }),
         };
-        let for_partition = self.kept.for_next_boot(&self.running, self.next.clone(), settings);
+        let for_partition =
+            self.kept.for_next_boot(&self.running, self.next.clone(), settings).for_rollback(sequence);
         let kind = Kind::Network { old: self.running.clone(), new, is_retry: self.next.is_some() };
         let report = NetworkReport { for_volume: self.kept.clone(), for_partition, in_use };
         (report, needs_trial.then_some(Change { sequence, kind }))

@@ -7,6 +7,8 @@ use orama_config::settings::{Guardian, Settings, Update};
 use orama_config::{Config, Time};
 use serde::{Deserialize, Serialize};
 
+const ETHERNET_MTU: u16 = 1500;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The last one that is known to work.
@@ -17,7 +19,7 @@ pub struct Kept {
     /// The network of the last changed seed. Earlier releases compare their own reading of the seed with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<UplinkConfig>,
-    /// The last seed as this release reads it. Absent after an earlier one, which understood less of a config drive.
+    /// The last seed that this release read in full. Absent after an earlier one, which understood less of a config drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seeded>,
     /// The static network beside which the other cards use DHCP. It outlives the drive that named it.
@@ -33,6 +35,9 @@ pub struct Kept {
     pub time: Option<Time>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_down_seconds: Option<u32>,
+    /// Replaces all other members, which are then meant for release 0.3. That drops it when it changes any of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actual: Option<Box<Kept>>,
 }
 
 /// What the seeds say about the network.
@@ -43,6 +48,9 @@ pub struct Seeded {
     pub network: Option<UplinkConfig>,
     /// `network` is a private static address, and another card has DHCP.
     pub has_dhcp_beside: bool,
+    /// A read failed, so a seed that seems changed or gone may be neither.
+    #[serde(skip)]
+    pub is_incomplete: bool,
 }
 
 impl Seeded {
@@ -126,6 +134,24 @@ impl Kept {
         }
     }
 
+    /// The boot partition's copy as it is written. After a rollback, release 0.3 would bring up only the private one of
+    /// two addresses, so it is given DHCP, and the static network as one that failed in this revision of the settings: it
+    /// then tries that only if no peer answers.
+    pub fn for_rollback(self, sequence: u64) -> Self {
+        let fixed = self.network.clone();
+        if !self.beside_dhcp.as_ref().is_some_and(|it| it.has_address_of(&fixed)) {
+            return self;
+        }
+        let (dns, mtu) = (fixed.dns.clone(), fixed.mtu.filter(|mtu| *mtu < ETHERNET_MTU));
+        let why = Some("this release has no DHCP on the other cards".into());
+        Self {
+            network: UplinkConfig { dns, mtu, ..UplinkConfig::default() },
+            next: Some(Next { network: fixed, sequence, boots: 0, failed: true, why }),
+            actual: Some(Box::new(self.clone())),
+            ..self
+        }
+    }
+
     /// The layer below the owner's settings.
     pub fn own_network(&self) -> &UplinkConfig {
         self.original.as_ref().unwrap_or(&self.network)
@@ -139,24 +165,25 @@ impl Kept {
 
     /// The seed's network if somebody has changed the seed.
     pub fn changed_seed(&self, seed: &Seeded) -> Option<UplinkConfig> {
-        seed.network.clone().filter(|_| self.seen.as_ref().is_some_and(|seen| seen != seed))
+        let is_changed = !seed.is_incomplete && self.seen.as_ref().is_some_and(|seen| seen != seed);
+        seed.network.clone().filter(|_| is_changed)
     }
 
-    /// The seed's network if it differs from an earlier release's reading, which may or may not be a change.
+    /// The seed's network if it differs, but perhaps only because this reading or the last understood less.
     pub fn doubtful_seed(&self, seed: &Seeded) -> Option<UplinkConfig> {
-        seed.network.clone().filter(|network| self.seen.is_none() && self.seed.as_ref() != Some(network))
+        let is_doubtful = seed.is_incomplete || self.seen.is_none();
+        seed.network.clone().filter(|network| is_doubtful && self.seed.as_ref() != Some(network))
     }
 
-    /// Either of those, if it may decide whether the node has DHCP beside its address. A doubtful seed may not change
-    /// that for the address in use.
-    pub fn new_seed(&self, seed: &Seeded) -> Option<UplinkConfig> {
-        self.changed_seed(seed).or(self.doubtful_seed(seed).filter(|it| !is_same_address(it, &self.network)))
+    /// The static networks that have DHCP beside them, of the seed that is tried and of the one to go back to. A doubtful
+    /// seed does not change that for the address in use, as that would move the node.
+    pub fn mixed(&self, seed: &Seeded) -> Vec<UplinkConfig> {
+        let doubtful = self.doubtful_seed(seed).filter(|it| !it.has_address_of(&self.network));
+        let tried = self.changed_seed(seed).or(doubtful);
+        let is_replaced = |own: &UplinkConfig| tried.as_ref().is_some_and(|it| it.has_address_of(own));
+        let own = self.beside_dhcp.clone().filter(|own| !is_replaced(own));
+        own.into_iter().chain(tried.and(seed.beside_dhcp())).collect()
     }
-}
-
-/// As the uplink compares them.
-pub(super) fn is_same_address(one: &UplinkConfig, other: &UplinkConfig) -> bool {
-    (&one.interface, &one.mode) == (&other.interface, &other.mode)
 }
 
 /// `dhcp`, or `203.0.113.7/24 via 203.0.113.1 on eth1, MTU 1400, DNS 9.9.9.9`.

@@ -32,7 +32,7 @@ impl Keeper {
     ) -> Self {
         let (image, say) =
             (Kept::of_image(config), |text: &String| console.line(&format!("settings: {text}")));
-        let mut on_partition = partition.and_then(|it| read_partition(it).inspect_err(say).ok().flatten());
+        let stored = partition.and_then(|it| read_partition(it).inspect_err(say).ok().flatten());
         // The first boot after a release that kept nothing. Nothing that grants trust is imported.
         let imported = || {
             let previous = partition?.previous_config().inspect_err(|why| {
@@ -42,26 +42,27 @@ impl Keeper {
             });
             previous.ok()?.as_ref().map(Kept::of_image)
         };
-        let earlier = on_partition.clone().or_else(imported);
-        let is_new = earlier.is_none();
-        let mut kept = earlier.unwrap_or_else(|| image.clone()).or_image(&image);
+        let earlier = stored.map(|mut kept| kept.actual.take().map_or(kept, |it| *it)).or_else(imported);
+        let new = || Kept {
+            seed: seed.network.clone(),
+            seen: Some(seed.clone()).filter(|it| !it.is_incomplete),
+            beside_dhcp: seed.beside_dhcp(),
+            ..image.clone()
+        };
+        let mut kept = earlier.unwrap_or_else(new).or_image(&image);
         let mut trying = kept.count_boot();
-        if let Some(partition) = partition.filter(|_| kept.next.as_ref().is_some_and(|next| !next.failed)) {
-            match write_partition(partition, &kept).inspect_err(say) {
-                Ok(()) => on_partition = Some(kept.clone()),
-                // A try that is not counted would be repeated at every boot.
-                Err(_) => trying = None,
-            }
+        if let Some((partition, next)) = partition.zip(kept.next.as_ref().filter(|next| !next.failed))
+            && write_partition(partition, &kept.clone().for_rollback(next.sequence)).inspect_err(say).is_err()
+        {
+            // A try that is not counted would be repeated at every boot.
+            trying = None;
         }
-        // A changed seed restores access. A node that kept nothing yet has the seed's network, or was updated and keeps its own.
-        if on_partition.is_none() {
-            (kept.seed, kept.seen) = (seed.network.clone(), Some(seed.clone()));
-            kept.beside_dhcp = seed.beside_dhcp().filter(|_| is_new);
-        }
+        // A changed seed restores access.
         let trying = kept.changed_seed(seed).or(trying);
+        let doubtful = kept.doubtful_seed(seed).filter(|it| *it != kept.network);
         let other = match &trying {
             Some(_) => Some(kept.network.clone()),
-            None => kept.doubtful_seed(seed).or(kept.next.as_ref().map(|next| next.network.clone())),
+            None => doubtful.or(kept.next.as_ref().map(|next| next.network.clone())),
         };
         let source = if trying.is_some() { "trying the new network" } else { "keeping this node's network" };
         let running = trying.unwrap_or_else(|| kept.network.clone());
@@ -79,6 +80,7 @@ impl Keeper {
             seed: seed.clone(),
             running,
             other,
+            mixed: kept.mixed(seed),
             next,
             stopped: None,
             kept,

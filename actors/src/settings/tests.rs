@@ -16,6 +16,9 @@ use crate::facts::Identity;
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 use crate::trials::tests::{Quiet, panic_once};
 
+#[path = "seed_tests.rs"]
+mod seeds;
+
 const STATIC: &str = "[network.mode.static]\naddress = '203.0.113.7/24'\n";
 const MOVED: &str = "[node.'node-10.0.0.2'.network.mode.static]\naddress = '198.51.100.9/24'\n";
 const OWN_UPDATES: &str = "[update]\nurl = 'https://own.example'\nwindow = 'sun 01:00-02:00'\n";
@@ -94,12 +97,15 @@ impl Machine {
 
     /// With a seed that names this static address.
     fn boot_seeded(&self, image: &str, address: Option<&str>) -> Boot {
-        self.boot_with(image, &Seeded { network: address.map(fixed), has_dhcp_beside: false })
+        self.boot_with(image, &Seeded { network: address.map(fixed), ..Seeded::default() })
     }
 
     /// With a drive that has this static address, and DHCP on another card.
     fn boot_beside(&self, address: &str) -> Boot {
-        self.boot_with("", &Seeded { network: Some(fixed(address)), has_dhcp_beside: true })
+        self.boot_with(
+            "",
+            &Seeded { network: Some(fixed(address)), has_dhcp_beside: true, ..Seeded::default() },
+        )
     }
 
     fn boot_with(&self, image: &str, seed: &Seeded) -> Boot {
@@ -298,73 +304,6 @@ async fn lost_settings_do_not_change_the_network() {
     fs::write(machine.folder.path().join("agent/statements/settings.json"), "{").unwrap();
     let node = machine.boot(STATIC).unlock().await;
     assert_eq!((node.network.as_str(), node.pending().is_none()), ("198.51.100.9/24", true));
-}
-
-#[actix::test]
-async fn a_changed_seed_is_the_way_back_in() {
-    let (first, second) = ("192.0.2.1/24", "192.0.2.2/24");
-    let machine = Machine::new();
-    assert_eq!(machine.boot_seeded("", Some(first)).unlock().await.network, first);
-    assert_eq!(machine.boot("").unlock().await.network, first, "the drive is gone");
-    let wrong = machine.boot_seeded("", Some("192.0.2.99/24"));
-    assert_eq!(describe_network(&wrong.keeper(Keeper::alternate)), first);
-    wrong.unlock().await;
-    assert_eq!(machine.boot_seeded("", Some("192.0.2.99/24")).network, first);
-    assert_eq!(machine.boot_seeded("", Some(second)).unlock().await.progress(), NetworkChange::Done);
-    assert_eq!(machine.boot("").network, second);
-
-    let updated = Machine::new().with_previous_release(STATIC);
-    for _ in 0..2 {
-        assert_eq!(updated.boot_seeded("", Some(first)).unlock().await.network, "203.0.113.7/24");
-    }
-}
-
-#[actix::test]
-async fn a_drive_that_only_the_new_release_understands_does_not_move_an_enrolled_node() {
-    let updated = Machine::of_earlier_release();
-    for _ in 0..2 {
-        let boot = updated.boot_beside("192.168.5.2/24");
-        let boot = boot.unlock().await;
-        assert_eq!(boot.keeper(|it| it.kept.beside_dhcp.clone()), None);
-        assert_eq!(boot.network, "dhcp");
-        assert_eq!(boot.keeper(|it| it.kept.seed.clone()), None, "a rollback must see no change");
-    }
-    assert_eq!(updated.boot_seeded("", Some("192.0.2.2/24")).network, "192.0.2.2/24");
-}
-
-#[actix::test]
-async fn a_seed_that_changes_before_the_first_unlock_of_an_update_is_the_way_back_in() {
-    let updated = Machine::of_earlier_release();
-    let failed = br#"{"network":{},"next":{"network":{"mtu":1400},"boots":0,"failed":true}}"#;
-    updated.partition.write(failed).unwrap();
-    let cut_off = updated.boot_beside("192.0.2.2/24");
-    assert_eq!(cut_off.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
-    assert_eq!(describe_network(&cut_off.keeper(Keeper::alternate)), "192.0.2.2/24");
-    cut_off.unlock().await;
-    let later = updated.boot("");
-    assert_eq!(later.network, "192.0.2.2/24");
-    assert_eq!(later.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
-}
-
-#[actix::test]
-async fn dhcp_beside_a_private_address_follows_the_drive_and_survives_a_failed_change() {
-    let (own, broken) = ("192.168.5.2/24", "192.168.6.2/24");
-    let (machine, beside) = (Machine::new(), |boot: &Boot| boot.keeper(|it| it.beside_dhcp()));
-    machine.boot_beside(own).unlock().await;
-    assert_eq!(beside(&machine.boot("")), [fixed(own)], "the drive is gone");
-
-    let failed = machine.boot_beside(broken);
-    assert_eq!(beside(&failed), [fixed(own), fixed(broken)]);
-    failed.keeper(Keeper::alternate);
-    failed.unlock().await;
-    assert_eq!(beside(&machine.boot_beside(broken)), [fixed(own)]);
-
-    let card_removed = machine.boot_seeded("", Some(own));
-    assert_eq!(beside(&card_removed), []);
-    card_removed.unlock().await;
-    assert_eq!(beside(&machine.boot("")), []);
-    machine.boot_beside(own).unlock().await;
-    assert_eq!(beside(&machine.boot("")), [fixed(own)]);
 }
 
 #[actix::test]

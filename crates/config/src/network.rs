@@ -63,6 +63,11 @@ pub struct StaticConfig {
 }
 
 impl UplinkConfig {
+    /// Whether only MTU and resolvers can differ.
+    pub fn has_address_of(&self, other: &Self) -> bool {
+        (&self.interface, &self.mode) == (&other.interface, &other.mode)
+    }
+
     /// Refuses what cannot work on any machine. For new input only: parsing accepts what earlier releases accepted.
     pub fn check(&self) -> Result<(), String> {
         let is_name = |name: &str| {

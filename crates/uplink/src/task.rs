@@ -109,7 +109,7 @@ impl Task {
     }
 
     fn reconfigure(&mut self, config: UplinkConfig) {
-        if (&config.interface, &config.mode) != (&self.config.interface, &self.config.mode) {
+        if !config.has_address_of(&self.config) {
             self.cards.clear();
             self.settled = Instant::now() + SETTLING;
         }

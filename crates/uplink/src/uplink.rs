@@ -117,11 +117,7 @@ impl Uplink {
     }
 
     pub(crate) fn has_dhcp_beside(&self, config: &UplinkConfig) -> bool {
-        self.beside_dhcp
-            .get()
-            .into_iter()
-            .flatten()
-            .any(|it| it.interface == config.interface && it.mode == config.mode)
+        self.beside_dhcp.get().into_iter().flatten().any(|it| it.has_address_of(config))
     }
 
     pub fn config(&self) -> UplinkConfig {

@@ -1,0 +1,177 @@
+//! Boots of one node whose seed changes, goes away or cannot be read.
+
+use super::*;
+use crate::settings::kept::Kept;
+
+const PRIVATE: &str = "192.168.5.2/24";
+
+fn incomplete(address: Option<&str>) -> Seeded {
+    Seeded { network: address.map(fixed), is_incomplete: true, ..Seeded::default() }
+}
+
+fn other(boot: &Boot) -> Option<String> {
+    boot.keeper(|it| it.other.as_ref().map(describe_network))
+}
+
+fn on_partition(machine: &Machine) -> Kept {
+    serde_json::from_slice(&machine.partition.read().unwrap().unwrap()).unwrap()
+}
+
+#[actix::test]
+async fn a_changed_seed_is_the_way_back_in() {
+    let (first, second) = ("192.0.2.1/24", "192.0.2.2/24");
+    let machine = Machine::new();
+    assert_eq!(machine.boot_seeded("", Some(first)).unlock().await.network, first);
+    assert_eq!(machine.boot("").unlock().await.network, first, "the drive is gone");
+    let wrong = machine.boot_seeded("", Some("192.0.2.99/24"));
+    assert_eq!(describe_network(&wrong.keeper(Keeper::alternate)), first);
+    wrong.unlock().await;
+    assert_eq!(machine.boot_seeded("", Some("192.0.2.99/24")).network, first);
+    assert_eq!(machine.boot_seeded("", Some(second)).unlock().await.progress(), NetworkChange::Done);
+    assert_eq!(machine.boot("").network, second);
+
+    let updated = Machine::new().with_previous_release(STATIC);
+    for _ in 0..2 {
+        assert_eq!(updated.boot_seeded("", Some(first)).unlock().await.network, "203.0.113.7/24");
+    }
+}
+
+#[actix::test]
+async fn a_drive_that_only_the_new_release_understands_does_not_move_an_enrolled_node() {
+    let updated = Machine::of_earlier_release();
+    for _ in 0..2 {
+        let boot = updated.boot_beside("192.168.5.2/24");
+        let boot = boot.unlock().await;
+        assert_eq!(boot.keeper(|it| it.kept.beside_dhcp.clone()), None);
+        assert_eq!(boot.network, "dhcp");
+        assert_eq!(boot.keeper(|it| it.kept.seed.clone()), None, "a rollback must see no change");
+    }
+    assert_eq!(updated.boot_seeded("", Some("192.0.2.2/24")).network, "192.0.2.2/24");
+}
+
+#[actix::test]
+async fn a_seed_that_changes_before_the_first_unlock_of_an_update_is_the_way_back_in() {
+    let updated = Machine::of_earlier_release();
+    let failed = br#"{"network":{},"next":{"network":{"mtu":1400},"boots":0,"failed":true}}"#;
+    updated.partition.write(failed).unwrap();
+    let cut_off = updated.boot_beside("192.0.2.2/24");
+    assert_eq!(cut_off.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
+    assert_eq!(describe_network(&cut_off.keeper(Keeper::alternate)), "192.0.2.2/24");
+    cut_off.unlock().await;
+    let later = updated.boot("");
+    assert_eq!(later.network, "192.0.2.2/24");
+    assert_eq!(later.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
+}
+
+#[actix::test]
+async fn dhcp_beside_a_private_address_follows_the_drive_and_survives_a_failed_change() {
+    let (own, broken) = ("192.168.5.2/24", "192.168.6.2/24");
+    let (machine, beside) = (Machine::new(), |boot: &Boot| boot.keeper(|it| it.beside_dhcp()));
+    machine.boot_beside(own).unlock().await;
+    assert_eq!(beside(&machine.boot("")), [fixed(own)], "the drive is gone");
+
+    let failed = machine.boot_beside(broken);
+    assert_eq!(beside(&failed), [fixed(own), fixed(broken)]);
+    failed.keeper(Keeper::alternate);
+    failed.unlock().await;
+    assert_eq!(beside(&machine.boot_beside(broken)), [fixed(own)]);
+
+    let card_removed = machine.boot_seeded("", Some(own));
+    assert_eq!(beside(&card_removed), []);
+    card_removed.unlock().await;
+    assert_eq!(beside(&machine.boot("")), []);
+    machine.boot_beside(own).unlock().await;
+    assert_eq!(beside(&machine.boot("")), [fixed(own)]);
+}
+
+#[actix::test]
+async fn a_drive_that_was_unreadable_at_the_first_unlock_does_not_count_as_changed() {
+    for machine in [Machine::of_earlier_release(), Machine::new().with_previous_release(""), Machine::new()] {
+        machine.boot_with("", &incomplete(None)).unlock().await;
+        let readable = machine.boot_seeded("", Some(PRIVATE));
+        assert_eq!((readable.network.as_str(), other(&readable).as_deref()), ("dhcp", Some(PRIVATE)));
+        readable.unlock().await;
+        assert_eq!(machine.boot_seeded("", Some(PRIVATE)).network, "dhcp");
+    }
+}
+
+#[actix::test]
+async fn what_is_left_of_an_unreadable_seed_is_only_a_last_resort() {
+    let (machine, flashed) = (Machine::new(), "192.0.2.1/24");
+    machine.boot_beside(PRIVATE).unlock().await;
+    for (left, expected) in [(flashed, Some(flashed)), (PRIVATE, None)] {
+        let boot = machine.boot_with("", &incomplete(Some(left)));
+        assert_eq!((boot.network.as_str(), other(&boot).as_deref()), (PRIVATE, expected));
+        boot.unlock().await;
+        assert_eq!(machine.boot("").keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+    }
+    let cut_off = machine.boot_with("", &incomplete(Some(flashed)));
+    cut_off.keeper(Keeper::alternate);
+    assert_eq!(cut_off.unlock().await.progress(), NetworkChange::Done);
+    assert_eq!(machine.boot_beside(PRIVATE).network, flashed, "the drive has not changed");
+}
+
+#[actix::test]
+async fn with_a_damaged_boot_partition_an_updated_node_still_tries_its_seed() {
+    let machine = Machine::new();
+    machine.boot_beside(PRIVATE).unlock().await;
+    let machine = machine.with_previous_release("");
+    machine.partition.write(b"{").unwrap();
+    let cut_off = machine.boot_beside(PRIVATE);
+    assert_eq!(cut_off.keeper(Keeper::alternate), fixed(PRIVATE));
+    assert_eq!(cut_off.keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+    assert_eq!(cut_off.unlock().await.progress(), NetworkChange::Done);
+}
+
+#[actix::test]
+async fn a_doubtful_seed_that_is_in_use_does_not_hide_a_failed_network() {
+    let updated = Machine::of_earlier_release();
+    let failed = br#"{"network":{},"next":{"network":{"mtu":1400},"boots":0,"failed":true}}"#;
+    updated.partition.write(failed).unwrap();
+    let boot = updated.boot_with("", &Seeded { network: Some(UplinkConfig::default()), ..Seeded::default() });
+    assert_eq!(other(&boot).as_deref(), Some("dhcp, MTU 1400"));
+}
+
+#[actix::test]
+async fn a_rollback_finds_dhcp_and_then_the_private_address_and_this_release_finds_both() {
+    let machine = Machine::of_earlier_release();
+    machine.boot("").unlock().await;
+    machine.boot_beside(PRIVATE).unlock().await.set(1, "guardian.committee = 6").await;
+    let Kept { network, next, seed, .. } = on_partition(&machine);
+    assert_eq!((network, seed), (UplinkConfig::default(), Some(fixed(PRIVATE))));
+    assert_eq!(next.map(|it| (it.network, it.sequence, it.failed)), Some((fixed(PRIVATE), 1, true)));
+
+    let again = machine.boot_beside(PRIVATE);
+    assert_eq!((again.network.as_str(), other(&again)), (PRIVATE, None));
+    let again = again.unlock().await;
+    assert!(again.progress() == NetworkChange::Done && again.facts.node().alarms.is_empty());
+
+    // A boot that counts a try writes the file too.
+    again.set(2, MOVED).await.tried(Outcome::Alone).await;
+    for expected in ["198.51.100.9/24", PRIVATE] {
+        assert_eq!(machine.boot_beside(PRIVATE).network, expected);
+        assert_eq!(on_partition(&machine).network, UplinkConfig::default());
+    }
+}
+
+#[actix::test]
+async fn dhcp_beside_an_address_outlives_a_volume_that_only_the_previous_release_has_written() {
+    let machine = Machine::new();
+    let file = machine.boot_beside(PRIVATE).unlock().await.file.clone();
+    let stored: Kept = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    fs::write(&file, serde_json::to_vec(&Kept { seen: None, beside_dhcp: None, ..stored }).unwrap()).unwrap();
+    machine.boot_beside(PRIVATE).unlock().await;
+    assert_eq!(machine.boot_beside(PRIVATE).keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+}
+
+#[actix::test]
+async fn an_address_of_the_settings_that_passed_its_trial_beside_dhcp_keeps_that() {
+    let updated = Machine::of_earlier_release();
+    let node = updated.boot_beside(PRIVATE).unlock().await;
+    node.set(1, &MOVED.replace("198.51.100.9/24", PRIVATE)).await.tried(Outcome::Confirmed).await;
+    let later = updated.boot_beside(PRIVATE);
+    assert_eq!(
+        (later.network.as_str(), later.keeper(|it| it.beside_dhcp())),
+        (PRIVATE, vec![fixed(PRIVATE)])
+    );
+}
