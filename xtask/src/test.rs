@@ -7,6 +7,7 @@ mod planned;
 mod record;
 pub mod scenarios;
 mod selection;
+mod semver;
 mod side_by_side;
 mod tiers;
 mod unit;
@@ -59,7 +60,7 @@ fn budget(text: &str) -> Result<Duration, &'static str> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// rustfmt, clippy, gofmt, go vet and flake8.
+    /// rustfmt, clippy, gofmt, go vet and flake8; with --full also cargo-semver-checks.
     Style,
     /// Unit, property and model tests, layering and the manual.
     Unit,

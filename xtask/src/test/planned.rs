@@ -32,6 +32,7 @@ pub enum Work {
     Clippy,
     GoVet,
     Flake8,
+    Semver,
     /// All unit tests, or those with this in their name.
     Unit(Option<String>),
     HostTools,
@@ -78,7 +79,7 @@ impl Planned {
         use Need::{Host, Image, Linters, Network, Qemu, Scenarios};
         match self.work {
             Work::Rustfmt | Work::Clippy | Work::GoVet | Work::Flake8 => &[Linters],
-            Work::Unit(_) => &[],
+            Work::Semver | Work::Unit(_) => &[],
             Work::HostTools | Work::Host(_) => &[Image, Network, Qemu, Scenarios, Host],
             Work::Scenario(_) if self.tier == Tier::Process => &[Image, Network, Scenarios],
             Work::Scenario(_) => &[Image, Network, Qemu, Scenarios],
@@ -129,6 +130,7 @@ pub fn all(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
         Planned::new(Tier::Style, "clippy", Work::Clippy),
         Planned::new(Tier::Style, "go_vet", Work::GoVet),
         Planned::new(Tier::Style, "flake8", Work::Flake8),
+        Planned::new(Tier::Style, "semver", Work::Semver),
         Planned::unit(None),
         Planned::new(Tier::Host, HOST_TOOLS, Work::HostTools),
     ];

@@ -50,8 +50,8 @@ impl Selection {
         if arguments.ci {
             return Self::ci(rows);
         }
-        let is_chosen = |row: &Planned| row.expected().level == Level::Test || arguments.tier == Tier::Style;
-        let (rows, left) = rows.into_iter().partition(is_chosen);
+        let level = if arguments.tier == Tier::Style { Level::Ci } else { Level::Test };
+        let (rows, left) = rows.into_iter().partition(|row| row.expected().level == level);
         Self { rows, left, ..Self::default() }
     }
 

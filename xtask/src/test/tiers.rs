@@ -13,7 +13,7 @@ use xtask::workspace::{TestTarget, Workspace, cargo};
 use super::libtest::{self, Ran};
 use super::planned::{self, HOST_IMAGE, Planned, Work};
 use super::side_by_side::Job;
-use super::{Count, Report, Row, Tier, scenarios, unit};
+use super::{Count, Report, Row, Tier, scenarios, semver, unit};
 
 /// Without any cache it checks all dependencies, in what time others leave it.
 const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
@@ -130,6 +130,7 @@ impl Prepared<'_> {
             Work::Clippy => clippy(workspace),
             Work::GoVet => go_vet(workspace),
             Work::Flake8 => flake8(workspace),
+            Work::Semver => semver_checks(workspace),
             Work::Unit(name) => {
                 let mut ran = unit_tests(&unit::filter(name.as_deref()));
                 unit::add(&mut ran, "doctests", &self.compiled.doctests);
@@ -210,6 +211,16 @@ fn flake8(workspace: &Workspace) -> Row {
     command.args(["--max-line-length=160", "--extend-ignore=E203"]);
     command.current_dir(&workspace.root).args(PYTHON_FOLDERS);
     step("style", "flake8", [command], SHORTEST_LIMIT)
+}
+
+fn semver_checks(workspace: &Workspace) -> Row {
+    let (began, mut output, mut busy) = (Instant::now(), Vec::new(), Duration::ZERO);
+    let outcome = semver::check(workspace, &mut |command: Command| {
+        let ran = libtest::run(command, CLIPPY_LIMIT, |line| output.push(line));
+        busy += ran.busy;
+        if ran.note.is_empty() { Ok(()) } else { Err(ran.note) }
+    });
+    Row { busy, output, ..Row::step("style", "semver", began, outcome) }
 }
 
 /// Runs commands that together count as one test.

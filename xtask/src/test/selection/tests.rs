@@ -55,6 +55,7 @@ fn the_levels_repeat_nothing_and_lose_nothing() {
     assert!(test.contains(&Planned::unit(None)) && test.iter().all(|row| row.tier != Tier::Style));
     assert_eq!(names(&rows("vm")), ["enroll_and_reboot"]);
     assert_eq!(rows("style --ci"), rows("style"));
+    assert_eq!(names(&fresh(0).select("style").left), ["semver"]);
     assert!(names(&ci.rows).contains(&"demo_cluster"));
     let together = [test, ci.rows, ci.left].concat();
     assert!(together.len() == ALL.len() && ALL.iter().all(|row| together.contains(row)));

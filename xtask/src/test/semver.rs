@@ -1,0 +1,130 @@
+//! The row `semver`: cargo-semver-checks compares each library of the previous release with today's, as for a minor release.
+//! Left to itself it would skip unpublished crates, and resolve and compile the dependencies anew for each of the others. So it
+//! gets rustdoc's JSON from one locked build of each tree.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+use xtask::workspace::{Workspace, cargo};
+
+use crate::audit::{cannot, pinned};
+
+const BASELINE: &str = "5761bc7";
+/// Items that have moved to another crate since, by the path of their definition then. cargo-semver-checks sees one crate at a
+/// time and would call them missing, so they are only required to be re-exported.
+const MOVED: [&str; 5] = [
+    "orama_actors::revisions::turn::PeerState",
+    "orama_actors::supervise::GaveUp",
+    "orama_actors::supervise::Intensity",
+    "orama_actors::supervise::RESTART_PAUSE",
+    "orama_actors::supervise::install_panic_hook",
+];
+/// Those that cargo-semver-checks uses itself.
+const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
+
+/// Runs a command to its end.
+type Run<'a> = dyn FnMut(Command) -> Result<(), String> + 'a;
+
+pub fn check(workspace: &Workspace, run: &mut Run<'_>) -> Result<(), String> {
+    let (program, folder) = (pinned::SEMVER_CHECKS.ensure(workspace)?, workspace.target.join("semver"));
+    let source = export(workspace, &folder, run)?;
+    let old = document(&source, &folder, BASELINE, run)?;
+    let new = document(&workspace.root, &folder, "current", run)?;
+    let mut results = Vec::new();
+    for entry in fs::read_dir(&old).map_err(cannot("read", &old))? {
+        let file = entry.map_err(cannot("read", &old))?.file_name();
+        let Some(name) = file.to_str().and_then(|file| file.strip_suffix(".json")) else { continue };
+        let (old, new) = (old.join(&file), new.join(&file));
+        let mut baseline = read(&old)?;
+        hide_moved(&mut baseline, &read(&new)?);
+        fs::write(&old, baseline.to_string()).map_err(cannot("write", &old))?;
+        let mut compare = Command::new(&program);
+        compare.args(["semver-checks", "--release-type=minor", "--package", name]);
+        compare.arg("--baseline-rustdoc").arg(old).arg("--current-rustdoc").arg(new);
+        results.push(run(compare).map_err(|_| name.to_owned()));
+    }
+    if results.is_empty() {
+        return Err(format!("rustdoc wrote nothing to {}", old.display()));
+    }
+    let failed = Vec::from_iter(results.into_iter().filter_map(Result::err));
+    failed
+        .is_empty()
+        .then_some(())
+        .ok_or_else(|| format!("incompatible with {BASELINE}: {}", failed.join(", ")))
+}
+
+/// The sources of the previous release.
+fn export(workspace: &Workspace, folder: &Path, run: &mut Run<'_>) -> Result<PathBuf, String> {
+    let (source, archive) = (folder.join(BASELINE).join("source"), folder.join("source.tar"));
+    fs::create_dir_all(&source).map_err(cannot("create", &source))?;
+    let [mut git, mut tar] = ["git", "tar"].map(Command::new);
+    git.current_dir(&workspace.root).args(["archive", BASELINE, "--output"]).arg(&archive);
+    run(git)
+        .map_err(|_| format!("cannot export {BASELINE}: in a shallow clone, run `git fetch --unshallow`"))?;
+    tar.current_dir(&source).args(["--extract", "--file"]).arg(&archive);
+    run(tar).map(|()| source)
+}
+
+/// Gives the folder with a JSON file for each library. Both trees share their dependencies, but not with other builds, where
+/// RUSTC_BOOTSTRAP would make cargo compile them again.
+fn document(source: &Path, folder: &Path, tree: &str, run: &mut Run<'_>) -> Result<PathBuf, String> {
+    let target = folder.join(tree);
+    let (doc, wrapper) = (target.join("doc"), target.join("env"));
+    if doc.exists() {
+        fs::remove_dir_all(&doc).map_err(cannot("remove", &doc))?;
+    }
+    // Cargo keeps the two trees' own crates apart by the path of the compiler's wrapper.
+    if !wrapper.is_symlink() {
+        let link = |()| std::os::unix::fs::symlink("/usr/bin/env", &wrapper);
+        fs::create_dir_all(&target).and_then(link).map_err(cannot("create", &wrapper))?;
+    }
+    let mut command = cargo();
+    command.current_dir(source).args([
+        "doc",
+        "--locked",
+        "--workspace",
+        "--lib",
+        "--no-deps",
+        "--all-features",
+    ]);
+    // The trees' profiles differ least for releases.
+    command.args(["--release", "--config=profile.release.opt-level=0"]);
+    command.arg("--config=profile.release.package.zstd-sys.opt-level=0");
+    command
+        .env("RUSTC_BOOTSTRAP", "1")
+        .env("RUSTDOCFLAGS", RUSTDOC_FLAGS)
+        .env("RUSTC_WORKSPACE_WRAPPER", wrapper);
+    command.env("CARGO_BUILD_BUILD_DIR", folder.join("build")).env("CARGO_TARGET_DIR", target);
+    run(command).map(|()| doc)
+}
+
+fn read(path: &Path) -> Result<Value, String> {
+    let parsed =
+        fs::read(path).and_then(|bytes| serde_json::from_slice(&bytes).map_err(std::io::Error::other));
+    parsed.map_err(cannot("read", path))
+}
+
+/// Makes private each item of [`MOVED`] that today's crate re-exports.
+fn hide_moved(baseline: &mut Value, current: &Value) {
+    let is_reexported = |name: &str| {
+        let mut items = current["index"].as_object().into_iter().flatten();
+        items.any(|(_, item)| item["visibility"] == "public" && item["inner"]["use"]["name"] == name)
+    };
+    let mut hidden = Vec::new();
+    for (id, item) in baseline["paths"].as_object().into_iter().flatten() {
+        let path = Vec::from_iter(item["path"].as_array().into_iter().flatten().filter_map(Value::as_str));
+        if MOVED.contains(&path.join("::").as_str()) && path.last().copied().is_some_and(is_reexported) {
+            hidden.push(format!("/index/{id}/visibility"));
+        }
+    }
+    for pointer in hidden {
+        if let Some(visibility) = baseline.pointer_mut(&pointer) {
+            *visibility = "crate".into();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

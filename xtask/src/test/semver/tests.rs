@@ -1,0 +1,17 @@
+use serde_json::json;
+
+use super::*;
+
+#[test]
+fn only_a_listed_item_that_is_still_reexported_is_left_out() {
+    let path = |name: &str| json!({ "path": ["orama_actors", "supervise", name] });
+    let public = json!({ "visibility": "public" });
+    let mut baseline = json!({
+        "paths": { "1": path("GaveUp"), "2": path("Intensity"), "3": path("Link") },
+        "index": { "1": public, "2": public, "3": public },
+    });
+    let import = |name: &str, visibility: &str| json!({ "visibility": visibility, "inner": { "use": { "name": name } } });
+    let items = json!({ "7": import("GaveUp", "public"), "8": import("Intensity", "crate"), "9": import("Link", "public") });
+    hide_moved(&mut baseline, &json!({ "index": items }));
+    assert_eq!(baseline["index"], json!({ "1": { "visibility": "crate" }, "2": public, "3": public }));
+}
