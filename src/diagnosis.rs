@@ -14,7 +14,7 @@ pub(crate) mod tasks;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ipnet::Ipv4Net;
 use orama_actors::logs::Logs;
@@ -35,6 +35,8 @@ const PROC: &str = "/proc";
 #[derive(Clone)]
 pub struct Sources {
     pub(crate) logs: Logs,
+    /// That of the image, in Unix seconds. A development node has none.
+    pub(crate) source_date: Option<u64>,
     visibility: Visibility,
     /// Each service with the user it runs as.
     users: Vec<(String, u32)>,
@@ -63,10 +65,17 @@ pub enum DiagnosisError {
 }
 
 impl Sources {
-    pub(crate) fn new(platform: &dyn Platform, settings: &Settings, roster: &Roster, logs: Logs) -> Self {
+    pub(crate) fn new(
+        platform: &dyn Platform,
+        settings: &Settings,
+        roster: &Roster,
+        logs: Logs,
+        date: SystemTime,
+    ) -> Self {
         let users = roster.plans.iter().map(|plan| (plan.name.clone(), platform.service_user(plan.uid)));
         Self {
             logs,
+            source_date: Some(unix_seconds(date)).filter(|seconds| *seconds > 0),
             visibility: platform.visibility(),
             users: users.collect(),
             run: settings.run.clone(),
@@ -83,6 +92,7 @@ impl Sources {
     pub(crate) fn of_volume(root: &Path) -> Self {
         Self {
             logs: Logs::at(&root.join("logs")),
+            source_date: None,
             visibility: Visibility::Guest,
             users: Vec::new(),
             run: PathBuf::new(),
@@ -141,7 +151,9 @@ impl Sources {
         match topic {
             Topic::Doctor => {
                 let (network, tasks) = tokio::join!(doctor::check(self, node), tasks::check(self, node));
-                found.checks = first([network, tasks].concat(), "checks", notes);
+                let now = unix_seconds(orama_runtime::system_time());
+                let age = self.source_date.map(|date| doctor::release(&node.version, date, now));
+                found.checks = first([Vec::from_iter(age), network, tasks].concat(), "checks", notes);
             }
             Topic::Kernel => found.kernel = kernel::read(notes)?,
             Topic::Processes => {
@@ -155,6 +167,10 @@ impl Sources {
         }
         Ok(found)
     }
+}
+
+fn unix_seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 /// The first [`ENTRIES_MAX`] entries, with a note if there were more.

@@ -15,6 +15,7 @@ use orama_protocol::update::UpdateStatus;
 use super::list::LastList;
 use super::{Node, unavailable};
 use crate::console::uptime_seconds;
+use crate::diagnosis::Sources;
 use crate::facts;
 
 /// A status reads /proc and WireGuard, so PID 1 makes at most one in this time.
@@ -53,6 +54,7 @@ pub async fn status(
         },
     };
     let mut reply = made.insert(fresh).1.clone();
+    reply.source_date = request.app_data::<web::Data<Sources>>().and_then(|sources| sources.source_date);
     match (request.query_string().strip_prefix("peers="), &mut reply.status.wireguard) {
         (Some("none"), interface) => *interface = None,
         (Some(digest), Some(interface)) => list.retain_unusual(digest, &mut interface.peers),

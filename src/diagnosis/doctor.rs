@@ -1,4 +1,4 @@
-//! The doctor's checks: DNS, clock, update server, and the handshake and path MTU of each WireGuard peer.
+//! The doctor's checks: the release's age, DNS, clock, update server, and the handshake and path MTU of each WireGuard peer.
 //! It contacts only what the node uses anyway, and a request cannot name a target. Each failure comes with its fix.
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use orama_actors::facts::Member;
 use orama_actors::update::{Source, client};
 use orama_actors::wg::GetWireguard;
 use orama_mesh::PATH_BYTES;
+use orama_protocol::age::{self, ReleaseAge};
 use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};
 use orama_protocol::diagnosis::Check;
 use orama_protocol::diagnosis::CheckResult::{self, Failed, Skipped, Warning};
@@ -72,6 +73,13 @@ pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
         Visibility::Namespaces | Visibility::Guest => Subject("clock", "").skipped("the host keeps the time"),
     };
     [dns, vec![clock, server], peers].concat()
+}
+
+/// Never a failure: the node works as well as it did.
+pub(super) fn release(version: &str, source_date: u64, now: u64) -> Check {
+    let found = ReleaseAge::new(version, source_date, now);
+    let (subject, detail) = (Subject("release", ""), found.to_string());
+    if found.old { subject.is(Warning, &detail, age::UPDATE) } else { subject.ok(&detail) }
 }
 
 fn resolvers(sources: &Sources) -> Vec<SocketAddr> {

@@ -88,3 +88,12 @@ fn a_peer_is_judged_by_its_session_and_the_largest_echo() {
         assert!(checks.iter().all(|check| check.fix.is_empty() == matches!(check.result, OK | Skipped)));
     }
 }
+
+#[test]
+fn an_old_release_is_only_a_warning() {
+    for (days, result) in [(89, OK), (9000, Warning)] {
+        let check = release("1.0.0", 7, 7 + days * 86_400);
+        assert!(check.result == result && check.detail.contains(&format!("{days} days old")), "{check:?}");
+        assert_eq!(check.fix.is_empty(), result == OK);
+    }
+}

@@ -110,7 +110,7 @@ impl Platform for Machine {
             image: Image {
                 version: "1.0.0".into(),
                 slot: orama_slots::Slot::A,
-                date: UNIX_EPOCH,
+                date: UNIX_EPOCH + Duration::from_secs(7),
                 secure_boot: false,
             },
             root_hash: String::new(),
@@ -255,6 +255,19 @@ async fn every_loop_and_actor_recovers_from_a_panic_and_is_reported() {
             let path = machine.folder.path().join(socket).join("agent.sock");
             tokio::net::UnixStream::connect(path).await.unwrap();
         }
+    };
+    tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
+}
+
+#[actix::test]
+async fn the_date_of_the_image_reaches_the_status_and_the_doctor() {
+    let machine = Machine::new(6);
+    let test = async {
+        machine.tasks().await;
+        let status = machine.get("/v1/agent/status").await;
+        assert!(status.contains(r#""source_date":7"#), "{status}");
+        let doctor = machine.get(&format!("{AGENT_DIAGNOSIS_PATH}?topic=doctor")).await;
+        assert!(doctor.contains("days old and may lack security fixes"), "{doctor}");
     };
     tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
 }

@@ -1,5 +1,6 @@
 //! Fetches the fleet report and summarizes it: which cluster it describes, and what needs an operator.
 
+use orama_protocol::age::ReleaseAge;
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
 use orama_protocol::gateway::{FleetReport, Need};
 use orama_protocol::states::NodePhase;
@@ -16,6 +17,20 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
     let body = gateway.get(REPORT_PATH)?;
     let report = gateway::decode(REPORT_PATH, &body)?;
     Ok((body, report))
+}
+
+/// The ages of the running releases, from a report as received; none from older gateways.
+pub fn ages(body: &[u8]) -> Vec<ReleaseAge> {
+    #[derive(serde::Deserialize)]
+    struct Ages {
+        release_ages: Vec<ReleaseAge>,
+    }
+    serde_json::from_slice::<Ages>(body).map(|found| found.release_ages).unwrap_or_default()
+}
+
+/// One line for each.
+pub fn age_lines(ages: &[ReleaseAge]) -> String {
+    ages.iter().map(|age| printable(&age.line(), 300) + "\n").collect()
 }
 
 /// The cluster's own name, which older gateways do not report, and how this machine reaches it.

@@ -1,6 +1,7 @@
 //! `orama monitor`: the fleet as the gateway sees it.
 
 use clap::Subcommand;
+use orama_protocol::age::{ReleaseAge, ReportWithAges};
 use orama_protocol::gateway::{CustodyReport, FleetReport, NodeReport};
 use orama_protocol::states::Keeper;
 
@@ -21,14 +22,15 @@ pub enum MonitorCommand {
 pub fn report(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let (body, report) =
         fleet::fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
-    output.pass_as::<FleetReport>(&body, || render(&report, &fleet::title(&report, gateway.cluster())));
+    let title = fleet::title(&report, gateway.cluster());
+    output.pass_as::<ReportWithAges>(&body, || render(&report, &fleet::ages(&body), &title));
     match needs(&report).into_iter().next() {
         Some(need) => Err(Failure::new(Exit::Failed, need.what).next(need.next)),
         None => Ok(()),
     }
 }
 
-fn render(report: &FleetReport, cluster: &str) -> String {
+fn render(report: &FleetReport, ages: &[ReleaseAge], cluster: &str) -> String {
     if report.nodes.is_empty() {
         return format!(
             "{cluster} has no nodes; create an invite with `{}`",
@@ -60,7 +62,7 @@ fn render(report: &FleetReport, cluster: &str) -> String {
         rows if rows.is_empty() => String::new(),
         rows => format!("\n{}", table(&["NODE", "UNHEALTHY SERVICE", "REASON"], &rows)),
     };
-    let behind = match words::behind(report) + &fleet::finalization(report) {
+    let behind = match words::behind(report) + &fleet::finalization(report) + &fleet::age_lines(ages) {
         behind if behind.is_empty() => behind,
         behind => format!("\n{behind}"),
     };

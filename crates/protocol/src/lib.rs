@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod age;
 pub mod agent;
 pub mod alarms;
 pub mod audit;

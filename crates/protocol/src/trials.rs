@@ -58,11 +58,14 @@ pub struct StatusWithTrials {
     /// Those that run or are about to. Older agents report none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trials: Vec<Trial>,
+    /// Unix seconds: the date of the sources that the image was built from. Older agents report none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_date: Option<u64>,
 }
 
 impl StatusWithTrials {
     pub fn new(status: Status, trials: Vec<Trial>) -> Self {
-        Self { status, trials }
+        Self { status, trials, source_date: None }
     }
 }
 

@@ -40,6 +40,8 @@ enum Wish {
 
 enum News {
     Report(Result<Box<FleetReport>, String>),
+    /// One line for each running release.
+    Ages(String),
     Page(String, String),
 }
 
@@ -48,6 +50,7 @@ struct View {
     /// How this machine reaches the cluster.
     route: String,
     report: Option<(FleetReport, Instant)>,
+    ages: String,
     problem: Option<String>,
     table: TableState,
     /// Title and text of what lies over the table, and how far it is scrolled.
@@ -70,7 +73,10 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
 /// Asks the gateway, which may take seconds, so that the terminal never waits.
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
-        let report = fleet::fetch(gateway).map(|(_, report)| report);
+        let report = fleet::fetch(gateway).map(|(body, report)| {
+            let _noticed_below = tells.send(News::Ages(fleet::age_lines(&fleet::ages(&body))));
+            report
+        });
         let report = report.map_err(|error| error.into_failure("cannot refresh").what().to_owned());
         if tells.send(News::Report(report.map(Box::new))).is_err() {
             return;
@@ -154,6 +160,7 @@ impl View {
                 (self.report, self.problem) = (Some((*report, Instant::now())), None);
             }
             News::Report(Err(why)) => self.problem = Some(why),
+            News::Ages(lines) => self.ages = lines,
             News::Page(title, text) => self.page = Some((title, text, 0)),
         }
     }
@@ -209,6 +216,7 @@ impl View {
         top.extend(needs.into_iter().map(|need| {
             Line::from(vec![Span::styled(need.what, bold), Span::raw(": "), Span::raw(need.next)])
         }));
+        top.extend(self.ages.lines().map(Line::raw));
         let width = usize::from(frame.area().width.max(1));
         // Each takes as many lines as it must be broken into.
         let height: usize = top.lines.iter().map(|line| line.width().max(1).div_ceil(width)).sum();
@@ -262,8 +270,9 @@ mod tests {
         let mut view = View { route: "devnet".into(), ..View::default() };
         assert!(screen(&mut view, 90).contains("connecting to the gateway"));
         view.hear(News::Report(Ok(report(3, 1, 4).into())));
+        view.hear(News::Ages("release 1.0.0 is 3 days old\n".into()));
         let shown = screen(&mut view, 90);
-        assert!(shown.contains("cluster devnet"), "{shown}");
+        assert!(shown.contains("cluster devnet") && screen(&mut view, 400).contains("3 days old"), "{shown}");
         assert!(shown.contains("2 of 3 nodes healthy") && shown.contains("UNREACHABLE"), "{shown}");
         assert!(view.press(KeyCode::Down).is_none());
         let wish = view.press(KeyCode::Char('l'));

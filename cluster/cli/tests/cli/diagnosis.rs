@@ -144,10 +144,21 @@ fn status_names_a_step_that_leads_on_and_fails_only_with_check() {
             "reachable": reachable, "healthy": code == 0, "phase": phase, "version": "1.0.0", "uptime_seconds": 1,
             "unhealthy_services": [], "detail": "",
         });
-        let gateway = FakeGateway::answering(ok(&json!({ "at": "", "nodes": [node] }).to_string()));
+        // An old release is shown, and changes no exit code.
+        let ages = json!([{ "version": "1.0.0", "source_date": 1, "days": 400, "old": true }]);
+        let report = json!({ "at": "", "nodes": [node], "release_ages": ages });
+        let gateway = FakeGateway::answering(ok(&report.to_string()));
         let ran = Orama::new().at(&gateway, &["status", "--once"]);
         assert!(ran.code == 0 && ran.out.contains(next), "{ran:?}");
-        assert_eq!(Orama::new().at(&gateway, &["status", "--check"]).code, code, "{next}");
+        for command in [["status", "--check"], ["monitor", "report"]] {
+            let ran = Orama::new().at(&gateway, &command);
+            assert!(
+                ran.code == code && ran.out.contains("warning: release 1.0.0 is 400 days old"),
+                "{ran:?}"
+            );
+        }
+        let ran = Orama::new().at(&gateway, &["status", "--json"]);
+        assert_eq!(serde_json::from_str::<Value>(&ran.out).unwrap()["release_ages"], ages);
     }
     let empty = FakeGateway::answering(ok(crate::tls::REPORT));
     assert_eq!(Orama::new().at(&empty, &["status", "--check"]).code, 1);

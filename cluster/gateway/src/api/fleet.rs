@@ -13,5 +13,9 @@ pub async fn report(
     agents: web::Data<Agents>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(node_key::limit_report(&request, fleet.report(&agents).await?).await?))
+    let mut reply = fleet.report_with_ages(&agents).await?;
+    reply.report = node_key::limit_report(&request, reply.report).await?;
+    // A key that is limited to some nodes learns nothing of the others' releases.
+    reply.release_ages.retain(|age| reply.report.nodes.iter().any(|node| node.version == age.version));
+    Ok(HttpResponse::Ok().json(reply))
 }

@@ -12,8 +12,9 @@ use actix_web::http::{StatusCode, header};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
 use maud::{Markup, html};
 use orama_protocol::Redacted;
+use orama_protocol::age::ReportWithAges;
 use orama_protocol::cluster::ClusterInfo;
-use orama_protocol::gateway::{DecisionRequest, FleetReport, OperatorRole};
+use orama_protocol::gateway::{DecisionRequest, OperatorRole};
 use orama_protocol::logs::LogQuery;
 use orama_wallet::SignIn;
 use orama_wallet::statement::UtcSeconds;
@@ -91,12 +92,12 @@ async fn cluster(registry: &web::Data<Registry>) -> Result<ClusterInfo, ApiError
 }
 
 /// Refreshes share one recent report, however many tabs are open. A page load gets a new one.
-async fn report(request: &HttpRequest) -> Result<Arc<FleetReport>, ApiError> {
+async fn report(request: &HttpRequest) -> Result<Arc<ReportWithAges>, ApiError> {
     let (fleet, agents) = (data::<Fleet>(request)?, data::<Agents>(request)?);
     if request.headers().contains_key(REFRESH_HEADER) {
         return data::<Watchers>(request)?.report(fleet, agents).await;
     }
-    Ok(Arc::new(fleet.report(agents).await?))
+    Ok(Arc::new(fleet.report_with_ages(agents).await?))
 }
 
 async fn show_fleet(request: HttpRequest) -> Answer {
@@ -105,8 +106,8 @@ async fn show_fleet(request: HttpRequest) -> Answer {
     }
     let operator = session::operator(&request).await?;
     let filter = Form::parse(request.query_string().as_bytes()).get("q").unwrap_or_default();
-    let report = report(&request).await?;
-    Ok(page(StatusCode::OK, report.cluster.as_ref(), view::home(&operator, &report, &filter)))
+    let reply = report(&request).await?;
+    Ok(page(StatusCode::OK, reply.report.cluster.as_ref(), view::home(&operator, &reply, &filter)))
 }
 
 async fn show_node(
@@ -121,7 +122,8 @@ async fn show_node(
     let query = LogQuery { service: Some(service), grep: form.get("grep"), ..LogQuery::default() };
     query.check().map_err(ApiError::bad_request)?;
     let node = lookup::find(&registry, Some(node.into_inner()), None).await?;
-    let report = report(&request).await?;
+    let reply = report(&request).await?;
+    let report = &reply.report;
     let row = report.nodes.iter().find(|row| row.node_id == node.node_id);
     let row = row.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no node {}", node.node_id)))?;
     let details = match row.reachable {
@@ -131,15 +133,15 @@ async fn show_node(
     Ok(page(
         StatusCode::OK,
         report.cluster.as_ref(),
-        node_view::show(&operator, &report, row, &details, &query),
+        node_view::show(&operator, report, row, &details, &query),
     ))
 }
 
 /// For tabs that still run the script of an earlier release, which expects these four elements.
 async fn stream(request: HttpRequest) -> Result<HttpResponse, ApiError> {
     session::operator(&request).await?;
-    events::follow(request, session::credential, async |operator, report| {
-        let parts = html! { (view::summary(operator, report)) (view::table(report, "")) };
+    events::follow(request, session::credential, async |operator, reply| {
+        let parts = html! { (view::summary(operator, reply)) (view::table(&reply.report, "")) };
         Some(events::event("fleet", &parts.into_string().into()))
     })
 }

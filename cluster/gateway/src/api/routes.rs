@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use actix_web::http::Method;
 use actix_web::web;
+use orama_protocol::age::ReportWithAges;
 use orama_protocol::agent::{CommandRequest, CommandResponse};
 use orama_protocol::alarms::{HEARTBEAT_PATH, HeartbeatStatus, NewHeartbeat};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
@@ -263,7 +264,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Get Prometheus metrics of the fleet and the gateway
     GET "/v1/fleet/metrics", READ, metrics::of_fleet() -> [] "text/plain";
     /// Get the state of every node
-    GET "/v1/fleet/report", READ, fleet::report() -> [FleetReport];
+    GET "/v1/fleet/report", READ, fleet::report() -> [ReportWithAges];
     /// Stream server-sent events: verdict, trouble, over, audit
     GET "/v1/fleet/events", READ, events::of_fleet() -> [] "text/event-stream";
     /// Pause or resume updates, or one release

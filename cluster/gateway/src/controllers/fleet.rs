@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use orama_protocol::age::ReportWithAges;
 use orama_protocol::agent::HealthReport;
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{NodePhase, NodeRole};
+use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateState;
 
 use super::Wake;
@@ -106,6 +108,10 @@ impl Fleet {
     }
 
     pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
+        Ok(self.report_with_ages(agents).await?.report)
+    }
+
+    pub async fn report_with_ages(self: &Arc<Self>, agents: &Agents) -> Result<ReportWithAges, SqlError> {
         let Read {
             nodes,
             failures,
@@ -220,7 +226,8 @@ impl Fleet {
         if let Some(standby) = &self.standby {
             standby.mark(&mut report);
         }
-        Ok(report)
+        let dates = answers.iter().filter_map(|(it, _)| Some((it.report.version.as_str(), it.source_date?)));
+        Ok(ReportWithAges::new(report, dates, u64::try_from(now()).unwrap_or(0)))
     }
 
     /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
@@ -248,18 +255,18 @@ impl Fleet {
         let enrolling = node.confirmed_at.is_none();
         let mut report = blank(&node, NodeRole::Agent);
         let limit = if enrolling { ENROLLING_LIMIT } else { NODE_LIMIT };
-        let looked = status::agent(agents, &node, limit).await;
+        let looked = status::agent_with_trials(agents, &node, limit).await;
         // Whoever watches an update need not wait for the next visit.
-        self.rollouts.see(&node.node_id, looked.as_ref().ok());
+        self.rollouts.see(&node.node_id, looked.as_ref().ok().map(|reply| &reply.status));
         match looked {
             Err(why) => {
                 // The last step says more about a node that is enrolling than "unreachable", which it is meanwhile.
                 if report.detail.is_empty() {
                     report.detail = why;
                 }
-                Answer { report, gives_shares: false, custody: None, groups: vec![], confirms: false }
+                Answer { report, ..Answer::default() }
             }
-            Ok(status) => {
+            Ok(StatusWithTrials { status, source_date, .. }) => {
                 let past = is_past_enrollment(&status);
                 let gives_shares = status::own_guardian(&status) != Some(false);
                 let groups = sites::groups(&status);
@@ -279,7 +286,8 @@ impl Fleet {
                     report.phase = status.phase;
                     report.detail = status.reason;
                 }
-                Answer { report, gives_shares, custody: status.custody, groups, confirms: enrolling && past }
+                let confirms = enrolling && past;
+                Answer { report, gives_shares, custody: status.custody, groups, confirms, source_date }
             }
         }
     }
@@ -322,6 +330,7 @@ impl Read {
     }
 }
 
+#[derive(Default)]
 struct Answer {
     report: NodeReport,
     /// It answers, and its guardian does.
@@ -330,6 +339,7 @@ struct Answer {
     groups: Vec<sites::Group>,
     /// The node was still enrolling, and its agent says that it is past that.
     confirms: bool,
+    source_date: Option<u64>,
 }
 
 /// A host has no agent, so the only check is whether its guardian accepts connections.
@@ -341,7 +351,7 @@ async fn ask_peer(node: Node) -> Answer {
             Err(why) => report.detail = why,
         }
     }
-    Answer { gives_shares: report.reachable, report, custody: None, groups: vec![], confirms: false }
+    Answer { gives_shares: report.reachable, report, ..Answer::default() }
 }
 
 fn blank(node: &Node, role: NodeRole) -> NodeReport {

@@ -33,6 +33,20 @@ async fn orders_go_to_the_agent_and_a_reboot_passes_the_guard() {
     assert_eq!(gateway.post(&path, json!({ "order": "erase" })).await.0, 400);
 }
 
+#[actix_web::test]
+async fn the_report_has_the_age_of_a_release_whatever_date_a_node_claims() {
+    let gateway = Gateway::start().await;
+    gateway.add_node(5, AGENT_TOKEN);
+    let agent = Member::start(gateway.overlay(5), gateway.config.agent.port).await;
+    let ages = async || gateway.get("/v1/fleet/report").await.1["release_ages"].clone();
+    assert_eq!(ages().await, Value::Null, "an older agent has no date");
+    for (date, old) in [(u64::MAX, false), (1, true)] {
+        agent.reports(json!({ "version": "1.0.0", "source_date": date }));
+        let ages = ages().await;
+        assert!(ages[0]["version"] == "1.0.0" && ages[0]["old"] == old, "{ages}");
+    }
+}
+
 fn new() -> Value {
     json!({ "version": "1.1.0", "sequence": 2, "sha256": "b".repeat(64) })
 }

@@ -2,6 +2,7 @@
 //! The script refreshes the elements marked `data-live`; each page has a fixed number of them.
 
 use maud::{DOCTYPE, Markup, html};
+use orama_protocol::age::ReportWithAges;
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, span, verdict};
 use orama_protocol::gateway::{Alarm, Decision, FleetReport, LeaveWait, NodeReport, OperatorRole};
@@ -55,14 +56,14 @@ pub fn failure(message: &str) -> Markup {
     html! { h1.bad { "The request failed" } p #problem { (with_code(message)) } a href="/" { "Back to the fleet" } }
 }
 
-pub fn home(operator: &Operator, report: &FleetReport, filter: &str) -> Markup {
+pub fn home(operator: &Operator, reply: &ReportWithAges, filter: &str) -> Markup {
     html! {
-        div data-live { (summary(operator, report)) }
+        div data-live { (summary(operator, reply)) }
         form #filter role="search" {
             label { "Filter nodes" input name="q" type="search" value=(filter) placeholder="Name, label, state or version"; }
             noscript { button { "Apply" } }
         }
-        div data-live { (table(report, filter)) }
+        div data-live { (table(&reply.report, filter)) }
         (footer(operator))
     }
 }
@@ -76,13 +77,15 @@ pub fn footer(operator: &Operator) -> Markup {
     }
 }
 
-pub fn summary(operator: &Operator, report: &FleetReport) -> Markup {
+pub fn summary(operator: &Operator, reply: &ReportWithAges) -> Markup {
+    let report = &reply.report;
     let mut problems = troubles::of(report);
     let is_calm = problems.is_empty();
     problems.retain(|(kind, _)| !kind.is_alarm());
     html! {
         h1.good[is_calm].bad[!is_calm] { (with_code(&verdict(report))) }
         @if let Some(sites) = orama_protocol::sites::verdict(&report.sites) { p.faint { (sites) } }
+        @for age in &reply.release_ages { p.card[age.old].faint[!age.old] { (age.line()) } }
         section aria-label="Needs attention" {
             @for each in &report.alarms { (alarm(operator, each)) }
             @for need in troubles::needs_in(report, &problems) { p.card { strong { (need.what) } br; (with_code(&need.next)) } }
