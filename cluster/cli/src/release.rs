@@ -21,6 +21,7 @@ mod image;
 mod inside;
 mod inspect;
 mod renew;
+mod sbom;
 mod sign;
 mod tool;
 mod uki;
@@ -38,7 +39,7 @@ pub enum ReleaseCommand {
     Verify(verify::VerifyArgs),
     /// Lists the releases in a directory.
     Inspect(inspect::InspectArgs),
-    /// Shows the download size and the changed settings and files between two releases.
+    /// Shows the download size and the changed components, settings and files between two releases.
     Diff(diff::DiffArgs),
     /// Makes the release that the cluster runs final: no rollback, and irreversible migrations may run.
     Finalize(crate::finalize::FinalizeArgs),

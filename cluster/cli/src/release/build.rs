@@ -1,22 +1,21 @@
-//! `orama release build`: turns the output directory of an image build into an unsigned release.
+//! `orama release build`: turns the output directory of an image build into a release, and signs it if asked.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use orama_release::make::{Effort, Folder, Plan, build};
+use orama_release::make::{Effort, Folder, Plan, Published, build_with_sbom};
 use serde_json::json;
 
 use super::contents::{CheckArgs, Settings};
-use super::{TrustArgs, changes, failed, how_to_sign, inside, now};
+use super::{TrustArgs, changes, how_to_sign, inside, now, sbom, sign};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
+use crate::wallet::WalletArgs;
 
 /// Largest input that is read, in bytes. No slot is this large.
 const INPUT_LIMIT_BYTES: u64 = 2 << 30;
-/// The software bill of materials, which the image builder writes next to the image.
-const SBOM: &str = "sbom.cdx.json";
 
 #[derive(Args)]
 pub struct BuildArgs {
@@ -59,6 +58,11 @@ pub struct BuildArgs {
     allow_changes: bool,
     #[command(flatten)]
     checks: CheckArgs,
+    /// Also verify and sign it, as `orama release sign` does, with the wallet that the next options choose.
+    #[arg(long)]
+    sign: bool,
+    #[command(flatten)]
+    wallet: WalletArgs,
 }
 
 pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
@@ -68,7 +72,7 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     inside::check_version(&root, &uki, &version)?;
     let named = if args.trust.signers.is_empty() { None } else { Some(args.trust.trust()?) };
     let trust = inside::trust(&root, named, output)?;
-    let sbom = sbom(&args.from)?;
+    let sbom = sbom::of_image(&args.from, &version)?;
     let (folder, root) = (Folder::new(&args.to), read(&root)?);
     if let Some(settings) = args.checks.check(&root, &uki, &args.arch, output)? {
         compare(&folder, &settings, args.allow_changes, output)?;
@@ -87,11 +91,9 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
         effort: Effort { level: args.level, ..Effort::default() },
     };
     let progress = |step: &str| output.progress(step);
-    let (latest, manifest) = build(&folder, root, &uki, plan, &progress)
-        .map_err(|error| Failure::because(Exit::Failed, &error))?;
-    if let Some(sbom) = sbom {
-        folder.add_sbom(&manifest.version, sbom.as_bytes()).map_err(|error| failed(&error))?;
-    }
+    let (latest, manifest) =
+        build_with_sbom(&folder, root, &uki, sbom.as_deref().map(str::as_bytes), plan, &progress)
+            .map_err(|error| Failure::because(Exit::Failed, &error))?;
     let sizes: Vec<String> = manifest.recipes.iter().map(|recipe| text::size(recipe.fetched_bytes)).collect();
     let mut human = format!(
         "release {} (sequence {}) is built: {} as a full download",
@@ -100,8 +102,14 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     if sizes.len() > 1 {
         human.push_str(&format!(", {} as a delta from earlier releases", sizes[1..].join(", ")));
     }
-    human.push_str(&format!("\n{}", how_to_sign(&args.to, &latest)));
-    output.answer(&json!({ "sha256": latest.sha256, "manifest": manifest }), &human);
+    let release = Published { latest, manifest };
+    let (published, next) = match args.sign {
+        true => sign::add(&folder, &release, None, &args.wallet, &args.checks, output)?,
+        false => (false, how_to_sign(&args.to, &release.latest)),
+    };
+    let json =
+        json!({ "sha256": release.latest.sha256, "manifest": release.manifest, "published": published });
+    output.answer(&json, &format!("{human}\n{next}"));
     Ok(())
 }
 
@@ -118,12 +126,6 @@ fn compare(folder: &Folder, new: &Settings, allow_changes: bool, output: &Output
     Err(Failure::new(Exit::Failed, what).next(
         "rebuild it with the options, services and agent.toml of that release, or pass --allow-changes",
     ))
-}
-
-fn sbom(folder: &Path) -> Result<Option<String>, Failure> {
-    let path = folder.join(SBOM);
-    let text = path.is_file().then(|| orama_files::read_text(&path, INPUT_LIMIT_BYTES)).transpose();
-    text.map_err(|error| Failure::new(Exit::Usage, format!("cannot read {}: {error}", path.display())))
 }
 
 /// The only file with this extension. macOS writes a hidden `._NAME` next to each file that it copies to a foreign disk.

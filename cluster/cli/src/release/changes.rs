@@ -1,4 +1,4 @@
-//! The settings that differ between two releases, and which of those differences are usually a mistake.
+//! The settings or components that differ between two releases, and which of those differences are usually a mistake.
 
 use std::collections::BTreeSet;
 use std::fmt;

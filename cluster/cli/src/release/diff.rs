@@ -1,4 +1,4 @@
-//! `orama release diff`: the download size and the changed settings and files between two releases.
+//! `orama release diff`: the download size and the changed components, settings and files between two releases.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::changes::{self, Change};
 use super::tool::{run, temporary};
-use super::{FolderArg, contents, failed, uki};
+use super::{FolderArg, contents, failed, sbom, uki};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -44,18 +44,26 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
             args.new, args.old
         ));
     }
-    let differences = compare(&folder, &old, &new);
     let list = |names: &[String], between: &str| match names.is_empty() {
         true => "none".to_owned(),
         false => names.join(between),
     };
+    let shown = |changes: &Result<Vec<Change>, Failure>| match changes {
+        Ok(changes) => list(&changes.iter().map(ToString::to_string).collect::<Vec<_>>(), "\n  "),
+        Err(why) => format!("unknown: {}", why.what()),
+    };
+    let components = sbom::changes(&folder, &old.latest, &new.latest);
+    human.push_str(&format!("\nchanged components:\n  {}", shown(&components)));
+    for release in [&old.latest, &new.latest] {
+        if components.is_ok() && matches!(folder.sbom_hash(release), Ok(None)) {
+            output.warning(&format!("the SBOM of {} is not signed, and may be incomplete", release.version));
+        }
+    }
+    let differences = compare(&folder, &old, &new);
     match &differences {
         Ok(Differences { uki, files, settings }) => human.push_str(&format!(
             "\nchanged settings:\n  {}\nchanged UKI sections: {}\nchanged files:\n  {}",
-            match settings {
-                Ok(changes) => list(&changes.iter().map(ToString::to_string).collect::<Vec<_>>(), "\n  "),
-                Err(why) => format!("unknown: {}", why.what()),
-            },
+            shown(settings),
             list(uki, ", "),
             list(files, "\n  ")
         )),
@@ -65,7 +73,7 @@ pub fn execute(args: &DiffArgs, output: &Output) -> Result<(), Failure> {
     let json = json!({
         "bytes": bytes, "chunks": chunks, "copied": copied, "recipe": file.base.is_some(),
         "uki": known.map(|known| &known.uki), "files": known.map(|known| &known.files),
-        "settings": known.and_then(|known| known.settings.as_ref().ok()),
+        "settings": known.and_then(|known| known.settings.as_ref().ok()), "components": components.ok(),
     });
     output.answer(&json, &human);
     Ok(())

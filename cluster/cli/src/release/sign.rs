@@ -2,6 +2,7 @@
 
 use clap::Args;
 use orama_release::JudgeError;
+use orama_release::make::{Folder, Published};
 use orama_wallet::Signature;
 use serde_json::json;
 
@@ -30,23 +31,38 @@ pub struct SignArgs {
 pub fn execute(args: &SignArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
     let release = unsigned(&args.folder, args.version.as_deref())?;
+    let (published, human) =
+        add(&folder, &release, args.signature.as_ref(), &args.wallet, &args.checks, output)?;
+    let json = json!({ "version": release.manifest.version, "sha256": release.latest.sha256, "published": published });
+    output.answer(&json, &human);
+    Ok(())
+}
+
+/// Verifies the release, and adds `signature` or else the wallet's. Returns whether that published it, and a sentence that says so.
+pub fn add(
+    folder: &Folder,
+    release: &Published,
+    signature: Option<&Signature>,
+    wallet: &WalletArgs,
+    checks: &CheckArgs,
+    output: &Output,
+) -> Result<(bool, String), Failure> {
     let (version, sha256) = (&release.manifest.version, release.latest.sha256);
-    if let Some(settings) = verify::contents(&folder, &release.manifest, &args.checks, output)? {
+    if let Some(settings) = verify::contents(folder, &release.manifest, checks, output)? {
         // A signer need not be who built it, and must also learn of dropped services.
-        changes::since_published(&folder, &settings, output)?;
+        changes::since_published(folder, &settings, output)?;
     }
-    let signature = match &args.signature {
+    let signature = match signature {
         Some(signature) => signature.to_string(),
         None => {
             if let Some(connection) = crate::connection::Connection::of_this_run() {
                 connection.ignore_active_wallet();
             }
-            let wallet = Wallet::find(&args.wallet)?;
+            let wallet = Wallet::find(wallet)?;
             let published = folder.releases().map_err(|error| failed(&error))?;
             let newest = published.iter().find(|other| other.manifest.version != *version);
-            let signers = Vec::from_iter(
-                newest.into_iter().chain([&release]).flat_map(|it| &it.manifest.trust.signers),
-            );
+            let signers =
+                Vec::from_iter(newest.into_iter().chain([release]).flat_map(|it| &it.manifest.trust.signers));
             if let Some(own) = wallet.known_address()?.filter(|own| !signers.contains(&own)) {
                 let what = format!("cannot sign release {version}: the wallet {own} is no signer of it");
                 return Err(Failure::new(Exit::Failed, what)
@@ -69,6 +85,5 @@ pub fn execute(args: &SignArgs, output: &Output) -> Result<(), Failure> {
         }
         Some(other) => return Err(Failure::because(Exit::Failed, other)),
     };
-    output.answer(&json!({ "version": version, "sha256": sha256, "published": missing.is_none() }), &human);
-    Ok(())
+    Ok((missing.is_none(), human))
 }

@@ -30,8 +30,8 @@ pub struct VerifyArgs {
     checks: CheckArgs,
 }
 
-/// Everything but the signatures: each download leads to an image that matches the manifest and would run.
-/// Returns its settings, if they were read.
+/// Everything but the signatures: each download leads to an image that matches the manifest and would run, and
+/// the SBOM matches too. Returns the image's settings, if they were read.
 pub fn contents(
     folder: &Folder,
     manifest: &Manifest,
@@ -59,18 +59,22 @@ pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
         image::check(path, manifest)?;
     }
     let signed = if args.unsigned { "is unsigned" } else { "is signed" };
+    let sbom = folder.sbom_hash(&release.latest).map_err(|error| failed(&error))?;
     let human = format!(
-        "release {} {signed}, and {} it\nmanifest {}, {} in a slot",
+        "release {} {signed}, and {} it\nmanifest {}, {} in a slot\n{}",
         manifest.version,
         match manifest.recipes.len() {
             1 => "its full download reproduces".to_owned(),
             count => format!("all {count} downloads (full and deltas) reproduce"),
         },
         release.latest.sha256,
-        text::size(manifest.root.slot_bytes())
+        text::size(manifest.root.slot_bytes()),
+        if sbom.is_some() { "the SBOM matches the manifest" } else { "the manifest names no SBOM" }
     );
     output.answer(
-        &json!({ "version": manifest.version, "sha256": release.latest.sha256, "signed": !args.unsigned }),
+        &json!({
+            "version": manifest.version, "sha256": release.latest.sha256, "signed": !args.unsigned, "sbom": sbom,
+        }),
         &human,
     );
     Ok(())

@@ -22,6 +22,7 @@ mod reconnect;
 mod recovery;
 mod release;
 mod release_checks;
+mod release_sbom;
 mod replicas;
 mod roles;
 mod scripting;

@@ -5,7 +5,8 @@ use std::io;
 
 use super::check::{PassedOver, check_wanted};
 use super::content::{Content, VerityError, verity_of};
-use super::folder::{Folder, FolderError, Published, json};
+use super::folder::{Folder, FolderError, Published};
+use super::sbom::manifest_bytes;
 use super::steps::{self, Base, Effort};
 use crate::manifest::FORMAT;
 use crate::recipe::RECIPE_LIMIT_BYTES;
@@ -81,6 +82,18 @@ pub fn build(
     plan: Plan,
     progress: &dyn Fn(&str),
 ) -> Result<(Latest, Manifest), BuildError> {
+    build_with_sbom(folder, root, uki, None, plan, progress)
+}
+
+/// Like [`build`]. The manifest names the SBOM by its hash, so the signatures cover it.
+pub fn build_with_sbom(
+    folder: &Folder,
+    root: Vec<u8>,
+    uki: &[u8],
+    sbom: Option<&[u8]>,
+    plan: Plan,
+    progress: &dyn Fn(&str),
+) -> Result<(Latest, Manifest), BuildError> {
     check_version(&plan.version)?;
     let before = folder.releases()?;
     let sequence = sequence(&plan, &before, &folder.unsigned()?)?;
@@ -119,20 +132,24 @@ pub fn build(
         manifest.recipes.push(write_recipe(folder, Some(base.manifest.root.root_hash), &recipe)?);
     }
     manifest.check()?;
-    let latest = folder.announce(&manifest, &json(&manifest))?;
+    if let Some(bytes) = sbom {
+        folder.add_sbom(&manifest.version, bytes)?;
+    }
+    let latest = folder.announce(&manifest, &manifest_bytes(&manifest, sbom.map(Hash::of)))?;
     Ok((latest, manifest))
 }
 
 /// Gives the newest release, signed or not, new dates; it then waits for signatures. A published one gets the next
 /// sequence number, because nodes treat two manifests with one number as a conflict. Times are Unix seconds.
 pub fn renew(folder: &Folder, published: u64, expires: u64) -> Result<(Latest, Manifest), BuildError> {
-    let signed = folder.releases()?.into_iter().next().map(|release| release.manifest);
-    let lowest = signed.as_ref().map_or(0, |manifest| manifest.sequence) + 1;
-    let unsigned = folder.unsigned()?.into_iter().next().map(|release| release.manifest);
-    let old = unsigned.or(signed).ok_or(BuildError::Empty)?;
+    let signed = folder.releases()?.into_iter().next();
+    let lowest = signed.as_ref().map_or(0, |release| release.manifest.sequence) + 1;
+    let unsigned = folder.unsigned()?.into_iter().next();
+    let Published { latest, manifest: old } = unsigned.or(signed).ok_or(BuildError::Empty)?;
     let manifest = Manifest { sequence: old.sequence.max(lowest), published, expires, ..old };
     manifest.check()?;
-    Ok((folder.announce(&manifest, &json(&manifest))?, manifest))
+    let bytes = manifest_bytes(&manifest, folder.sbom_hash(&latest)?);
+    Ok((folder.announce(&manifest, &bytes)?, manifest))
 }
 
 /// Channel and flavour, as the UKI's os-release names them.

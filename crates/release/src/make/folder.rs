@@ -147,8 +147,8 @@ impl Folder {
             .map_err(|source| FolderError::Recipe { version: manifest.version.clone(), source })
     }
 
-    /// That the announcements and the manifest state the true sizes: a node stops reading at the stated one. Earlier releases
-    /// are not held to this, so that a wrong one can be replaced.
+    /// That the announcements and the manifest state the true sizes, as a node stops reading at the stated one, and that the
+    /// SBOM is the one that the manifest names. Earlier releases are not held to this, so that a wrong one can be replaced.
     pub(super) fn check_download(&self, manifest: &Manifest) -> Result<(), FolderError> {
         let wrong = |name: &Hash, why: String| FolderError::Read {
             path: self.piece(name),
@@ -161,6 +161,9 @@ impl Folder {
             let checked = latest.check_bytes(&bytes).and_then(|()| latest.check_names(manifest));
             let next = format!("run `orama release renew {}`, then sign it", self.path.display());
             checked.map_err(|error| wrong(&latest.sha256, format!("{error}; {next}")))?;
+            if self.sbom_hash(latest)?.is_some() {
+                self.read_sbom(latest)?;
+            }
         }
         for file in &manifest.recipes {
             let own = self.read(&file.sha256, RECIPE_LIMIT_BYTES)?.len() as u64;
@@ -218,17 +221,6 @@ impl Folder {
         Ok(latest)
     }
 
-    /// Keeps the list of what is in a release's image, as CycloneDX has it, for who asks. Nodes do not, and nobody signs it.
-    pub fn add_sbom(&self, version: &str, bytes: &[u8]) -> Result<(), FolderError> {
-        let path = self.path.join(sbom_name(version));
-        write(&path, bytes).map_err(|source| FolderError::Write { path, source })
-    }
-
-    /// The name of that list in this folder.
-    pub fn sbom(&self, version: &str) -> Option<String> {
-        Some(sbom_name(version)).filter(|name| self.path.join(name).is_file())
-    }
-
     /// Adds a signature to a release that waits for some. When that makes enough, nodes see it from now on; else the
     /// answer says what is missing.
     pub fn sign(&self, version: &str, signature: String) -> Result<Option<JudgeError>, FolderError> {
@@ -276,17 +268,13 @@ impl Folder {
     }
 }
 
-fn sbom_name(version: &str) -> String {
-    format!("sbom/{version}.cdx.json")
-}
-
 pub(crate) fn json(value: &impl serde::Serialize) -> Vec<u8> {
     let mut text = serde_json::to_vec_pretty(value).expect("plain data is JSON");
     text.push(b'\n');
     text
 }
 
-fn read(path: &Path, limit_bytes: usize) -> Result<Vec<u8>, FolderError> {
+pub(super) fn read(path: &Path, limit_bytes: usize) -> Result<Vec<u8>, FolderError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(limit_bytes as u64 + 1).read_to_end(&mut bytes));
     let checked = read.and_then(|_| match bytes.len() > limit_bytes {
@@ -297,7 +285,7 @@ fn read(path: &Path, limit_bytes: usize) -> Result<Vec<u8>, FolderError> {
 }
 
 /// The file appears whole, and stays after a power cut.
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     if !folder.is_dir() {
         fs::create_dir_all(folder)?;

@@ -260,3 +260,29 @@ fn the_root_hash_is_that_of_veritysetup() {
     let expected = "2003edb13e7e3585464842e490aa041f6ed86216434d16da972a622194bc157e";
     assert_eq!(Content::new(data, b"").root_hash(&[0xab, 0xcd]).to_string(), expected);
 }
+
+#[test]
+fn the_signature_covers_the_sbom_also_after_a_renewal() {
+    let temp = tempfile::tempdir().unwrap();
+    let (folder, root, sbom) = (Folder::new(temp.path()), vec![1; 4096], b"{}".as_slice());
+    let make = |sbom| build_with_sbom(&folder, root.clone(), &uki(&root), Some(sbom), plan("1.0.0"), &|_| ());
+    let (first, manifest) = make(sbom).unwrap();
+    assert!(sign(&folder, "1.0.0", &first.sha256, 1).is_none());
+    assert_eq!(folder.judge(&trust(1, &[1])).unwrap().manifest, manifest, "a node ignores the member");
+    assert!(make(b"[]".as_slice()).is_err(), "a published version is not built again");
+    assert_eq!(folder.read_sbom(&first).unwrap().as_deref(), Some(sbom));
+    folder.check(&manifest, 150, &|_| ()).unwrap();
+
+    folder.add_sbom("1.0.0", b"[]").unwrap();
+    let (renewed, next) = renew(&folder, 120, 300).unwrap();
+    assert_eq!(folder.sbom_hash(&renewed).unwrap(), Some(Hash::of(sbom)));
+    let assert_refused = |words: &str| {
+        for manifest in [&manifest, &next] {
+            let error = folder.check(manifest, 150, &|_| ()).err();
+            assert!(format!("{error:?}").contains(words), "{error:?}");
+        }
+    };
+    assert_refused("not the SBOM that the manifest names");
+    std::fs::remove_file(temp.path().join("sbom/1.0.0.cdx.json")).unwrap();
+    assert_refused("it is missing");
+}
