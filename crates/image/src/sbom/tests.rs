@@ -1,0 +1,113 @@
+use super::*;
+use crate::ship::tests::Place;
+
+#[test]
+fn only_what_is_linked_is_in_it() {
+    let package =
+        |name: &str| json!({ "id": name, "name": name, "version": "1.0.0", "license": "MIT/Apache-2.0" });
+    let needs = |name: &str, kind: Value| json!({ "pkg": name, "dep_kinds": [{ "kind": kind }] });
+    let metadata = json!({
+        "packages": [package("agent"), package("used"), package("tested"), package("other")],
+        "resolve": { "nodes": [
+            { "id": "agent", "deps": [needs("used", Value::Null), needs("tested", json!("dev"))] },
+            { "id": "used", "deps": [] }, { "id": "tested", "deps": [] }, { "id": "other", "deps": [] },
+        ] },
+    });
+    let found = rust::linked(&metadata, &["agent"]).unwrap();
+    let names: Vec<&str> = found.iter().map(|component| component.name.as_str()).collect();
+    assert_eq!(names, ["agent", "used"]);
+    assert_eq!(found.iter().next().unwrap().license.as_deref(), Some("MIT OR Apache-2.0"));
+    assert_eq!(found.last().unwrap().purl, "pkg:cargo/used@1.0.0");
+}
+
+/// A program with the build information that Go's linker writes, which names these modules.
+fn go_program(place: &Place, name: &str, modules: &str) -> PathBuf {
+    let modules = format!("path\tcmd\n{modules}{}", "build\t-trimpath=true\n".repeat(9));
+    let length = [(modules.len() % 128 + 128) as u8, (modules.len() / 128) as u8];
+    let header = [&[0_u8; 32][..], b"\xff Go buildinf:\x08\x02", &[0; 16], b"\x08go1.26.8", &length].concat();
+    fs::write(place.at(name), [header, modules.into_bytes()].concat()).unwrap();
+    place.at(name)
+}
+
+fn read(folder: &Path) -> BTreeSet<Component> {
+    components(&serde_json::from_slice::<Value>(&fs::read(folder.join(FILE)).unwrap()).unwrap()).collect()
+}
+
+fn purls<'a>(components: impl IntoIterator<Item = &'a Component>) -> Vec<&'a str> {
+    components.into_iter().map(|component| component.purl.as_str()).collect()
+}
+
+#[test]
+fn a_go_program_names_its_standard_library_and_what_replaces_its_modules() {
+    let place = Place::new();
+    let modules =
+        "dep\ta/old\tv1\n=>\tb/new\tv2+incompatible\th1:x\n\ndep\tc\tv3\n=>\t/home/me/c\t(devel)\t\n";
+    let program = go_program(&place, "program", modules);
+    let found = go_modules(&program).unwrap();
+    assert_eq!(
+        purls(&found),
+        ["pkg:golang/stdlib@v1.26.8", "pkg:golang/b/new@v2%2Bincompatible", "pkg:golang/c@%28devel%29"]
+    );
+    assert_eq!(found[1].notes.as_deref(), Some("replaces a/old v1"));
+    let whole = fs::read(&program).unwrap();
+    for length in [0, 48, 64, 70, 74, whole.len() - 1] {
+        fs::write(&program, &whole[..length]).unwrap();
+        assert!(go_modules(&program).unwrap().is_empty(), "{length} bytes");
+    }
+}
+
+#[test]
+fn a_patch_is_listed_with_the_module_that_it_changes_also_from_parts() {
+    let place = Place::new();
+    let (workspace, patch) = (place.at(""), "+++ b/vendor/a/inner/x.go\n");
+    place.write("services/one.toml", "binary = \"first\"\n");
+    place.write("services/one/fix.patch", patch);
+    let programs = [
+        go_program(&place, "first", "mod\ta\tv1\t\ndep\ta/inner\tv2\t\ndep\ta/inn\tv3\t\n"),
+        go_program(&place, "second", "dep\ta/inner\tv2\t\ndep\tb\tv4\t\n"),
+    ];
+    let mut all = go::services(&workspace, &programs).unwrap();
+    all.extend(
+        ["libc6", "linux-image-5", "linux-image-6"]
+            .map(|name| Component::locked(name, "1:2", "source", &"a".repeat(64))),
+    );
+    save("1.0", &all, &workspace).unwrap();
+    let exported = read(&workspace);
+    let patched = Vec::from_iter(exported.iter().filter(|it| !it.patches.is_empty()));
+    let url = format!("services/one/fix.patch#sha256={}", Hash::of(patch.as_bytes()));
+    assert_eq!((exported.len(), patched.len()), (8, 1), "{exported:?}");
+    assert_eq!((patched[0].name.as_str(), patched[0].patches.first()), ("a/inner", Some(&url)));
+
+    // With one service, one of the kernels, and two more packages.
+    place.write(
+        "parts/packages",
+        &format!("linux-image-5 1:2\ngrub-pc-bin 7 grub2 {}\ntool 1 beta\n", "b".repeat(64)),
+    );
+    let packages = Some(place.at("parts/packages"));
+    let contents = Contents {
+        version: "1.1",
+        workspace: &place.at("parts"),
+        packages: &[],
+        services: &programs[..1],
+        root: &workspace,
+        debian: &[],
+        prebuilt: &Prebuilt { parts: Some(workspace.clone()), packages, ..Prebuilt::default() },
+        shipment: &Shipment::new(&workspace),
+    };
+    write(&contents, &workspace).unwrap();
+    let from_parts = read(&workspace);
+    assert_eq!(
+        purls(exported.difference(&from_parts)),
+        ["pkg:deb/debian/linux-image-6@1%3A2?upstream=source", "pkg:golang/b@v4"]
+    );
+    assert_eq!(
+        purls(from_parts.difference(&exported)),
+        ["pkg:deb/debian/grub-pc-bin@7?upstream=grub2", "pkg:generic/tool@1%20beta"]
+    );
+}
+
+#[test]
+fn the_version_of_glibc_is_read_from_the_library() {
+    let found = glibc(&Place::new().at("root/lib/libc.so.6")).unwrap().unwrap();
+    assert!(found.version.strip_prefix("2.").is_some_and(|minor| minor.parse::<u8>().is_ok()), "{found:?}");
+}
