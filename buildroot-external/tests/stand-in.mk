@@ -1,5 +1,5 @@
 # As much of Buildroot as our recipes use, for `cargo xtask test --full` (crates/image/src/buildroot.rs). Recipes run with this machine's
-# compilers and caches on the working tree; what Buildroot's own packages would install is Debian's. Nothing is vendored.
+# compilers and caches on the working tree; what Buildroot's own packages would install is from image/debian.lock. Nothing is vendored.
 
 .DEFAULT_GOAL = image
 .NOTPARALLEL:
@@ -21,8 +21,8 @@ UPPERCASE = $(shell echo $(1) | tr a-z- A-Z_)
 override orama-commit = working-tree
 
 # The flags and packages of `cargo xtask image`, so that nothing is compiled twice.
-PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(CACHE)/programs CARGO_INCREMENTAL=0 \
-	CARGO_BUILD_TARGET=$(RUSTC_TARGET_NAME) CARGO_ENCODED_RUSTFLAGS="$$RELEASE_FLAGS"
+PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_BUILD_TARGET=$(RUSTC_TARGET_NAME) \
+	$(foreach v,CARGO_ENCODED_RUSTFLAGS CFLAGS CC_SHELL_ESCAPED_FLAGS CARGO_INCREMENTAL CARGO_TARGET_DIR,$(v)="$$RELEASE_$(v)")
 HOST_PKG_CARGO_ENV = env -C $(ORAMA_REPOSITORY) CARGO_TARGET_DIR=$(TARGET)
 
 # $(1): name, $(2): prefix of its variables, $(3): prefix of what its kind of package adds.
@@ -60,7 +60,7 @@ define GO_SOURCES
 endef
 # A service must come out as the very bytes that all other tests run.
 define GO_BUILD
-	cd -P $(@D)/$($(1)_SUBDIR) && GOFLAGS= $($(1)_GO_ENV) go build -ldflags "$($(1)_LDFLAGS)" -tags "$($(1)_TAGS)" \
+	cd -P $(@D)/$($(1)_SUBDIR) && GOFLAGS= $($(1)_GO_ENV) CC="$$RELEASE_CC" go build -ldflags "$($(1)_LDFLAGS)" -tags "$($(1)_TAGS)" \
 		-trimpath -buildvcs=false -o $(@D)/bin/$(program) $($(1)_GOMOD)/$(or $($(1)_BUILD_TARGETS),.)
 	cmp $(@D)/bin/$(program) $(CACHE)/services/$(program)
 endef
@@ -74,17 +74,16 @@ ORAMA_BOOT_LOADER_DL_DIR = $(OUT)
 .PHONY: skeleton
 skeleton:
 	rm -rf $(OUT)
-	install -D -t $(TARGET_DIR)/usr/sbin /usr/sbin/cryptsetup
-	install -D -t $(TARGET_DIR)/sbin /usr/sbin/mke2fs /usr/sbin/e2fsck /bin/sh
-	install -D -t $(TARGET_DIR)/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt
-	install -D -t $(TARGET_DIR)/lib /lib64/ld-linux-x86-64.so.2 /lib/x86_64-linux-gnu/libgcc_s.so.1
-	install -D -t $(TARGET_DIR)/usr/lib $$(ldd /usr/sbin/cryptsetup /usr/sbin/mke2fs /usr/sbin/e2fsck | awk '/=>/ { print $$3 }' | sort -u)
+	install -D -t $(TARGET_DIR)/usr/sbin $(DEBIAN_SYSTEM)/sbin/cryptsetup
+	install -D -t $(TARGET_DIR)/sbin $(DEBIAN_SYSTEM)/sbin/mke2fs $(DEBIAN_SYSTEM)/sbin/e2fsck /bin/sh
+	install -D -t $(TARGET_DIR)/etc/ssl/certs $(DEBIAN_SYSTEM)/etc/ssl/certs/ca-certificates.crt
+	install -D -t $(TARGET_DIR)/lib $(DEBIAN_SYSTEM)/lib/x86_64-linux-gnu/*.so.*
+	install -D -t $(TARGET_DIR)/usr/lib $(DEBIAN_SYSTEM)/usr/lib/x86_64-linux-gnu/*.so.*
 	install -D $(KERNEL) $(BINARIES_DIR)/bzImage
 	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
-	cd $(OUT) && tar -cJf data.tar.xz -C $(BOOT_LOADER) --transform 's,^,usr/lib/systemd/boot/efi/,' systemd-bootx64.efi linuxx64.efi.stub && \
-		ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
-	cd $(OUT) && tar -cJf data.tar.xz -C $(TARGET)/packages usr/lib/grub/i386-pc && ar rc $(ORAMA_BOOT_LOADER_GRUB) data.tar.xz
-	install -D -t $(HOST_DIR)/bin $(TARGET)/packages/usr/bin/grub-mkimage
+	cd $(OUT) && tar -cJf data.tar.xz -C $(DEBIAN_BOOT) ./usr/lib/systemd && ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
+	cd $(OUT) && tar -cJf data.tar.xz -C $(DEBIAN_BOOT) ./usr/lib/grub/i386-pc && ar rc $(ORAMA_BOOT_LOADER_GRUB) data.tar.xz
+	install -D -t $(HOST_DIR)/bin $(DEBIAN_BOOT)/usr/bin/grub-mkimage
 
 image:
 	$(foreach hook,$(TARGET_FINALIZE_HOOKS),$($(hook)))

@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use orama_formats::pe::Section;
 use orama_slots::bios::{SECTION_BYTES, environment_block};
 
+use super::debian::{DebianError, Part};
 use super::inputs::ImageOptions;
-use super::tool::{ToolError, run, tool};
+use super::tool::{ToolError, exists, run, tool};
 
 const SCRIPT: &str = include_str!("../../../image/grub.cfg");
 const MODULES: &str = "biosdisk part_gpt fat memdisk normal serial terminal terminfo loadenv datehook regexp test \
@@ -18,6 +19,7 @@ const MODULES: &str = "biosdisk part_gpt fat memdisk normal serial terminal term
 /// In a folder of boot loaders: the finished loader, or GRUB's modules to make it from.
 pub const LOADER: &str = "bios.img";
 const PLATFORM: &str = "i386-pc";
+const LINKER: &str = "grub-mkimage";
 
 const SECTOR_BYTES: usize = 512;
 /// The MBR's partition table follows.
@@ -38,6 +40,8 @@ pub enum BiosError {
     File { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Grub(#[from] ToolError),
+    #[error(transparent)]
+    Debian(#[from] DebianError),
     #[error("GRUB has {0} bytes: it is truncated, or does not fit before the first partition")]
     Size(usize),
 }
@@ -48,20 +52,21 @@ pub struct Loader(Vec<u8>);
 impl Loader {
     /// `None` if the boot loaders of these options include no GRUB.
     pub fn prepare(options: &ImageOptions) -> Result<Option<Self>, BiosError> {
-        let unpacked = options.target.join("packages");
-        let folders = match &options.prebuilt.boot_loader {
+        let debian = || -> Result<PathBuf, DebianError> { Ok(options.debian()?.unpacked(Part::Boot)?.root) };
+        let modules = match &options.prebuilt.boot_loader {
             Some(given) if given.join(LOADER).is_file() => {
                 return Self::new(read(&given.join(LOADER))?).map(Some);
             }
-            Some(given) => vec![given.clone()],
-            None => vec![unpacked.join("usr/lib/grub"), "/usr/lib/grub".into()],
+            Some(given) if !given.join(PLATFORM).is_dir() => return Ok(None),
+            Some(given) => given.join(PLATFORM),
+            None => debian()?.join("usr/lib/grub").join(PLATFORM),
         };
-        let Some(modules) = folders.iter().map(|folder| folder.join(PLATFORM)).find(|folder| folder.is_dir())
-        else {
-            return Ok(None);
+        // Another build system brings its own.
+        let program = match options.prebuilt.boot_loader.is_some() && exists(LINKER) {
+            true => PathBuf::from(LINKER),
+            false => debian()?.join("usr/bin").join(LINKER),
         };
-        let program = Some(unpacked.join("usr/bin/grub-mkimage")).filter(|path| path.is_file());
-        let core = core(&program.unwrap_or_else(|| "grub-mkimage".into()), &modules)?;
+        let core = core(&program, &modules)?;
         Self::new([read(&modules.join("boot.img"))?, core].concat()).map(Some)
     }
 

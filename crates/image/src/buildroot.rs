@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use super::debian::Part;
 use super::tool::{run, tool};
-use super::{ImageError, ImageOptions, kernel, profiles, programs, services};
+use super::{ImageError, ImageOptions, kernel, profiles, programs, services, toolchain};
 
 /// Builds in `folder`, which then looks like Buildroot's output; the image is in `images/oramaos`.
 pub fn build(options: &ImageOptions, folder: &Path) -> Result<(), ImageError> {
@@ -27,7 +28,11 @@ pub fn build(options: &ImageOptions, folder: &Path) -> Result<(), ImageError> {
     ];
     let arguments =
         paths.into_iter().filter_map(|(name, path)| Some(format!(" --{name} {}", path.as_ref()?.display())));
-    make.env("BOOT_LOADER", options.boot_loader_folder());
-    make.env("ARGUMENTS", arguments.collect::<String>()).env("RELEASE_FLAGS", programs::release_flags());
+    make.env("ARGUMENTS", arguments.collect::<String>());
+    let debian = options.debian()?;
+    make.env("DEBIAN_BOOT", debian.unpacked(Part::Boot)?.root).env("DEBIAN_SYSTEM", options.system_root()?);
+    make.env("RELEASE_CC", toolchain::c_compiler(&debian.unpacked(Part::Link)?.root));
+    let variables = programs::release_variables(options, "programs")?;
+    make.envs(variables.map(|(name, value)| (format!("RELEASE_{name}"), value)));
     run(&mut make).map(drop).map_err(ImageError::Recipes)
 }

@@ -1,11 +1,13 @@
 //! What decides an image: the options of `orama image`, validated.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use orama_release::{CHANNEL_KEY, DEFAULT_CHANNEL, FLAVOUR_KEY};
 
 use super::agent_toml;
+use super::debian::{Debian, DebianError, Package, Part};
 use super::disk::{Format, Sectors};
 use super::kernel::Flavour;
 use super::programs::Purpose;
@@ -206,11 +208,49 @@ impl ImageOptions {
         self.target.join("image/cache")
     }
 
-    /// The one that was given, or Debian's: as `cargo xtask setup` unpacked it, or else as it is installed.
-    pub(super) fn boot_loader_folder(&self) -> PathBuf {
-        const DEBIAN: &str = "usr/lib/systemd/boot/efi";
-        let unpacked = || Some(self.target.join("packages").join(DEBIAN)).filter(|folder| folder.is_dir());
-        self.prebuilt.boot_loader.clone().or_else(unpacked).unwrap_or_else(|| Path::new("/").join(DEBIAN))
+    pub(super) fn debian(&self) -> Result<Debian, DebianError> {
+        Debian::open(&self.workspace, &self.cache_folder())
+    }
+
+    /// Those that no other build system gives.
+    pub(super) fn debian_parts(&self) -> Vec<Part> {
+        let Prebuilt { system_root, kernel, boot_loader, .. } = &self.prebuilt;
+        let parts = [
+            (kernel, Part::Kernel),
+            (boot_loader, Part::Boot),
+            (system_root, Part::System),
+            (system_root, Part::Link),
+        ];
+        parts.into_iter().filter(|(given, _)| given.is_none()).map(|(_, part)| part).collect()
+    }
+
+    /// Debian's packages in the image, and a note for each that is not the locked one.
+    pub(super) fn debian_packages(&self, has_grub: bool) -> Result<(Vec<Package>, Vec<String>), DebianError> {
+        let (mut packages, mut notes) = (BTreeSet::new(), BTreeSet::new());
+        for part in self.debian_parts() {
+            let unpacked = self.debian()?.unpacked(part)?;
+            packages.extend(unpacked.packages);
+            notes.extend(unpacked.notes);
+        }
+        // grub-common only has the program that links GRUB's modules.
+        packages.retain(|package| package.source != "grub2" || (has_grub && package.name != "grub-common"));
+        Ok((Vec::from_iter(packages), Vec::from_iter(notes)))
+    }
+
+    /// The one that was given, or Debian's.
+    pub(super) fn boot_loader_folder(&self) -> Result<PathBuf, DebianError> {
+        match &self.prebuilt.boot_loader {
+            Some(given) => Ok(given.clone()),
+            None => Ok(self.debian()?.unpacked(Part::Boot)?.root.join("usr/lib/systemd/boot/efi")),
+        }
+    }
+
+    /// The one that was given, or Debian's.
+    pub(super) fn system_root(&self) -> Result<PathBuf, DebianError> {
+        match &self.prebuilt.system_root {
+            Some(given) => Ok(given.clone()),
+            None => Ok(self.debian()?.unpacked(Part::System)?.root),
+        }
     }
 
     pub(super) fn agent_toml_file(&self) -> PathBuf {

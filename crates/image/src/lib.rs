@@ -5,11 +5,11 @@
 #![forbid(unsafe_code)]
 
 mod agent_toml;
-mod backports;
 mod bios;
 pub mod buildroot;
 mod configuration;
 mod customize;
+mod debian;
 mod disk;
 mod elf;
 mod extend;
@@ -18,6 +18,7 @@ mod inputs;
 mod kernel;
 pub mod listing;
 mod manifest;
+mod mirror;
 mod parts;
 mod profiles;
 mod programs;
@@ -29,6 +30,7 @@ mod secure_boot;
 mod services;
 mod ship;
 pub mod tool;
+mod toolchain;
 mod uki;
 mod workspace;
 
@@ -40,13 +42,13 @@ use std::time::Instant;
 
 use orama_slots::disk::BootDisk;
 
-pub use backports::{BackportsError, mirror};
 pub use customize::{Customize, CustomizeError, Customized};
 pub use disk::{Format, Sectors};
 pub use extend::{ExtendError, Extended, Extension};
 pub use inputs::{ImageArguments, ImageOptions};
 pub use kernel::{Flavour, source as kernel_source};
 pub use manifest::Artifact;
+pub use mirror::{BackportsError, mirror};
 pub use programs::Purpose;
 pub use request::{Request, RequestError};
 pub use secure_boot::Signer;
@@ -79,7 +81,7 @@ pub struct Image {
     pub cmdline: String,
     /// Sizes and digests, as in manifest.json. Images for tests have none.
     pub artifacts: Vec<Artifact>,
-    /// What a builder should know, for example that the pinned kernel is gone.
+    /// What a builder should know, for example that Debian has dropped a locked package.
     pub notes: Vec<String>,
 }
 
@@ -125,6 +127,12 @@ pub enum ImageError {
     Recipes(#[source] tool::ToolError),
     #[error("cannot prepare {}", path.display())]
     Folder { path: PathBuf, source: io::Error },
+}
+
+impl From<debian::DebianError> for ImageError {
+    fn from(error: debian::DebianError) -> Self {
+        Self::Programs(error.into())
+    }
 }
 
 impl Image {
@@ -235,13 +243,14 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     let initrd = out.join("initrd");
     initramfs::make(&programs.init, kernel, None, options.purpose, options.secure_boot.is_some(), &initrd)?;
     let cmdline = uki::command_line(&verified);
+    let boot_loader = &options.boot_loader_folder()?;
     let parts = uki::Parts {
         os_release: &rootfs::os_release(options),
         cmdline: &cmdline,
         kernel: &kernel.vmlinuz,
         kernel_release: &kernel.release,
         initrd: &initrd,
-        boot_loader: &options.boot_loader_folder(),
+        boot_loader,
     };
     let uki = out.join(format!("oramaos-{}.efi", options.version));
     uki::make(&parts, &work, &uki)?;
@@ -263,7 +272,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         uki: &uki,
         data_mib: options.data_mib,
         sectors: options.sectors,
-        boot_loader: &options.boot_loader_folder(),
+        boot_loader,
         bios: bios.as_ref(),
         secure_boot: options.secure_boot.as_ref().map(|signer| (signer, &*work)),
     };
@@ -272,11 +281,12 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         options.formats.iter().map(|format| disk::convert(&disk, *format)).collect::<Result<_, _>>()?;
     steps.done("disk");
 
-    let mut notes = [kernel.notes.clone(), shipment.notes.clone()].concat();
+    let (debian, replaced) = options.debian_packages(bios.is_some())?;
+    // Nobody prints the notes of an image for tests.
+    replaced.iter().for_each(|note| eprintln!("image: {note}"));
+    let mut notes = [replaced, kernel.notes.clone(), shipment.notes.clone()].concat();
     if bios.is_none() {
-        notes.push(
-            "the disk boots only by UEFI: BIOS boot needs GRUB (grub-pc-bin) and 512-byte sectors".into(),
-        );
+        notes.push("the disk boots only by UEFI: BIOS boot needs GRUB and 512-byte sectors".into());
     }
     notes.extend(configuration::notes(options, &work.join("rootfs")));
     if options.agent_toml.is_none() {
@@ -304,7 +314,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
             packages: &programs::Programs::IN_IMAGE,
             services: &services,
             root: &work.join("rootfs"),
-            kernel: kernel.package.as_ref(),
+            debian: &debian,
             prebuilt: &options.prebuilt,
             shipment: &shipment,
         };
@@ -401,5 +411,7 @@ impl Steps {
     }
 }
 
+#[cfg(test)]
+mod debian_tests;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum as _;
 
 use super::bios::{self, BiosError};
+use super::debian::DebianError;
 use super::inputs::{ImageOptions, Prebuilt};
 use super::kernel::{self, Flavour, Kernel, KernelError};
 use super::rootfs::SYSTEM_PROGRAMS;
@@ -27,6 +28,8 @@ pub enum ExportError {
     Kernel(#[from] KernelError),
     #[error(transparent)]
     Bios(#[from] BiosError),
+    #[error(transparent)]
+    Debian(#[from] DebianError),
 }
 
 /// Whether `folder` holds a complete export.
@@ -71,7 +74,7 @@ pub fn export(options: &ImageOptions, parts: &Parts, image: &Image, to: &Path) -
     copy(&options.workspace.join("image"), &to.join("image"))?;
     copy(&options.policies_folder(), &to.join("policies"))?;
     for name in ["systemd-bootx64.efi", "linuxx64.efi.stub"] {
-        copy(&options.boot_loader_folder().join(name), &to.join("boot-loader").join(name))?;
+        copy(&options.boot_loader_folder()?.join(name), &to.join("boot-loader").join(name))?;
     }
     if let Some(loader) = bios::Loader::prepare(options)? {
         let path = to.join("boot-loader").join(bios::LOADER);

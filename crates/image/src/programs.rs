@@ -1,18 +1,17 @@
-//! Our own programs as static binaries. Those of a release are small, and have a target folder of their own, so
-//! that their flags do not make the rest of the workspace build again. Those for tests are plain debug builds,
-//! which `cargo xtask` has compiled together with the tests.
+//! Our own programs as static binaries, since an initramfs has no loader. Those of a release are small, link the locked C
+//! library, and have a target folder of their own, so that their flags do not make the rest of the workspace build again.
+//! Those for tests are plain debug builds, which `cargo xtask` has compiled together with the tests.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
+use super::debian::{DebianError, Part};
 use super::inputs::ImageOptions;
 use super::tool::{ToolError, run, run_visibly, tool};
+use super::toolchain::{self, ToolchainError};
 use crate::workspace::cargo;
 
 /// Named to cargo, it keeps our flags from macros and build scripts.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
-/// There is no loader in an initramfs, and there are no libraries for our programs in an image.
-const STATIC: &str = "-Ctarget-feature=+crt-static";
 
 /// Of the workspace's Cargo.toml.
 const RELEASE_PROFILE: &str = "image";
@@ -29,6 +28,10 @@ const FEATURES: [&str; 3] = ["--no-default-features", "--features", "orama/sandb
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramsError {
+    #[error(transparent)]
+    Debian(#[from] DebianError),
+    #[error(transparent)]
+    Toolchain(#[from] ToolchainError),
     #[error("cannot compile {}", packages.join(", "))]
     Cargo { packages: Vec<&'static str>, source: ToolError },
     #[error("cannot strip {}", path.display())]
@@ -111,32 +114,34 @@ fn release(
     packages: &[&'static str],
     more: &[&str],
 ) -> Result<PathBuf, ProgramsError> {
-    let target = options.cache_folder().join(folder);
     let mut command = cargo();
-    command.args(["build", "--profile", RELEASE_PROFILE]).args(more);
-    command.env("CARGO_ENCODED_RUSTFLAGS", release_flags()).env("CARGO_TARGET_DIR", &target);
-    // A builder's own setting would change the programs.
-    command.env("CARGO_INCREMENTAL", "0");
-    run_cargo(&mut command, options, packages)?;
-    Ok(target.join(TARGET).join(RELEASE_PROFILE))
-}
-
-/// Paths of this machine must not end up in a binary: they would make it differ between builders. Cargo names sources
-/// of the workspace from its root, so that nothing here says where that is, and clones share what they compiled.
-pub fn release_flags() -> String {
-    let home = std::env::var("CARGO_HOME")
-        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-    format!("{STATIC}\x1f--remap-path-prefix={home}=/cargo")
-}
-
-fn run_cargo(
-    command: &mut Command,
-    options: &ImageOptions,
-    packages: &[&'static str],
-) -> Result<(), ProgramsError> {
-    command.current_dir(&options.workspace).args(["--locked", "--target", TARGET]);
+    command.current_dir(&options.workspace).envs(release_variables(options, folder)?);
+    command.args(["build", "--profile", RELEASE_PROFILE, "--locked", "--target", TARGET]).args(more);
     command.args(packages.iter().flat_map(|package| ["--package", *package]));
-    run_visibly(command).map_err(|source| ProgramsError::Cargo { packages: packages.to_vec(), source })
+    run_visibly(&mut command)
+        .map_err(|source| ProgramsError::Cargo { packages: packages.to_vec(), source })?;
+    Ok(options.cache_folder().join(folder).join(TARGET).join(RELEASE_PROFILE))
+}
+
+/// For the cargo that compiles a release in this folder of the cache.
+pub fn release_variables(
+    options: &ImageOptions,
+    folder: &str,
+) -> Result<[(&'static str, String); 5], ProgramsError> {
+    let (sysroot, target) =
+        (options.debian()?.unpacked(Part::Link)?.root, options.cache_folder().join(folder));
+    Ok(toolchain::cargo_variables(&options.workspace, &sysroot, &target).map_err(ToolchainError::Run)?)
+}
+
+/// Fails unless the image will be made of the locked packages, by the pinned compilers.
+pub fn require_locked(options: &ImageOptions) -> Result<(), ProgramsError> {
+    if options.prebuilt.system_root.is_none() {
+        toolchain::check(&options.workspace, options.with_services)?;
+    }
+    match &options.debian_parts()[..] {
+        [] => Ok(()),
+        parts => Ok(options.debian()?.require(parts)?),
+    }
 }
 
 /// A copy without line numbers, which are most of a debug build.

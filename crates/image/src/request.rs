@@ -9,10 +9,16 @@ use super::disk::Format;
 use super::inputs::{ImageArguments, ImageOptions};
 use super::parts::{self, ExportError};
 use super::workspace::{Folders, FoldersError};
-use super::{Image, ImageError, Parts, tool};
+use super::{Image, ImageError, Parts, programs, tool};
 
 /// The output folder outside a checkout.
 pub(super) const OUT: &str = "oramaos-image";
+
+/// `cargo install` links dynamically. The archive's static CLI must be the same wherever it was compiled.
+#[cfg(not(target_feature = "crt-static"))]
+const COMPILED_IN: &str = env!("CARGO_MANIFEST_DIR");
+#[cfg(target_feature = "crt-static")]
+const COMPILED_IN: &str = "";
 
 #[derive(Args, Debug, Clone)]
 pub struct Request {
@@ -25,6 +31,9 @@ pub struct Request {
     /// Also write the parts of the image into this new folder, for --parts
     #[arg(long, value_name = "FOLDER", conflicts_with = "folders")]
     export_parts: Option<PathBuf>,
+    /// For a release: fail unless Debian's packages are those of image/debian.lock, and Rust and Go the pinned versions
+    #[arg(long)]
+    locked: bool,
     #[command(flatten)]
     image: ImageArguments,
 }
@@ -87,11 +96,7 @@ impl Surroundings {
         Self {
             current: std::env::current_dir().unwrap_or_default(),
             program: std::env::current_exe().unwrap_or_default(),
-            compiled_in: Path::new(env!("CARGO_MANIFEST_DIR"))
-                .ancestors()
-                .nth(2)
-                .unwrap_or("".as_ref())
-                .into(),
+            compiled_in: Path::new(COMPILED_IN).ancestors().nth(2).unwrap_or("".as_ref()).into(),
             cargo_home: variable("CARGO_HOME").or_else(|| Some(variable("HOME")?.join(".cargo"))),
         }
     }
@@ -123,14 +128,17 @@ fn is_source(folder: &Path) -> bool {
 
 impl Request {
     pub fn build(self) -> Result<Image, RequestError> {
-        let export_to = self.export_parts.clone();
+        let (export_to, is_locked) = (self.export_parts.clone(), self.locked);
         if let Some(folder) = export_to.as_ref().filter(|folder| folder.exists()) {
             return Err(RequestError::Exists(folder.clone()));
         }
         let options = self.options(&Surroundings::of_this_process())?;
-        // Both before minutes of compiling.
+        // All before minutes of compiling.
         options.validate().map_err(ImageError::from)?;
         check_tools(&options, tool::exists)?;
+        if is_locked {
+            programs::require_locked(&options).map_err(ImageError::from)?;
+        }
         let prepared = Parts::prepare(&options)?;
         let image = super::build_from(&prepared, &options)?;
         if let Some(folder) = export_to {
@@ -166,7 +174,6 @@ impl Request {
 
 /// Names all missing programs at once, with the Debian packages that have them.
 fn check_tools(options: &ImageOptions, exists: impl Fn(&str) -> bool) -> Result<(), RequestError> {
-    const BOOT_LOADER: &str = "systemd-boot";
     let compiles = options.prebuilt.system_root.is_none();
     let (fetches, signs) = (options.prebuilt.kernel.is_none(), options.secure_boot.is_some());
     let converts = options.formats.iter().any(|format| *format != Format::Raw);
@@ -185,17 +192,15 @@ fn check_tools(options: &ImageOptions, exists: impl Fn(&str) -> bool) -> Result<
         (fetches, "depmod", "kmod"),
         (fetches, "xz", "xz-utils"),
         (compiles, "cc", "gcc"),
-        (compiles, "mke2fs", "e2fsprogs"),
         (compiles && options.with_services, "patch", "patch"),
     ];
-    let has_boot_loader = options.boot_loader_folder().is_dir();
-    let tools = [&tools[..], &[(!has_boot_loader, BOOT_LOADER, "systemd-boot-efi")]].concat();
+    let downloads = !options.debian_parts().is_empty();
     let others = [
-        (fetches, "apt-get", "build on Debian 12, or pass --parts from the release archive"),
+        (downloads, "apt-get", "build on Debian 12, or pass --parts from the release archive"),
         (compiles && variable("CARGO").is_none(), "cargo", "install Rust from https://rustup.rs"),
         (compiles && options.with_services, "go", "install Go from https://go.dev/dl"),
     ];
-    require(&tools, &others, |program| program != BOOT_LOADER && exists(program))
+    require(&tools, &others, exists)
 }
 
 /// Whether a program is needed, its name, and its Debian package or another way to get it.

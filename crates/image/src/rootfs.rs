@@ -35,8 +35,17 @@ const LOADED_BY_NAME: [&str; 1] = ["libgcc_s.so.1"];
 const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
 
 /// Where Debian and Buildroot keep programs and libraries.
-const SYSTEM_FOLDERS: [&str; 8] =
-    ["usr/sbin", "sbin", "usr/lib/x86_64-linux-gnu", "usr/lib64", "lib64", "usr/lib", "lib", "etc/ssl/certs"];
+const SYSTEM_FOLDERS: [&str; 9] = [
+    "usr/sbin",
+    "sbin",
+    "usr/lib/x86_64-linux-gnu",
+    "lib/x86_64-linux-gnu",
+    "usr/lib64",
+    "lib64",
+    "usr/lib",
+    "lib",
+    "etc/ssl/certs",
+];
 
 const OS_RELEASE: &str = include_str!("../../../image/os-release");
 
@@ -107,7 +116,7 @@ fn source_date(options: &ImageOptions) -> u64 {
 /// Lays the tree out in `work`/rootfs, and packs it into `to` with its hash tree behind.
 pub fn make(tree: &Tree<'_>, work: &Path, to: &Path) -> Result<(Verified, Shipment), ImageError> {
     let root = work.join("rootfs");
-    tree.lay_out(&root)?;
+    tree.lay_out(&tree.options.system_root()?, &root)?;
     let is_release = tree.options.purpose == Purpose::Release;
     let bytes_without_services = is_release.then(|| try_out(tree.agent, &root, work)).transpose()?;
     let shipment = tree.services(&root, &work.join("services"))?;
@@ -148,8 +157,7 @@ fn try_formatting(root: &Path, volume: &Path) -> Result<(), RootfsError> {
 }
 
 /// A file of the system root. A link that leads out of it would bring in a file of the build machine.
-fn find(options: &ImageOptions, name: &str) -> Result<PathBuf, RootfsError> {
-    let root = options.prebuilt.system_root.as_deref().unwrap_or(Path::new("/"));
+fn find(root: &Path, name: &str) -> Result<PathBuf, RootfsError> {
     let root = root.canonicalize().map_err(|source| RootfsError::Read { path: root.into(), source })?;
     let mut paths = SYSTEM_FOLDERS.iter().flat_map(|folder| root.join(folder).join(name).canonicalize());
     let found = paths.find(|path| path.starts_with(&root) && path.is_file());
@@ -165,7 +173,7 @@ pub(super) fn pack_and_hash(root: &Path, to: &Path) -> Result<Verified, RootfsEr
 }
 
 impl Tree<'_> {
-    fn lay_out(&self, root: &Path) -> Result<(), RootfsError> {
+    fn lay_out(&self, system: &Path, root: &Path) -> Result<(), RootfsError> {
         for folder in [""].iter().chain(FOLDERS) {
             let path = root.join(folder);
             let made = fs::create_dir_all(&path)
@@ -176,18 +184,18 @@ impl Tree<'_> {
             let path = root.join(link);
             symlink(target, &path).map_err(|source| RootfsError::Write { path, source })?;
         }
-        self.programs(root)?;
-        self.configuration(root)
+        self.programs(system, root)?;
+        self.configuration(system, root)
     }
 
-    fn programs(&self, root: &Path) -> Result<(), RootfsError> {
+    fn programs(&self, system: &Path, root: &Path) -> Result<(), RootfsError> {
         install_program(self.agent, &root.join("sbin/orama-agent"))?;
         let mut wanted: BTreeSet<String> = LOADED_BY_NAME.map(String::from).into();
         for (name, to) in SYSTEM_PROGRAMS {
-            wanted.extend(install_program(&find(self.options, name)?, &root.join(to))?.needed);
+            wanted.extend(install_program(&find(system, name)?, &root.join(to))?.needed);
         }
-        install(&find(self.options, "ld-linux-x86-64.so.2")?, &root.join(LOADER), 0o755)?;
-        install_libraries(self.options, wanted, &root.join(LIBRARY_FOLDER))
+        install(&find(system, "ld-linux-x86-64.so.2")?, &root.join(LOADER), 0o755)?;
+        install_libraries(system, wanted, &root.join(LIBRARY_FOLDER))
     }
 
     /// The services of OramaOS, from a tree like that of a `--service` which is made in `staged`, and then those.
@@ -225,8 +233,8 @@ impl Tree<'_> {
         Ok(())
     }
 
-    fn configuration(&self, root: &Path) -> Result<(), RootfsError> {
-        install(&find(self.options, "ca-certificates.crt")?, &root.join(CERTIFICATES), 0o644)?;
+    fn configuration(&self, system: &Path, root: &Path) -> Result<(), RootfsError> {
+        install(&find(system, "ca-certificates.crt")?, &root.join(CERTIFICATES), 0o644)?;
         let os_release_path = root.join("etc/os-release");
         write(&os_release_path, &os_release(self.options))?;
         Ok(configuration::install(self.options, root)?)
@@ -253,17 +261,13 @@ fn install_program(from: &Path, to: &Path) -> Result<elf::Elf, RootfsError> {
 }
 
 /// The libraries and, in turn, theirs. The loader itself is listed as a library by some of them.
-fn install_libraries(
-    options: &ImageOptions,
-    mut wanted: BTreeSet<String>,
-    folder: &Path,
-) -> Result<(), RootfsError> {
+fn install_libraries(system: &Path, mut wanted: BTreeSet<String>, folder: &Path) -> Result<(), RootfsError> {
     let mut done = BTreeSet::new();
     while let Some(name) = wanted.pop_first() {
         if name.starts_with("ld-linux") || !done.insert(name.clone()) {
             continue;
         }
-        let path = find(options, &name)?;
+        let path = find(system, &name)?;
         install(&path, &folder.join(&name), 0o644)?;
         wanted.extend(elf::read(&path).map_err(|source| RootfsError::Program { path, source })?.needed);
     }
@@ -316,12 +320,10 @@ mod tests {
     #[test]
     fn nothing_of_the_build_machine_stands_in_for_what_a_system_root_lacks() {
         let root = tempfile::tempdir().unwrap();
-        let mut options = ImageOptions::new(root.path(), root.path());
-        let ours = find(&options, "cryptsetup").unwrap();
-        options.prebuilt.system_root = Some(root.path().into());
+        let ours = find(Path::new("/"), "cryptsetup").unwrap();
         fs::create_dir(root.path().join("sbin")).unwrap();
         symlink(ours, root.path().join("sbin/cryptsetup")).unwrap();
-        assert!(find(&options, "cryptsetup").unwrap_err().to_string().ends_with("has no cryptsetup"));
+        assert!(find(root.path(), "cryptsetup").unwrap_err().to_string().ends_with("has no cryptsetup"));
     }
 
     #[test]

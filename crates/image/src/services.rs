@@ -13,7 +13,9 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 use super::configuration;
+use super::debian::{Debian, DebianError, Part};
 use super::tool::{ToolError, run, run_visibly, tool};
+use super::toolchain;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -25,6 +27,9 @@ struct Service {
     package: String,
     #[serde(default)]
     cgo: bool,
+    /// With `cgo`, the C compiler and its flags for the locked C library.
+    #[serde(skip)]
+    compiler: String,
     tags: String,
     /// Follow [`LDFLAGS`].
     #[serde(default)]
@@ -36,6 +41,8 @@ const LDFLAGS: &str = "-s -w -buildid=";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServicesError {
+    #[error(transparent)]
+    Debian(#[from] DebianError),
     #[error("cannot run Go (install it from https://go.dev/dl)")]
     Toolchain(#[source] ToolError),
     #[error("cannot read {}", path.display())]
@@ -69,9 +76,20 @@ pub fn build(
     wanted: &BTreeSet<String>,
 ) -> Result<Vec<PathBuf>, ServicesError> {
     let folder = cache.join("services");
-    fs::create_dir_all(&folder).map_err(|source| ServicesError::Write { path: folder.clone(), source })?;
-    let wanted = services(workspace)?.into_iter().filter(|service| wanted.contains(&service.binary));
-    wanted.map(|service| build_one(&service, &folder)).collect()
+    // Images that are built at the same time share the folder.
+    let opened = fs::create_dir_all(&folder).and_then(|()| fs::File::open(&folder));
+    let _writing = opened
+        .and_then(|opened| opened.lock().map(|()| opened))
+        .map_err(|source| ServicesError::Write { path: folder.clone(), source })?;
+    let mut built = Vec::new();
+    for mut service in services(workspace)?.into_iter().filter(|service| wanted.contains(&service.binary)) {
+        if service.cgo {
+            service.compiler =
+                toolchain::c_compiler(&Debian::open(workspace, cache)?.unpacked(Part::Link)?.root);
+        }
+        built.push(build_one(&service, &folder)?);
+    }
+    Ok(built)
 }
 
 fn build_one(service: &Service, folder: &Path) -> Result<PathBuf, ServicesError> {
@@ -97,10 +115,12 @@ fn patched(service: &Service, scratch: &Path) -> Result<Source, ServicesError> {
 
 fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<(), ServicesError> {
     let mut go = tool("go");
-    go.current_dir(module)
-        .env("CGO_ENABLED", if service.cgo { "1" } else { "0" })
-        .env_remove("GOFLAGS")
-        .args(["build", mode]);
+    // A builder's own settings would change the program.
+    for name in ["GOFLAGS", "GOEXPERIMENT", "CGO_CFLAGS", "CGO_CPPFLAGS", "CGO_LDFLAGS"] {
+        go.env_remove(name);
+    }
+    go.envs([("GOOS", "linux"), ("GOARCH", "amd64"), ("GOAMD64", "v1"), ("CC", service.compiler.as_str())]);
+    go.current_dir(module).env("CGO_ENABLED", if service.cgo { "1" } else { "0" }).args(["build", mode]);
     go.args(["-trimpath", "-buildvcs=false", "-tags", &service.tags, "-ldflags", &service.ldflags, "-o"]);
     go.arg(binary).arg(&service.package);
     run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary.clone(), source })
@@ -132,6 +152,7 @@ fn stamp(service: &Service, module: &Path) -> Result<String, ServicesError> {
         hash.update(text);
         hash.update([0]);
     }
+    hash.update(&service.compiler);
     let read = |source| ServicesError::Read { path: module.into(), source };
     let entries = fs::read_dir(module).map_err(read)?.map(|entry| entry.map(|entry| entry.path()));
     for path in

@@ -78,7 +78,8 @@ fn build(text: &str) -> Built {
     let cmdline = format!("orama.verity={}", verified.root_hash);
     let folders = super::Folders::find().unwrap();
     let options = super::ImageOptions::new(&folders.root, &folders.target);
-    let (boot_loader, bios) = (&options.boot_loader_folder(), bios::Loader::prepare(&options).unwrap());
+    let (boot_loader, bios) =
+        (&options.boot_loader_folder().unwrap(), bios::Loader::prepare(&options).unwrap());
     let parts = uki::Parts {
         os_release: "ID=oramaos\n",
         cmdline: &cmdline,

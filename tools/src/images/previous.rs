@@ -1,5 +1,5 @@
 //! An earlier release, from git: its programs, profiles, image files and patched rqlite, for today's image builder to
-//! assemble. The kernel, the boot loader and the system tools are today's.
+//! assemble. The kernel, the boot loader and the system tools are those of today's lock.
 
 use std::fs;
 use std::io;
@@ -13,6 +13,8 @@ use crate::image::ImageOptions;
 use crate::workspace::Workspace;
 
 const VERSION: &str = "0.1.0";
+/// Shared with today's images.
+const DOWNLOADS: &str = "image/cache/debian";
 const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama"];
 
 #[derive(Debug, thiserror::Error)]
@@ -118,12 +120,9 @@ fn export(workspace: &Workspace, commit: &str, folder: &Path) -> io::Result<()> 
         .arg(&archive))?;
     run(Command::new("tar").current_dir(&source).args(["--extract", "--file"]).arg(&archive))?;
     fs::remove_file(archive)?;
-    // Downloads are shared with today's images.
     fs::create_dir_all(draft.join("target/image/cache"))?;
-    fs::create_dir_all(workspace.target.join("image/cache/kernel"))?;
-    for shared in ["image/cache/kernel", "packages"] {
-        std::os::unix::fs::symlink(workspace.target.join(shared), draft.join("target").join(shared))?;
-    }
+    fs::create_dir_all(workspace.target.join(DOWNLOADS))?;
+    std::os::unix::fs::symlink(workspace.target.join(DOWNLOADS), draft.join("target").join(DOWNLOADS))?;
     fs::rename(draft, folder)
 }
 

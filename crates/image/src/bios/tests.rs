@@ -73,8 +73,8 @@ impl Machine {
             uki: &uki,
             data_mib: 32,
             sectors: disk::Sectors::Small,
-            boot_loader: &machine.options.boot_loader_folder(),
-            bios: Some(loader.as_ref().expect("GRUB is missing: run `cargo xtask setup`")),
+            boot_loader: &machine.options.boot_loader_folder().unwrap(),
+            bios: Some(loader.as_ref().unwrap()),
             secure_boot: None,
         };
         disk::make(&contents, &machine.at("disk.img")).unwrap();
@@ -94,7 +94,7 @@ impl Machine {
             kernel: &vmlinuz,
             kernel_release: "1",
             initrd: &vmlinuz,
-            boot_loader: &self.options.boot_loader_folder(),
+            boot_loader: &self.options.boot_loader_folder().unwrap(),
         };
         uki::make(&parts, self.folder.path(), &self.at("uki.efi")).unwrap();
         self.at("uki.efi")

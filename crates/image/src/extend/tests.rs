@@ -23,7 +23,7 @@ fn published() -> Place {
     let [rootfs, uki, kernel] = ["rootfs", "uki", "kernel"].map(|name| place.at("published").join(name));
     let verified = rootfs::pack_and_hash(&place.at("root"), &rootfs).unwrap();
     let folders = crate::Folders::find().unwrap();
-    let boot_loader = &crate::ImageOptions::new(&folders.root, &folders.target).boot_loader_folder();
+    let boot_loader = &crate::ImageOptions::new(&folders.root, &folders.target).boot_loader_folder().unwrap();
     let cmdline = &uki::with_root("of=the-publisher", &verified);
     let parts = uki::Parts {
         os_release,

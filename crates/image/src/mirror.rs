@@ -1,0 +1,28 @@
+//! This machine's Debian mirror, for the benchmark that installs a Debian. Images get their packages from `debian`.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::tool::{ToolError, run, tool};
+
+#[derive(Debug, thiserror::Error)]
+pub enum BackportsError {
+    #[error("cannot write {}", path.display())]
+    Write { path: PathBuf, source: io::Error },
+    #[error("cannot find a Debian mirror: run `apt-get update`")]
+    NoMirror,
+    #[error(transparent)]
+    Apt(#[from] ToolError),
+}
+
+/// Where this machine gets Debian itself from.
+pub fn mirror() -> Result<String, BackportsError> {
+    let text = run(tool("apt-get").args(["indextargets", "--format", "$(RELEASE) $(REPO_URI)"]).args([
+        "Created-By: Packages",
+        "Origin: Debian",
+        "Component: main",
+    ]))?;
+    // Updates and security fixes have a hyphen in their names, and the latter a mirror of their own.
+    let release = text.lines().filter_map(|line| line.split_once(' ')).find(|(name, _)| !name.contains('-'));
+    release.map(|(_, mirror)| mirror.to_owned()).ok_or(BackportsError::NoMirror)
+}

@@ -1,0 +1,103 @@
+//! The compilers of a release: their pinned versions, and the flags that keep this machine's paths and C library out of
+//! what they make. There is no rust-toolchain.toml, for which rustup would download a version that is installed as `stable`.
+//! xtask includes this file too.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::tool::{ToolError, run, tool};
+
+pub const RUST: &str = "1.95.0";
+pub const GO: &str = "1.26.8";
+
+#[derive(Debug, thiserror::Error)]
+pub enum ToolchainError {
+    #[error("cannot run a compiler")]
+    Run(#[from] ToolError),
+    #[error(
+        "cannot build a release with Rust {0}: run `rustup toolchain install {RUST}`, and build again with RUSTUP_TOOLCHAIN={RUST}"
+    )]
+    Rust(String),
+    #[error("cannot build a release with Go {0}: build again with GOTOOLCHAIN=go{GO}")]
+    Go(String),
+}
+
+fn rustc(workspace: &Path) -> Command {
+    let mut command = tool(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    command.current_dir(workspace);
+    command
+}
+
+/// A line of `rustc -vV`.
+fn about_rustc(workspace: &Path, start: &str) -> Result<String, ToolError> {
+    let text = run(rustc(workspace).arg("-vV"))?;
+    Ok(text.lines().find_map(|line| line.strip_prefix(start)).unwrap_or_default().into())
+}
+
+/// Fails unless the compilers are the pinned ones.
+pub fn check(workspace: &Path, with_go: bool) -> Result<(), ToolchainError> {
+    let go =
+        with_go.then(|| run(tool("go").current_dir(workspace).args(["env", "GOVERSION"]))).transpose()?;
+    compare(&about_rustc(workspace, "release: ")?, go.as_deref())
+}
+
+pub fn compare(rust: &str, go: Option<&str>) -> Result<(), ToolchainError> {
+    match go.map(|go| go.trim().trim_start_matches("go")) {
+        _ if rust != RUST => Err(ToolchainError::Rust(rust.into())),
+        Some(go) if go != GO => Err(ToolchainError::Go(go.into())),
+        _ => Ok(()),
+    }
+}
+
+/// For gcc, with the unpacked `Part::Link`. Its own folders would come before those of the sysroot, hence `-B`. Only the
+/// kernel's headers, whose constants never change, are this machine's.
+fn c_flags(sysroot: &Path) -> [String; 5] {
+    let sysroot = sysroot.display();
+    [
+        format!("--sysroot={sysroot}"),
+        format!("-B{sysroot}/usr/lib/gcc/x86_64-linux-gnu/12"),
+        format!("-B{sysroot}/usr/lib/x86_64-linux-gnu"),
+        "-idirafter/usr/include/x86_64-linux-gnu".into(),
+        "-idirafter/usr/include".into(),
+    ]
+}
+
+/// As both Go and the crate cc split them.
+fn quoted(flags: [String; 5]) -> String {
+    flags.map(|flag| format!("'{flag}'")).join(" ")
+}
+
+/// The value of CC for Go.
+pub fn c_compiler(sysroot: &Path) -> String {
+    format!("cc {}", quoted(c_flags(sysroot)))
+}
+
+/// For a cargo that compiles static programs into `target`. The workspace's path is not among the flags: cargo names its
+/// sources from its root, and clones share what they compiled.
+pub fn cargo_variables(
+    workspace: &Path,
+    sysroot: &Path,
+    target: &Path,
+) -> Result<[(&'static str, String); 5], ToolError> {
+    let home = std::env::var("CARGO_HOME")
+        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
+    let (rust, target) = (run(rustc(workspace).args(["--print", "sysroot"]))?, target.display());
+    let commit = about_rustc(workspace, "commit-hash: ")?;
+    let mut flags = vec![
+        "-Ctarget-feature=+crt-static".to_owned(),
+        format!("--remap-path-prefix={home}=/cargo"),
+        format!("--remap-path-prefix={target}=/target"),
+        // Where the component rust-src is installed, panics in the standard library would name it.
+        format!("--remap-path-prefix={}/lib/rustlib/src/rust=/rustc/{commit}", rust.trim_end()),
+    ];
+    flags.extend(c_flags(sysroot).map(|flag| format!("-Clink-arg={flag}")));
+    let c_paths = format!("'-ffile-prefix-map={home}=/cargo' '-ffile-prefix-map={target}=/target'");
+    Ok([
+        ("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")),
+        ("CFLAGS", format!("{} {c_paths}", quoted(c_flags(sysroot)))),
+        ("CC_SHELL_ESCAPED_FLAGS", "1".into()),
+        // A builder's own setting would change the programs.
+        ("CARGO_INCREMENTAL", "0".into()),
+        ("CARGO_TARGET_DIR", target.to_string()),
+    ])
+}
