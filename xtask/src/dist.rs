@@ -1,5 +1,8 @@
 //! `cargo xtask dist`: the release archive, laid out like /usr/local. The CLI makes its own man pages, completions and
-//! the image; dist/ holds the files that are copied as they are.
+//! the image; dist/ holds the files that are copied as they are. The same commit and host tools give the same bytes.
+//! Beside the archive go the locked Debian packages, which Debian drops in time, and the versions of those tools.
+
+mod pack;
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -7,10 +10,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::build::{STATIC, TARGET};
+use crate::build::TARGET;
+use crate::debian::{Debian, Entry, Part};
 use crate::workspace::{self, Workspace};
+use crate::{images, toolchain};
 
 const NAME: &str = concat!("oramaos-", env!("CARGO_PKG_VERSION"), "-x86_64-linux");
+const INPUTS: &str = concat!("oramaos-", env!("CARGO_PKG_VERSION"), "-inputs.tar");
+const TOOLS: &str = concat!("oramaos-", env!("CARGO_PKG_VERSION"), "-tools.txt");
 const PARTS: &str = "share/orama/parts";
 /// Shipped beside docs/, which the CLI's hints cite.
 const DOCUMENTS: [&str; 5] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md"];
@@ -20,11 +27,28 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/orama.fish"),
 ];
 
+/// The packages of this machine whose versions can change the archive's bytes.
+const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod mtools qemu-utils squashfs-tools tar zlib1g zstd";
+/// As buildroot-external/board/oramaos/post-image.sh passes them, below Buildroot's output folder.
+const BUILDROOT_PARTS: [(&str, &str); 5] = [
+    ("--system-root", "target"),
+    ("--kernel", "images/bzImage"),
+    ("--init", "images/orama-init"),
+    ("--boot-loader", "images/systemd-boot"),
+    ("--packages", "images/packages.txt"),
+];
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Ship this CLI instead of compiling one.
     #[arg(long, value_name = "FILE")]
     cli: Option<PathBuf>,
+    /// Take the locked Debian packages from this inputs file of a published release.
+    #[arg(long, value_name = "FILE")]
+    inputs: Option<PathBuf>,
+    /// Package the parts in this output folder of Buildroot, built from the same commit, into target/dist/buildroot.
+    #[arg(long, value_name = "FOLDER", value_parser = buildroot_output)]
+    buildroot: Option<PathBuf>,
     /// Further options for `orama image`.
     #[arg(last = true)]
     image: Vec<OsString>,
@@ -40,13 +64,25 @@ pub enum DistError {
     Failed(String),
 }
 
+fn buildroot_output(text: &str) -> io::Result<PathBuf> {
+    let folder = Path::new(text).canonicalize()?;
+    match BUILDROOT_PARTS.iter().find(|(_, part)| !folder.join(part).exists()) {
+        Some((_, part)) => {
+            Err(io::Error::other(format!("it has no {part}; name the output of a finished build")))
+        }
+        None => Ok(folder),
+    }
+}
+
 /// Returns the path of the archive.
 pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, DistError> {
-    let out = workspace.target.join("dist");
+    let out = workspace.target.join(if arguments.buildroot.is_some() { "dist/buildroot" } else { "dist" });
     let (stage, image) = (out.join(NAME), out.join("image"));
+    toolchain::check(&workspace.root, arguments.buildroot.is_none()).map_err(not_started)?;
+    let debian = locked_packages(workspace, arguments.inputs.as_deref())?;
     let compiled = match &arguments.cli {
         Some(path) => path.clone(),
-        None => compile_cli(workspace, &out.join("build"))?,
+        None => compile_cli(workspace, &debian)?,
     };
     for folder in [&stage, &image].into_iter().filter(|folder| folder.exists()) {
         fs::remove_dir_all(folder).map_err(failed(folder))?;
@@ -54,7 +90,18 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     let cli = stage.join("bin/orama");
     copy(&compiled, &cli)?;
     let mut builder = Command::new(&cli);
-    builder.current_dir(&workspace.root).args(["image", "--format", "qcow2", "--out"]).arg(&image);
+    builder
+        .current_dir(&workspace.root)
+        .args(["image", "--locked", "--format", "qcow2", "--out"])
+        .arg(&image);
+    if let Some(output) = &arguments.buildroot {
+        for (option, part) in BUILDROOT_PARTS {
+            builder.arg(option).arg(output.join(part));
+        }
+        // Its own tools, such as grub-mkimage.
+        let (host, path) = (output.join("host"), std::env::var("PATH").unwrap_or_default());
+        builder.env("PATH", format!("{0}/bin:{0}/sbin:{path}", host.display()));
+    }
     run(builder.arg("--export-parts").arg(stage.join(PARTS)).args(&arguments.image))?;
     add_image(&image, &stage)?;
     for name in ["orama-gateway", "vault-guardian"] {
@@ -65,13 +112,43 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
         run(Command::new(&cli).args(["completion", shell]).stdout(create(&stage.join(path))?))?;
     }
     add_fixed_files(&workspace.root, &stage)?;
-    pack(&out)
+    pack::files_of(&debian.folder, debian.locked.iter().map(Entry::file_name), &out.join(INPUTS))?;
+    run(Command::new("dpkg-query")
+        .arg("--show")
+        .args(HOST_TOOLS.split(' '))
+        .stdout(create(&out.join(TOOLS))?))?;
+    pack::archive(&out)
+}
+
+fn not_started(error: impl std::error::Error + Send + Sync + 'static) -> DistError {
+    DistError::Start { program: "the release build".into(), source: io::Error::other(error) }
+}
+
+/// All of them. Only files with the lock's names are taken from `inputs`, and checked like downloads.
+fn locked_packages(workspace: &Workspace, inputs: Option<&Path>) -> Result<Debian, DistError> {
+    let debian = Debian::open(&workspace.root, &images::cache(workspace)).map_err(not_started)?;
+    if let Some(inputs) = inputs {
+        let _writing = debian.exclusive().map_err(not_started)?;
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--force-local", "--no-same-owner", "--no-same-permissions", "--file"])
+            .arg(inputs);
+        run(tar
+            .arg("--directory")
+            .arg(&debian.folder)
+            .arg("--")
+            .args(debian.locked.iter().map(Entry::file_name)))?;
+    }
+    debian.require(&Part::ALL).map_err(not_started)?;
+    Ok(debian)
 }
 
 /// Static, and on its own: compiled together with the image's programs, `orama dev` would turn on stand-ins in them.
-fn compile_cli(workspace: &Workspace, target: &Path) -> Result<PathBuf, DistError> {
+fn compile_cli(workspace: &Workspace, debian: &Debian) -> Result<PathBuf, DistError> {
+    let (sysroot, target) =
+        (debian.unpacked(Part::Link).map_err(not_started)?.root, workspace.target.join("dist/build"));
     let mut cargo = workspace::cargo();
-    cargo.current_dir(&workspace.root).env("CARGO_ENCODED_RUSTFLAGS", STATIC).env("CARGO_TARGET_DIR", target);
+    cargo.envs(toolchain::cargo_variables(&workspace.root, &sysroot, &target).map_err(not_started)?);
+    cargo.current_dir(&workspace.root);
     run(cargo.args(["build", "--release", "--locked", "--package", "orama", "--target", TARGET]))?;
     Ok(target.join(TARGET).join("release/orama"))
 }
@@ -99,24 +176,6 @@ fn add_fixed_files(root: &Path, stage: &Path) -> Result<(), DistError> {
         copy(&root.join(&name), &stage.join("share/doc/orama").join(name))?;
     }
     Ok(())
-}
-
-/// Adds checksums to the staged folder in `out`, and packs it.
-fn pack(out: &Path) -> Result<PathBuf, DistError> {
-    let (stage, archive) = (out.join(NAME), format!("{NAME}.tar.gz"));
-    let names = files(&stage).map_err(failed(&stage))?;
-    run(Command::new("sha256sum")
-        .current_dir(&stage)
-        .args(names)
-        .stdout(create(&stage.join("SHA256SUMS"))?))?;
-    let unfinished = out.join("unfinished.tar.gz");
-    let mut tar = Command::new("tar");
-    tar.current_dir(out).args(["--create", "--gzip", "--sparse", "--sort=name", "--mode=u+rw,go=rX"]);
-    run(tar.args(["--owner=root:0", "--group=root:0", "--file"]).arg(&unfinished).arg(NAME))?;
-    fs::rename(&unfinished, out.join(&archive)).map_err(failed(out))?;
-    let checksum = create(&out.join(format!("{archive}.sha256")))?;
-    run(Command::new("sha256sum").current_dir(out).arg(&archive).stdout(checksum))?;
-    Ok(out.join(archive))
 }
 
 /// All files below `folder`, relative to it and sorted.
@@ -157,29 +216,4 @@ fn run(command: &mut Command) -> Result<(), DistError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_unpacked_archive_matches_its_checksums_until_a_file_changes() {
-        let (out, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        add_fixed_files(&Workspace::find().unwrap().root, &out.path().join(NAME)).unwrap();
-        let archive = pack(out.path()).unwrap();
-        let check = |folder: &Path, list: &str| {
-            Command::new("sha256sum")
-                .current_dir(folder)
-                .args(["--check", "--status", list])
-                .status()
-                .unwrap()
-        };
-        assert!(check(out.path(), &format!("{NAME}.tar.gz.sha256")).success());
-        run(Command::new("tar").current_dir(&elsewhere).arg("-xf").arg(archive)).unwrap();
-        let unpacked = elsewhere.path().join(NAME);
-        for name in ["LICENSE", "README.md", "docs/tutorial.md", "docs/runbooks/quorum-lost.md"] {
-            assert!(unpacked.join("share/doc/orama").join(name).is_file(), "{name}");
-        }
-        assert!(check(&unpacked, "SHA256SUMS").success());
-        fs::write(unpacked.join("lib/systemd/system/orama-gateway.service"), "changed").unwrap();
-        assert!(!check(&unpacked, "SHA256SUMS").success());
-    }
-}
+mod tests;

@@ -63,6 +63,11 @@ pub fn folder(workspace: &Workspace) -> PathBuf {
     workspace.target.join("demo")
 }
 
+/// Where crates/image keeps what it downloads and compiles.
+pub(crate) fn cache(workspace: &Workspace) -> PathBuf {
+    workspace.target.join("image/cache")
+}
+
 pub fn build(workspace: &Workspace, wanted: &Wanted) -> Result<Built, ImagesError> {
     build_beside(workspace, wanted, Priority::Normal, || ())?.0
 }

@@ -4,9 +4,21 @@
 #![forbid(unsafe_code)]
 
 pub mod build;
+pub mod bump;
 pub mod demo;
 pub mod dist;
 pub mod host;
 pub mod images;
 pub mod setup;
 pub mod workspace;
+
+// Shared with crates/image, which is too heavy to depend on.
+#[allow(dead_code)]
+#[path = "../../crates/image/src/debian.rs"]
+mod debian;
+#[allow(dead_code)]
+#[path = "../../crates/image/src/tool.rs"]
+mod tool;
+#[allow(dead_code)]
+#[path = "../../crates/image/src/toolchain.rs"]
+mod toolchain;

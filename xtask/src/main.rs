@@ -17,7 +17,7 @@ use orama_failure::chain;
 use xtask::images::{self, Wanted};
 use xtask::setup::{self, For};
 use xtask::workspace::Workspace;
-use xtask::{build, demo, dist};
+use xtask::{build, bump, demo, dist};
 
 /// Builds, boots, tests and measures OramaOS.
 #[derive(Parser)]
@@ -43,6 +43,8 @@ enum Command {
     Image(Forwarded),
     /// Build the release archive: programs, systemd units, man pages, completions, image and checksums.
     Dist(dist::Arguments),
+    /// Update image/debian.lock to Debian's newest packages, and list what changed.
+    Bump(bump::Arguments),
     /// Build images for scenarios and print their folder, the value for ORAMA_TEST_IMAGES.
     TestImages {
         /// Variants of `Image` in qemu-tests, such as Small.
@@ -76,6 +78,7 @@ fn main() -> ExitCode {
         Command::Sim(forwarded) => run_sim(&forwarded.arguments),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
         Command::Dist(arguments) => build_archive(&arguments),
+        Command::Bump(arguments) => run_bump(&arguments),
         Command::TestImages { images, optimised } => build_test_images(images, optimised),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),
         Command::Bench(forwarded) => run_bench(&forwarded.arguments),
@@ -118,6 +121,10 @@ fn build_archive(arguments: &dist::Arguments) -> Outcome {
     setup::ensure(For::Image)?;
     println!("{}", dist::build(&Workspace::find()?, arguments)?.display());
     Ok(true)
+}
+
+fn run_bump(arguments: &bump::Arguments) -> Outcome {
+    Ok(bump::run(&Workspace::find()?, arguments)?)
 }
 
 fn build_test_images(images: Vec<String>, optimised: bool) -> Outcome {

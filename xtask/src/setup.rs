@@ -7,8 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::host;
+use crate::debian::{Debian, Part};
 use crate::workspace::{Workspace, WorkspaceError};
+use crate::{host, images};
 
 /// A command of ours, by what it needs: each needs what those above it do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -129,9 +130,7 @@ const PACKAGES: [(Need, &[&str]); 7] = [
 ];
 
 /// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
-const UNPACKED: [(Need, &[&str]); 7] = [
-    // Installing the first upgrades all of systemd to the same version, and the others belong to the machine's own boot.
-    (Need::Image, &["systemd-boot-efi", "grub-common", "grub-pc-bin"]),
+const UNPACKED: [(Need, &[&str]); 6] = [
     // A receiver of logs. Installing it enables a system service.
     (Need::Host, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
     // A service that reads /sys and /proc, and one with a public name. Installing them enables them.
@@ -190,7 +189,7 @@ pub enum SetupError {
     Failed { command: String, status: std::process::ExitStatus },
 }
 
-/// The root of the packages that are unpacked and not installed. crates/image finds the boot loader there.
+/// The root of the packages that are unpacked and not installed.
 pub fn unpacked_folder(workspace: &Workspace) -> PathBuf {
     workspace.target.join("packages")
 }
@@ -224,10 +223,17 @@ pub fn name_missing_unit_packages() {
 /// True when something was missing.
 fn supply(needs: &[Need], options: &Options) -> Result<bool, SetupError> {
     toolchains(needs)?;
-    let folder = unpacked_folder(&Workspace::find()?);
+    let workspace = Workspace::find()?;
+    let folder = unpacked_folder(&workspace);
     let mut was_missing = supply_debian(needs, options, &folder)?;
     for (_, server) in S3_SERVERS.into_iter().filter(|(by, _)| needs.contains(by)) {
         was_missing |= supply_server(server, options, &folder)?;
+    }
+    // Host tests run as root, who would otherwise come to own the cache.
+    if needs.contains(&Need::Host) && !options.check {
+        let path = images::cache(&workspace);
+        let unpacked = Debian::open(&workspace.root, &path).and_then(|debian| debian.unpacked(Part::Boot));
+        unpacked.map_err(|error| SetupError::Write { path, source: std::io::Error::other(error) })?;
     }
     Ok(was_missing)
 }
