@@ -9,8 +9,8 @@ mod read;
 mod restore;
 mod source;
 
-use std::fs::{DirBuilder, File, Permissions};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -271,7 +271,7 @@ fn write_folder(files: &Files, folder: &PathBuf) -> Result<(), Failure> {
     archive::new_path(Some(folder), "")?;
     let failed = |error| Failure::new(Exit::Failed, format!("cannot create {}: {error}", folder.display()));
     let parent = folder.parent().unwrap_or(Path::new("/"));
-    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed)?;
+    orama_files::create_directory(parent, 0o700).map_err(failed)?;
     let mut builder = tempfile::Builder::new();
     let builder = builder.prefix(orama_files::TEMPORARY_PREFIX).permissions(Permissions::from_mode(0o700));
     let partial = builder.tempdir_in(parent).map_err(failed)?;

@@ -1,9 +1,7 @@
 //! What the CLI reads and keeps on the operator's machine: variables, the configuration folder and private files.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use orama_protocol::Redacted;
@@ -61,7 +59,7 @@ pub fn list_where(folder: &Path, wanted: impl Fn(&OsStr) -> bool) -> Vec<PathBuf
 /// Atomically writes a file that only this user can read, creating its folder if necessary.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Failure> {
     let folder = path.parent().unwrap_or(Path::new("."));
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    let made = orama_files::create_directory(folder, 0o700);
     made.and_then(|()| orama_files::replace(path, content, 0o600))
         .map_err(|error| io_failure(path, "cannot write", &error))
 }

@@ -81,7 +81,7 @@ pub struct Prebuilt {
     /// Where systemd-bootx64.efi and linuxx64.efi.stub are, and for BIOS boot GRUB's folder i386-pc
     #[arg(long, value_name = "FOLDER")]
     pub boot_loader: Option<PathBuf>,
-    /// Packages for the SBOM, with a name and a version on each line
+    /// Packages for the SBOM, with a name and a version on each line; for one of Debian's, also its source package and SHA-256
     #[arg(long, value_name = "FILE")]
     pub packages: Option<PathBuf>,
     /// The exported parts that all of the above are in, if any.

@@ -50,13 +50,15 @@ impl Published {
 
     fn release(folder: &Folder, trust: &Trust) -> Result<Self, Cause> {
         trust.check_rules()?;
-        let manifest = folder.judge(trust)?.manifest;
+        let orama_release::make::Published { latest, manifest } = folder.judge(trust)?;
         let made = folder.content(&manifest)?;
         if Hash::of(made.uki()) != manifest.uki.sha256 || !made.has_root(&manifest.root) {
             return Err("its pieces are not those that were signed; download it again".into());
         }
-        let sbom = folder.sbom(&manifest.version).and_then(|name| json(&folder.path().join(name)));
-        Ok(Self { content: made, disk: None, sbom, notes: Vec::new() })
+        let sbom = folder.read_sbom(&latest)?.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+        let is_unsigned = sbom.is_some() && folder.sbom_hash(&latest)?.is_none();
+        let notes = is_unsigned.then(|| "the published SBOM is not signed, and the new one repeats it".to_owned());
+        Ok(Self { content: made, disk: None, sbom, notes: Vec::from_iter(notes) })
     }
 
     fn disk(path: &Path) -> Result<Self, Cause> {

@@ -140,7 +140,9 @@ impl Shipment {
             self.put_text(&Path::new(POLICIES).join(format!("{}.toml", policy.name)), file)?;
             for (name, path) in self.furnish(&policy, tree, libraries)? {
                 let digest = sha256(&self.at(&path)).map_err(unreadable(&path))?;
+                let modules = sbom::go_modules(&self.at(&path)).map_err(unreadable(&path))?;
                 self.components.insert(sbom::Component::file(&name, &digest));
+                self.components.extend(modules);
             }
             self.services.push(policy.name.clone());
         }

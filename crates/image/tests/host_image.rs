@@ -1,6 +1,9 @@
 //! A whole image, built twice and listed: minutes of work, so plain `cargo test` leaves it out. Needs no
 //! root, but the packages and toolchains that `cargo xtask image` names when they are missing.
 
+#[path = "host_image/sbom.rs"]
+mod sbom;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,9 +72,10 @@ fn an_image_is_the_same_on_every_build_and_holds_nothing_but_a_node() {
     assert!(other["cmdline"] != first["cmdline"], "another root file system has the same root hash");
 
     lists_nothing_unexpected(&folder.path().join("first/rootfs.squashfs"));
+    sbom::assert_valid_and_complete(&folder.path().join("first"));
 
     let from_parts = image(&folder.path().join("from-parts"), &["--parts", parts.to_str().unwrap()]);
-    for (name, digest) in first.iter().filter(|(name, _)| !name.ends_with(".json")) {
+    for (name, digest) in first.iter().filter(|(name, _)| *name != "manifest.json") {
         assert!(from_parts[name] == *digest, "{name} differs when it is built from exported parts");
     }
 }

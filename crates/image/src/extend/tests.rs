@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use orama_release::make::{Effort, Folder, Plan, build, content_of};
+use orama_release::make::{Effort, Folder, Plan, build_with_sbom, content_of};
 use orama_wallet::SecretKey;
 use serde_json::Value;
 
@@ -109,13 +109,16 @@ fn a_disk_and_its_release_give_the_same_image_with_the_service() {
         effort: Effort { level: 1, ..Effort::default() },
     };
     let releases = Folder::new(&place.at("releases"));
-    let (latest, _) =
-        build(&releases, fs::read(place.at("published/rootfs")).unwrap(), &old, plan, &|_| ()).unwrap();
+    let [packed, listed] = ["rootfs", sbom::FILE].map(|name| fs::read(place.at("published").join(name)).unwrap());
+    let (latest, _) = build_with_sbom(&releases, packed, &old, Some(listed.as_slice()), plan, &|_| ()).unwrap();
     releases.sign("1.0", key.sign(&latest.sha256.to_string()).to_string()).unwrap();
     let unsigned = extension(&place, "releases");
     assert_refused(&unsigned, "with --signer");
     assert_refused(&Extension { signer: signer(&stranger), ..unsigned.clone() }, "lacks the signatures");
-    let again = Extension { signer: signer(&key), ..unsigned }.run().unwrap();
+    let signed = Extension { signer: signer(&key), ..unsigned };
+    let again = signed.run().unwrap();
+    releases.add_sbom("1.0", b"{}").unwrap();
+    assert_refused(&signed, "not the SBOM that the manifest names");
     assert!(again.disk.is_none() && fs::read(again.uki).unwrap() == uki);
 }
 
