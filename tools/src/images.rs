@@ -38,7 +38,8 @@ const STATIC_ADDRESS: &str = "\n[network.mode.static]\naddress = \"10.0.2.15/25\
 /// Time comes from the lease, or from nowhere.
 const NO_INTERNET: &str = "\n[time]\nservers = []\n";
 
-/// Versions of the images that others are updated to.
+/// Versions of test images, which scenarios name. They are unrelated to the releases of OramaOS.
+const FIRST: &str = "0.1.0";
 const NEXT: &str = "0.2.0";
 const BROKEN: &str = "0.3.0";
 const FIXED: &str = "0.3.0";
@@ -311,7 +312,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),
-            _ => standard.version.clone(),
+            _ => FIRST.into(),
         },
         ..standard
     };

@@ -12,7 +12,6 @@ use xtask::build;
 use crate::image::ImageOptions;
 use crate::workspace::Workspace;
 
-const VERSION: &str = "0.1.0";
 /// Shared with today's images.
 const DOWNLOADS: &str = "image/cache/debian";
 const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama"];
@@ -54,7 +53,6 @@ impl Previous {
         ImageOptions {
             workspace: self.source.clone(),
             target: self.target.clone(),
-            version: VERSION.into(),
             ..options
         }
     }
@@ -95,7 +93,7 @@ impl Previous {
     }
 }
 
-/// Today's builder reads them from files, and 9ed1074 has them in its Rust code.
+/// Today's builder reads them from files, and 0.2 has them in its Rust code.
 fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from.join("services"))? {
         let name = Path::new("services").join(entry?.file_name());

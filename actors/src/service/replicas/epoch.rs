@@ -127,7 +127,7 @@ impl OwnReplica {
         Ok(())
     }
 
-    /// 5761bc7 stored a removal on any peer's word, and left the data alone. A node that really was removed then runs like
+    /// 0.3 stored a removal on any peer's word, and left the data alone. A node that really was removed then runs like
     /// one that never heard of it: it has no certificate for the new epoch.
     pub(super) async fn undo_unsigned_removal(&mut self, restart: &impl Restart) -> Result<(), String> {
         let record = self.record()?;
