@@ -7,7 +7,7 @@ shift
 SOURCE_DATE_EPOCH=$(git -C "$(dirname "$0")" log -1 --format=%ct || echo 0)
 export SOURCE_DATE_EPOCH
 cd "${HOST_DIR}/share/orama"
-exec "${HOST_DIR}/bin/orama" image \
+exec "${HOST_DIR}/bin/orama-image" \
     --system-root "${TARGET_DIR}" \
     --kernel "${BINARIES_DIR}/bzImage" \
     --init "${BINARIES_DIR}/orama-init" \

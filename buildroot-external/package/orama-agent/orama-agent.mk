@@ -37,8 +37,8 @@ define ORAMA_AGENT_INSTALL_IMAGES_CMDS
 	$(INSTALL) -D -m 0755 $(ORAMA_AGENT_BUILT)/orama-init $(BINARIES_DIR)/orama-init
 endef
 
-# The CLI, for `orama image`, and what that runs. It reads profiles and fixed
-# files from the folder that it was compiled in.
+# `orama image` as a program of its own, with half the crates of the CLI, and what
+# it runs. It reads profiles and fixed files from the folder that it was compiled in.
 HOST_ORAMA_AGENT_DEPENDENCIES = \
 	host-cryptsetup \
 	host-dosfstools \
@@ -49,11 +49,11 @@ HOST_ORAMA_AGENT_DEPENDENCIES = \
 
 define HOST_ORAMA_AGENT_BUILD_CMDS
 	cd $(@D) && $(HOST_MAKE_ENV) $(HOST_CONFIGURE_OPTS) $(HOST_PKG_CARGO_ENV) \
-		cargo build --offline --locked --package orama --no-default-features --features sandbox
+		cargo build --offline --locked --package orama-image
 endef
 
 define HOST_ORAMA_AGENT_INSTALL_CMDS
-	$(INSTALL) -D -m 0755 $(@D)/target/debug/orama $(HOST_DIR)/bin/orama
+	$(INSTALL) -D -m 0755 $(@D)/target/debug/orama-image $(HOST_DIR)/bin/orama-image
 	mkdir -p $(HOST_DIR)/share
 	ln -sfn $(@D) $(HOST_DIR)/share/orama
 endef
