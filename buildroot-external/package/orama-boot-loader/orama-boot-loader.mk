@@ -4,21 +4,22 @@
 #
 ################################################################################
 
-ORAMA_BOOT_LOADER_VERSION = 252.39-1~deb12u2
-ORAMA_BOOT_LOADER_SITE = https://deb.debian.org/debian/pool/main/s/systemd
-ORAMA_BOOT_LOADER_SOURCE = systemd-boot-efi_$(ORAMA_BOOT_LOADER_VERSION)_amd64.deb
-ORAMA_BOOT_LOADER_GRUB = grub-pc-bin_2.06-13+deb12u2_amd64.deb
-ORAMA_BOOT_LOADER_EXTRA_DOWNLOADS = https://deb.debian.org/debian/pool/main/g/grub2/$(ORAMA_BOOT_LOADER_GRUB)
+# Both versions, so that a new one of either is built.
+ORAMA_BOOT_LOADER_VERSION := $(call orama-locked,systemd-boot-efi,version)_$(call orama-locked,grub-pc-bin,version)
+ORAMA_BOOT_LOADER_URL := $(call orama-locked,systemd-boot-efi,url)
+ORAMA_BOOT_LOADER_SITE = $(patsubst %/,%,$(dir $(ORAMA_BOOT_LOADER_URL)))
+ORAMA_BOOT_LOADER_SOURCE = $(notdir $(ORAMA_BOOT_LOADER_URL))
+ORAMA_BOOT_LOADER_EXTRA_DOWNLOADS := $(call orama-locked,grub-pc-bin,url)
+ORAMA_BOOT_LOADER_GRUB = $(notdir $(ORAMA_BOOT_LOADER_EXTRA_DOWNLOADS))
+ORAMA_BOOT_LOADER_PRE_DOWNLOAD_HOOKS += ORAMA_WRITE_LOCK_HASHES
 ORAMA_BOOT_LOADER_LICENSE = LGPL-2.1+ (systemd-boot), GPL-3.0+ (GRUB)
 # `orama image` runs grub-mkimage.
 ORAMA_BOOT_LOADER_DEPENDENCIES = host-grub2
 ORAMA_BOOT_LOADER_EXTRACT_DEPENDENCIES = $(BR2_XZCAT_HOST_DEPENDENCY)
 
 define ORAMA_BOOT_LOADER_EXTRACT_CMDS
-	$(HOSTAR) p $(ORAMA_BOOT_LOADER_DL_DIR)/$(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz | \
-		$(XZCAT) | $(TAR) -C $(@D) -xf -
-	$(HOSTAR) p $(ORAMA_BOOT_LOADER_DL_DIR)/$(ORAMA_BOOT_LOADER_GRUB) data.tar.xz | \
-		$(XZCAT) | $(TAR) -C $(@D) -xf -
+	$(call orama-unpack,$(ORAMA_BOOT_LOADER_DL_DIR)/$(ORAMA_BOOT_LOADER_SOURCE)) -C $(@D)
+	$(call orama-unpack,$(ORAMA_BOOT_LOADER_DL_DIR)/$(ORAMA_BOOT_LOADER_GRUB)) -C $(@D)
 endef
 
 ORAMA_BOOT_LOADER_INSTALL_IMAGES = YES
