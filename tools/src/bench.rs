@@ -58,7 +58,7 @@ enum What {
     Spawn(spawn::Arguments),
     /// Fetching shares from guardians 50 ms away; splitting and combining keys against vsss-rs. Fails when an aim is missed.
     Unlock(unlock::Arguments),
-    /// What a small fix costs a node to fetch, against casync, zchunk, ostree and RAUC; and applying it against dd.
+    /// The download for a small fix, or between two images, against zstd and bsdiff; installing against dd.
     Update(update::Arguments),
     /// Writes while leaders of the nodes' database die: how long a client waits, and that nothing is lost. Needs root.
     Cluster {

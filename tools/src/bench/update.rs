@@ -1,12 +1,11 @@
-//! `cargo xtask bench update`: what a fix of three lines in the largest service costs a node, against what it would cost with
-//! others, each with the image format that suits it best; and what it costs to install. All in one run.
+//! `cargo xtask bench update`: what a node downloads for a fix of three lines in the largest service, or for the step between
+//! two given images, beside zstd and bsdiff; and what it costs to install the fix. All in one run.
 
 mod beside;
 mod install;
 mod others;
 mod service;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use orama_release::make::{BuildError, Effort, Folder, FolderError, Plan, build};
-use orama_release::{Hash, Manifest, RecipeFile, Trust};
+use orama_release::{Manifest, RecipeFile, Trust};
 use orama_wallet::SecretKey;
 
 use super::as_shipped;
@@ -26,8 +25,6 @@ use crate::workspace::{Workspace, WorkspaceError};
 
 /// Of the compressed release, for a small fix.
 const OF_RELEASE: f64 = 0.005;
-/// Of the best of the others.
-const OF_BEST: f64 = 0.5;
 /// What a fix of three lines does to the agent: a file, a place in it, and what comes before that.
 const FIX: [&str; 3] = [
     "src/names.rs",
@@ -37,6 +34,11 @@ const FIX: [&str; 3] = [
 
 #[derive(clap::Args)]
 pub struct Arguments {
+    /// Measure only the download from this image: a folder with one *.squashfs and one *.efi.
+    #[arg(requires = "new")]
+    old: Option<PathBuf>,
+    /// The image to update to.
+    new: Option<PathBuf>,
     /// How hard releases are compressed, 1 to 19; 19 is what `orama release build` does.
     #[arg(long, value_name = "LEVEL", default_value_t = 19, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
@@ -76,66 +78,91 @@ pub enum UpdateError {
 
 pub fn run(arguments: &Arguments) -> Result<(), UpdateError> {
     let workspace = Workspace::find()?;
-    if cfg!(debug_assertions) {
+    let folder = workspace.target.join("bench-update");
+    let mut missed = vec![];
+    if let (Some(old), Some(new)) = (&arguments.old, &arguments.new) {
+        step([old, new], &folder, arguments.level, &mut missed)?;
+    } else if cfg!(debug_assertions) {
         let again = ["update", "--level", &arguments.level.to_string()];
         let status =
             as_shipped(&workspace, &again).map_err(|error| UpdateError::Run("cargo".into(), error))?;
         return if status.success() { Ok(()) } else { Err(UpdateError::Ended(status)) };
+    } else {
+        small_fix(&workspace, &folder, arguments.level, &mut missed)?;
     }
+    if missed.is_empty() { Ok(()) } else { Err(UpdateError::Missed(missed.join("; "))) }
+}
+
+/// Measures only sizes, so any build will do.
+fn step(
+    [old, new]: [&Path; 2],
+    folder: &Path,
+    level: i32,
+    missed: &mut Vec<String>,
+) -> Result<(), UpdateError> {
+    let parts = |image: &Path| Ok::<_, UpdateError>([only(image, "squashfs")?, only(image, "efi")?]);
+    let ([old_root, old_uki], [new_root, new_uki]) = (parts(old)?, parts(new)?);
+    setup::ensure(For::Bench)?;
+    // Not all of `folder`: the images may be those that `small_fix` left there.
+    let folder = folder.join("step");
+    remove(&folder)?;
+    let releases = Folder::new(&folder.join("releases"));
+    // A delta does not depend on how its base is compressed.
+    let old = publish(&releases, [&old_root, &old_uki], "1.0.0", 1)?;
+    let new = publish(&releases, [&new_root, &new_uki], "1.0.1", level)?;
+    println!("the whole release: {} bytes", cost(&releases, whole(&new)?)?);
+    others::compare((&folder, level), &releases, [&old, &new], missed)
+}
+
+fn small_fix(
+    workspace: &Workspace,
+    folder: &Path,
+    level: i32,
+    missed: &mut Vec<String>,
+) -> Result<(), UpdateError> {
     setup::ensure(For::Bench)?;
     busy();
-    let options = images::for_bench(&workspace, qemu_tests::artifacts::Image::Node)?.options;
+    let options = images::for_bench(workspace, qemu_tests::artifacts::Image::Node)?.options;
     let [before, after] = image::fix_for_bench(&workspace.root, &workspace.target)?;
-    let folder = workspace.target.join("bench-update");
-    remove(&folder)?;
+    remove(folder)?;
     let old = image_with(&options, before, "1.0.0", &folder.join("old"))?;
     let new = image_with(&options, after.clone(), "1.0.1", &folder.join("new"))?;
     let fixed =
-        ImageOptions { workspace: fixed_agent(&workspace, &folder.join("workspace"))?, ..options.clone() };
+        ImageOptions { workspace: fixed_agent(workspace, &folder.join("workspace"))?, ..options.clone() };
     let third = image_with(&fixed, after, "1.0.2", &folder.join("third"));
     image::forget_agent(&options)?;
     let third = third?;
 
     let releases = Folder::new(&folder.join("releases"));
-    let running = publish(&releases, [&old.rootfs, &old.uki], "1.0.0", arguments.level)?;
-    let manifest = publish(&releases, [&new.rootfs, &new.uki], "1.0.1", arguments.level)?;
-    let manifest_bytes = releases.latest()?.latest.size;
-    let later = publish(&releases, [&third.rootfs, &third.uki], "1.0.2", arguments.level)?;
-    let cost = |recipe: &RecipeFile| recipe.fetched_bytes + recipe.bytes + manifest_bytes;
-    let before = |manifest: &Manifest| manifest.recipes.iter().find(|recipe| recipe.base.is_some()).cloned();
-    let whole = manifest.recipes.iter().find(|recipe| recipe.base.is_none());
-    let whole = whole.ok_or(UpdateError::NoRecipe("from nothing"))?;
-    let no_fix = UpdateError::NoRecipe("from the release before");
-    let (Some(fix), Some(of_agent)) = (&before(&manifest), &before(&later)) else { return Err(no_fix) };
+    let running = publish(&releases, [&old.rootfs, &old.uki], "1.0.0", 1)?;
+    let manifest = publish(&releases, [&new.rootfs, &new.uki], "1.0.1", level)?;
+    let (whole, fix) = (whole(&manifest)?, delta(&manifest)?);
+    let (whole_bytes, fix_bytes) = (cost(&releases, whole)?, cost(&releases, fix)?);
+    others::compare((folder, level), &releases, [&running, &manifest], missed)?;
+    let share = fix_bytes as f64 / whole_bytes as f64;
+    let [percent, at_most] = [share, OF_RELEASE].map(|share| 100.0 * share);
+    let words =
+        format!("the fix in ipfs is {percent:.2} % of the release's {whole_bytes} bytes (aim {at_most} %)");
+    aim(missed, words, share <= OF_RELEASE);
+    let later = publish(&releases, [&third.rootfs, &third.uki], "1.0.2", level)?;
+    println!("a fix of three lines in the agent: {} bytes", cost(&releases, delta(&later)?)?);
 
-    println!("\nbytes to fetch, everything included");
-    let row = |what: &str, bytes: u64| println!("{what:<58} {bytes:>12}");
-    row("the whole release", cost(whole));
-    row("a fix of three lines in ipfs", cost(fix));
-    let others = others::fetch(&folder, [(&old, &running), (&new, &manifest)])?;
-    for (what, bytes) in &others {
-        row(&format!("  the same with {what}"), *bytes);
-    }
-    row("a fix of three lines in the agent", cost(of_agent));
-    let uki = of_uki(&releases, &manifest, whole)?;
-    row("a new kernel, at most (nothing of the UKI is as it was)", uki + fix.bytes + manifest_bytes);
-    let mut missed = vec![];
-    let share = cost(fix) as f64 / cost(whole) as f64;
-    aim(
-        &mut missed,
-        format!("fix {:.2} % of the release (aim {} %)", 100.0 * share, 100.0 * OF_RELEASE),
-        share <= OF_RELEASE,
-    );
-    let best = others.iter().map(|(_, bytes)| *bytes).min().unwrap_or(u64::MAX);
-    let share = cost(fix) as f64 / best as f64;
-    aim(&mut missed, format!("fix {share:.2} of the best of the others (aim {OF_BEST})"), share <= OF_BEST);
-    let disk = image::partitions_for_bench(&old, &folder)?;
+    let disk = image::partitions_for_bench(&old, folder)?;
     let node = install::Node { disk, running, releases };
-    install::measure(&folder, &node, &manifest, (whole, fix), &mut missed)?;
-    service::measure(&workspace, (&node.releases, &third), (&folder, arguments.level), &mut missed)?;
+    install::measure(folder, &node, &manifest, (whole, fix), missed)?;
+    service::measure(workspace, (&node.releases, &third), (folder, level), missed)?;
     let rqlited = image::service_for_bench(&workspace.root, &workspace.target, "rqlited")?;
-    beside::measure(&workspace, &rqlited, &folder, &mut missed)?;
-    if missed.is_empty() { Ok(()) } else { Err(UpdateError::Missed(missed.join("; "))) }
+    beside::measure(workspace, &rqlited, folder, missed)
+}
+
+/// The only file with this extension in an image's folder.
+fn only(image: &Path, extension: &str) -> Result<PathBuf, UpdateError> {
+    let failed = |source: io::Error| UpdateError::File { path: image.to_owned(), source };
+    let paths = fs::read_dir(image).map_err(failed)?.flatten().map(|entry| entry.path());
+    match &Vec::from_iter(paths.filter(|path| path.extension().is_some_and(|found| found == extension)))[..] {
+        [path] => Ok(path.clone()),
+        _ => Err(failed(io::Error::other(format!("it must have exactly one *.{extension} file")))),
+    }
 }
 
 fn image_with(
@@ -202,13 +229,19 @@ fn publish(
     Ok(manifest)
 }
 
-/// Bytes of all pieces that the UKI is made of.
-fn of_uki(releases: &Folder, manifest: &Manifest, whole: &RecipeFile) -> Result<u64, UpdateError> {
-    let (recipe, layout) = (releases.recipe(manifest, whole)?, manifest.layout());
-    let steps = recipe.steps.iter().enumerate();
-    let of_uki = steps.filter(|(index, _)| layout.chunk(*index).start >= layout.uki_at());
-    let pieces: BTreeMap<Hash, u64> = of_uki.filter_map(|(_, step)| step.piece()).collect();
-    Ok(pieces.values().sum())
+fn whole(manifest: &Manifest) -> Result<&RecipeFile, UpdateError> {
+    let found = manifest.recipes.iter().find(|recipe| recipe.base.is_none());
+    found.ok_or(UpdateError::NoRecipe("from nothing"))
+}
+
+fn delta(manifest: &Manifest) -> Result<&RecipeFile, UpdateError> {
+    let found = manifest.recipes.iter().find(|recipe| recipe.base.is_some());
+    found.ok_or(UpdateError::NoRecipe("from the release before"))
+}
+
+/// Bytes that a node fetches by a recipe of the newest release: pieces, recipe and manifest.
+fn cost(releases: &Folder, recipe: &RecipeFile) -> Result<u64, UpdateError> {
+    Ok(recipe.fetched_bytes + recipe.bytes + releases.latest()?.latest.size)
 }
 
 fn run_tool(command: &mut Command) -> Result<String, UpdateError> {

@@ -1,121 +1,63 @@
-//! What other tools would make a node fetch for the same change of the root file system.
+//! What a node downloads for one step, beside the patches that zstd and bsdiff make from the same root and UKI.
 
-use std::collections::HashSet;
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
-use orama_release::Manifest;
-use sha2::{Digest, Sha256};
+use orama_release::make::Folder;
+use orama_release::{Hash, Manifest};
 
-use super::{UpdateError, make, read, run_tool};
-use crate::image::Image;
+use super::{UpdateError, aim, cost, delta, read, run_tool};
 
-/// What RAUC compares, and how much of its index stands for it, bytes.
-const BLOCK: usize = 4096;
-const HASH: usize = 32;
+/// Of the better peer.
+const OF_BEST: f64 = 0.5;
 
-/// The root file system as it lies in a slot, or its tree, whichever is less.
-pub fn fetch(
-    folder: &Path,
-    [old, new]: [(&Image, &Manifest); 2],
-) -> Result<Vec<(&'static str, u64)>, UpdateError> {
-    let images = [data(old, &folder.join("old.squashfs"))?, data(new, &folder.join("new.squashfs"))?];
-    let trees = [old, new].map(|(image, _)| image.folder.join("work/rootfs"));
-    let (images, trees) = (images.each_ref().map(PathBuf::as_path), trees.each_ref().map(PathBuf::as_path));
-    let casync = casync(&folder.join("casync-image"), images, "caibx")?;
-    let of_trees = self::casync(&folder.join("casync-tree"), trees, "caidx")?;
-    Ok(vec![
-        ("casync", casync.min(of_trees)),
-        ("zchunk", zchunk(&folder.join("zchunk"), images)?),
-        ("ostree", ostree(&folder.join("ostree"), trees)?),
-        ("RAUC (its index, and new blocks)", rauc(&folder.join("rauc"), images)?),
-    ])
+pub fn compare(
+    (folder, level): (&Path, i32),
+    releases: &Folder,
+    [old, new]: [&Manifest; 2],
+    missed: &mut Vec<String>,
+) -> Result<(), UpdateError> {
+    let (file, layout) = (delta(new)?, new.layout());
+    let recipe = releases.recipe(new, file)?;
+    let steps = recipe.steps.iter().enumerate();
+    let steps = steps.filter(|(index, _)| layout.chunk(*index).start >= layout.uki_at());
+    let pieces: BTreeMap<Hash, u64> = steps.filter_map(|(_, step)| step.piece()).collect();
+    let (ours, ours_uki) = (cost(releases, file)?, pieces.values().sum::<u64>());
+    let row =
+        |what: &str, root: u64, uki: u64| println!("{what:<40} {root:>12} {uki:>12} {:>12}", root + uki);
+    println!("\n{:<40} {:>12} {:>12} {:>12}", "bytes to fetch", "root", "UKI", "both");
+    row("ours (recipe and manifest count as root)", ours - ours_uki, ours_uki);
+
+    let (old, new) = (releases.content(old)?, releases.content(new)?);
+    let uki = patches(folder, level, [old.uki(), new.uki()])?;
+    let root = patches(folder, level, [old.root(), new.root()])?;
+    row("zstd --patch-from", root[0], uki[0]);
+    row("bsdiff", root[1], uki[1]);
+    let share = ours as f64 / (root[0] + uki[0]).min(root[1] + uki[1]) as f64;
+    aim(missed, format!("{share:.2} of the better peer (aim {OF_BEST})"), share <= OF_BEST);
+    Ok(())
 }
 
-/// The image without its verity tree, which a node makes itself and which is another one each time.
-fn data((image, manifest): (&Image, &Manifest), to: &Path) -> Result<PathBuf, UpdateError> {
-    let cut = fs::copy(&image.rootfs, to).and_then(|_| {
-        let file = File::options().write(true).open(to)?;
-        file.set_len(manifest.layout().root_bytes)
-    });
-    cut.map(|()| to.to_owned()).map_err(|source| UpdateError::File { path: to.to_owned(), source })
-}
-
-/// Chunks that the second has and the first has not, and its index.
-fn casync(folder: &Path, [old, new]: [&Path; 2], index: &str) -> Result<u64, UpdateError> {
-    make(folder)?;
-    let store = folder.join("store");
-    let pack = |what: &Path, name: &str| {
-        let index = folder.join(name).with_extension(index);
-        let mut casync = Command::new("casync");
-        casync.arg("make").arg("--without=all").arg("--store").arg(&store).arg(&index).arg(what);
-        run_tool(&mut casync)?;
-        size(&index)
-    };
-    pack(old, "old")?;
-    let before = size_of_tree(&store)?;
-    let index = pack(new, "new")?;
-    Ok(size_of_tree(&store)? - before + index)
-}
-
-fn zchunk(folder: &Path, images: [&Path; 2]) -> Result<u64, UpdateError> {
-    make(folder)?;
-    let packed = ["old.zck", "new.zck"].map(|name| folder.join(name));
-    for (image, to) in images.iter().zip(&packed) {
-        run_tool(Command::new("zck").arg(image).arg("-o").arg(to))?;
+/// The sizes of zstd's patch and of bsdiff's, bytes. Both run at once, as each takes minutes for a root.
+fn patches(folder: &Path, level: i32, contents: [&[u8]; 2]) -> Result<[u64; 2], UpdateError> {
+    let [old, new, by_zstd, by_bsdiff] =
+        ["part.old", "part.new", "patch.zst", "patch.bsdiff"].map(|name| folder.join(name));
+    for (path, bytes) in [&old, &new].into_iter().zip(contents) {
+        fs::write(path, bytes).map_err(|source| UpdateError::File { path: path.clone(), source })?;
     }
-    let said = run_tool(Command::new("zck_delta_size").args(&packed))?;
-    // "Would download 123 of 456 bytes"
-    let number = said.split_whitespace().find_map(|word| word.parse().ok());
-    number.ok_or_else(|| UpdateError::Failed("zck_delta_size".into(), said))
-}
-
-/// A static delta between two commits.
-fn ostree(folder: &Path, trees: [&Path; 2]) -> Result<u64, UpdateError> {
-    make(folder)?;
-    let repository = format!("--repo={}", folder.join("repository").display());
-    let ostree = |arguments: &[&str]| {
-        run_tool(Command::new("ostree").arg(arguments[0]).arg(&repository).args(&arguments[1..]))
-    };
-    ostree(&["init", "--mode=archive"])?;
-    let mut commits = vec![];
-    for tree in trees {
-        let tree = format!("--tree=dir={}", tree.display());
-        commits.push(ostree(&["commit", "--branch=x", "--no-xattrs", &tree])?.trim().to_owned());
+    let mut zstd = Command::new("zstd");
+    // The window holds two slots, and zstd itself recommends one thread for small patches.
+    zstd.args(["-q", "-f", "--long=30", "--single-thread"]).arg(format!("-{level}"));
+    zstd.arg("--patch-from").args([&old, &new]).arg("-o").arg(&by_zstd);
+    let cannot_run = |error| UpdateError::Run("zstd".into(), error);
+    let zstd = zstd.stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
+    let bsdiff = run_tool(Command::new("bsdiff").args([&old, &new, &by_bsdiff]));
+    let zstd = zstd.wait_with_output().map_err(cannot_run)?;
+    if !zstd.status.success() {
+        return Err(UpdateError::Failed("zstd".into(), String::from_utf8_lossy(&zstd.stderr).into_owned()));
     }
-    let delta = folder.join("delta");
-    let (from, to) = (format!("--from={}", commits[0]), format!("--to={}", commits[1]));
-    let file = format!("--filename={}", delta.display());
-    ostree(&["static-delta", "generate", "--inline", "--min-fallback-size=0", &from, &to, &file])?;
-    size(&delta)
-}
-
-/// RAUC needs a device-mapper to do it; this is what it would fetch at best: the hash of every block, and the blocks that are
-/// new, packed as one.
-fn rauc(folder: &Path, [old, new]: [&Path; 2]) -> Result<u64, UpdateError> {
-    make(folder)?;
-    let (old, new) = (read(old)?, read(new)?);
-    let known: HashSet<[u8; 32]> = old.chunks(BLOCK).map(|block| Sha256::digest(block).into()).collect();
-    let fresh = new.chunks(BLOCK).filter(|block| !known.contains(&<[u8; 32]>::from(Sha256::digest(block))));
-    let (blocks, packed) = (folder.join("blocks"), folder.join("blocks.zst"));
-    fs::write(&blocks, fresh.collect::<Vec<_>>().concat())
-        .map_err(|source| UpdateError::File { path: blocks.clone(), source })?;
-    run_tool(Command::new("zstd").args(["-q", "-19", "-o"]).args([&packed, &blocks]))?;
-    Ok(size(&packed)? + (new.len().div_ceil(BLOCK) * HASH) as u64)
-}
-
-fn size(path: &Path) -> Result<u64, UpdateError> {
-    let metadata =
-        fs::metadata(path).map_err(|source| UpdateError::File { path: path.to_owned(), source })?;
-    Ok(metadata.len())
-}
-
-fn size_of_tree(folder: &Path) -> Result<u64, UpdateError> {
-    let entries =
-        fs::read_dir(folder).map_err(|source| UpdateError::File { path: folder.to_owned(), source })?;
-    entries.flatten().try_fold(0, |sum, entry| {
-        let path = entry.path();
-        Ok(sum + if path.is_dir() { size_of_tree(&path)? } else { size(&path)? })
-    })
+    bsdiff?;
+    Ok([read(&by_zstd)?.len() as u64, read(&by_bsdiff)?.len() as u64])
 }

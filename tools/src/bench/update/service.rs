@@ -6,7 +6,7 @@ use std::process::Command;
 
 use orama_release::make::Folder;
 
-use super::{UpdateError, aim, make, publish, read, run_tool};
+use super::{UpdateError, aim, cost, delta, make, publish, read, run_tool};
 use crate::image::{Extension, Image, ServiceArguments};
 use crate::setup;
 use crate::workspace::Workspace;
@@ -35,9 +35,7 @@ pub fn measure(
     let out = Some(folder.join("with-redis"));
     let image = Extension { from: running.disk.clone(), services, out, ..Extension::default() }.run()?;
     let manifest = publish(releases, [&image.rootfs, &image.uki], &image.version, level)?;
-    let delta = manifest.recipes.iter().find(|recipe| recipe.base.is_some());
-    let delta = delta.ok_or(UpdateError::NoRecipe("from the release before"))?;
-    let fetched = delta.fetched_bytes + delta.bytes + releases.latest()?.latest.size;
+    let fetched = cost(releases, delta(&manifest)?)?;
 
     let root = image.folder.join("root");
     run_tool(Command::new("unsquashfs").arg("-d").args([&root, &image.rootfs]).arg("lib"))?;
