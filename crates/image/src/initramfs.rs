@@ -1,5 +1,6 @@
 //! The initramfs: /init, the modules with their list, and empty mount points, as a newc archive that is
 //! the same on every build. See Documentation/driver-api/early-userspace/buffer-format.rst.
+//! It is not compressed, so that a delta can reuse it; a release's pieces are compressed anyway.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,8 +9,6 @@ use std::path::{Path, PathBuf};
 
 use super::BUILD_TIME;
 use super::kernel::{Kernel, Need};
-use super::programs::Purpose;
-use super::tool::{ToolError, run, tool};
 
 const FOLDER: u32 = 0o040_755;
 const PROGRAM: u32 = 0o100_755;
@@ -26,8 +25,6 @@ pub enum InitramfsError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("cannot compress the archive")]
-    Compress(#[from] ToolError),
 }
 
 /// Writes the initramfs to `to`. `volume_key` is for the benchmark's init only.
@@ -35,7 +32,6 @@ pub fn make(
     init: &Path,
     kernel: &Kernel,
     volume_key: Option<&Path>,
-    purpose: Purpose,
     secure_boot: bool,
     to: &Path,
 ) -> Result<(), InitramfsError> {
@@ -63,19 +59,12 @@ pub fn make(
             Need::Device(pattern) => format!("?/{inside} {pattern}\n"),
         });
     }
+    // After all that it names: the kernel stops unpacking at a wrong checksum, and /init fails without the list.
     archive.add("modules.list", FILE, list.as_bytes());
     if let Some(key) = volume_key {
         archive.add("volume.key", SECRET, &read(key)?);
     }
-    let plain = to.with_extension("cpio");
-    fs::write(&plain, archive.finish())
-        .map_err(|source| InitramfsError::Write { path: plain.clone(), source })?;
-    let level = match purpose {
-        Purpose::Release => "-19",
-        Purpose::Test => "-1",
-    };
-    run(tool("zstd").args(["-q", "-f", level, "--single-thread", "-o"]).arg(to).arg(&plain))?;
-    fs::remove_file(&plain).map_err(|source| InitramfsError::Write { path: plain, source })
+    fs::write(to, archive.finish()).map_err(|source| InitramfsError::Write { path: to.into(), source })
 }
 
 /// Checking 40 signatures is a fifth of what an emulated processor does in a boot. See scripts/sign-file.c of the
@@ -87,7 +76,7 @@ fn without_signature(module: &[u8]) -> &[u8] {
     end.map_or(module, |end| &module[..end])
 }
 
-/// A newc archive in the order in which entries are added.
+/// A newc archive with checksums (Linux 5.19), in the order in which entries are added.
 #[derive(Default)]
 struct Archive {
     bytes: Vec<u8>,
@@ -98,22 +87,23 @@ impl Archive {
     fn add(&mut self, name: &str, mode: u32, contents: &[u8]) {
         self.entries += 1;
         let links = if mode == FOLDER { 2 } else { 1 };
-        self.header(self.entries, mode, links, BUILD_TIME as u32, contents.len(), name);
+        self.header(self.entries, mode, links, BUILD_TIME as u32, contents, name);
         self.bytes.extend_from_slice(contents);
         self.pad();
     }
 
     fn finish(mut self) -> Vec<u8> {
-        self.header(0, 0, 1, 0, 0, "TRAILER!!!");
+        self.header(0, 0, 1, 0, &[], "TRAILER!!!");
         self.bytes.resize(self.bytes.len().next_multiple_of(512), 0);
         self.bytes
     }
 
     /// Inode, mode, uid, gid, links, time, size, four device numbers, name length, checksum; then the name.
-    fn header(&mut self, inode: u32, mode: u32, links: u32, time: u32, size: usize, name: &str) {
-        let (size, name_size) = (size as u32, name.len() as u32 + 1);
-        self.bytes.extend_from_slice(b"070701");
-        for field in [inode, mode, 0, 0, links, time, size, 0, 0, 0, 0, name_size, 0] {
+    fn header(&mut self, inode: u32, mode: u32, links: u32, time: u32, contents: &[u8], name: &str) {
+        let (size, name_size) = (contents.len() as u32, name.len() as u32 + 1);
+        let sum = contents.iter().fold(0_u32, |sum, byte| sum.wrapping_add(u32::from(*byte)));
+        self.bytes.extend_from_slice(b"070702");
+        for field in [inode, mode, 0, 0, links, time, size, 0, 0, 0, 0, name_size, sum] {
             self.bytes.extend_from_slice(format!("{field:08x}").as_bytes());
         }
         self.bytes.extend_from_slice(name.as_bytes());
@@ -147,10 +137,11 @@ mod tests {
         let bytes = archive.finish();
         assert_eq!(bytes.len() % 512, 0);
         let text = String::from_utf8_lossy(&bytes);
-        assert!(text.starts_with("07070100000001000041ed000000000000000000000002"), "{text}");
+        assert!(text.starts_with("07070200000001000041ed000000000000000000000002"), "{text}");
         // 110 bytes of header and "dev\0" fill 116 with padding; the next header starts there.
-        assert_eq!(&bytes[116..122], b"070701");
+        assert_eq!(&bytes[116..122], b"070702");
         assert_eq!(&bytes[116 + 54..116 + 62], b"00000005");
+        assert_eq!(&bytes[116 + 102..116 + 110], b"000000ff", "the sum of the bytes of 12345");
         assert_eq!(
             &bytes[116 + 110..116 + 121],
             b"init\0\0".iter().chain(b"12345").copied().collect::<Vec<_>>()
