@@ -1,4 +1,4 @@
-//! Runs govulncheck on each service's patched source, with its build tags and the installed Go. An advisory is a finding when
+//! Runs govulncheck on each service's patched source, with its build tags and the pinned Go. An advisory is a finding when
 //! a package that it names is compiled in, whether or not the flawed function is called: that errs on the safe side, and
 //! takes seconds where a call graph takes minutes.
 
@@ -45,10 +45,8 @@ pub(super) fn scan(workspace: &Workspace, database: &str, scratch: &Path) -> Res
         let (patched, mode) =
             source::prepared(&module, &scratch.join(name)).map_err(cannot("patch", &module))?;
         let mut check = Command::new(&program);
-        check
-            .current_dir(patched)
-            .env("GOFLAGS", mode)
-            .env("CGO_ENABLED", if service.cgo { "1" } else { "0" });
+        check.current_dir(patched).env("GOFLAGS", mode).env("GOVERSION", format!("go{}", xtask::GO));
+        check.env("CGO_ENABLED", if service.cgo { "1" } else { "0" });
         check.args(["-format=json", "-scan=package", "-db", &url, "-tags", &service.tags, &service.package]);
         let report = output(&mut check).map_err(unusable)?;
         let (heading, found) = findings(name, &report).map_err(unusable)?;

@@ -70,3 +70,14 @@ fn a_missing_database_fails_and_names_the_option() {
     assert!(crates::scan(&workspace, &missing, scratch.path()).unwrap_err().ends_with("--rust-db"));
     assert!(go::scan(&workspace, &missing, scratch.path()).unwrap_err().ends_with("--go-db"));
 }
+
+#[test]
+fn the_workflows_use_the_pinned_compilers() {
+    let folder = Workspace::find().unwrap().root.join(".github/workflows");
+    for name in ["audit.yml", "release.yml", "test.yml"] {
+        let text = fs::read_to_string(folder.join(name)).unwrap();
+        for pin in [format!("rust:{}-", xtask::RUST), format!("go-version: \"{}\"", xtask::GO)] {
+            assert!(text.contains(&pin), "{name} lacks {pin}");
+        }
+    }
+}
