@@ -102,10 +102,11 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     if sizes.len() > 1 {
         human.push_str(&format!(", {} as a delta from earlier releases", sizes[1..].join(", ")));
     }
-    let release = Published { latest, manifest };
+    let (later, release) = (how_to_sign(&args.to, &latest), Published { latest, manifest });
     let (published, next) = match args.sign {
-        true => sign::add(&folder, &release, None, &args.wallet, &args.checks, output)?,
-        false => (false, how_to_sign(&args.to, &release.latest)),
+        true => sign::add(&folder, &release, None, &args.wallet, &args.checks, output)
+            .inspect_err(|_| output.progress(&format!("{human}\n{later}")))?,
+        false => (false, later),
     };
     let json =
         json!({ "sha256": release.latest.sha256, "manifest": release.manifest, "published": published });

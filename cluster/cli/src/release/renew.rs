@@ -18,13 +18,13 @@ pub struct RenewArgs {
 }
 
 pub fn execute(args: &RenewArgs, output: &Output) -> Result<(), Failure> {
-    let published = now();
-    let (latest, manifest) = orama_release::make::renew(
-        &args.folder.open()?,
-        published,
-        published.saturating_add(args.expires_in),
-    )
-    .map_err(|error| Failure::because(Exit::Failed, &error))?;
+    let (folder, published) = (args.folder.open()?, now());
+    let (latest, manifest) =
+        orama_release::make::renew(&folder, published, published.saturating_add(args.expires_in))
+            .map_err(|error| Failure::because(Exit::Failed, &error))?;
+    if folder.sbom(&manifest.version).is_none() {
+        output.warning(&format!("release {} is renewed without an SBOM", manifest.version));
+    }
     let human = format!(
         "release {} is renewed as sequence {}\n{}",
         manifest.version,

@@ -34,7 +34,9 @@ fn a_changed_or_missing_sbom_is_neither_signed_nor_verified() {
     let (place, owner, text) = (Orama::new(), address(0x11), sbom("1.0.0", &[]));
     let ran = build(&place, "0.9.0", Some(&text), &[]);
     assert!(ran.code == 2 && ran.err.contains("another version than 0.9.0"), "{ran:?}");
-    assert_eq!(build(&place, "1.0.0", Some(&text), &[]).code, 0);
+    // The release outlives a failed signature.
+    let ran = build(&place, "1.0.0", Some(&text), &["--sign", "--external-signer", &address(0x22)]);
+    assert!(ran.code == 1 && ran.err.contains("orama release sign out --version 1.0.0"), "{ran:?}");
     let (sign, verify) = (["sign", "out", "--rw", fake_rw()], ["verify", "out", "--signer", &owner]);
     for (command, done) in [(sign, "nodes see it"), (verify, "the SBOM matches")] {
         let path = place.file("out/sbom/1.0.0.cdx.json", "{}");
@@ -47,6 +49,9 @@ fn a_changed_or_missing_sbom_is_neither_signed_nor_verified() {
         let ran = run(&place, &command);
         assert!(ran.code == 0 && ran.out.contains(done), "{ran:?}");
     }
+    std::fs::remove_dir_all(place.folder.path().join("out/sbom")).unwrap();
+    assert!(run(&place, &["renew", "out"]).err.contains("renewed without an SBOM"));
+    assert_eq!(run(&place, &sign).code, 0);
 }
 
 #[test]

@@ -148,8 +148,9 @@ pub fn renew(folder: &Folder, published: u64, expires: u64) -> Result<(Latest, M
     let Published { latest, manifest: old } = unsigned.or(signed).ok_or(BuildError::Empty)?;
     let manifest = Manifest { sequence: old.sequence.max(lowest), published, expires, ..old };
     manifest.check()?;
-    let bytes = manifest_bytes(&manifest, folder.sbom_hash(&latest)?);
-    Ok((folder.announce(&manifest, &bytes)?, manifest))
+    // A lost SBOM must not let the release expire.
+    let sbom = folder.sbom_hash(&latest)?.filter(|_| folder.sbom(&manifest.version).is_some());
+    Ok((folder.announce(&manifest, &manifest_bytes(&manifest, sbom))?, manifest))
 }
 
 /// Channel and flavour, as the UKI's os-release names them.

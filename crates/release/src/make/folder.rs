@@ -161,9 +161,7 @@ impl Folder {
             let checked = latest.check_bytes(&bytes).and_then(|()| latest.check_names(manifest));
             let next = format!("run `orama release renew {}`, then sign it", self.path.display());
             checked.map_err(|error| wrong(&latest.sha256, format!("{error}; {next}")))?;
-            if self.sbom_hash(latest)?.is_some() {
-                self.read_sbom(latest)?;
-            }
+            self.check_sbom(latest)?;
         }
         for file in &manifest.recipes {
             let own = self.read(&file.sha256, RECIPE_LIMIT_BYTES)?.len() as u64;

@@ -48,19 +48,28 @@ impl Folder {
         })
     }
 
-    /// A release's SBOM, signed or not. One that the manifest names must be there and match.
+    /// A release's SBOM, signed or not; a mirror need not have it. One that the manifest names must match.
     pub fn read_sbom(&self, release: &Latest) -> Result<Option<Vec<u8>>, FolderError> {
-        let path = self.path().join(name(&release.version));
-        let bytes = path.is_file().then(|| read(&path, SBOM_LIMIT_BYTES)).transpose()?;
-        let why = match (self.sbom_hash(release)?, bytes.as_deref()) {
-            (Some(_), None) => "it is missing, and the manifest names it",
-            (Some(named), Some(found)) if Hash::of(found) != named => {
-                "it is not the SBOM that the manifest names"
-            }
-            (None, _) | (Some(_), Some(_)) => return Ok(bytes),
-        };
-        let source = io::Error::other(format!("{why}; restore it from a copy of the release directory"));
-        Err(FolderError::Read { path, source })
+        let Some(name) = self.sbom(&release.version) else { return Ok(None) };
+        let bytes = read(&self.path().join(name), SBOM_LIMIT_BYTES)?;
+        if self.sbom_hash(release)?.is_some_and(|named| named != Hash::of(&bytes)) {
+            return Err(self.unusable(release, "it is not the SBOM that the manifest names"));
+        }
+        Ok(Some(bytes))
+    }
+
+    /// Nobody signs or verifies the hash of a file that they cannot read.
+    pub(super) fn check_sbom(&self, release: &Latest) -> Result<(), FolderError> {
+        if self.sbom_hash(release)?.is_some() && self.read_sbom(release)?.is_none() {
+            return Err(self.unusable(release, "it is missing, and the manifest names it"));
+        }
+        Ok(())
+    }
+
+    fn unusable(&self, release: &Latest, why: &str) -> FolderError {
+        let next = "restore it from a copy of the release directory, or renew the release without the file";
+        let source = io::Error::other(format!("{why}; {next}"));
+        FolderError::Read { path: self.path().join(name(&release.version)), source }
     }
 }
 

@@ -285,4 +285,8 @@ fn the_signature_covers_the_sbom_also_after_a_renewal() {
     assert_refused("not the SBOM that the manifest names");
     std::fs::remove_file(temp.path().join("sbom/1.0.0.cdx.json")).unwrap();
     assert_refused("it is missing");
+    assert_eq!(folder.read_sbom(&first).unwrap(), None, "a mirror still serves as --from");
+    let (without, manifest) = renew(&folder, 130, 300).unwrap();
+    assert_eq!(folder.sbom_hash(&without).unwrap(), None);
+    folder.check(&manifest, 150, &|_| ()).unwrap();
 }
