@@ -22,6 +22,10 @@ pub use go::go_modules;
 
 pub const FILE: &str = "sbom.cdx.json";
 
+/// A module or crate that has a copy of SQLite, its version, and `SQLITE_VERSION` in its sources.
+const SQLITE: [[&str; 3]; 2] =
+    [["github.com/rqlite/go-sqlite3", "v1.36.0", "3.46.1"], ["libsqlite3-sys", "0.39.1", "3.54.1"]];
+
 #[derive(Debug, thiserror::Error)]
 pub enum SbomError {
     #[error("cannot list the image's components")]
@@ -159,11 +163,11 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
         );
     }
     let rest = match &contents.prebuilt.parts {
-        Some(parts) => inherited(&parts.join(FILE), &Vec::from_iter(all.iter().chain(&listed)))?,
+        Some(parts) => inherited(parts, contents.prebuilt, &Vec::from_iter(all.iter().chain(&listed)))?,
         None => rust::components(contents)?,
     };
     all.extend(rest);
-    if contents.prebuilt.parts.is_none() && contents.prebuilt.system_root.is_some() {
+    if is_foreign(&contents.prebuilt.system_root, contents.prebuilt) {
         all.extend(glibc(&contents.root.join(LIBRARY_FOLDER).join("libc.so.6"))?);
     }
     all.extend(
@@ -173,6 +177,11 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
     // The parts' own SBOM knows more about their kernel than their list does.
     listed.retain(|it| !all.iter().any(|known| known.is_same(it)));
     all.extend(listed);
+    for [name, version, sqlite] in SQLITE {
+        if all.iter().any(|it| it.name == name && it.version == version) {
+            all.insert(Component::new("generic", "sqlite", sqlite));
+        }
+    }
     save(contents.version, &all, folder)
 }
 
@@ -206,14 +215,34 @@ fn save(version: &str, components: &BTreeSet<Component>, folder: &Path) -> Resul
     fs::write(&path, format!("{document:#}\n")).map_err(|source| SbomError::Write { path, source })
 }
 
-/// The components of the image that parts were exported from. Its kernel and Go modules count only if they are `present`:
-/// this image may have another kernel, or fewer services.
-fn inherited(path: &Path, present: &[&Component]) -> Result<BTreeSet<Component>, SbomError> {
-    let read = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice::<Value>(&bytes)?));
-    let document = read.map_err(unreadable(path))?;
+/// Whether it was given, and is not one of the exported parts.
+fn is_foreign(given: &Option<PathBuf>, prebuilt: &Prebuilt) -> bool {
+    given.as_ref().is_some_and(|path| prebuilt.parts.as_ref().is_none_or(|parts| !path.starts_with(parts)))
+}
+
+/// The components of the image that parts were exported from, except those of a part that is overridden. Go modules count
+/// only if they are `present`, as this image may have fewer services, and a kernel unless another flavour's is.
+fn inherited(
+    parts: &Path,
+    prebuilt: &Prebuilt,
+    present: &[&Component],
+) -> Result<BTreeSet<Component>, SbomError> {
+    let path = parts.join(FILE);
+    let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Value>(&bytes)?));
+    let document = read.map_err(unreadable(&path))?;
+    let is_kernel = |it: &Component| it.name == "linux" || it.name.starts_with("linux-image-");
     let is_here = |it: &Component| {
-        let is_optional = it.purl.starts_with("pkg:golang/") || it.name.starts_with("linux-image-");
-        !is_optional || present.iter().any(|found| found.is_same(it))
+        let (part, is_wanted) = if it.purl.starts_with("pkg:golang/") {
+            (&prebuilt.system_root, present.iter().any(|found| found.is_same(it)))
+        } else if is_kernel(it) {
+            (&prebuilt.kernel, present.iter().all(|found| !is_kernel(found) || found.is_same(it)))
+        } else if ["grub-pc-bin", "systemd-boot-efi", "orama-boot-loader"].contains(&it.name.as_str()) {
+            (&prebuilt.boot_loader, true)
+        } else {
+            // SQLite is added again with what contains it.
+            (&prebuilt.system_root, !it.purl.starts_with("pkg:generic/sqlite@"))
+        };
+        is_wanted && !is_foreign(part, prebuilt)
     };
     Ok(components(&document).filter(is_here).collect())
 }

@@ -109,8 +109,10 @@ fn a_disk_and_its_release_give_the_same_image_with_the_service() {
         effort: Effort { level: 1, ..Effort::default() },
     };
     let releases = Folder::new(&place.at("releases"));
-    let [packed, listed] = ["rootfs", sbom::FILE].map(|name| fs::read(place.at("published").join(name)).unwrap());
-    let (latest, _) = build_with_sbom(&releases, packed, &old, Some(listed.as_slice()), plan, &|_| ()).unwrap();
+    let [packed, listed] =
+        ["rootfs", sbom::FILE].map(|name| fs::read(place.at("published").join(name)).unwrap());
+    let (latest, _) =
+        build_with_sbom(&releases, packed, &old, Some(listed.as_slice()), plan, &|_| ()).unwrap();
     releases.sign("1.0", key.sign(&latest.sha256.to_string()).to_string()).unwrap();
     let unsigned = extension(&place, "releases");
     assert_refused(&unsigned, "with --signer");

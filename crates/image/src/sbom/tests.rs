@@ -107,6 +107,33 @@ fn a_patch_is_listed_with_the_module_that_it_changes_also_from_parts() {
 }
 
 #[test]
+fn an_overridden_part_is_not_inherited() {
+    let parts = Place::new();
+    let (parts, other) = (parts.at(""), Some(PathBuf::from("/other")));
+    let all = ["grub-pc-bin", "libc6", "linux-image-6"].map(|name| debian_package(name, "1"));
+    save("1.0", &all.clone().into(), &parts).unwrap();
+    let overridden = [
+        Prebuilt { boot_loader: other.clone(), ..Prebuilt::default() },
+        Prebuilt { system_root: other.clone(), ..Prebuilt::default() },
+        Prebuilt { kernel: other, ..Prebuilt::default() },
+    ];
+    for (given, gone) in overridden.into_iter().zip(&all) {
+        let prebuilt = crate::parts::complete(given, &parts, crate::Flavour::Cloud);
+        let found = inherited(&parts, &prebuilt, &[]).unwrap();
+        assert!(found.len() == 2 && !found.contains(gone), "{found:?}");
+    }
+}
+
+#[test]
+fn the_versions_of_sqlite_are_those_of_the_locked_module_and_crate() {
+    let locks = [include_str!("../../../../services/rqlite/go.mod"), include_str!("../../../../Cargo.lock")];
+    for ([name, version, _], lock) in SQLITE.into_iter().zip(locks) {
+        let lock = lock.replace("\"\nversion = \"", " ");
+        assert!(lock.contains(&format!("{name} {version}")), "update SQLITE in sbom.rs for the new {name}");
+    }
+}
+
+#[test]
 fn the_version_of_glibc_is_read_from_the_library() {
     let found = glibc(&Place::new().at("root/lib/libc.so.6")).unwrap().unwrap();
     assert!(found.version.strip_prefix("2.").is_some_and(|minor| minor.parse::<u8>().is_ok()), "{found:?}");

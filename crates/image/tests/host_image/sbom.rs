@@ -21,8 +21,13 @@ pub fn assert_valid_and_complete(image: &Path) {
     let text = fs::read_to_string(path).unwrap();
     let debian =
         ["linux-image-", "systemd-boot-efi@", "grub-pc-bin@", "ca-certificates@", "libc6-dev@", "libssl3@"];
-    let others =
-        ["generic/rust-std@1.", "cargo/orama-agent@", "golang/stdlib@v1.", "golang/github.com/ipfs/kubo@"];
+    let others = [
+        "generic/rust-std@1.",
+        "cargo/orama-agent@",
+        "generic/sqlite@3.",
+        "golang/stdlib@v1.",
+        "golang/github.com/ipfs/kubo@",
+    ];
     for name in debian.map(|name| format!("deb/debian/{name}")).iter().map(String::as_str).chain(others) {
         assert!(text.contains(&format!("\"pkg:{name}")), "the SBOM lacks {name}");
     }
