@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use orama_protocol::age::ReleaseAge;
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse, Status};
 use orama_protocol::states::NodePhase;
 use orama_wallet::statement::Deed;
+use serde_json::Value;
 
 use super::several::{self, Nodes};
 use super::signed::Signer;
@@ -30,6 +32,12 @@ pub fn status(node: &Node, network: bool, gateway: &Gateway, output: &Output) ->
         if network { status::render_network(&status) } else { status::render(&status) }
     });
     if !output.json() && !network {
+        if let Some(date) = serde_json::from_slice::<Value>(&body).unwrap_or_default()["source_date"].as_u64()
+        {
+            let age =
+                ReleaseAge::new(&status.version, date, jiff::Timestamp::now().as_second().unsigned_abs());
+            output.pass(b"", || format!("age      {}", fleet::age_lines(&[age])));
+        }
         output.pass(b"", || format!("key      {}", key(&status, gateway)));
     }
     healthy(node, &status)

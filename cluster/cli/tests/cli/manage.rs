@@ -95,6 +95,9 @@ fn status_is_passed_through_in_json_and_rendered_for_people() {
     assert!(ran.out.ends_with(key), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "status", "--wg-ip", "10.0.0.4", "--json"]);
     assert_eq!(ran.out.trim_end(), STATUS, "as received, with fields this command does not know");
+    let dated = FakeGateway::answering(ok(&STATUS.replacen('{', r#"{"source_date":1,"#, 1)));
+    let ran = orama.at(&dated, &["node", "status", "node-10.0.0.4"]);
+    assert!(ran.code == 0 && ran.out.contains("\nage      warning: release "), "{ran:?}");
     let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
     assert_eq!(
         lines,
