@@ -88,7 +88,7 @@ pub async fn run_on(
     let (policies, roster) = roster::of(&profiles, facts);
     let network = platform.network(config, &policies, facts, &console)?;
     if let Some(uplink) = &network.uplink {
-        uplink.add_dhcp_beside(keeper.beside_dhcp());
+        uplink.set_dhcp_beside(keeper.beside_dhcp());
     }
     let volume = platform.volume(config)?;
     let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });

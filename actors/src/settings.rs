@@ -195,8 +195,16 @@ impl Setup {
                 && !hears
                 && let Some(other) = self.state.step(|machine| machine.keeper.as_mut().map(Keeper::alternate))
             {
+                self.apply_dhcp_beside();
                 network.switch("no peer answers; trying", other);
             }
+        }
+    }
+
+    fn apply_dhcp_beside(&self) {
+        if let Some(network) = &self.network {
+            let fixed = lock(&self.state.machine).keeper.as_ref().and_then(Keeper::beside_dhcp);
+            network.uplink.set_dhcp_beside(fixed);
         }
     }
 
@@ -268,6 +276,7 @@ impl Handler<Load> for SettingsActor {
 
     fn handle(&mut self, _: Load, _: &mut Self::Context) {
         self.setup.state.load(&self.setup.facts);
+        self.setup.apply_dhcp_beside();
     }
 }
 

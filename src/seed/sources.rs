@@ -182,7 +182,7 @@ fn search(devices: &[PathBuf]) -> Result<Option<Found>, String> {
         return Ok(found);
     }
     let failed = opened.iter().find(|(path, device)| match device {
-        // Reading an empty CD drive fails too. Only a blocking open tells that it has no medium.
+        // Reading an empty CD drive fails too. A blocking open then gives ENOMEDIUM at once, but first closes an open tray.
         Ok(device) => device.has_failed.get() && File::open(path).err().is_none_or(|it| is_failure(&it)),
         Err(error) => is_failure(error),
     });

@@ -23,8 +23,8 @@ pub struct Keeper {
     pub(super) running: UplinkConfig,
     /// The network to try if no peer answers before unlock.
     pub(super) other: Option<UplinkConfig>,
-    /// See [`Self::beside_dhcp`].
-    pub(super) mixed: Vec<UplinkConfig>,
+    /// What `kept.beside_dhcp` is with that network.
+    pub(super) other_beside_dhcp: Option<UplinkConfig>,
     pub(super) next: Option<Next>,
     /// The revision whose network is not tried, and the node on which it failed.
     pub(super) stopped: Option<(u64, Ipv4Addr)>,
@@ -39,15 +39,16 @@ pub(super) struct NetworkReport {
 }
 
 impl Keeper {
-    /// The static networks that have DHCP beside them in this boot.
-    pub fn beside_dhcp(&self) -> Vec<UplinkConfig> {
-        self.mixed.clone()
+    /// The static network that has DHCP beside it whenever it is in use.
+    pub fn beside_dhcp(&self) -> Option<UplinkConfig> {
+        self.kept.beside_dhcp.clone()
     }
 
     /// Before unlock: returns the other network, which is in use from now on.
     pub(super) fn alternate(&mut self) -> UplinkConfig {
         if let Some(other) = &mut self.other {
             std::mem::swap(other, &mut self.running);
+            std::mem::swap(&mut self.other_beside_dhcp, &mut self.kept.beside_dhcp);
         }
         self.running.clone()
     }
@@ -55,7 +56,12 @@ impl Keeper {
     /// At unlock.
     pub(super) fn load(&mut self, in_volume: Option<Kept>) {
         let kept = in_volume.filter(|_| self.is_durable).unwrap_or_else(|| self.kept.clone());
-        self.kept = Kept { next: None, time: None, hold_down_seconds: None, ..kept }.or_image(&self.image);
+        // The address in use stays as it works now, with or without DHCP beside it.
+        let is_running = |it: &UplinkConfig| it.has_address_of(&self.running);
+        let unused = kept.beside_dhcp.clone().filter(|it| !is_running(it));
+        let beside_dhcp = self.beside_dhcp().filter(is_running).or(unused);
+        self.kept = Kept { beside_dhcp, next: None, time: None, hold_down_seconds: None, ..kept }
+            .or_image(&self.image);
         let (kept, seed) = (&mut self.kept, &self.seed);
         let changed = kept.changed_seed(seed);
         if let Some(network) = changed.clone().or(kept.doubtful_seed(seed)).filter(|it| *it == self.running) {
@@ -93,10 +99,6 @@ impl Keeper {
 
     /// `settings` are the resolved ones.
     pub(super) fn plan(&mut self, latest: &Latest, settings: &Settings) -> (NetworkReport, Option<Change>) {
-        // The address in use is stored as it works now, with or without DHCP beside it.
-        let is_running = |it: &UplinkConfig| it.has_address_of(&self.running);
-        let unused = self.kept.beside_dhcp.take().filter(|it| !is_running(it));
-        self.kept.beside_dhcp = self.beside_dhcp().into_iter().find(is_running).or(unused);
         let (sequence, mut problems, own) =
             (latest.sequence, latest.problems.clone(), self.kept.own_network());
         let wanted = match settings.network.as_ref().map(|keys| keys.over(own)) {

@@ -174,16 +174,6 @@ impl Kept {
         let is_doubtful = seed.is_incomplete || self.seen.is_none();
         seed.network.clone().filter(|network| is_doubtful && self.seed.as_ref() != Some(network))
     }
-
-    /// The static networks that have DHCP beside them, of the seed that is tried and of the one to go back to. A doubtful
-    /// seed does not change that for the address in use, as that would move the node.
-    pub fn mixed(&self, seed: &Seeded) -> Vec<UplinkConfig> {
-        let doubtful = self.doubtful_seed(seed).filter(|it| !it.has_address_of(&self.network));
-        let tried = self.changed_seed(seed).or(doubtful);
-        let is_replaced = |own: &UplinkConfig| tried.as_ref().is_some_and(|it| it.has_address_of(own));
-        let own = self.beside_dhcp.clone().filter(|own| !is_replaced(own));
-        own.into_iter().chain(tried.and(seed.beside_dhcp())).collect()
-    }
 }
 
 /// `dhcp`, or `203.0.113.7/24 via 203.0.113.1 on eth1, MTU 1400, DNS 9.9.9.9`.

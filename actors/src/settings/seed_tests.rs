@@ -13,6 +13,10 @@ fn other(boot: &Boot) -> Option<String> {
     boot.keeper(|it| it.other.as_ref().map(describe_network))
 }
 
+fn beside(boot: &Boot) -> Option<UplinkConfig> {
+    boot.keeper(|it| it.beside_dhcp())
+}
+
 fn on_partition(machine: &Machine) -> Kept {
     serde_json::from_slice(&machine.partition.read().unwrap().unwrap()).unwrap()
 }
@@ -42,7 +46,7 @@ async fn a_drive_that_only_the_new_release_understands_does_not_move_an_enrolled
     for _ in 0..2 {
         let boot = updated.boot_beside("192.168.5.2/24");
         let boot = boot.unlock().await;
-        assert_eq!(boot.keeper(|it| it.kept.beside_dhcp.clone()), None);
+        assert_eq!(beside(&boot), None);
         assert_eq!(boot.network, "dhcp");
         assert_eq!(boot.keeper(|it| it.kept.seed.clone()), None, "a rollback must see no change");
     }
@@ -55,33 +59,34 @@ async fn a_seed_that_changes_before_the_first_unlock_of_an_update_is_the_way_bac
     let failed = br#"{"network":{},"next":{"network":{"mtu":1400},"boots":0,"failed":true}}"#;
     updated.partition.write(failed).unwrap();
     let cut_off = updated.boot_beside("192.0.2.2/24");
-    assert_eq!(cut_off.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
     assert_eq!(describe_network(&cut_off.keeper(Keeper::alternate)), "192.0.2.2/24");
+    assert_eq!(beside(&cut_off), Some(fixed("192.0.2.2/24")));
     cut_off.unlock().await;
     let later = updated.boot("");
     assert_eq!(later.network, "192.0.2.2/24");
-    assert_eq!(later.keeper(|it| it.beside_dhcp()), [fixed("192.0.2.2/24")]);
+    assert_eq!(beside(&later), Some(fixed("192.0.2.2/24")));
 }
 
 #[actix::test]
 async fn dhcp_beside_a_private_address_follows_the_drive_and_survives_a_failed_change() {
     let (own, broken) = ("192.168.5.2/24", "192.168.6.2/24");
-    let (machine, beside) = (Machine::new(), |boot: &Boot| boot.keeper(|it| it.beside_dhcp()));
+    let machine = Machine::new();
     machine.boot_beside(own).unlock().await;
-    assert_eq!(beside(&machine.boot("")), [fixed(own)], "the drive is gone");
+    assert_eq!(beside(&machine.boot("")), Some(fixed(own)), "the drive is gone");
 
     let failed = machine.boot_beside(broken);
-    assert_eq!(beside(&failed), [fixed(own), fixed(broken)]);
+    assert_eq!(beside(&failed), Some(fixed(broken)));
     failed.keeper(Keeper::alternate);
+    assert_eq!(beside(&failed), Some(fixed(own)));
     failed.unlock().await;
-    assert_eq!(beside(&machine.boot_beside(broken)), [fixed(own)]);
+    assert_eq!(beside(&machine.boot_beside(broken)), Some(fixed(own)));
 
     let card_removed = machine.boot_seeded("", Some(own));
-    assert_eq!(beside(&card_removed), []);
+    assert_eq!(beside(&card_removed), None);
     card_removed.unlock().await;
-    assert_eq!(beside(&machine.boot("")), []);
+    assert_eq!(beside(&machine.boot("")), None);
     machine.boot_beside(own).unlock().await;
-    assert_eq!(beside(&machine.boot("")), [fixed(own)]);
+    assert_eq!(beside(&machine.boot("")), Some(fixed(own)));
 }
 
 #[actix::test]
@@ -103,7 +108,7 @@ async fn what_is_left_of_an_unreadable_seed_is_only_a_last_resort() {
         let boot = machine.boot_with("", &incomplete(Some(left)));
         assert_eq!((boot.network.as_str(), other(&boot).as_deref()), (PRIVATE, expected));
         boot.unlock().await;
-        assert_eq!(machine.boot("").keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+        assert_eq!(beside(&machine.boot("")), Some(fixed(PRIVATE)));
     }
     let cut_off = machine.boot_with("", &incomplete(Some(flashed)));
     cut_off.keeper(Keeper::alternate);
@@ -119,7 +124,7 @@ async fn with_a_damaged_boot_partition_an_updated_node_still_tries_its_seed() {
     machine.partition.write(b"{").unwrap();
     let cut_off = machine.boot_beside(PRIVATE);
     assert_eq!(cut_off.keeper(Keeper::alternate), fixed(PRIVATE));
-    assert_eq!(cut_off.keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+    assert_eq!(beside(&cut_off), Some(fixed(PRIVATE)));
     assert_eq!(cut_off.unlock().await.progress(), NetworkChange::Done);
 }
 
@@ -161,17 +166,33 @@ async fn dhcp_beside_an_address_outlives_a_volume_that_only_the_previous_release
     let stored: Kept = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     fs::write(&file, serde_json::to_vec(&Kept { seen: None, beside_dhcp: None, ..stored }).unwrap()).unwrap();
     machine.boot_beside(PRIVATE).unlock().await;
-    assert_eq!(machine.boot_beside(PRIVATE).keeper(|it| it.beside_dhcp()), [fixed(PRIVATE)]);
+    assert_eq!(beside(&machine.boot_beside(PRIVATE)), Some(fixed(PRIVATE)));
 }
 
 #[actix::test]
-async fn an_address_of_the_settings_that_passed_its_trial_beside_dhcp_keeps_that() {
-    let updated = Machine::of_earlier_release();
-    let node = updated.boot_beside(PRIVATE).unlock().await;
-    node.set(1, &MOVED.replace("198.51.100.9/24", PRIVATE)).await.tried(Outcome::Confirmed).await;
-    let later = updated.boot_beside(PRIVATE);
-    assert_eq!(
-        (later.network.as_str(), later.keeper(|it| it.beside_dhcp())),
-        (PRIVATE, vec![fixed(PRIVATE)])
-    );
+async fn a_drive_that_only_adds_or_removes_dhcp_is_undone_if_no_peer_answers() {
+    for had_dhcp in [false, true] {
+        let seed =
+            |has_dhcp_beside| Seeded { network: Some(fixed(PRIVATE)), has_dhcp_beside, ..Seeded::default() };
+        let machine = Machine::new();
+        machine.boot_with("", &seed(had_dhcp)).unlock().await;
+        let cut_off = machine.boot_with("", &seed(!had_dhcp));
+        assert_eq!(beside(&cut_off).is_some(), !had_dhcp);
+        assert_eq!(cut_off.keeper(Keeper::alternate), fixed(PRIVATE));
+        assert_eq!(beside(&cut_off).is_some(), had_dhcp);
+        assert_eq!(cut_off.unlock().await.progress(), NetworkChange::Done);
+        let later = machine.boot_with("", &seed(!had_dhcp));
+        assert_eq!((beside(&later).is_some(), other(&later)), (had_dhcp, None));
+    }
+}
+
+#[actix::test]
+async fn the_volume_restores_dhcp_beside_the_address_that_a_rollback_left() {
+    let machine = Machine::new();
+    machine.boot_beside(PRIVATE).unlock().await;
+    let rewritten = Kept { actual: None, seen: None, beside_dhcp: None, ..on_partition(&machine) };
+    machine.partition.write(&serde_json::to_vec(&rewritten).unwrap()).unwrap();
+    let node = machine.boot_beside(PRIVATE).unlock().await.set(1, "guardian.committee = 6").await;
+    assert_eq!((node.network.as_str(), node.progress()), ("dhcp", NetworkChange::Pending));
+    assert_eq!(beside(&node), Some(fixed(PRIVATE)));
 }

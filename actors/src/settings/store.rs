@@ -58,8 +58,14 @@ impl Keeper {
             trying = None;
         }
         // A changed seed restores access.
-        let trying = kept.changed_seed(seed).or(trying);
-        let doubtful = kept.doubtful_seed(seed).filter(|it| *it != kept.network);
+        let changed = kept.changed_seed(seed);
+        let doubtful = kept.doubtful_seed(seed).filter(|it| trying.is_none() && *it != kept.network);
+        let other_beside_dhcp =
+            if doubtful.is_some() { seed.beside_dhcp() } else { kept.beside_dhcp.clone() };
+        if changed.is_some() {
+            kept.beside_dhcp = seed.beside_dhcp();
+        }
+        let trying = changed.or(trying);
         let other = match &trying {
             Some(_) => Some(kept.network.clone()),
             None => doubtful.or(kept.next.as_ref().map(|next| next.network.clone())),
@@ -73,15 +79,14 @@ impl Keeper {
         // The channel decides which signed releases count, so it never comes from the boot partition.
         kept.update_channel.clone_from(&image.update_channel);
         facts.set_settings(kept.before_unlock(config));
-        let (other, next) = (other.filter(|other| *other != running), kept.next.clone());
         Self {
             is_durable: partition.is_some(),
             image,
             seed: seed.clone(),
+            other: other.filter(|other| *other != running || other_beside_dhcp != kept.beside_dhcp),
+            other_beside_dhcp,
             running,
-            other,
-            mixed: kept.mixed(seed),
-            next,
+            next: kept.next.clone(),
             stopped: None,
             kept,
         }

@@ -161,11 +161,14 @@ impl Task {
         }
     }
 
-    /// Forgets the cards that are gone, and starts on those that have got a link. A static address goes on one of `named`.
+    /// Forgets the cards that are gone or unused, and starts on those that have got a link. A static address goes on one of `named`.
     fn adopt(&mut self, candidates: &[Interface], named: &[Interface], is_mixed: bool) {
         let is_same =
             |card: &Card, it: &Interface| (card.interface.index, card.interface.mac) == (it.index, it.mac);
-        self.cards.retain(|card| candidates.iter().any(|it| is_same(card, it)));
+        let has_dhcp = is_mixed || self.config.mode == Mode::Dhcp;
+        self.cards.retain(|card| {
+            (has_dhcp || card.client.is_none()) && candidates.iter().any(|it| is_same(card, it))
+        });
         for interface in candidates.iter().filter(|it| it.has_link) {
             let index = interface.index;
             if let Some(card) = self.cards.iter_mut().find(|card| is_same(card, interface)) {

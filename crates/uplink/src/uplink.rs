@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use orama_config::network::UplinkConfig;
@@ -70,7 +69,7 @@ pub struct Uplink {
     /// Changes only while `status` is locked, so that a status is never that of an earlier configuration.
     config: watch::Sender<UplinkConfig>,
     status: watch::Sender<UplinkStatus>,
-    beside_dhcp: Arc<OnceLock<Vec<UplinkConfig>>>,
+    beside_dhcp: watch::Sender<Option<UplinkConfig>>,
 }
 
 impl Uplink {
@@ -82,7 +81,7 @@ impl Uplink {
         virtual_cards: &'static [&'static str],
     ) -> (impl Future<Output = Infallible> + Send + 'static, Self) {
         let (config, status) = (watch::Sender::new(config), watch::Sender::new(UplinkStatus::Starting));
-        let uplink = Self { config, status, beside_dhcp: Arc::default() };
+        let uplink = Self { config, status, beside_dhcp: watch::Sender::new(None) };
         (uplink.run(resolv_conf, virtual_cards), uplink)
     }
 
@@ -109,15 +108,16 @@ impl Uplink {
         });
     }
 
-    /// Whenever one of these static addresses is configured, the other cards ask by DHCP, and a lease with a public address and a
-    /// default route becomes the uplink. Call it once, before the task runs. It is no key of the configuration, which
-    /// earlier releases must still read.
-    pub fn add_dhcp_beside(&self, fixed: Vec<UplinkConfig>) {
-        self.beside_dhcp.get_or_init(|| fixed);
+    /// Whenever this static address is configured, the other cards ask by DHCP, and a lease with a public address and a
+    /// default route becomes the uplink. It is no key of the configuration, which earlier releases must still read.
+    pub fn set_dhcp_beside(&self, fixed: Option<UplinkConfig>) {
+        self.beside_dhcp.send_replace(fixed);
+        // Wakes the task.
+        self.config.send_modify(|_| ());
     }
 
     pub(crate) fn has_dhcp_beside(&self, config: &UplinkConfig) -> bool {
-        self.beside_dhcp.get().into_iter().flatten().any(|it| it.has_address_of(config))
+        self.beside_dhcp.borrow().as_ref().is_some_and(|it| it.has_address_of(config))
     }
 
     pub fn config(&self) -> UplinkConfig {

@@ -248,7 +248,7 @@ fn a_public_lease_takes_over_from_a_providers_private_address() {
         let mut public = Server::new("up1", &["203.0.113.1/24"]);
         let config = fixed("192.168.5.2/24", Some("192.168.5.1"), &[]);
         let (uplink, _resolv_conf) = start(config.clone());
-        uplink.add_dhcp_beside(vec![config]);
+        uplink.set_dhcp_beside(Some(config.clone()));
         says(&uplink, "up0 has 192.168.5.2/24").await;
         public.serve("203.0.113.7", "1h", &[]);
         says(&uplink, "up1 has 203.0.113.7/24").await;
@@ -256,6 +256,12 @@ fn a_public_lease_takes_over_from_a_providers_private_address() {
             ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"].map(|it| format!("{it} via 192.168.5.1"));
         assert_eq!(routes(), [&["0.0.0.0/0 via 203.0.113.1".to_owned()][..], &routed[..]].concat());
         assert!(reaches(FAR) && reaches(Ipv4Addr::new(192, 168, 5, 1)));
+
+        uplink.set_dhcp_beside(None);
+        says(&uplink, "up0 has 192.168.5.2/24").await;
+        assert_eq!((addresses("up1"), routes()), (vec![], vec!["0.0.0.0/0 via 192.168.5.1".to_owned()]));
+        uplink.set_dhcp_beside(Some(config));
+        says(&uplink, "up1 has 203.0.113.7/24").await;
     });
 }
 
