@@ -67,6 +67,10 @@ pub enum Image {
     Oldest,
     /// As in the archive: every service, and no owner, gateway or update server.
     Published,
+    /// Guardian, gateway, registry and rqlite of the previous release, without a host and with longer Raft timeouts.
+    PreviousCluster,
+    /// What comes after that: the same of today's release.
+    UpgradedCluster,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +88,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 25] = [
+    pub const ALL: [Image; 27] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -110,6 +114,8 @@ impl Image {
         Image::Patient,
         Image::Oldest,
         Image::Published,
+        Image::PreviousCluster,
+        Image::UpgradedCluster,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -133,6 +139,8 @@ impl Image {
             | Image::DatabaseNext
             | Image::Generic
             | Image::GenericNext
+            | Image::PreviousCluster
+            | Image::UpgradedCluster
             | Image::Abuse
             | Image::Metal
             | Image::UnsignedNext
@@ -187,7 +195,14 @@ impl Artifacts {
             Image::Published => "published.img",
             Image::Generic => "generic.img",
             Image::GenericNext => "generic-next.img",
+            Image::PreviousCluster => "previous-cluster.img",
+            Image::UpgradedCluster => "upgraded-cluster.img",
         })
+    }
+
+    /// Where the CLI of an earlier release is, or goes: beside the image of that release.
+    pub fn cli_path(&self, image: Image) -> PathBuf {
+        self.image_path(image).with_extension("cli")
     }
 
     /// The folder of what the image was made of, from which a release can be made.

@@ -37,7 +37,8 @@ const PASSWORD: &str = "correct horse battery staple";
 
 pub struct OwnedCluster {
     pub fleet: Fleet,
-    program: PathBuf,
+    /// The CLI: today's, unless a scenario replaces it.
+    pub program: PathBuf,
     started: Instant,
     /// How to reach it: what the first enrollment told.
     pub access: Vec<(&'static str, String)>,

@@ -57,5 +57,6 @@ mod update_from_peers;
 mod update_unwell;
 mod upgrade;
 mod upgrade_9ed1074;
+mod upgrade_cluster;
 mod verity;
 mod worker;

@@ -1,0 +1,120 @@
+//! A self-hosted cluster of the previous release, enrolled with that release's CLI, is updated with today's CLI through its own
+//! gateways. Three nodes cannot unlock each other, so the owner reboots and unlocks one after another, as
+//! docs/operate/updates.md says. A row is written after each, while the releases are mixed, and every replica has all rows.
+
+use std::time::Duration;
+
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::http::Answer;
+use qemu_tests::node::Database;
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use qemu_tests::process::{TAIL_LINES, tail};
+use qemu_tests::publisher::Publisher;
+use qemu_tests::vm::Start;
+use serde_json::{Value, json};
+
+const NODES: usize = 3;
+/// Three downloads at once under emulation, or a trial. Before a reboot, the gateway may wait five minutes for an updated node
+/// that was unhealthy during an election.
+const UPDATE_LIMIT: Duration = Duration::from_secs(900);
+
+#[test]
+fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let mut owned =
+        OwnedCluster::prepare(&artifacts, "upgrade-cluster", Image::PreviousCluster, NODES as u8).or_fail();
+    let todays_cli = std::mem::replace(&mut owned.program, artifacts.cli_path(Image::PreviousCluster));
+    let nodes = enroll(&mut owned);
+    owned.program = todays_cli;
+    let database = owned.database().or_fail();
+    let create = ["CREATE TABLE kept (note TEXT)", "INSERT INTO kept VALUES ('first'), ('second')"];
+    execute(&owned, &database, &nodes[0], &create);
+    owned.told("the previous release has its rows");
+
+    let publisher = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
+    publisher.publish(Image::UpgradedCluster).or_fail();
+    for node in &nodes {
+        owned.orama::<Value>(&["node", "update", node, "--check"]).or_fail();
+    }
+    // Before any trial, which a download beside it would starve.
+    for machine in 0..NODES {
+        owned.fleet.machine(machine).wait_for("orama: release 0.2.0 is ready", UPDATE_LIMIT).or_fail();
+    }
+    owned.told("every node has today's release ready");
+    for (machine, node) in nodes.iter().enumerate() {
+        update(&mut owned, machine, node);
+        execute(&owned, &database, node, &[&format!("INSERT INTO kept VALUES ('{node}')")]);
+        owned.told(&format!("{node} runs today's release, and has accepted a row"));
+    }
+
+    let rows = json!([["first"], ["second"], [nodes[0]], [nodes[1]], [nodes[2]]]);
+    for node in &nodes {
+        let overlay = owned.overlay(node).or_fail();
+        owned.wait(&format!("every row in the replica of {node}"), || {
+            match database.query_replica(overlay.file.wg_ip, "SELECT note FROM kept ORDER BY rowid") {
+                Ok(answer) if values(&answer) == rows => Ok(()),
+                other => Err(other.map(|answer| answer.text())),
+            }
+        });
+    }
+    // A write to the registry, by a gateway of today's.
+    owned.orama::<Value>(&["node", "invite"]).or_fail();
+    owned.wait_report("three updated nodes without an alarm", |report| {
+        let updated = report.nodes.iter().filter(|node| node.healthy && node.version == "0.2.0");
+        report.alarms.is_empty() && updated.filter(|node| node.alarms.is_empty()).count() == NODES
+    });
+}
+
+/// Returns the node ids by machine.
+fn enroll(owned: &mut OwnedCluster) -> Vec<String> {
+    // The firmware's boot loader counts the tries.
+    (0..NODES).for_each(|machine| owned.fleet.machine(machine).start_from(Start::Firmware));
+    owned.fleet.start_enrolling(0..NODES).or_fail();
+    owned.begins().or_fail();
+    let mut nodes = vec!["node-10.0.0.1".to_owned()];
+    for machine in 1..NODES {
+        // That release does not wait out an election.
+        owned.wait_healthy(machine);
+        nodes.push(owned.joins(machine).or_fail());
+    }
+    owned.lead_through(0..NODES);
+    nodes.iter().for_each(|node| owned.wait_past_trial(node));
+    nodes
+}
+
+/// `--now` runs until the node has passed its trial, and the node is unlocked meanwhile, as from another terminal.
+fn update(owned: &mut OwnedCluster, machine: usize, node: &str) {
+    // A service that is unhealthy now would be excused from the trial.
+    owned.wait_healthy(NODES);
+    let before = owned.fleet.machine(machine).console().to_end().or_fail();
+    let log = owned.fleet.folder().join(format!("update-{node}.log"));
+    let mut command = owned.start_with_wallet(&["node", "update", node, "--now"], &log);
+    let is_locked = || {
+        let lines = owned.fleet.machine(machine).console().lines_from(before).or_fail();
+        lines.iter().any(|line| line.contains("orama: phase waiting-for-owner"))
+    };
+    command.wait_until("locked node", UPDATE_LIMIT, is_locked).or_fail();
+
+    let file = owned.file_of(node).expect("a node file").display().to_string();
+    let public = owned.fleet.public_address(machine).to_string();
+    let key: &[&str] = if machine == 0 { &["--genesis"] } else { &["--recovery", &file] };
+    owned.with_wallet(&[&["node", "unlock", "--node-ip", &public, "--no-wait"], key].concat()).or_fail();
+    assert!(command.wait(UPDATE_LIMIT).or_fail().success(), "{}", tail(&log, TAIL_LINES));
+}
+
+/// Once, at this node's rqlite, as soon as that has a leader.
+fn execute(owned: &OwnedCluster, database: &Database, node: &str, statements: &[&str]) {
+    let overlay = owned.overlay(node).or_fail();
+    let address = overlay.file.wg_ip;
+    owned.wait("a leader of rqlite", || match database.query(address, "SELECT 1") {
+        Ok(answer) if values(&answer) == json!([[1]]) => Ok(()),
+        other => Err(other.map(|answer| answer.text())),
+    });
+    let answer = database.post(address, "/db/execute", statements).or_fail();
+    assert!(answer.status == 200 && !answer.text().contains("error"), "{statements:?}: {}", answer.text());
+}
+
+fn values(answer: &Answer) -> Value {
+    answer.json()["results"][0]["values"].clone()
+}
