@@ -75,6 +75,10 @@ impl ports::Uplink for Interface {
         self.0.apply(network);
     }
 
+    fn set_dhcp_beside(&self, fixed: Option<UplinkConfig>) {
+        self.0.set_dhcp_beside(fixed);
+    }
+
     fn is_up(&self) -> bool {
         self.0.status().borrow().lease().is_some()
     }

@@ -36,6 +36,8 @@ pub trait BootPartition: Send + Sync {
 pub trait Uplink {
     /// Begins the switch, and does not wait for it.
     fn apply(&self, network: UplinkConfig);
+    /// Whenever this static network is in use, the other cards ask by DHCP.
+    fn set_dhcp_beside(&self, fixed: Option<UplinkConfig>);
     /// Whether the network that was applied last has an address, and the previous one is gone.
     fn is_up(&self) -> bool;
     /// The largest ping through the mesh that each peer echoes; 0 for none. Takes a few seconds at most.

@@ -141,16 +141,20 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let debug = compiled(Purpose::Test)?;
     let is_release = |kind: &Kind| match kind {
         Kind::Shipped => true,
-        Kind::Abuse | Kind::Previous | Kind::Oldest => false,
+        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Oldest => false,
         _ => optimised,
     };
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
     for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
         let options = options(workspace, &artifacts, kind)?;
         let image = if let Some(previous) = Previous::export(workspace, kind)? {
-            // The hosts around a node of an earlier release run today's programs.
             previous.compile(workspace)?;
-            build(&artifacts, kind, &options, &Parts::prepare(&options)?)?
+            let parts = Parts::prepare(&options)?;
+            // The other programs on the hosts around a node of an earlier release are today's.
+            if let Some(cli) = parts.host_programs().iter().find(|program| program.ends_with("orama")) {
+                place(cli, &artifacts.cli_path(kind))?;
+            }
+            build(&artifacts, kind, &options, &parts)?
         } else {
             build(
                 &artifacts,
@@ -226,7 +230,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Storage => Some(&STORAGE[..]),
         Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
         Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => Some(&CLUSTER[..]),
-        Kind::Database | Kind::DatabaseNext => Some(&DATABASE[..]),
+        Kind::Database | Kind::DatabaseNext | Kind::PreviousCluster | Kind::UpgradedCluster => {
+            Some(&DATABASE[..])
+        }
         Kind::Small
         | Kind::Patient
         | Kind::Previous
@@ -247,7 +253,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Database | Kind::DatabaseNext => {
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?
         }
-        Kind::Patient => {
+        Kind::Patient | Kind::PreviousCluster | Kind::UpgradedCluster => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("rqlite.toml"), "arguments = [", PATIENT_RAFT)?;
         }
@@ -285,6 +291,8 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::ClusterFixed
         | Kind::Database
         | Kind::DatabaseNext
+        | Kind::PreviousCluster
+        | Kind::UpgradedCluster
         | Kind::Storage => &[TEST_OWNER],
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
@@ -305,9 +313,12 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         sectors: if kind == Kind::LargeSectors { Sectors::Large } else { Sectors::Small },
         agent_fails: matches!(kind, Kind::Broken | Kind::BadPolicy),
         version: match kind {
-            Kind::Next | Kind::ClusterNext | Kind::DatabaseNext | Kind::GenericNext | Kind::UnsignedNext => {
-                NEXT.into()
-            }
+            Kind::Next
+            | Kind::ClusterNext
+            | Kind::DatabaseNext
+            | Kind::GenericNext
+            | Kind::UnsignedNext
+            | Kind::UpgradedCluster => NEXT.into(),
             Kind::ClusterFixed => FIXED.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),

@@ -28,7 +28,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 /// The packages of this machine whose versions can change the archive's bytes.
-const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod mtools qemu-utils squashfs-tools tar zlib1g zstd";
+const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod mtools qemu-utils squashfs-tools tar zlib1g libzstd1";
 /// As buildroot-external/board/oramaos/post-image.sh passes them, below Buildroot's output folder.
 const BUILDROOT_PARTS: [(&str, &str); 5] = [
     ("--system-root", "target"),

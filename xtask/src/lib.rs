@@ -22,3 +22,5 @@ mod tool;
 #[allow(dead_code)]
 #[path = "../../crates/image/src/toolchain.rs"]
 mod toolchain;
+
+pub use toolchain::{GO, RUST};

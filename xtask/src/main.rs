@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod audit;
 mod chaos;
 mod sim;
 mod test;
@@ -45,6 +46,8 @@ enum Command {
     Dist(dist::Arguments),
     /// Update image/debian.lock to Debian's newest packages, and list what changed.
     Bump(bump::Arguments),
+    /// Report a stale package lock, and advisories for crates, Go modules and Go's standard library.
+    Audit(audit::Arguments),
     /// Build images for scenarios and print their folder, the value for ORAMA_TEST_IMAGES.
     TestImages {
         /// Variants of `Image` in qemu-tests, such as Small.
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         Command::Sim(forwarded) => run_sim(&forwarded.arguments),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
         Command::Dist(arguments) => build_archive(&arguments),
+        Command::Audit(arguments) => audit::run(&arguments).map_err(Into::into),
         Command::Bump(arguments) => run_bump(&arguments),
         Command::TestImages { images, optimised } => build_test_images(images, optimised),
         Command::Setup(arguments) => setup::run(&arguments).map(|()| true).map_err(Into::into),

@@ -84,7 +84,6 @@ const PACKAGES: [(Need, &[&str]); 7] = [
             "sbsigntool",
             "squashfs-tools",
             "xz-utils",
-            "zstd",
         ],
     ),
     (
@@ -126,7 +125,7 @@ const PACKAGES: [(Need, &[&str]); 7] = [
     ),
     (Need::Linters, &["flake8"]),
     // What ours is measured against: sandboxes, updates, and a Debian.
-    (Need::Bench, &["bubblewrap", "casync", "crun", "mmdebstrap", "ostree", "runc", "wrk", "zchunk"]),
+    (Need::Bench, &["bsdiff", "bubblewrap", "crun", "mmdebstrap", "runc", "wrk", "zstd"]),
 ];
 
 /// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.

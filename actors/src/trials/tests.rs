@@ -129,6 +129,8 @@ impl Uplink for Card {
         self.switches.borrow_mut().push(network.interface.unwrap());
     }
 
+    fn set_dhcp_beside(&self, _: Option<UplinkConfig>) {}
+
     fn is_up(&self) -> bool {
         self.is_on("old") || !self.is_slow.get()
     }

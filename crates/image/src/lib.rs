@@ -241,7 +241,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
     steps.done("root file system");
 
     let initrd = out.join("initrd");
-    initramfs::make(&programs.init, kernel, None, options.purpose, options.secure_boot.is_some(), &initrd)?;
+    initramfs::make(&programs.init, kernel, None, options.secure_boot.is_some(), &initrd)?;
     let cmdline = uki::command_line(&verified);
     let boot_loader = &options.boot_loader_folder()?;
     let parts = uki::Parts {
@@ -367,7 +367,7 @@ pub fn service_for_bench(workspace: &Path, target: &Path, binary: &str) -> Resul
 pub fn floor_initrd(options: &ImageOptions, key: &Path, to: &Path) -> Result<(), ImageError> {
     let init = programs::build_floor_init(options)?;
     let kernel = kernel::prepare(options)?;
-    initramfs::make(&init, &kernel, Some(key), options.purpose, false, to)?;
+    initramfs::make(&init, &kernel, Some(key), false, to)?;
     Ok(())
 }
 

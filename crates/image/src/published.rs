@@ -57,7 +57,8 @@ impl Published {
         }
         let sbom = folder.read_sbom(&latest)?.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let is_unsigned = sbom.is_some() && folder.sbom_hash(&latest)?.is_none();
-        let notes = is_unsigned.then(|| "the published SBOM is not signed, and the new one repeats it".to_owned());
+        let notes =
+            is_unsigned.then(|| "the published SBOM is not signed, and the new one repeats it".to_owned());
         Ok(Self { content: made, disk: None, sbom, notes: Vec::from_iter(notes) })
     }
 

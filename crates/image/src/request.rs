@@ -184,7 +184,6 @@ fn check_tools(options: &ImageOptions, exists: impl Fn(&str) -> bool) -> Result<
         (true, "fdisk", "fdisk"),
         (true, "mcopy", "mtools"),
         (true, "mksquashfs", "squashfs-tools"),
-        (true, "zstd", "zstd"),
         (converts, "qemu-img", "qemu-utils"),
         (signs, "sbsign", "sbsigntool"),
         (signs, "sign-efi-sig-list", "efitools"),

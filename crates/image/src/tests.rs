@@ -12,7 +12,6 @@ use orama_slots::cmdline::VerityRoot;
 use orama_slots::standby::superblock;
 
 use super::kernel::{Kernel, Module, Need};
-use super::programs::Purpose;
 use super::{bios, disk, initramfs, listing, rootfs, uki};
 
 /// FAT keeps times in steps of two seconds: builds closer together could agree by luck.
@@ -74,7 +73,8 @@ fn build(text: &str) -> Built {
         modules: vec![Module { path: at("a.ko"), need: Need::Required }],
         notes: Vec::new(),
     };
-    initramfs::make(&at("vmlinuz"), &kernel, None, Purpose::Release, false, &at("initrd")).unwrap();
+    initramfs::make(&at("vmlinuz"), &kernel, None, false, &at("initrd")).unwrap();
+    assert!(fs::read(at("initrd")).unwrap().starts_with(b"070702"), "deltas need it uncompressed");
     let cmdline = format!("orama.verity={}", verified.root_hash);
     let folders = super::Folders::find().unwrap();
     let options = super::ImageOptions::new(&folders.root, &folders.target);

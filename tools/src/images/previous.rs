@@ -35,7 +35,7 @@ impl Previous {
     /// `None` for an image of today's code. The commits are those of the fixtures in `tests/compatibility`.
     pub fn export(workspace: &Workspace, kind: Kind) -> Result<Option<Self>, PreviousError> {
         let commit = match kind {
-            Kind::Previous => "5761bc7",
+            Kind::Previous | Kind::PreviousCluster => "5761bc7",
             Kind::Oldest => "9ed1074",
             _ => return Ok(None),
         };
@@ -50,11 +50,7 @@ impl Previous {
 
     /// These options, with its sources and programs in place of today's.
     pub fn options(&self, options: ImageOptions) -> ImageOptions {
-        ImageOptions {
-            workspace: self.source.clone(),
-            target: self.target.clone(),
-            ..options
-        }
+        ImageOptions { workspace: self.source.clone(), target: self.target.clone(), ..options }
     }
 
     /// Compiles its programs as today's test programs are compiled, and with the same compiled dependencies.
