@@ -28,7 +28,7 @@ pub fn build(options: &ImageOptions, folder: &Path) -> Result<(), ImageError> {
     ];
     let arguments =
         paths.into_iter().filter_map(|(name, path)| Some(format!(" --{name} {}", path.as_ref()?.display())));
-    make.env("ARGUMENTS", arguments.collect::<String>());
+    make.env("ARGUMENTS", format!("--version {}{}", options.version, arguments.collect::<String>()));
     let debian = options.debian()?;
     make.env("DEBIAN_BOOT", debian.unpacked(Part::Boot)?.root).env("DEBIAN_SYSTEM", options.system_root()?);
     make.env("RELEASE_CC", toolchain::c_compiler(&debian.unpacked(Part::Link)?.root));
