@@ -28,7 +28,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 /// The packages of this machine whose versions can change the archive's bytes.
-const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod mtools qemu-utils squashfs-tools tar zlib1g libzstd1";
+const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod linux-libc-dev mtools qemu-utils squashfs-tools tar zlib1g libzstd1";
 /// As buildroot-external/board/oramaos/post-image.sh passes them, below Buildroot's output folder.
 const BUILDROOT_PARTS: [(&str, &str); 5] = [
     ("--system-root", "target"),
@@ -79,7 +79,12 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     let out = workspace.target.join(if arguments.buildroot.is_some() { "dist/buildroot" } else { "dist" });
     let (stage, image) = (out.join(NAME), out.join("image"));
     toolchain::check(&workspace.root, arguments.buildroot.is_none()).map_err(not_started)?;
+    let tools = create(&out.join(TOOLS))?;
+    run(Command::new("dpkg-query").arg("--show").args(HOST_TOOLS.split(' ')).stdout(tools))?;
     let debian = locked_packages(workspace, arguments.inputs.as_deref())?;
+    if !is_committed(&workspace.root) {
+        eprintln!("warning: nobody can reproduce this archive: `git status` fails or shows changes");
+    }
     let compiled = match &arguments.cli {
         Some(path) => path.clone(),
         None => compile_cli(workspace, &debian)?,
@@ -113,11 +118,13 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     }
     add_fixed_files(&workspace.root, &stage)?;
     pack::files_of(&debian.folder, debian.locked.iter().map(Entry::file_name), &out.join(INPUTS))?;
-    run(Command::new("dpkg-query")
-        .arg("--show")
-        .args(HOST_TOOLS.split(' '))
-        .stdout(create(&out.join(TOOLS))?))?;
     pack::archive(&out)
+}
+
+/// Untracked files of docs/ and dist/ would be shipped, and without git the image silently gets a fixed date.
+fn is_committed(root: &Path) -> bool {
+    let status = Command::new("git").current_dir(root).args(["status", "--porcelain"]).output();
+    status.is_ok_and(|output| output.status.success() && output.stdout.is_empty())
 }
 
 fn not_started(error: impl std::error::Error + Send + Sync + 'static) -> DistError {

@@ -2,7 +2,7 @@
 //! what they make. There is no rust-toolchain.toml, for which rustup would download a version that is installed as `stable`.
 //! xtask includes this file too.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::tool::{ToolError, run, tool};
@@ -79,8 +79,10 @@ pub fn cargo_variables(
     sysroot: &Path,
     target: &Path,
 ) -> Result<[(&'static str, String); 5], ToolError> {
-    let home = std::env::var("CARGO_HOME")
-        .unwrap_or_else(|_| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
+    // As cargo finds it, also without HOME. gcc compares prefixes as text, so a spare slash must go.
+    let home = std::env::var_os("CARGO_HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
+    let home = home.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".cargo"));
+    let home = home.components().as_path().display();
     let (rust, target) = (run(rustc(workspace).args(["--print", "sysroot"]))?, target.display());
     let commit = about_rustc(workspace, "commit-hash: ")?;
     let mut flags = vec![

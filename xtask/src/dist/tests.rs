@@ -60,3 +60,13 @@ fn buildroots_parts_are_those_of_its_post_image_script() {
     }
     assert!(buildroot_output(".").unwrap_err().to_string().contains("it has no"));
 }
+
+#[test]
+fn only_a_clone_without_untracked_files_is_committed() {
+    let folder = tempfile::tempdir().unwrap();
+    assert!(!is_committed(folder.path()));
+    run(Command::new("git").current_dir(&folder).args(["init", "--quiet"])).unwrap();
+    assert!(is_committed(folder.path()));
+    fs::write(folder.path().join("page.md"), "").unwrap();
+    assert!(!is_committed(folder.path()));
+}
