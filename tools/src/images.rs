@@ -2,6 +2,7 @@
 //! is the work of crates/image; this file says which images there are and what is in them.
 
 mod previous;
+mod twins;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -245,7 +246,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     };
     copy_profiles(&from, &policies, services)?;
     match kind {
-        Kind::Twins => add_twins(&from, &policies)?,
+        Kind::Twins => twins::add(&from, &policies)?,
         Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed | Kind::Generic | Kind::GenericNext => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
@@ -343,50 +344,6 @@ fn edit(path: &Path, place: &str, added: &str) -> Result<(), ImagesError> {
     write(path, &[before, place, added, after].concat())
 }
 
-fn add_twins(from: &Path, to: &Path) -> Result<(), ImagesError> {
-    let failed = |source| ImagesError::File { path: from.to_owned(), source };
-    for entry in fs::read_dir(from).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        if let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".toml")) {
-            let text = fs::read_to_string(&path).map_err(failed)?;
-            write(&to.join(format!("{name}.toml")), &awaited_until_ready(&text))?;
-            write(&to.join(format!("{name}-twin.toml")), &twin(name, &text))?;
-        }
-    }
-    Ok(())
-}
-
-/// Its twin starts when the readiness timeout ends, and would take its ports if it were still starting then.
-fn awaited_until_ready(profile: &str) -> String {
-    let mut table = "";
-    let line = |line| {
-        table = if str::starts_with(line, '[') { line } else { table };
-        let is_timeout = table == "[readiness]" && line.starts_with("timeout_seconds");
-        if is_timeout { "timeout_seconds = 600" } else { line }
-    };
-    profile.lines().map(line).collect::<Vec<_>>().join("\n") + "\n"
-}
-
-/// The profile under another name, uid and data folder, started after the real one: a start that fails, because the
-/// ports are taken, in the very sandbox of the service. It gives up after the second time.
-fn twin(name: &str, text: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for line in text.lines() {
-        lines.push(match line.split_once(" = ") {
-            Some(("name", _)) => format!("name = \"{name}-twin\"\nafter = [\"{name}\"]"),
-            Some(("after", _)) | Some(("intensity", _)) => continue,
-            Some(("uid", uid)) => format!("uid = 1{uid}"),
-            Some(("writable", _)) => format!("writable = [\"/opt/orama/.orama/data/{name}-twin\"]"),
-            _ if line == "[restart]" => format!("{line}\nintensity = 1"),
-            _ => line.to_owned(),
-        });
-    }
-    if !text.contains("\n[restart]\n") {
-        lines.push("[restart]\nintensity = 1".into());
-    }
-    lines.join("\n") + "\n"
-}
-
 fn folder(workspace: &Workspace) -> Result<Artifacts, ImagesError> {
     let folder = xtask::images::folder(workspace);
     fs::create_dir_all(&folder).map_err(|source| ImagesError::File { path: folder.clone(), source })?;
@@ -448,35 +405,4 @@ pub fn copy_folder(from: &Path, to: &Path) -> Result<(), ImagesError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn xtask_and_the_harness_agree_on_names() {
-        assert_eq!(xtask::images::VARIABLE, qemu_tests::artifacts::VARIABLE);
-        assert_eq!(named("BadPolicy"), Ok(Kind::BadPolicy));
-        assert!(named("Smal").unwrap_err().contains("Small"));
-    }
-
-    #[test]
-    fn a_twin_is_the_profile_in_another_place() {
-        let policies = Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies");
-        for name in
-            ["rqlite", "registry", "olric", "ipfs", "ipfs-cluster", "gateway", "coredns", "vault-guardian"]
-        {
-            let text = fs::read_to_string(policies.join(format!("{name}.toml"))).unwrap();
-            let twin: toml::Table = twin(name, &text).parse().unwrap();
-            let original: toml::Table = text.parse().unwrap();
-            assert_eq!(twin["name"].as_str(), Some(format!("{name}-twin").as_str()));
-            assert_eq!(twin["after"][0].as_str(), Some(name));
-            assert_eq!(
-                twin["user"]["uid"].as_integer(),
-                original["user"]["uid"].as_integer().map(|uid| uid + 10_000)
-            );
-            assert_eq!(twin["restart"]["intensity"].as_integer(), Some(1));
-            for same in ["binary", "seccomp", "cgroup"] {
-                assert_eq!(twin[same], original[same], "{name}");
-            }
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,31 @@
+use super::twins::twin;
+use super::*;
+
+#[test]
+fn xtask_and_the_harness_agree_on_names() {
+    assert_eq!(xtask::images::VARIABLE, qemu_tests::artifacts::VARIABLE);
+    assert_eq!(named("BadPolicy"), Ok(Kind::BadPolicy));
+    assert!(named("Smal").unwrap_err().contains("Small"));
+}
+
+#[test]
+fn a_twin_is_the_profile_in_another_place() {
+    let policies = Path::new(env!("CARGO_MANIFEST_DIR")).join("../policies");
+    for name in
+        ["rqlite", "registry", "olric", "ipfs", "ipfs-cluster", "gateway", "coredns", "vault-guardian"]
+    {
+        let text = fs::read_to_string(policies.join(format!("{name}.toml"))).unwrap();
+        let twin: toml::Table = twin(name, &text).parse().unwrap();
+        let original: toml::Table = text.parse().unwrap();
+        assert_eq!(twin["name"].as_str(), Some(format!("{name}-twin").as_str()));
+        assert_eq!(twin["after"][0].as_str(), Some(name));
+        assert_eq!(
+            twin["user"]["uid"].as_integer(),
+            original["user"]["uid"].as_integer().map(|uid| uid + 10_000)
+        );
+        assert_eq!(twin["restart"]["intensity"].as_integer(), Some(1));
+        for same in ["binary", "seccomp", "cgroup"] {
+            assert_eq!(twin[same], original[same], "{name}");
+        }
+    }
+}
