@@ -31,6 +31,9 @@ jobs:
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: oramaos
-          path: target/dist/oramaos-*.tar.gz*
+          path: |
+            target/dist/oramaos-*.tar.gz*
+            target/dist/oramaos-*-inputs.tar
+            target/dist/oramaos-*-tools.txt
           if-no-files-found: error
           compression-level: 0
