@@ -30,6 +30,41 @@ pub type Failure = Box<dyn std::error::Error>;
 /// Runs a development cluster on this machine.
 #[derive(Parser)]
 #[command(name = "orama dev", bin_name = "orama dev", version)]
+#[non_exhaustive]
+pub enum AnyCommand {
+    // A released enum, which cannot gain variants.
+    #[command(flatten)]
+    Cluster(Command),
+    /// Cuts or restores the power of machines that `up --image` started, or replaces their disks. Needs root.
+    Power(image_cluster::Power),
+    /// Boots a disk image in namespaces, until it powers off or gets SIGTERM.
+    #[command(hide = true)]
+    Machine(machine::Machine),
+    /// One boot of such a machine.
+    #[command(hide = true)]
+    Boot(machine::Boot),
+}
+
+impl AnyCommand {
+    /// As [`Command::of`].
+    pub fn of(arguments: Vec<OsString>) -> Self {
+        Self::parse_from(["orama dev".into()].into_iter().chain(arguments))
+    }
+
+    /// As [`Command::run`].
+    pub fn run(self, cli: PathBuf) -> Result<u8, Failure> {
+        match self {
+            Self::Cluster(command) => command.run(cli),
+            Self::Power(power) => power.run().map(|()| 0),
+            Self::Machine(machine) => machine.run(&cli).map(|()| 0),
+            Self::Boot(boot) => machine::boot(&boot),
+        }
+    }
+}
+
+/// Runs a development cluster on this machine.
+#[derive(Parser)]
+#[command(name = "orama dev", bin_name = "orama dev", version)]
 pub enum Command {
     /// Starts a gateway, guardians and nodes, and selects the environment `dev`. State is kept between runs.
     ///
@@ -42,14 +77,6 @@ pub enum Command {
         #[arg(long, value_name = "DIR", default_value = place::DEFAULT_FOLDER)]
         folder: PathBuf,
     },
-    /// Cuts or restores the power of machines that `up --image` started, or replaces their disks. Needs root.
-    Power(image_cluster::Power),
-    /// Boots a disk image in namespaces, until it powers off or gets SIGTERM.
-    #[command(hide = true)]
-    Machine(machine::Machine),
-    /// One boot of such a machine.
-    #[command(hide = true)]
-    Boot(machine::Boot),
     /// One boot of one node.
     #[command(hide = true)]
     Node {
@@ -85,9 +112,6 @@ impl Command {
             },
             Self::Down { folder } if is_marked(&folder) => image_cluster::remove(&folder)?,
             Self::Down { folder } => background::stop(&folder)?,
-            Self::Power(power) => power.run()?,
-            Self::Machine(machine) => machine.run(&cli)?,
-            Self::Boot(boot) => return machine::boot(&boot),
             Self::Node { number, place } => return unprivileged::boot(number, &place, cli),
             Self::Guardian { arguments } => {
                 let words = ["vault-guardian".into()].into_iter().chain(arguments);

@@ -11,7 +11,7 @@ use orama_dev::Failure;
 #[command(version)]
 enum Command {
     #[command(flatten)]
-    Dev(orama_dev::Command),
+    Dev(orama_dev::AnyCommand),
 }
 
 fn run(Command::Dev(command): Command) -> Result<ExitCode, Failure> {

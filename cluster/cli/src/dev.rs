@@ -8,7 +8,7 @@ use crate::failure::Failure;
 pub fn run(arguments: Vec<OsString>) -> Result<(), Failure> {
     use crate::failure::Exit;
 
-    let command = orama_dev::Command::of(arguments);
+    let command = orama_dev::AnyCommand::of(arguments);
     let ended = std::env::current_exe().map_err(Into::into).and_then(|cli| command.run(cli));
     match ended.map_err(|error| Failure::because(Exit::Failed, &*error))? {
         0 => Ok(()),
@@ -29,7 +29,7 @@ pub fn run(_: Vec<OsString>) -> Result<(), Failure> {
 pub fn documented(cli: clap::Command) -> clap::Command {
     #[cfg(all(target_os = "linux", target_arch = "x86_64", feature = "dev"))]
     let cli = cli.mut_subcommand("dev", |_| {
-        <orama_dev::Command as clap::CommandFactory>::command().name("dev").disable_version_flag(true)
+        <orama_dev::AnyCommand as clap::CommandFactory>::command().name("dev").disable_version_flag(true)
     });
     cli
 }

@@ -333,7 +333,7 @@ fn note(locked: &Entry, used: &Entry) -> Option<String> {
     })
 }
 
-/// Plain modules, and their modules.dep: the initramfs is compressed as a whole.
+/// Plain modules, and their modules.dep: the deltas of updates cannot see into compressed ones.
 fn index_modules(root: &Path) -> Result<(), DebianError> {
     let modules = root.join("lib/modules");
     run(tool("find").arg(&modules).args(["-name", "*.ko.xz", "-exec", "xz", "--decompress", "{}", "+"]))?;
