@@ -58,6 +58,11 @@ fn self_hosted_nodes_unlock_for_the_successor_and_keep_their_statements_and_secr
     let mut cluster = copy("self-hosted", 112);
     fs::create_dir(cluster.path("policies")).unwrap();
     PREVIOUS.copy("policies/rqlite.toml", &cluster.path("policies/rqlite.toml"));
+    // A development node's release is its program's, and only the release that the file names is finalized.
+    for file in [1, 2].map(|number| format!("machine-{number}/mounted/agent/finalize.json")) {
+        fs::write(cluster.path(&file), cluster.read(&file).replace("0.1.0", env!("CARGO_PKG_VERSION")))
+            .unwrap();
+    }
     cluster.chown();
     cluster.power_on(2);
     for (number, before) in (1..).zip(expected("self-hosted").as_array().unwrap()) {
