@@ -84,8 +84,10 @@ pub(super) fn findings(report: &str) -> Result<Findings, String> {
     for line in report.lines().filter(|line| line.starts_with('{')) {
         let Line { r#type: kind, fields } = serde_json::from_str(line).map_err(|_| unfinished())?;
         is_complete |= kind == "summary";
-        if fields.severity == "error" {
-            let package = fields.graphs.into_iter().find_map(|graph| graph.package);
+        // Without the registry's index, cargo-deny skips the check for yanked crates with a warning for each.
+        let is_skipped = fields.code == "index-failure";
+        if fields.severity == "error" || is_skipped {
+            let package = fields.graphs.into_iter().find_map(|graph| graph.package).filter(|_| !is_skipped);
             let name = package.map_or("deny.toml".into(), |package| package.name);
             findings
                 .insert((name, fields.advisory.map_or(fields.code, |advisory| advisory.id)), fields.message);

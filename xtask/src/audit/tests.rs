@@ -41,10 +41,12 @@ fn errors_of_cargo_deny_are_findings_only_if_it_finished() {
 {"type":"diagnostic","fields":{"severity":"error","code":"vulnerability","advisory":{"id":"RUSTSEC-1"},"graphs":[{"Krate":{"name":"h2"}}]}}
 {"type":"diagnostic","fields":{"severity":"error","code":"yanked","graphs":[{"Krate":{"name":"log"}}]}}
 {"type":"diagnostic","fields":{"severity":"warning","code":"license-not-encountered"}}
+{"type":"diagnostic","fields":{"severity":"warning","code":"index-failure","graphs":[{"Krate":{"name":"toml"}}]}}
 "#;
     assert!(crates::findings(report).is_err());
     let finished = format!("{report}{}", r#"{"type":"summary","fields":{"bans":{"errors":0}}}"#);
-    assert_eq!(keys(&crates::findings(&finished).unwrap()), ["h2 RUSTSEC-1", "log yanked"]);
+    let found = crates::findings(&finished).unwrap();
+    assert_eq!(keys(&found), ["deny.toml index-failure", "h2 RUSTSEC-1", "log yanked"]);
 }
 
 #[test]
