@@ -60,7 +60,8 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     let text = log("abuse-reach");
     let told = |line: &str| text.lines().any(|told| told.contains(line));
     assert!(told("connect: Err(") && told("PermissionDenied"), "{text}");
-    assert!(told("fast open: Err(") && told("Operation not supported"), "{text}");
+    // By Landlock, which older kernels of the series did not ask about it.
+    assert!(told("fast open: Err(Os { code: 13,"), "{text}");
     assert!(told("mptcp: Err(") && told("Protocol not available"), "{text}");
     assert!(told("outside: Err(PermissionDenied)"), "{text}");
     let is_closed = |address| node::is_closed(scenario.network(), (address, 8099).into());
