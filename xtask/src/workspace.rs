@@ -66,6 +66,19 @@ impl Workspace {
         serde_json::from_slice(&output.stdout).map_err(WorkspaceError::Parse)
     }
 
+    /// Writes the files of a commit into `folder`, which it creates.
+    pub fn export(&self, commit: &str, folder: &Path) -> std::io::Result<()> {
+        std::fs::create_dir_all(folder)?;
+        let archive = folder.with_extension("tar");
+        let [mut git, mut tar] = ["git", "tar"].map(Command::new);
+        git.current_dir(&self.root).args(["archive", commit, "--output"]).arg(&archive);
+        tar.current_dir(folder).args(["--extract", "--file"]).arg(&archive);
+        for mut command in [git, tar] {
+            crate::tool::run(&mut command).map_err(std::io::Error::other)?;
+        }
+        std::fs::remove_file(archive)
+    }
+
     /// Every test target that plain `cargo test` does not run, in the order of the manifests.
     pub fn separate_tests(&self) -> Vec<TestTarget> {
         self.tests(false)

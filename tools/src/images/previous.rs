@@ -106,14 +106,7 @@ fn export(workspace: &Workspace, commit: &str, folder: &Path) -> io::Result<()> 
     if draft.exists() {
         fs::remove_dir_all(&draft)?;
     }
-    let (source, archive) = (draft.join("source"), draft.join("source.tar"));
-    fs::create_dir_all(&source)?;
-    run(Command::new("git")
-        .current_dir(&workspace.root)
-        .args(["archive", commit, "--output"])
-        .arg(&archive))?;
-    run(Command::new("tar").current_dir(&source).args(["--extract", "--file"]).arg(&archive))?;
-    fs::remove_file(archive)?;
+    workspace.export(commit, &draft.join("source"))?;
     fs::create_dir_all(draft.join("target/image/cache"))?;
     fs::create_dir_all(workspace.target.join(DOWNLOADS))?;
     std::os::unix::fs::symlink(workspace.target.join(DOWNLOADS), draft.join("target").join(DOWNLOADS))?;

@@ -29,7 +29,10 @@ type Run<'a> = dyn FnMut(Command) -> Result<(), String> + 'a;
 
 pub fn check(workspace: &Workspace, run: &mut Run<'_>) -> Result<(), String> {
     let (program, folder) = (pinned::SEMVER_CHECKS.ensure(workspace)?, workspace.target.join("semver"));
-    let source = export(workspace, &folder, run)?;
+    let source = folder.join(BASELINE).join("source");
+    workspace.export(BASELINE, &source).map_err(|error| {
+        format!("cannot export {BASELINE}: {error}; in a shallow clone, run `git fetch --unshallow`")
+    })?;
     let old = document(&source, &folder, BASELINE, run)?;
     let new = document(&workspace.root, &folder, "current", run)?;
     let mut results = Vec::new();
@@ -53,18 +56,6 @@ pub fn check(workspace: &Workspace, run: &mut Run<'_>) -> Result<(), String> {
         .is_empty()
         .then_some(())
         .ok_or_else(|| format!("incompatible with {BASELINE}: {}", failed.join(", ")))
-}
-
-/// The sources of the previous release.
-fn export(workspace: &Workspace, folder: &Path, run: &mut Run<'_>) -> Result<PathBuf, String> {
-    let (source, archive) = (folder.join(BASELINE).join("source"), folder.join("source.tar"));
-    fs::create_dir_all(&source).map_err(cannot("create", &source))?;
-    let [mut git, mut tar] = ["git", "tar"].map(Command::new);
-    git.current_dir(&workspace.root).args(["archive", BASELINE, "--output"]).arg(&archive);
-    run(git)
-        .map_err(|_| format!("cannot export {BASELINE}: in a shallow clone, run `git fetch --unshallow`"))?;
-    tar.current_dir(&source).args(["--extract", "--file"]).arg(&archive);
-    run(tar).map(|()| source)
 }
 
 /// Gives the folder with a JSON file for each library. Both trees share their dependencies, but not with other builds, where
