@@ -39,7 +39,7 @@ pub struct Arguments {
     /// Like --full, but only the rows that have gone longest without a pass and fit into this time, such as 60m or 2h.
     #[arg(long = "for", value_name = "TIME", value_parser = budget, conflicts_with = "only")]
     budget: Option<Duration>,
-    /// Only the rows of this name, of any level; else those with this in their name; else such unit tests.
+    /// Only the rows of this name (or names, with commas), of any level; else those with this in their name; else such unit tests.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
 }
@@ -300,6 +300,10 @@ fn conclude(mut report: Report, selection: Selection, arguments: &Arguments) -> 
     if arguments.budget.is_some() && ran.is_empty() && report.total().failed == 0 {
         let reason = "no row that is due fits into the time left: give --for more time";
         report.add(Row::step("build", "time limit", Instant::now(), Err(reason.into())));
+    }
+    if arguments.only.is_some() && ran.is_empty() && dropped.is_empty() {
+        let reason = "this tier has no such row: see xtask/src/test/expected.toml";
+        report.add(Row::step("build", "--only", Instant::now(), Err(reason.into())));
     }
     let (to_ci, to_full) =
         selection.left.into_iter().partition(|row| !arguments.is_full() && row.expected().level == Level::Ci);

@@ -106,7 +106,13 @@ impl Selection {
 }
 
 /// The rows of this name, else those with it in their name, else the unit tests with it in theirs.
+/// A list takes whole names of rows, and selects nothing if one is unknown.
 fn named(mut rows: Vec<Planned>, only: &str) -> Vec<Planned> {
+    if only.contains(',') {
+        let all_known = only.split(',').all(|name| rows.iter().any(|row| row.name == name));
+        rows.retain(|row| all_known && only.split(',').any(|name| row.name == name));
+        return rows;
+    }
     let has_unit = rows.iter().any(|row| row.tier == Tier::Unit);
     let is_whole_name = rows.iter().any(|row| row.name == only);
     rows.retain(|row| {

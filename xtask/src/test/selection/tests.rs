@@ -72,6 +72,8 @@ fn a_name_selects_rows_of_any_level_and_else_unit_tests() {
     assert_eq!(rows("--only a_header"), [Planned::unit(Some("a_header"))]);
     assert_eq!(rows("unit --only tests"), [Planned::unit(Some("tests"))]);
     assert_eq!(rows("vm --only a_header"), []);
+    assert_eq!(names(&rows("vm --only demo,verity")), ["demo", "verity"]);
+    assert_eq!(rows("--only demo,verit"), []);
 }
 
 #[test]
