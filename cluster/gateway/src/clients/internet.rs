@@ -8,7 +8,7 @@ use ureq::tls::{RootCerts, TlsConfig};
 /// For one request, from the name's look-up to the end of the answer.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Follows no redirect and takes every status for an answer. An image has no CA certificates: `RootCerts::WebPki` are built in.
+/// Follows no redirect and takes every status for an answer.
 pub fn client(roots: RootCerts) -> ureq::Agent {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider);
