@@ -10,6 +10,7 @@ use qemu_tests::artifacts::Image as Kind;
 use xtask::build;
 
 use crate::image::ImageOptions;
+use crate::image::tool::run_visibly;
 use crate::workspace::Workspace;
 
 /// Shared with today's images.
@@ -59,8 +60,8 @@ impl Previous {
         if done.exists() {
             return Ok(());
         }
-        let compiled = self.cargo(workspace).and_then(|mut cargo| run(&mut cargo));
-        compiled
+        self.cargo(workspace)
+            .and_then(|mut cargo| run_visibly(&mut cargo).map_err(io::Error::other))
             .and_then(|()| fs::write(done, ""))
             .map_err(|error| PreviousError::Compile(self.commit, error))
     }
@@ -111,10 +112,4 @@ fn export(workspace: &Workspace, commit: &str, folder: &Path) -> io::Result<()> 
     fs::create_dir_all(workspace.target.join(DOWNLOADS))?;
     std::os::unix::fs::symlink(workspace.target.join(DOWNLOADS), draft.join("target").join(DOWNLOADS))?;
     fs::rename(draft, folder)
-}
-
-fn run(command: &mut Command) -> io::Result<()> {
-    let status = command.status()?;
-    let program = command.get_program().display();
-    status.success().then_some(()).ok_or_else(|| io::Error::other(format!("{program} failed ({status})")))
 }
