@@ -1,5 +1,5 @@
 //! The row `semver`: cargo-semver-checks compares each library of the previous release with today's, as for a minor release.
-//! By default it would skip unpublished crates, and resolve and compile the dependencies anew for each of the others. So it
+//! By default it would skip unpublished crates, and resolve and compile the dependencies again for each of the others. So it
 //! gets rustdoc's JSON from one locked build of each tree.
 
 use std::fs;
