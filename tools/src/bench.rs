@@ -1,6 +1,6 @@
 //! `cargo xtask bench boot`: how long an enrolled node takes from power-on to all services, against the floor:
 //! the same kernel on the same disk with an init that only opens the volume. Interleaved in one run, as only
-//! ratios of numbers from one run mean anything. Prints the limits beside what was measured.
+//! ratios of numbers from one run mean anything. Prints the aims beside what was measured.
 
 mod actors;
 mod backup;

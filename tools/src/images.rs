@@ -196,6 +196,10 @@ fn build(
     println!("image for {}:", artifacts.image_path(kind).display());
     let image = image::build_from(parts, options)?;
     unpack_kernel(&image.kernel)?;
+    // Only a release's image has an SBOM, and earlier agents must accept a manifest that names one.
+    if kind == Kind::Next {
+        write(&image.kernel.with_file_name("sbom.cdx.json"), r#"{"components":[]}"#)?;
+    }
     place(&image.disk, &artifacts.image_path(kind))?;
     Ok(image)
 }
