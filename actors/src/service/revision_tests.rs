@@ -13,6 +13,7 @@ use orama_protocol::profiles::ProfileChange::{self, Done, Refused, Reverted, Sto
 use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
 use orama_release::Hash;
 use orama_volume::vault::Vault;
+use tempfile::TempDir;
 
 use super::*;
 use crate::services::StartService;
@@ -44,7 +45,7 @@ impl Peers for Others {
 
 struct Node {
     house: House,
-    volume: tempfile::TempDir,
+    volume: TempDir,
     actors: Running<Others>,
 }
 
@@ -64,22 +65,20 @@ fn revision(text: &str) -> String {
 async fn cluster(nodes: u8, profile: &str, limit: Duration) -> Vec<Node> {
     let (mesh, mut all) = (Mesh::default(), Vec::new());
     for last in 1..=nodes {
-        all.push(Node::boot(&mesh, last, profile, limit, None).await);
+        all.push(Node::boot(&mesh, last, profile, limit, empty_volume()).await);
     }
     all
 }
 
+fn empty_volume() -> TempDir {
+    let volume = tempfile::tempdir().unwrap();
+    Vault::at(volume.path()).create().unwrap();
+    volume
+}
+
 impl Node {
-    /// With the services `app` and `other`, and with the files of the `before` node.
-    async fn boot(mesh: &Mesh, last: u8, profile: &str, limit: Duration, before: Option<&Node>) -> Self {
-        let volume = tempfile::tempdir().unwrap();
-        Vault::at(volume.path()).create().unwrap();
-        for file in [FILE, "agent/statements/settings.json"] {
-            if let Some(old) = before.map(|node| node.path(file)).filter(|old| old.exists()) {
-                fs::create_dir_all(volume.path().join(file).parent().unwrap()).unwrap();
-                fs::copy(old, volume.path().join(file)).unwrap();
-            }
-        }
+    /// With the services `app` and `other`.
+    async fn boot(mesh: &Mesh, last: u8, profile: &str, limit: Duration, volume: TempDir) -> Self {
         let sleep: &[&str] = &["/bin/sleep", "60"];
         let plans = vec![plan("app", &[]), plan("other", &[])];
         let house = house_in(BootPhase::Running, false, plans, &[("app", sleep), ("other", sleep)]);
@@ -102,7 +101,19 @@ impl Node {
     /// Alone, and with this release's profile.
     async fn reboot(&self, profile: &str, limit: Duration) -> Self {
         let last = self.facts().node().identity.unwrap().wg_ip.octets()[3];
-        Self::boot(&Mesh::default(), last, profile, limit, Some(self)).await
+        Self::boot(&Mesh::default(), last, profile, limit, self.copy_volume()).await
+    }
+
+    /// What a power cut would leave. This node runs on, and would repair a file that a test damaged in its own volume.
+    fn copy_volume(&self) -> TempDir {
+        let volume = empty_volume();
+        for file in [FILE, "agent/statements/settings.json"] {
+            if self.path(file).exists() {
+                fs::create_dir_all(volume.path().join(file).parent().unwrap()).unwrap();
+                fs::copy(self.path(file), volume.path().join(file)).unwrap();
+            }
+        }
+        volume
     }
 
     fn path(&self, file: &str) -> PathBuf {
@@ -230,8 +241,9 @@ async fn a_revision_is_kept_only_after_its_trial_and_then_through_updates_and_ro
     node.reaches(1, Done).await;
     assert_eq!(state(&node), (16, 0));
 
-    fs::write(node.path(FILE), "{\"confirmed\":{\"mo").unwrap();
-    let node = node.reboot(APP, SHORT).await;
+    let damaged = node.copy_volume();
+    fs::write(damaged.path().join(FILE), "{\"confirmed\":{\"mo").unwrap();
+    let node = Node::boot(&Mesh::default(), 1, APP, SHORT, damaged).await;
     node.reaches(1, Done).await;
     assert_eq!(state(&node), (16, 1));
     node.hears(2, "[services]").await;
