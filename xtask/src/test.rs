@@ -151,6 +151,12 @@ impl Row {
         self.tier == planned.tier.name() && self.name == planned.name
     }
 
+    fn print_note(&self) {
+        if !self.note.is_empty() {
+            println!("!! {} {}: {}", self.tier, self.name, self.note);
+        }
+    }
+
     fn saying(self, output: Vec<String>) -> Self {
         Self { output, ..self }
     }
@@ -168,9 +174,7 @@ impl Report {
         for line in &row.output {
             println!("{line}");
         }
-        if !row.note.is_empty() {
-            println!("!! {} {}: {}", row.tier, row.name, row.note);
-        }
+        row.print_note();
         self.rows.push(row);
     }
 
@@ -193,10 +197,7 @@ impl Report {
         for row in &self.rows {
             let (took, busy) = (row.took.as_secs_f64(), row.busy.as_secs_f64());
             let Count { passed, failed, .. } = row.count;
-            println!(
-                "{:<7} {:<28} {passed:>7} {failed:>7} {took:>8.1} {busy:>8.1}  {}",
-                row.tier, row.name, row.note
-            );
+            println!("{:<7} {:<28} {passed:>7} {failed:>7} {took:>8.1} {busy:>8.1}", row.tier, row.name);
         }
         println!("\ntiers, which overlap: {}", self.tiers());
         println!("slowest: {}", self.slowest());
@@ -206,6 +207,8 @@ impl Report {
         for (why, rows) in not_run {
             list(why, rows);
         }
+        // Last, as a reader may see only the end of a long log.
+        self.rows.iter().for_each(Row::print_note);
         let total = self.total();
         if total.ignored > 0 {
             println!("{} ignored", total.ignored);

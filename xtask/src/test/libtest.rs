@@ -16,7 +16,10 @@ use xtask::{host, setup};
 
 use super::Count;
 
-/// How a command ended. The note is empty when the numbers say everything.
+/// So much of a panic's message is repeated at the end of a run.
+const PANIC_CHARS: usize = 400;
+
+/// How a command ended. The note is empty unless it failed.
 #[derive(Debug, Default)]
 pub struct Ran {
     pub count: Count,
@@ -73,11 +76,12 @@ pub fn run(mut command: Command, limit: Duration, mut tell: impl FnMut(String)) 
             }
         }
     });
-    let mut count = Count::default();
+    let (mut count, mut panic) = (Count::default(), LastPanic::default());
     let late = loop {
         match lines.recv_timeout(limit.saturating_sub(started.elapsed())) {
             Ok(line) => {
                 add(&mut count, &line);
+                panic.read(&line);
                 tell(line);
             }
             Err(mpsc::RecvTimeoutError::Disconnected) => break false,
@@ -94,7 +98,7 @@ pub fn run(mut command: Command, limit: Duration, mut tell: impl FnMut(String)) 
         Ok(status) => format!("ended with {status}"),
         Err(error) => format!("could not be waited for: {error}"),
     };
-    let (count, note) = judge(count, note);
+    let (count, note) = judge(count, note, panic);
     Ran { count, note, busy }
 }
 
@@ -138,15 +142,34 @@ fn end(child: &Child) {
 }
 
 /// A program that ended badly without a failed test (did not build, crashed, hung) is one failure.
-fn judge(mut count: Count, note: String) -> (Count, String) {
+fn judge(mut count: Count, note: String, panic: LastPanic) -> (Count, String) {
     if note.is_empty() {
         return (count, note);
     }
     if count.failed > 0 && !note.starts_with("killed") {
-        return (count, String::new());
+        return (count, panic.text.chars().take(PANIC_CHARS).collect());
     }
     count.failed += 1;
     (count, note)
+}
+
+/// The last panic in a program's output, as one line. A test may cause earlier ones on purpose.
+#[derive(Default)]
+struct LastPanic {
+    text: String,
+    is_open: bool,
+}
+
+impl LastPanic {
+    fn read(&mut self, line: &str) {
+        if line.starts_with("thread '") && line.contains(" panicked at ") {
+            *self = Self { text: line.into(), is_open: true };
+        } else if line.is_empty() || line.starts_with("note: run with") || line == "stack backtrace:" {
+            self.is_open = false;
+        } else if self.is_open {
+            self.text.extend([" ", line.trim()]);
+        }
+    }
 }
 
 pub fn failed() -> Count {
@@ -201,6 +224,16 @@ mod tests {
         assert_eq!(ran.count, failed());
         assert!(ran.note.contains("exit status: 1"), "{}", ran.note);
         assert_eq!(lines, ["one", "two"]);
+    }
+
+    #[test]
+    fn the_note_of_a_failed_test_is_its_last_panic() {
+        let output = "thread 'a' panicked at a.rs:1:1:\non purpose\n\n\
+                      thread 'a' panicked at a.rs:9:5:\nnot equal\n  left: 1\nstack backtrace:\n  0: a\n\
+                      test result: FAILED. 0 passed; 1 failed";
+        let (ran, _) = shell(&format!("echo \"{output}\"; exit 101"), Duration::from_secs(10));
+        assert_eq!(ran.count, failed());
+        assert_eq!(ran.note, "thread 'a' panicked at a.rs:9:5: not equal left: 1");
     }
 
     #[test]
