@@ -108,7 +108,7 @@ pub struct ApiToken {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The digest comes from the unauthenticated header: status, health and logs, nothing that changes anything.
+    /// The open volume has not confirmed the digest, so it is good only for routes whose caller is `Caller::Token`.
     ReadOnly,
     /// The token was read from the open volume.
     Full,

@@ -1,4 +1,4 @@
-//! The one client and server for requests between nodes. Routes and their limits come from `orama_protocol::routes`.
+//! The client and server for requests between agents. Routes and their limits come from `orama_protocol::routes`.
 //! A reply is only a hint: the caller verifies a signature before it changes anything durable.
 
 mod server;

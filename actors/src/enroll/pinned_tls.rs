@@ -1,5 +1,5 @@
-//! TLS to the one gateway that the image names: its certificate authority or the fingerprint of its certificate is
-//! part of the verified root file system. No public authority is trusted. Opens no connection.
+//! TLS to a server that is known by its certificate authority or by the fingerprint of its certificate, such as the
+//! gateway that enrolls this node. No public authority is trusted. Opens no connection.
 
 use orama_config::trust;
 use rustls::{CertificateError, ClientConfig};

@@ -126,7 +126,7 @@ pub enum NodeCommand {
         force: bool,
         #[command(flatten)]
         consent: Consent,
-        /// If the image names an owner, the owner's wallet must sign `poweroff`.
+        /// If the cluster has an owner, the owner's wallet must sign `poweroff`.
         #[command(flatten)]
         wallet: WalletArgs,
     },

@@ -330,7 +330,7 @@ pub struct CommandRequest {
     /// For `leave`: the owner's signature, in clusters where the owner admits each node.
     #[serde(default, deserialize_with = "empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
-    /// For `poweroff`: the owner's signature over the `order` statement, if the image names an owner.
+    /// For `poweroff`: the owner's signature over the `order` statement, if the cluster has an owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
 }

@@ -29,7 +29,7 @@ pub const UNLOCK_CHALLENGE_PATH: &str = "/v1/agent/unlock/challenge";
 /// Longest configuration, bytes; a real one has about 500.
 pub const GENESIS_CONFIGURATION_LIMIT_BYTES: usize = 4096;
 
-/// What a node shows beside its registration code when its image names an owner.
+/// What a node shows beside its registration code once it has an owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisOffer {
     /// secp256k1, hex; good for one enrollment, and for this boot at most.

@@ -58,7 +58,7 @@ pub struct UpdateRequest {
     /// it.
     #[serde(default, deserialize_with = "crate::empty_is_absent", skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// With `check` and a version: the owner's signature over the statement `order`, where the image names an owner.
+    /// With `check` and a version: the owner's signature over the statement `order`, if the cluster has an owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
 }

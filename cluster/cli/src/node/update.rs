@@ -49,7 +49,7 @@ pub struct UpdateArgs {
     /// How long to wait with --watch and --now.
     #[arg(long, value_name = "TIME", default_value = "2h", value_parser = text::parse_span)]
     wait: u64,
-    /// If the image names an owner, the owner's wallet must sign --to and --at.
+    /// If the cluster has an owner, the owner's wallet must sign --to and --at.
     #[command(flatten)]
     wallet: WalletArgs,
 }
