@@ -112,7 +112,7 @@ pub struct Row {
     tier: &'static str,
     name: String,
     count: Count,
-    /// Why the row failed when no test says it: did not build, no root, killed after its time.
+    /// Why the row failed: a test's panic, or did not build, no root, killed after its time.
     note: String,
     began: Instant,
     took: Duration,

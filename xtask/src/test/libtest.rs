@@ -16,7 +16,7 @@ use xtask::{host, setup};
 
 use super::Count;
 
-/// So much of a panic's message is repeated at the end of a run.
+/// The limit on a panic's text where it is repeated at the end of a run.
 const PANIC_CHARS: usize = 400;
 
 /// How a command ended. The note is empty unless it failed.
@@ -228,12 +228,12 @@ mod tests {
 
     #[test]
     fn the_note_of_a_failed_test_is_its_last_panic() {
-        let output = "thread 'a' panicked at a.rs:1:1:\non purpose\n\n\
-                      thread 'a' panicked at a.rs:9:5:\nnot equal\n  left: 1\nstack backtrace:\n  0: a\n\
+        let output = "thread 'a' (7) panicked at a.rs:1:1:\non purpose\n\n\
+                      thread 'a' (7) panicked at a.rs:9:5:\nnot equal\n  left: 1\nstack backtrace:\n  0: a\n\
                       test result: FAILED. 0 passed; 1 failed";
         let (ran, _) = shell(&format!("echo \"{output}\"; exit 101"), Duration::from_secs(10));
         assert_eq!(ran.count, failed());
-        assert_eq!(ran.note, "thread 'a' panicked at a.rs:9:5: not equal left: 1");
+        assert_eq!(ran.note, "thread 'a' (7) panicked at a.rs:9:5: not equal left: 1");
     }
 
     #[test]
