@@ -93,7 +93,7 @@ pub struct Node {
     pub clock: tokio::sync::watch::Receiver<String>,
     pub secure_boot: bool,
     pub tpm_use: Arc<dyn Fn() -> String + Send + Sync>,
-    /// The wallet that the image names.
+    /// The owner's wallet, from the image, a seed or a claim.
     pub owner: Option<Address>,
     pub boot_id: String,
     /// The kernel's uptime when this node began.

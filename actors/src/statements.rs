@@ -43,7 +43,7 @@ pub(crate) trait Header {
 struct VolumeHeader {
     record: Record,
     facts: Facts,
-    /// The wallet that the image names.
+    /// The owner's wallet, from the image, a seed or a claim.
     wallet: Option<Address>,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct StatementsActor {
 
 impl Writer for Link<StatementsActor> {}
 
-/// Starts the actor, which reads the volume on [`Load`]. `wallet` is the one that the image names.
+/// Starts the actor, which reads the volume on [`Load`]. `wallet` is the first owner's.
 pub fn start(
     facts: &Facts,
     (record, wallet): (Record, Option<Address>),

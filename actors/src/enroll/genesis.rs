@@ -122,7 +122,7 @@ pub enum GenesisRefused {
 }
 
 impl EnrollActor {
-    /// What the page offers; none when the image names no owner.
+    /// What the page offers; none if the node has no owner.
     pub(super) fn offer(&mut self) -> Option<GenesisOffer> {
         let owner = self.settings.owner?;
         if self.one_time_key.is_none() {

@@ -1,5 +1,6 @@
 //! TLS to a server that is known by its certificate authority or by the fingerprint of its certificate, such as the
-//! gateway that enrolls this node. No public authority is trusted. Opens no connection.
+//! gateway that enrolls this node. No public authority is trusted. A server that only serves signed
+//! files may have any certificate. Opens no connection.
 
 use orama_config::trust;
 use rustls::{CertificateError, ClientConfig};

@@ -19,7 +19,7 @@ pub const UNSIGNED_SEQUENCE_MAX: u64 = u32::MAX as u64;
 pub enum Authority {
     /// A node of an external gateway has no `cluster` until its first statement.
     Owner { owner: Owner, cluster: Option<String> },
-    /// The image names no owner, so whoever has the agent token decides: the external gateway.
+    /// There is no owner, so the holder of the agent token decides: the external gateway.
     Gateway,
     /// The cluster has an owner, but the wallet is not known. Nothing is accepted.
     Nobody,

@@ -106,7 +106,7 @@ pub struct StatementHead {
 pub struct NodeStatements {
     /// Absent until the node knows it.
     pub cluster: Option<String>,
-    /// The wallet that must sign; absent if the image names none.
+    /// The wallet that must sign; absent if the node has no owner.
     pub owner: Option<String>,
     /// By kind.
     pub held: BTreeMap<String, StatementHead>,
