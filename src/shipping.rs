@@ -4,15 +4,17 @@
 mod send;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use orama_actors::facts::Facts;
 use orama_actors::logs::Logs;
-use orama_config::logs::Logs as Config;
-use orama_config::settings::Settings;
+use orama_config::logs::{Logs as Config, Receiver};
+use orama_config::settings::{Document, LokiLogin, Settings};
 use orama_protocol::logs::plain;
+use orama_protocol::statement::{Body as _, OwnerStatement};
 use orama_runtime::lock;
 
 use crate::agent_log::AgentLog;
@@ -102,15 +104,29 @@ pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
         let (mut settings, node_id) = (facts.watch_settings(), identity.node_id);
         let mut shipper =
             Shipper { node_id, queue: queue.clone(), own: own.clone(), known: 0, batch: vec![] };
+        let latest = || facts.statements().statement(Document::KIND);
+        // A promoted worker gets the secrets of the revision that it has already.
+        let revision = |statement: OwnerStatement| (statement.sequence, statement.secret.is_some());
         loop {
-            let config = receiver(&facts.settings());
+            let (config, statement) = (receiver(&facts.settings()), latest());
+            let login = login(config.as_ref(), statement.as_ref(), &shipper.node_id);
+            let used = statement.map(revision);
+            let has_changed = |settings: &Arc<Settings>| {
+                receiver(settings) != config || (login.is_some() && latest().map(revision) != used)
+            };
             tokio::select! {
                 biased;
-                _ = settings.wait_for(|settings| receiver(settings) != config) => {}
-                () = shipper.ship(config.as_ref(), &facts) => {}
+                _ = settings.wait_for(has_changed) => {}
+                () = shipper.ship(config.as_ref(), login.clone().unwrap_or_default(), &facts) => {}
             }
         }
     });
+}
+
+/// Returns `None` unless the receiver is Loki, and an empty login if the settings have none for its URL.
+fn login(config: Option<&Config>, settings: Option<&OwnerStatement>, node_id: &str) -> Option<LokiLogin> {
+    let Receiver::Loki { url } = &config?.receiver else { return None };
+    Some(settings.and_then(|it| Document::of(it).ok()?.loki_login(node_id, url)).unwrap_or_default())
 }
 
 /// What outlives a change of the receiver.
@@ -126,12 +142,12 @@ struct Shipper {
 
 impl Shipper {
     /// Never ends.
-    async fn ship(&mut self, config: Option<&Config>, facts: &Facts) {
+    async fn ship(&mut self, config: Option<&Config>, login: LokiLogin, facts: &Facts) {
         facts.clear_alarm(ALARM);
-        let sender = config.map(send::Sender::new).transpose().unwrap_or_else(|error| {
+        let raise = |error: &io::Error| {
             facts.set_alarm(ALARM, &format!("cannot ship logs: {error}; correct [logs] in the settings"));
-            None
-        });
+        };
+        let sender = config.and_then(|config| send::Sender::new(config, login).inspect_err(raise).ok());
         {
             let mut queue = lock(&self.queue);
             queue.wanted = config.filter(|_| sender.is_some()).map(|config| config.services.clone());
@@ -157,7 +173,11 @@ impl Shipper {
             }
             let sent = tokio::time::timeout(SEND_LIMIT, sender.send(&self.node_id, &mut self.batch)).await;
             match sent.unwrap_or_else(|late| Err(late.into())) {
-                Ok(()) => failing = false,
+                Ok(()) => {
+                    failing = false;
+                    facts.clear_alarm(ALARM);
+                }
+                Err(error) if error.kind() == send::MISCONFIGURED => raise(&error),
                 Err(error) if !std::mem::replace(&mut failing, true) => {
                     tracing::warn!("cannot ship logs: {error}")
                 }

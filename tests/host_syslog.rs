@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use actix_web::{App, HttpResponse, HttpServer, web};
+use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use orama_actors::facts::{Facts, Identity};
 use orama_actors::service::log::Logs;
 use orama_agent::agent_log::AgentLog;
-use orama_config::settings::Settings;
+use orama_config::settings::{Document, Settings};
+use orama_config::statement::Authority;
 use orama_testing::Process;
 use orama_testing::wait::{matching, until};
 use serde_json::{Value, json};
@@ -121,5 +122,46 @@ async fn a_push_that_loki_cannot_take_comes_again() {
         let body = tokio::time::timeout(Duration::from_secs(30), told.recv()).await.unwrap().unwrap();
         assert_eq!(body["streams"][1]["stream"], json!({ "node": "node-7", "service": "db" }));
         assert_eq!(body["streams"][1]["values"][0][1], "a line");
+    }
+}
+
+#[actix_web::test]
+async fn loki_gets_the_current_login_and_a_refused_one_raises_an_alarm() {
+    let (sender, mut logins) = tokio::sync::watch::channel(String::new());
+    let push = move |request: HttpRequest, _: web::Bytes| {
+        let header = |name| request.headers().get(name).map_or("-", |value| value.to_str().unwrap());
+        let login = ["authorization", "x-scope-orgid"].map(header).join(" ");
+        let is_known = ["Basic bWU6aHVudGVyMg== -", "Bearer hunter3 team"].contains(&login.as_str());
+        sender.send_replace(login);
+        if is_known { HttpResponse::NoContent() } else { HttpResponse::Unauthorized() }
+    };
+    let server = HttpServer::new(move || App::new().route("/push", web::post().to(push.clone())));
+    let server = server.workers(1).bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/push", server.addrs()[0]);
+    actix_rt::spawn(server.run());
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join(orama_volume::vault::AGENT_DIRECTORY)).unwrap();
+    let (logs, own, facts) = (Logs::at(folder.path()), AgentLog::default(), Facts::default());
+    facts.statements().attach(folder.path(), Authority::Gateway);
+    orama_agent::shipping::follow(None, &logs, own.clone(), facts.clone());
+    facts.set_identity(Identity { node_id: "node-7".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
+    facts.set_volume_ready(true);
+    for (sequence, keys, login, is_refused) in [
+        (1, "username = 'me', password = 'hunter2'", "Basic bWU6aHVudGVyMg== -", false),
+        (2, "token = 'hunter4', tenant = 'team'", "Bearer hunter4 team", true),
+        (3, "token = 'hunter3', tenant = 'team'", "Bearer hunter3 team", false),
+        (4, "services = []", "- -", true),
+    ] {
+        let text = format!("logs = {{ url = '{url}', {keys} }}");
+        let document = Document::parse(&text, &Document::default()).unwrap();
+        facts.statements().accept(document.draft("id", sequence, &[0; 32]).unwrap()).await.unwrap();
+        facts.set_settings(document.strict().unwrap());
+        own.push("a line".into());
+        let heard = logins.wait_for(|heard| heard == login);
+        tokio::time::timeout(Duration::from_secs(30), heard).await.expect(keys).unwrap();
+        let alarms = || format!("{:?}", facts.alarms());
+        until(keys, || matching(alarms(), |text| text.contains("answered 401") == is_refused)).await;
+        assert!(!alarms().contains("hunter"));
     }
 }

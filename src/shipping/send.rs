@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use orama_actors::enroll::Pin;
 use orama_config::logs::{Logs, Receiver};
+use orama_config::settings::LokiLogin;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
@@ -16,16 +17,22 @@ use super::Line;
 /// Facility daemon, severity informational.
 const PRIORITY: u8 = 30;
 
+/// The kind of error with which Loki refuses the login or the URL. Waiting does not help then.
+pub const MISCONFIGURED: io::ErrorKind = io::ErrorKind::InvalidInput;
+
 pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 pub enum Sender {
     Syslog { host: String, port: u16, tls: Option<TlsConnector>, open: Option<Box<dyn Stream>> },
-    Loki { url: String, client: awc::Client },
+    Loki { url: String, client: awc::Client, login: LokiLogin },
 }
 
 impl Sender {
-    pub fn new(config: &Logs) -> io::Result<Self> {
+    pub fn new(config: &Logs, login: LokiLogin) -> io::Result<Self> {
+        if login.is_withheld() {
+            return Err(io::Error::other("a worker gets no secrets, so it needs a receiver without a login"));
+        }
         let tls = config.ca.as_ref().map(|pem| Pin::Authority(pem.clone().into_bytes()).client_config());
         let tls = tls.transpose().map_err(io::Error::other)?.map(Arc::new);
         Ok(match config.receiver.clone() {
@@ -36,6 +43,7 @@ impl Sender {
                 let connector = tls.into_iter().fold(awc::Connector::new(), awc::Connector::rustls_0_23);
                 Self::Loki {
                     url,
+                    login,
                     client: awc::Client::builder().connector(connector).disable_redirects().finish(),
                 }
             }
@@ -62,27 +70,41 @@ impl Sender {
                 lines.clear();
                 Ok(())
             }
-            Self::Loki { url, client } => {
+            Self::Loki { url, client, login } => {
                 let mut streams = BTreeMap::<_, Vec<_>>::new();
                 for Line { at, service, text } in lines.iter() {
                     streams.entry(service).or_default().push((at.as_nanosecond().to_string(), text));
                 }
                 let stream = |(service, values)| json!({ "stream": { "node": node, "service": service }, "values": values });
                 let body = json!({ "streams": streams.into_iter().map(stream).collect::<Vec<_>>() });
-                let answer = client.post(&*url).send_json(&body).await;
+                let answer = logged_in(client.post(&*url), login).send_json(&body).await;
                 let status = answer.map_err(|error| io::Error::other(error.to_string()))?.status();
                 // Too old or too large: they would block all behind them for ever.
                 if matches!(status.as_u16(), 200..300 | 400 | 413) {
                     lines.clear();
                 }
-                if status.is_success() {
-                    Ok(())
-                } else {
-                    Err(io::Error::other(format!("{url} answered {status}")))
-                }
+                let kind = match status.as_u16() {
+                    200..300 => return Ok(()),
+                    300..=399 | 401 | 403..=405 => MISCONFIGURED,
+                    _ => io::ErrorKind::Other,
+                };
+                Err(io::Error::new(kind, format!("{url} answered {status}")))
             }
         }
     }
+}
+
+fn logged_in(mut request: awc::ClientRequest, login: &LokiLogin) -> awc::ClientRequest {
+    if let Some((username, password)) = login.username.as_ref().zip(login.password.as_ref()) {
+        request = request.basic_auth(username, password.expose());
+    }
+    if let Some(token) = &login.token {
+        request = request.bearer_auth(token.expose());
+    }
+    if let Some(tenant) = &login.tenant {
+        request = request.insert_header(("X-Scope-OrgID", tenant.as_str()));
+    }
+    request
 }
 
 async fn connect(host: &str, port: u16, tls: Option<&TlsConnector>) -> io::Result<Box<dyn Stream>> {

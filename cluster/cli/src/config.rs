@@ -279,6 +279,7 @@ impl Proposal {
             after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
         let before = document(&state)?;
         let (changes, old, new) = (before.changes(&after), before.lenient().0, after.lenient().0);
+        warnings::doubtful_values(&new, output);
         warnings::unknown_names(&new, &state, output);
         let review = Review::new(&gateway, &state, [&old, &new], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })

@@ -7,6 +7,7 @@
 pub mod grant;
 pub mod logs;
 pub mod network;
+pub mod review;
 pub mod root;
 pub mod seed;
 pub mod settings;

@@ -44,7 +44,7 @@ impl TryFrom<Form> for Logs {
             _ => return Err(FORMS),
         };
         if rest.contains('@') {
-            return Err("logs.url takes no password: images and settings are not secret");
+            return Err("logs.url takes no password; set logs.username and logs.password in the settings");
         }
         if matches!(scheme, "tls" | "https") != ca.is_some()
             || ca.as_ref().is_some_and(|pem| !pem.contains("-----BEGIN CERTIFICATE-----"))

@@ -12,7 +12,7 @@ use crate::{Config, ConfigError, Gateway};
 /// Below the root.
 const PROFILES: &str = "etc/orama/policies";
 /// Most certificates in `gateway.ca` that the agent accepts.
-const AUTHORITIES_MAX: usize = 16;
+pub(crate) const AUTHORITIES_MAX: usize = 16;
 
 /// What a node would load.
 pub struct Loaded {

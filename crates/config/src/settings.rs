@@ -4,6 +4,7 @@
 
 pub mod backup;
 mod document;
+mod loki;
 mod machine;
 pub mod quotas;
 pub mod services;
@@ -13,6 +14,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 pub use document::{Change, Document, HIDDEN, Scope, SettingsError};
+pub use loki::LokiLogin;
 pub use machine::{Guardian, NetworkKeys, Shipping};
 use orama_protocol::window::Window;
 use serde::de::Error as _;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use orama_config::review::Review;
 use orama_config::settings::{Change, Document, Scope, Settings};
 use orama_protocol::statement::ClusterStatements;
 
@@ -16,15 +17,26 @@ use crate::text::printable;
 pub const REVISION: &str = "# Revision ";
 pub const NO_REVISION: &str = "# No settings were applied yet.";
 
+/// Includes what is refused in a new file, if an earlier release has stored it.
+pub fn doubtful_values(settings: &Settings, output: &Output) {
+    for finding in Review::of_settings(settings).findings {
+        output.warning(&printable(&finding.to_string(), 1000));
+    }
+}
+
 pub fn unknown_names(settings: &Settings, state: &ClusterStatements, output: &Output) {
     let is_unknown = |id: &&String| !state.nodes.contains_key(*id) && !state.silent.contains_key(*id);
     for id in settings.node.keys().filter(is_unknown) {
         output.warning(&format!("{id} is not in this cluster; the next node with that id gets its settings"));
     }
     let parts = settings.label.values().chain(settings.node.values());
+    let logs = parts.clone().map(|it| &it.logs).chain([&settings.logs]).flatten().flat_map(|it| &it.0);
+    let shipped = logs.flat_map(|logs| &logs.services).filter(|name| *name != "agent");
     let tables = parts.map(|it| (&it.quotas, &it.services)).chain([(&settings.quotas, &settings.services)]);
-    let named: BTreeSet<&String> =
-        tables.flat_map(|(quotas, services)| quotas.0.keys().chain(services.0.keys())).collect();
+    let named: BTreeSet<&String> = tables
+        .flat_map(|(quotas, services)| quotas.0.keys().chain(services.0.keys()))
+        .chain(shipped)
+        .collect();
     let known: BTreeSet<&String> = state.nodes.values().flat_map(|node| node.profiles.keys()).collect();
     let listed = Vec::from_iter(known.iter().map(|name| name.as_str())).join(", ");
     let others = if known.is_empty() { listed } else { format!(" (they have {})", printable(&listed, 600)) };

@@ -122,6 +122,22 @@ fn unknown_names_are_reported_before_the_confirmation() {
 }
 
 #[test]
+fn a_value_that_cannot_work_is_refused_and_a_doubtful_one_is_reported() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    let loki = "label.eu.logs = { url = 'http://10.0.0.9', token = 'hunter3', services = ['rqlit'] }";
+    for (text, code, words) in [
+        (BACKUP.replace("s3.example", "b.s3.amazonaws.com"), 2, "begins with the bucket's name"),
+        (BACKUP.replace("s3.example", "b.s3.example"), 0, "begins with the bucket's name"),
+        (loki.into(), 0, "label.eu.logs.url is not Loki's push URL"),
+        (loki.into(), 0, "no node has a service rqlit"),
+    ] {
+        let ran = apply(&orama, &gateway, &text, "--yes");
+        assert!(ran.code == code && ran.err.contains(words), "{words}: {ran:?}");
+    }
+    assert!(orama.at(&gateway, &["config", "get"]).out.contains("token = \"<secret>\""));
+}
+
+#[test]
 fn a_file_that_overwrites_a_later_revision_says_so() {
     let (orama, gateway) = (Orama::new(), cluster(json!({})));
     let get = |words: &[&str]| orama.at(&gateway, &[&["config", "get"], words].concat()).out;

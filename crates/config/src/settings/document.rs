@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::services::Service;
-use super::{Settings, backup, machine};
+use super::{LokiLogin, Settings, backup, loki, machine};
+use crate::review::Review;
 use crate::statement::{self, Authority, BodyError};
 
 pub const HIDDEN: &str = "<secret>";
 /// Tables and their keys that hold secrets.
-const SECRETS: [(&str, &[&str]); 1] = [("backup", backup::SECRETS)];
+const SECRETS: [(&str, &[&str]); 2] = [("backup", backup::SECRETS), ("logs", loki::SECRETS)];
 /// Stored with the secrets, so that their public hash confirms no guess.
 const SALT: &str = "salt";
 /// The table of [`Settings::members`].
@@ -27,7 +28,7 @@ const SERVICES: &str = "services";
 #[serde(transparent)]
 pub struct Document {
     public: Table,
-    /// By `table.key`.
+    /// By dotted key, as in a [`Change`].
     #[serde(skip)]
     secrets: BTreeMap<String, Redacted>,
 }
@@ -151,13 +152,8 @@ impl Document {
     fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
         respell(&mut public);
         let mut secrets = BTreeMap::new();
-        for (table, key) in secret_keys() {
-            // serde would take a struct from an array, where the secrets are not hidden.
-            if public.get(table).is_some_and(|value| !value.is_table()) {
-                return Err(SettingsError::Invalid(format!("`{table}` must be one table: write [{table}]")));
-            }
-            let Some(value) = public.get_mut(table).and_then(|table| table.get_mut(key)) else { continue };
-            let path = format!("{table}.{key}");
+        check_tables(&public)?;
+        for (path, value) in secret_values("", &mut public) {
             let secret = match std::mem::replace(value, HIDDEN.into()) {
                 Value::String(text) if text == HIDDEN => current.secrets.get(&path).cloned(),
                 Value::String(text) => Some(Redacted::new(text)),
@@ -166,7 +162,11 @@ impl Document {
             secrets.insert(path.clone(), secret.ok_or(SettingsError::NoSecret(path))?);
         }
         let document = Self { public, secrets };
-        document.strict()?;
+        let mut review = Review::of_settings(&document.strict()?);
+        // A mistake that an earlier release has stored must not block a change elsewhere.
+        let stored = Review::of_settings(&current.lenient().0).findings;
+        review.findings.retain(|finding| !stored.contains(finding));
+        review.verdict().map_err(SettingsError::Invalid)?;
         Ok(document)
     }
 
@@ -221,6 +221,22 @@ impl Document {
         (usable.try_into().unwrap_or_default(), problems)
     }
 
+    /// The login in the `[logs]` table that applies to this node, provided that the table names `url`.
+    pub fn loki_login(&self, node_id: &str, url: &str) -> Option<LokiLogin> {
+        let filled = self.filled();
+        let is_member = |label: &String| {
+            let nodes = filled.get(MEMBERS).and_then(|members| members.get(label)?.as_array());
+            nodes.is_some_and(|nodes| nodes.contains(&node_id.into()))
+        };
+        let of_part = |group: &str, name: &str| filled.get(group)?.get(name)?.get("logs");
+        let labels = BTreeSet::from_iter(self.labels().into_iter().filter(is_member));
+        let logs = of_part("node", node_id)
+            .or_else(|| labels.iter().rev().find_map(|label| of_part("label", label)))
+            .or_else(|| filled.get("logs"))?;
+        let logs = logs.as_table().filter(|logs| logs.get("url").and_then(Value::as_str) == Some(url))?;
+        LokiLogin::take(&mut logs.clone()).ok()?
+    }
+
     /// What applying `new` would change.
     pub fn changes(&self, new: &Self) -> Vec<Change> {
         let (before, after) = (flatten("", &self.public), flatten("", &new.public));
@@ -235,9 +251,8 @@ impl Document {
 
     fn filled(&self) -> Table {
         let mut filled = self.public.clone();
-        for (path, secret) in &self.secrets {
-            let Some((table, key)) = path.split_once('.') else { continue };
-            if let Some(value) = filled.get_mut(table).and_then(|table| table.get_mut(key)) {
+        for (path, value) in secret_values("", &mut filled) {
+            if let Some(secret) = self.secrets.get(&path) {
                 *value = secret.expose().into();
             }
         }
@@ -265,8 +280,38 @@ impl fmt::Display for Change {
     }
 }
 
-fn secret_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    SECRETS.into_iter().flat_map(|(table, keys)| keys.iter().map(move |key| (table, *key)))
+/// serde would also take a struct from an array, where the secrets are not hidden.
+fn check_tables(public: &Table) -> Result<(), SettingsError> {
+    let own = SECRETS.iter().filter_map(|(name, _)| Some((name.to_string(), public.get(*name)?)));
+    let parts = ["label", "node"].into_iter().flat_map(|group| {
+        let parts = public.get(group).and_then(Value::as_table).into_iter().flatten();
+        parts.map(move |(name, part)| (dotted(&format!("{group}."), name), part))
+    });
+    match own.chain(parts).find(|(_, value)| !value.is_table()) {
+        Some((name, _)) => Err(SettingsError::Invalid(format!("`{name}` must be one table: write [{name}]"))),
+        None => Ok(()),
+    }
+}
+
+/// The values of all secret keys with their dotted keys, also those of labels and nodes.
+fn secret_values<'a>(prefix: &str, table: &'a mut Table) -> Vec<(String, &'a mut Value)> {
+    let name = prefix.rsplit('.').nth(1);
+    let keys = SECRETS.iter().find(|(table, _)| Some(*table) == name).map_or(&[][..], |(_, keys)| keys);
+    let mut found = Vec::new();
+    for (key, value) in table.iter_mut() {
+        let path = dotted(prefix, key);
+        if keys.contains(&key.as_str()) {
+            found.push((path, value));
+        } else if let Some(inner) = value.as_table_mut() {
+            found.extend(secret_values(&format!("{path}."), inner));
+        }
+    }
+    found
+}
+
+fn dotted(prefix: &str, key: &str) -> String {
+    let bare = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    if bare { format!("{prefix}{key}") } else { format!("{prefix}{key:?}") }
 }
 
 /// Signed settings also reach nodes of earlier releases, which read windows and durations in one spelling only.
@@ -303,8 +348,7 @@ fn remove_key(table: &mut Table, key: &str) -> bool {
 fn flatten(prefix: &str, table: &Table) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for (key, value) in table {
-        let bare = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
-        let path = if bare { format!("{prefix}{key}") } else { format!("{prefix}{key:?}") };
+        let path = dotted(prefix, key);
         match value.as_table().filter(|inner| !inner.is_empty()) {
             Some(inner) => values.extend(flatten(&format!("{path}."), inner)),
             None => drop(values.insert(path, value.to_string())),

@@ -12,9 +12,9 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use toml::Table;
 
-use super::checked;
+use super::{LokiLogin, checked};
 use crate::logs::{Logs, Receiver};
-use crate::network::{Mode, UplinkConfig};
+use crate::network::{Mode, UplinkConfig, is_public};
 use crate::{TIME_SERVERS_MAX, Time};
 
 /// The keys of `[network]` that a layer sets. `""` unsets `interface` or `mtu`, and an empty table means DHCP.
@@ -52,7 +52,7 @@ impl NetworkKeys {
         self
     }
 
-    pub(super) fn address(&self) -> Option<Ipv4Addr> {
+    pub(crate) fn address(&self) -> Option<Ipv4Addr> {
         match self.over(&UplinkConfig::default()).ok()?.mode {
             Mode::Static(fixed) => Some(fixed.address.addr()),
             Mode::Dhcp => None,
@@ -85,10 +85,11 @@ impl TryFrom<Table> for NetworkKeys {
 impl TryFrom<Table> for Shipping {
     type Error = String;
 
-    fn try_from(keys: Table) -> Result<Self, String> {
+    fn try_from(mut keys: Table) -> Result<Self, String> {
         if keys.len() == 1 && keys.get("url").and_then(|url| url.as_str()) == Some("") {
             return Ok(Self(None));
         }
+        let login = LokiLogin::take(&mut keys)?;
         let logs: Logs = keys.try_into().map_err(|error| explain(&error))?;
         let host = match &logs.receiver {
             Receiver::Syslog { host, .. } => host.as_str(),
@@ -96,6 +97,18 @@ impl TryFrom<Table> for Shipping {
         };
         if host.is_empty() || host.contains(char::is_whitespace) {
             return Err("logs.url names no host".into());
+        }
+        if let Some(login) = login {
+            if matches!(logs.receiver, Receiver::Syslog { .. }) {
+                return Err("syslog takes no logs.username, password, token or tenant; remove them".into());
+            }
+            let address = host.split(':').next().and_then(|host| host.parse::<Ipv4Addr>().ok());
+            let is_private = address.is_some_and(|it| it.is_loopback() || !is_public(it));
+            if login.password.or(login.token).is_some() && logs.ca.is_none() && !is_private {
+                return Err(
+                    "logs.url would send the secret unencrypted; use https:// or a private IP address".into(),
+                );
+            }
         }
         if !logs.ca.as_deref().is_none_or(has_authority) {
             return Err("logs.ca is not the PEM text of a certificate".into());

@@ -152,3 +152,53 @@ fn a_rollback_keeps_what_it_understands_of_newer_settings() {
     assert_eq!((settings.update.url.as_deref(), settings.finalize), (Some("http://a"), Finalize::default()));
     assert_eq!(problems.len(), 3, "{problems:?}");
 }
+
+const LOKI: &str = "http://10.0.0.9:3100/loki/api/v1/push";
+
+#[test]
+fn a_loki_login_is_secret_in_every_layer_and_goes_only_to_its_own_url() {
+    let text = format!(
+        "logs = {{ url = '{LOKI}', token = 'hunter1' }}\n\
+         label.'e.u'.logs = {{ url = '{LOKI}', username = 'me', password = 'hunter2' }}\n\
+         node.'node-10.0.0.3'.logs = {{ url = '{LOKI}', token = 'hunter3' }}\n\
+         node.'node-10.0.0.4'.logs.url = '{LOKI}'"
+    );
+    let id = |host: u8| format!("node-10.0.0.{host}");
+    let written = document(&text).with_members([("e.u".into(), vec![id(2), id(3)])].into());
+    let mut statement = written.draft("id", 1, &[1; 32]).unwrap();
+    let (stored, changes) = (Document::of(&statement).unwrap(), Document::default().changes(&written));
+    let shown = format!("{}{stored}{stored:?}{:?}{changes:?}", statement.text(), stored.strict().unwrap());
+    assert!(!shown.contains("hunter"), "{shown}");
+
+    let again = Document::parse_part("update.url = ''", &stored, &Scope::Label("us".into())).unwrap();
+    for host in 1..=3 {
+        let login = again.loki_login(&id(host), LOKI).unwrap();
+        assert_eq!(login.password.or(login.token).unwrap().expose(), format!("hunter{host}"));
+    }
+    assert!(again.loki_login(&id(4), LOKI).is_none() && again.loki_login(&id(1), "http://other").is_none());
+    assert_eq!(document(&text).changes(&document(&text.replace("hunter3", "new"))).len(), 1);
+
+    statement.secret = None;
+    let on_worker = Document::of(&statement).unwrap();
+    assert!(on_worker.lenient().1.is_empty() && on_worker.loki_login(&id(1), LOKI).unwrap().is_withheld());
+}
+
+#[test]
+fn a_loki_login_that_cannot_work_is_refused() {
+    for (url, keys, why) in [
+        (LOKI, "password = 'hunter2'", "together"),
+        (LOKI, "username = 'me:hunter2', password = 'x'", "colon"),
+        (LOKI, "username = 'me', password = 'hunter2', token = 'hunter3'", "either"),
+        (LOKI, "username = 7, password = 'hunter2'", "in quotes"),
+        (LOKI, "token = 'Bearer hunter2'", "one word"),
+        (LOKI, "token = \"hunter2\\n\"", "one line"),
+        (LOKI, "token = ['hunter2']", "must be a string"),
+        (LOKI, "tenant = 'a|b'", "logs.tenant"),
+        ("tcp://10.0.0.9:514", "token = 'hunter2'", "syslog takes no"),
+        ("http://logs.example/push", "token = 'hunter2'", "unencrypted"),
+    ] {
+        let error = Settings::parse(&format!("logs = {{ url = '{url}', {keys} }}")).unwrap_err().to_string();
+        assert!(error.contains(why) && !error.contains("hunter"), "{why}: {error}");
+    }
+    assert!(Settings::parse("label.eu = [{}, {}]").unwrap_err().to_string().contains("one table"));
+}
