@@ -32,6 +32,7 @@ pub type Failure = Box<dyn std::error::Error>;
 
 const POLICIES: &str = "/etc/orama/policies";
 const OVERLAP_ALARM: &str = "network-overlap";
+const FALLBACK_ALARM: &str = "network-fallback";
 /// Below [`RUN`].
 pub(crate) const RESOLV_CONF: &str = "names/resolv.conf";
 
@@ -152,6 +153,7 @@ pub fn bring_up_uplink(
     let (_, uplink) = Uplink::start(network, resolv_conf.clone(), virtual_cards);
     let (tasks, kept) = (facts.tasks(), uplink.clone());
     tasks.forever("uplink", async move || match kept.run(resolv_conf.clone(), virtual_cards).await {});
+    report_fallback(&uplink, facts, console);
     let (status, mesh, facts, console) =
         (uplink.status(), Arc::clone(mesh), facts.clone(), Arc::clone(console));
     tasks.forever("uplink-status", async move || {
@@ -169,6 +171,25 @@ pub fn bring_up_uplink(
         }
     });
     uplink
+}
+
+/// Says on the console, and by an alarm, that DHCP is tried in place of a seed's network.
+fn report_fallback(uplink: &Uplink, facts: &Facts, console: &Arc<dyn Console>) {
+    let (tasks, fallback, facts, console) =
+        (facts.tasks(), uplink.fallback(), facts.clone(), Arc::clone(console));
+    tasks.forever("uplink-fallback", async move || {
+        let mut fallback = fallback.clone();
+        while fallback.changed().await.is_ok() {
+            let text = fallback.borrow_and_update().as_ref().map(|why| {
+                format!(
+                    "cannot apply the network of the seed or config drive: {why}; trying DHCP on all cards; \
+                     correct that network and reboot"
+                )
+            });
+            text.iter().for_each(|text| console.line(&format!("network: {text}")));
+            facts.report_alarm(FALLBACK_ALARM, text);
+        }
+    });
 }
 
 /// [`Network::addresses`] of a machine with an uplink.

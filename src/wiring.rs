@@ -89,6 +89,7 @@ pub async fn run_on(
     let network = platform.network(config, &policies, facts, &console)?;
     if let Some(uplink) = &network.uplink {
         uplink.set_dhcp_beside(keeper.beside_dhcp());
+        uplink.set_seeded(keeper.seeded_networks());
     }
     let volume = platform.volume(config)?;
     let power: Arc<dyn Power> = Arc::new(PowerSwitch { end, screen: Arc::clone(&screen) });

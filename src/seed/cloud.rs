@@ -2,7 +2,7 @@
 //! OpenStack's `network_data.json` and Debian's interfaces file. A node has one static IPv4 address, so the one with a
 //! default route is chosen. Pure.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv4Net;
 use orama_config::network::{MIN_MTU, Mode, StaticConfig, UplinkConfig, is_host, is_public, mac_address};
@@ -19,6 +19,8 @@ pub struct Provided {
     pub card: Option<String>,
     /// The address is private, and another card, which may be the public one, has DHCP.
     pub is_beside_dhcp: bool,
+    /// The values of the file that the node does not use.
+    pub ignored: Vec<String>,
 }
 
 /// What the formats have in common. A card is known by its entry in the file.
@@ -63,9 +65,9 @@ pub fn network_data(text: &str) -> Result<Option<Provided>, String> {
                 let Some(address) = address(&network["ip_address"], network)? else { continue };
                 let services = list(&network["services"]).iter().chain(list(&data["services"]));
                 let named = services.filter(|it| it["type"] == "dns").map(|it| &it["address"]);
-                let dns = resolvers(list(&network["dns_nameservers"]).iter().chain(named));
+                let (dns, ignored) = resolvers(list(&network["dns_nameservers"]).iter().chain(named));
                 let fixed = StaticConfig { address, gateway: router(network, "gateway")?, dns };
-                found.add(link, fixed, [&link["ethernet_mac_address"], &link["name"]]);
+                found.add(link, fixed, [&link["ethernet_mac_address"], &link["name"]], ignored);
             }
             _ => {}
         }
@@ -91,9 +93,9 @@ fn version_1(network: &Value) -> Result<Description<'_>, String> {
             let Some(address) = address(written, subnet)? else { continue };
             let shared = shared_router.filter(|router| found.interfaces == 1 || address.contains(router));
             let named = of_type("nameserver").flat_map(|it| list(&it["address"]));
-            let dns = resolvers(list(&subnet["dns_nameservers"]).iter().chain(named));
+            let (dns, ignored) = resolvers(list(&subnet["dns_nameservers"]).iter().chain(named));
             let fixed = StaticConfig { address, gateway: router(subnet, "gateway")?.or(shared), dns };
-            found.add(device, fixed, [&device["mac_address"], &device["name"]]);
+            found.add(device, fixed, [&device["mac_address"], &device["name"]], ignored);
         }
     }
     Ok(found)
@@ -114,9 +116,9 @@ fn version_2(network: &Value) -> Result<Description<'_>, String> {
             // An address with options is a mapping with one key.
             let key = entry.as_object().and_then(|it| it.keys().next()).map(|key| Value::from(key.as_str()));
             let Some(address) = address(key.as_ref().unwrap_or(entry), &Value::Null)? else { continue };
-            let dns = resolvers(list(&device["nameservers"]["addresses"]).iter());
+            let (dns, ignored) = resolvers(list(&device["nameservers"]["addresses"]).iter());
             let fixed = StaticConfig { address, gateway: router(device, "gateway4")?, dns };
-            found.add(device, fixed, [&device["match"]["macaddress"], &name]);
+            found.add(device, fixed, [&device["match"]["macaddress"], &name], ignored);
         }
     }
     Ok(found)
@@ -124,7 +126,13 @@ fn version_2(network: &Value) -> Result<Description<'_>, String> {
 
 impl<'a> Description<'a> {
     /// A MAC address identifies the card, and so does the kernel's name among several interfaces.
-    fn add(&mut self, device: &'a Value, fixed: StaticConfig, [mac, name]: [&Value; 2]) {
+    fn add(
+        &mut self,
+        device: &'a Value,
+        fixed: StaticConfig,
+        [mac, name]: [&Value; 2],
+        mut ignored: Vec<String>,
+    ) {
         let is_kernel_name = |name: &&str| name.strip_prefix("eth").is_some_and(|n| n.parse::<u8>().is_ok());
         let kernel_name = name.as_str().filter(is_kernel_name).filter(|_| self.interfaces > 1);
         let interface = mac.as_str().filter(|mac| mac_address(mac).is_some()).or(kernel_name);
@@ -134,9 +142,13 @@ impl<'a> Description<'a> {
             mode: Mode::Static(fixed),
             ..UplinkConfig::default()
         };
+        let mtu = text(&device["mtu"]).filter(|_| uplink.mtu.is_none());
+        ignored.extend(mtu.map(|mtu| format!("the MTU {mtu:?}, which is not {MIN_MTU} to 65535")));
+        let mac = text(mac).filter(|mac| mac_address(mac).is_none());
+        ignored.extend(mac.map(|mac| format!("the malformed MAC address {mac:?}")));
         // Providers call any machine's only card in use eth0.
         let card = text(name).filter(|name| interface.is_none() && name != "eth0");
-        self.statics.push((device, Provided { uplink, card, is_beside_dhcp: false }));
+        self.statics.push((device, Provided { uplink, card, is_beside_dhcp: false, ignored }));
     }
 
     fn uplink(self) -> Result<Option<Provided>, String> {
@@ -147,6 +159,7 @@ impl<'a> Description<'a> {
             }
             Mode::Static(_) | Mode::Dhcp => (true, true, true),
         };
+        let addresses = self.statics.len();
         let best = self.statics.into_iter().min_by_key(|(_, provided)| rank(provided));
         let has_router = best.as_ref().is_some_and(|(_, best)| !rank(best).0);
         if !has_router && !self.dhcp.is_empty() {
@@ -155,7 +168,9 @@ impl<'a> Description<'a> {
         if !has_router && self.has_virtual {
             return Err("bonds, bridges and VLANs are not supported".into());
         }
-        let Some((device, best)) = best else { return Ok(None) };
+        let Some((device, mut best)) = best else { return Ok(None) };
+        best.ignored.extend((addresses > 1).then(|| format!("all but one of {addresses} static addresses")));
+        best.ignored.extend(self.has_virtual.then(|| "bonds, bridges and VLANs".into()));
         best.uplink.check()?;
         let is_private = matches!(&best.uplink.mode, Mode::Static(fixed) if !is_public(fixed.address.addr()));
         let is_beside_dhcp = is_private && self.dhcp.iter().any(|other| *other != device);
@@ -225,11 +240,21 @@ fn default_route<'a>(routes: impl Iterator<Item = &'a Value>) -> Result<Option<I
 }
 
 /// The first three different IPv4 addresses: a resolver asks no more. Proxmox copies its host's, even 127.0.0.1.
-fn resolvers<'a>(values: impl Iterator<Item = &'a Value>) -> Vec<Ipv4Addr> {
+/// Also describes the entries that are unusable, apart from IPv6 ones.
+fn resolvers<'a>(values: impl Iterator<Item = &'a Value>) -> (Vec<Ipv4Addr>, Vec<String>) {
     let mut seen = std::collections::BTreeSet::new();
     let words = values.filter_map(Value::as_str).flat_map(|text| text.split([' ', '\t', '\n', ',']));
-    let addresses = words.filter_map(|word| word.parse::<Ipv4Addr>().ok());
-    addresses.filter(|address| is_host(*address) && seen.insert(*address)).take(3).collect()
+    let (mut usable, mut ignored) = (Vec::new(), Vec::new());
+    for word in
+        words.filter(|word| !word.is_empty() && word.parse::<Ipv6Addr>().is_err() && seen.insert(*word))
+    {
+        match word.parse() {
+            Ok(address) if is_host(address) && usable.len() < 3 => usable.push(address),
+            _ if ignored.len() < 3 => ignored.push(format!("the resolver {word:.40?}")),
+            _ => {}
+        }
+    }
+    (usable, ignored)
 }
 
 #[cfg(test)]

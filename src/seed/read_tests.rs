@@ -36,3 +36,28 @@ fn a_drive_with_dhcp_names_that_network_but_leaves_the_images_own() {
         assert_ne!(boot.config.network.mode, Mode::Dhcp);
     }
 }
+
+#[test]
+fn every_value_of_a_drive_that_is_unused_or_cannot_work_is_reported() {
+    let machine = Machine::flashed("");
+    let fixed = |keys: &str| format!("{NETWORK}    {keys}\n");
+    for (user_data, network, words) in [
+        ("", fixed("mtu: 68"), "not using the MTU \"68\""),
+        ("", fixed("match: {macaddress: '52:54:00'}"), "not using the malformed MAC address"),
+        ("", fixed("nameservers: {addresses: [dns.example]}"), "not using the resolver \"dns.example\""),
+        ("", fixed("gateway4: 203.0.113.7"), "gateway is the node's own address"),
+        ("", fixed("gatway4: 203.0.113.1"), "gateway is not set"),
+        ("", NETWORK.replace("]", ", 192.0.2.7/24]"), "all but one of 2"),
+        ("", NETWORK.replace(".7/", ".255/"), "broadcast address"),
+        ("", NETWORK.replace("/24", "/33"), "trying DHCP"),
+        ("", NETWORK.replace("203.0.113.7/24", "'2001:db8::2/64'"), "trying DHCP"),
+        ("", NETWORK.replace("ethernets", "ethernet"), "trying DHCP"),
+        ("", NETWORK.replace("ethernets", "bonds"), "trying DHCP"),
+        ("update.url = 'https://a:0'", String::new(), "update.url has no valid port"),
+    ] {
+        machine.attach("iso9660", user_data, &network);
+        let said = Said::default();
+        read(None, vec![machine.at("drive")], &said);
+        assert!(said.0.borrow().contains(words), "{words}: {}", *said.0.borrow());
+    }
+}

@@ -12,6 +12,7 @@ use orama_actors::describe;
 use orama_actors::ports::Console;
 use orama_actors::seed::Seeds;
 use orama_config::network::{Mode, UplinkConfig};
+use orama_config::review::Review;
 use orama_config::seed::{FILE, LIMIT_BYTES, Seed};
 use orama_slots::Device;
 use orama_slots::drive::Drive;
@@ -107,6 +108,7 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
         let content = flashed(esp);
         seeds.is_incomplete = content.is_err();
         seeds.flashed = usable(&name, content, Seed::parse, console).unwrap_or_default();
+        report(&Review::of_seed(&seeds.flashed), console);
     }
     if devices.is_empty() {
         return seeds;
@@ -120,11 +122,18 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
             let name = |file| format!("{file} on {} ({})", device.display(), kind.label);
             seeds.user_data =
                 usable(&name(kind.user_data), user_data, parse_user_data, console).unwrap_or_default();
+            report(&Review::of_seed(&seeds.user_data), console);
+            let has_file = network.is_some();
             let provided =
                 network.and_then(|((file, parse), content)| usable(&name(file), content, parse, console));
             seeds.is_dhcp = matches!(provided, Some(None));
             if let Some(provided) = provided.flatten() {
                 provide(&mut seeds, provided, console);
+            } else if has_file {
+                console.line(
+                    "seed: the drive has no usable static IPv4 address with a router; \
+                     trying DHCP, unless the node has a network of its own",
+                );
             }
         }
         Ok(None) => {}
@@ -136,8 +145,15 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
     seeds
 }
 
+/// A node only reports what `orama image customize` would refuse, since an earlier release used such a seed.
+fn report(review: &Review, console: &dyn Console) {
+    review.findings.iter().for_each(|it| console.line(&format!("seed: {}", printable(&it.to_string()))));
+}
+
 fn provide(seeds: &mut Seeds, provided: Provided, console: &dyn Console) {
-    let Provided { mut uplink, card, is_beside_dhcp } = provided;
+    let Provided { mut uplink, card, is_beside_dhcp, ignored } = provided;
+    ignored.iter().for_each(|what| console.line(&format!("seed: not using {}", printable(what))));
+    report(&Review::of_network(&uplink), console);
     match card.map(|name| orama_uplink::interface_for(&name, Path::new("/sys"))) {
         Some(Ok(interface)) => uplink.interface = interface,
         Some(Err(why)) => console.line(&format!(

@@ -44,6 +44,11 @@ impl Keeper {
         self.kept.beside_dhcp.clone()
     }
 
+    /// The networks that a seed names now, or named when the node last stored one.
+    pub fn seeded_networks(&self) -> Vec<UplinkConfig> {
+        self.seed.network.iter().chain(&self.kept.seed).cloned().collect()
+    }
+
     /// Before unlock: returns the other network, which is in use from now on.
     pub(super) fn alternate(&mut self) -> UplinkConfig {
         if let Some(other) = &mut self.other {

@@ -5,9 +5,8 @@ pub(crate) mod message;
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
 
-use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
+use socket2::{SockFilter, SockRef};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
 
@@ -80,7 +79,7 @@ impl Client {
     fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         let socket = match self.socket.take() {
             Some(socket) => socket,
-            None => open(self.index)?,
+            None => crate::packet::open(self.index, IPV4, &FILTER)?,
         };
         SockRef::from(&*self.socket.insert(socket)).send(frame).map(drop)
     }
@@ -92,17 +91,4 @@ impl Client {
         let reply = Reply::parse(&frame[..length], self.mac);
         Ok(reply.and_then(|reply| self.machine.receive(self.started.elapsed(), reply)))
     }
-}
-
-fn open(index: u32) -> io::Result<UdpSocket> {
-    // The only way to a link-layer address without unsafe code. Its protocol is 0, which keeps the socket's.
-    let link = nix::ifaddrs::getifaddrs()?
-        .filter_map(|entry| entry.address?.as_link_addr().copied())
-        .find(|link| link.ifindex() == index as usize)
-        .ok_or(nix::Error::ENODEV)?;
-    let protocol = Protocol::from(i32::from(IPV4.to_be()));
-    let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), Some(protocol))?;
-    socket.attach_filter(&FILTER)?;
-    nix::sys::socket::bind(socket.as_raw_fd(), &link)?;
-    UdpSocket::from_std(OwnedFd::from(socket).into())
 }

@@ -113,6 +113,12 @@ pub(crate) fn plan(mut held: Vec<Held>, config: &UplinkConfig) -> Vec<Held> {
     planned
 }
 
+/// DHCP on every card, with what of `config` is likely to hold on another network too.
+pub(crate) fn as_dhcp(config: &UplinkConfig) -> UplinkConfig {
+    let dns = config.dns.iter().copied().filter(|server| is_public(*server)).collect();
+    UplinkConfig { dns, mtu: config.mtu.filter(|mtu| *mtu < ETHERNET_MTU), ..UplinkConfig::default() }
+}
+
 /// Whether a route to `network` would take packets that `better` needs to send.
 fn collides(network: Ipv4Net, better: &Lease) -> bool {
     let routed = better.routes.iter().filter(|route| !route.is_default()).map(|route| route.destination);

@@ -13,12 +13,15 @@
 
 #![forbid(unsafe_code)]
 
+mod card;
 mod dhcp;
 mod interfaces;
 mod lease;
 mod names;
 mod netlink;
+mod packet;
 mod resolver;
+mod router;
 mod task;
 mod uplink;
 

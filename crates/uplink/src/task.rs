@@ -9,13 +9,11 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::select_all;
 use orama_config::network::{Mode, UplinkConfig, is_public};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::dhcp::{Client, Event};
+use crate::card::{self, Card};
 use crate::interfaces::{self, Held, Interface};
 use crate::lease::Lease;
 use crate::netlink::{LinkChanges, Netlink};
@@ -34,17 +32,6 @@ pub(crate) fn pause(failures_before: u32) -> Duration {
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// An interface in use. It became one when it first had a link.
-struct Card {
-    /// As it was when it last had a link.
-    interface: Interface,
-    /// `None` with a static address.
-    client: Option<Client>,
-    held: Option<Held>,
-    /// Why there is no lease.
-    failure: Option<UplinkStatus>,
-}
-
 pub(crate) struct Task {
     uplink: Uplink,
     resolv_conf: PathBuf,
@@ -54,6 +41,10 @@ pub(crate) struct Task {
     settled: Instant,
     links: Option<LinkChanges>,
     cards: Vec<Card>,
+    /// The cards that ask by DHCP while a seed's network cannot be applied.
+    fallback: Vec<Card>,
+    /// Why the kernel refused the configuration's address or default route.
+    refusal: Option<String>,
     /// What the kernel and the resolver file have.
     applied: Vec<Held>,
     resolvers: Option<Vec<Ipv4Addr>>,
@@ -71,6 +62,8 @@ impl Task {
             settled: Instant::now() + SETTLING,
             links: None,
             cards: Vec::new(),
+            fallback: Vec::new(),
+            refusal: None,
             applied: Vec::new(),
             resolvers: None,
             own_mtu: BTreeMap::new(),
@@ -95,14 +88,15 @@ impl Task {
                     self.uplink.report(&self.config, UplinkStatus::Retrying { reason, tries, next });
                 }
             }
-            let timer = retry.or((now < self.settled).then_some(self.settled));
+            let timer = retry.into_iter().chain((now < self.settled).then_some(self.settled)).min();
             tokio::select! {
                 Ok(()) = wanted.changed() => {
                     self.reconfigure(wanted.borrow_and_update().clone());
                     (tries, retry) = (0, None);
                 }
                 () = link_change(&mut self.links) => {}
-                () = dhcp_event(&mut self.cards) => {}
+                () = card::next_event(&mut self.cards) => {}
+                () = card::next_event(&mut self.fallback) => {}
                 () = sleep_until(timer.unwrap_or(now)), if timer.is_some() => {}
             }
         }
@@ -111,6 +105,7 @@ impl Task {
     fn reconfigure(&mut self, config: UplinkConfig) {
         if !config.has_address_of(&self.config) {
             self.cards.clear();
+            self.refusal = None;
             self.settled = Instant::now() + SETTLING;
         }
         self.config = config;
@@ -125,20 +120,22 @@ impl Task {
         let all = netlink.interfaces().await?;
         let named = interfaces::candidates(all.clone(), self.config.interface.as_deref(), self.virtual_cards);
         let is_mixed = self.uplink.has_dhcp_beside(&self.config);
-        let candidates = if is_mixed {
-            interfaces::candidates(all.clone(), None, self.virtual_cards)
-        } else {
-            named.clone()
-        };
+        let every = interfaces::candidates(all.clone(), None, self.virtual_cards);
+        let configured = if is_mixed { &every } else { &named };
+        self.adopt(configured.as_deref().unwrap_or_default(), named.as_deref().unwrap_or_default(), is_mixed);
+        let obstacle = self.obstacle(&named).filter(|_| !settling && self.uplink.may_fall_back(&self.config));
+        let falls_back = obstacle.is_some();
+        self.uplink.report_fallback(obstacle);
+        let candidates = if falls_back { every.clone() } else { configured.clone() };
         let usable = candidates.as_deref().unwrap_or_default();
+        self.adopt_fallback(if falls_back { usable } else { &[] });
         // One broken card must not keep the node off the others. Each that comes up causes another look.
         for down in all.iter().filter(|it| !it.is_up && (it.name == "lo" || usable.contains(it))) {
             if let Err(error) = netlink.set_up(down).await {
                 tracing::warn!("{}", orama_failure::chain(&error));
             }
         }
-        self.adopt(usable, named.as_deref().unwrap_or_default(), is_mixed);
-        self.apply(&netlink, usable).await?;
+        self.apply(&netlink, &all, self.fallback_plan().filter(|_| falls_back)).await?;
 
         let candidates = candidates?;
         let may_improve = settling
@@ -151,52 +148,88 @@ impl Task {
             Some(first) if may_improve && !is_best(&first.lease) => Ok(UplinkStatus::Starting),
             Some(Held { lease, expired: false, .. }) => Ok(UplinkStatus::Up(lease)),
             Some(Held { lease, expired: true, .. }) => Ok(UplinkStatus::Expired(lease)),
-            None if settling || candidates.iter().any(|it| it.has_link) => {
-                Ok(self.cards.iter().find_map(|card| card.failure.clone()).unwrap_or(UplinkStatus::Starting))
-            }
-            None => {
-                let names: Vec<_> = candidates.iter().map(|it| it.name.as_str()).collect();
-                Err(format!("no link on {}", names.join(", ")).into())
-            }
+            None if settling || candidates.iter().any(|it| it.has_link) => Ok(self
+                .cards
+                .iter()
+                .chain(&self.fallback)
+                .find_map(|card| card.failure.clone())
+                .unwrap_or(UplinkStatus::Starting)),
+            None => Err(no_link(&candidates).into()),
         }
     }
 
     /// Forgets the cards that are gone or unused, and starts on those that have got a link. A static address goes on one of `named`.
     fn adopt(&mut self, candidates: &[Interface], named: &[Interface], is_mixed: bool) {
-        let is_same =
-            |card: &Card, it: &Interface| (card.interface.index, card.interface.mac) == (it.index, it.mac);
         let has_dhcp = is_mixed || self.config.mode == Mode::Dhcp;
-        self.cards.retain(|card| {
-            (has_dhcp || card.client.is_none()) && candidates.iter().any(|it| is_same(card, it))
-        });
+        self.cards
+            .retain(|card| (has_dhcp || card.client.is_none()) && candidates.iter().any(|it| card.is(it)));
         for interface in candidates.iter().filter(|it| it.has_link) {
-            let index = interface.index;
-            if let Some(card) = self.cards.iter_mut().find(|card| is_same(card, interface)) {
-                let before = std::mem::replace(&mut card.interface, interface.clone());
-                if let Some(client) =
-                    card.client.as_mut().filter(|_| before.link_changes != interface.link_changes)
-                {
-                    client.link_returned();
-                }
+            if let Some(card) = self.cards.iter_mut().find(|card| card.is(interface)) {
+                card.update(interface);
                 continue;
             }
             let has_static = self.cards.iter().any(|card| card.client.is_none());
-            let (client, held) = match &self.config.mode {
-                Mode::Static(fixed) if !has_static && named.contains(interface) => (
-                    None,
-                    Some(Held { index, lease: Lease::from_config(&interface.name, fixed), expired: false }),
-                ),
+            self.cards.push(match &self.config.mode {
+                Mode::Static(fixed) if !has_static && named.contains(interface) => {
+                    Card::with_address(interface, fixed)
+                }
                 Mode::Static(_) if !is_mixed => continue,
-                Mode::Static(_) | Mode::Dhcp => (Some(Client::new(index, interface.mac)), None),
-            };
-            self.cards.push(Card { interface: interface.clone(), client, held, failure: None });
+                Mode::Static(_) | Mode::Dhcp => Card::with_dhcp(interface),
+            });
         }
     }
 
+    /// Why the configuration gives the node no network. `named` has the interfaces that it may use.
+    fn obstacle(&self, named: &Result<Vec<Interface>, String>) -> Option<String> {
+        let named = match named {
+            Ok(named) => named,
+            Err(missing) => return Some(missing.clone()),
+        };
+        let Some(card) = self.cards.iter().find(|card| named.iter().any(|it| card.is(it))) else {
+            return Some(no_link(named));
+        };
+        // Beside a public lease, a private network is of use even without its router.
+        let has_public =
+            self.cards.iter().filter_map(Card::leased).any(|it| is_public(it.lease.address.addr()));
+        match (&card.failure, &card.probe) {
+            _ if self.refusal.is_some() => self.refusal.clone(),
+            (Some(UplinkStatus::Retrying { reason, .. }), _) if card.held.is_none() => Some(reason.clone()),
+            (_, Some(probe)) if probe.is_silent() && !has_public => {
+                Some(format!("the router {} does not answer on {}", probe.router, card.interface.name))
+            }
+            _ => None,
+        }
+    }
+
+    /// Asks by DHCP on each of these interfaces on which the configuration does not.
+    fn adopt_fallback(&mut self, interfaces: &[Interface]) {
+        let asks = |it: &Interface| self.cards.iter().any(|card| card.is(it) && card.client.is_some());
+        self.fallback.retain(|card| interfaces.iter().any(|it| card.is(it) && !asks(it)));
+        for interface in interfaces.iter().filter(|it| it.has_link && !asks(it)) {
+            match self.fallback.iter_mut().find(|card| card.is(interface)) {
+                Some(card) => card.update(interface),
+                None => self.fallback.push(Card::with_dhcp(interface)),
+            }
+        }
+    }
+
+    /// The leases that replace the configuration. A static address gives way only to a default route.
+    fn fallback_plan(&self) -> Option<Vec<Held>> {
+        let leases = self.cards.iter().chain(&self.fallback).filter_map(Card::leased).cloned().collect();
+        let planned = interfaces::plan(leases, &interfaces::as_dhcp(&self.config));
+        let has_static = self.refusal.is_none() && self.cards.iter().any(|card| card.client.is_none());
+        (planned.first()?.lease.has_default_route() || !has_static).then_some(planned)
+    }
+
     /// Changes nothing that is as planned already.
-    async fn apply(&mut self, netlink: &Netlink, candidates: &[Interface]) -> Result<(), Failure> {
-        let held = self.cards.iter().filter_map(|card| card.held.clone()).collect();
-        let mut planned = interfaces::plan(held, &self.config);
+    async fn apply(
+        &mut self,
+        netlink: &Netlink,
+        candidates: &[Interface],
+        fallback: Option<Vec<Held>>,
+    ) -> Result<(), Failure> {
+        let (held, is_own) = (self.cards.iter().filter_map(|card| card.held.clone()), fallback.is_none());
+        let mut planned = fallback.unwrap_or_else(|| interfaces::plan(held.collect(), &self.config));
         for old in &self.applied {
             let new = planned.iter().find(|new| new.index == old.index);
             netlink.take_away(old.index, &old.lease, new.map(|new| &new.lease)).await;
@@ -223,7 +256,11 @@ impl Task {
         }
         self.applied = planned;
         let Some((first, others)) = self.applied.split_first() else { return Ok(()) };
-        netlink.put(first.index, &first.lease).await?;
+        let put = netlink.put(first.index, &first.lease).await;
+        if is_own {
+            self.refusal = put.as_ref().err().map(|error| orama_failure::chain(error));
+        }
+        put?;
         for other in others {
             if let Err(error) = netlink.put(other.index, &other.lease).await {
                 tracing::warn!("{}", orama_failure::chain(&error));
@@ -238,48 +275,13 @@ impl Task {
     }
 }
 
+fn no_link(interfaces: &[Interface]) -> String {
+    format!("no link on {}", Vec::from_iter(interfaces.iter().map(|it| it.name.as_str())).join(", "))
+}
+
 async fn link_change(links: &mut Option<LinkChanges>) {
     let Some(changes) = links else { return std::future::pending().await };
     if !changes.next().await {
         *links = None;
-    }
-}
-
-/// Runs all clients until one has something to report, and notes that on its card.
-async fn dhcp_event(cards: &mut [Card]) {
-    if cards.is_empty() {
-        return std::future::pending().await;
-    }
-    select_all(cards.iter_mut().map(|card| card.next().boxed())).await;
-}
-
-impl Card {
-    async fn next(&mut self) {
-        let Some(client) = &mut self.client else { return std::future::pending().await };
-        let Interface { index, name, .. } = &self.interface;
-        match client.next().await {
-            Event::Leased(reply) => {
-                let lease = Lease::from_dhcp(name, &reply);
-                if self.held.as_ref().is_none_or(|held| held.lease != lease) {
-                    tracing::info!(interface = name, address = %lease.address, "got a DHCP lease");
-                }
-                (self.held, self.failure) = (Some(Held { index: *index, lease, expired: false }), None);
-            }
-            Event::Expired => {
-                tracing::warn!(interface = name, "the DHCP lease expired");
-                self.held.iter_mut().for_each(|held| held.expired = true);
-            }
-            Event::Revoked => {
-                tracing::warn!(interface = name, "the DHCP server revoked the lease");
-                self.held = None;
-            }
-            Event::Failed { refused, tries, next } => {
-                let reason = match refused {
-                    true => format!("the DHCP server refused its own offer on {name}"),
-                    false => format!("no DHCP answer on {name}"),
-                };
-                self.failure = Some(UplinkStatus::Retrying { reason, tries, next });
-            }
-        }
     }
 }

@@ -70,6 +70,8 @@ pub struct Uplink {
     config: watch::Sender<UplinkConfig>,
     status: watch::Sender<UplinkStatus>,
     beside_dhcp: watch::Sender<Option<UplinkConfig>>,
+    seeded: watch::Sender<Vec<UplinkConfig>>,
+    fallback: watch::Sender<Option<String>>,
 }
 
 impl Uplink {
@@ -81,7 +83,8 @@ impl Uplink {
         virtual_cards: &'static [&'static str],
     ) -> (impl Future<Output = Infallible> + Send + 'static, Self) {
         let (config, status) = (watch::Sender::new(config), watch::Sender::new(UplinkStatus::Starting));
-        let uplink = Self { config, status, beside_dhcp: watch::Sender::new(None) };
+        let (beside_dhcp, seeded, fallback) = Default::default();
+        let uplink = Self { config, status, beside_dhcp, seeded, fallback };
         (uplink.run(resolv_conf, virtual_cards), uplink)
     }
 
@@ -118,6 +121,28 @@ impl Uplink {
 
     pub(crate) fn has_dhcp_beside(&self, config: &UplinkConfig) -> bool {
         self.beside_dhcp.borrow().as_ref().is_some_and(|it| it.has_address_of(config))
+    }
+
+    /// Names the networks that come from a seed or a config drive. While one of them is configured and cannot
+    /// be applied, all cards ask by DHCP. A network of the settings must fail its trial instead.
+    pub fn set_seeded(&self, networks: Vec<UplinkConfig>) {
+        self.seeded.send_replace(networks);
+        // Wakes the task.
+        self.config.send_modify(|_| ());
+    }
+
+    /// Says why DHCP is tried in place of a seed's network, for as long as it is.
+    pub fn fallback(&self) -> watch::Receiver<Option<String>> {
+        self.fallback.subscribe()
+    }
+
+    pub(crate) fn may_fall_back(&self, config: &UplinkConfig) -> bool {
+        !config.has_address_of(&UplinkConfig::default())
+            && self.seeded.borrow().iter().any(|it| it.has_address_of(config))
+    }
+
+    pub(crate) fn report_fallback(&self, why: Option<String>) {
+        self.fallback.send_if_modified(|known| std::mem::replace(known, why) != *known);
     }
 
     pub fn config(&self) -> UplinkConfig {

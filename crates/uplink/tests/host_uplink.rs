@@ -1,6 +1,8 @@
 //! The uplink against a real kernel and a real DHCP server, in network namespaces that each test makes itself.
 //! Needs root and dnsmasq; fails when either is missing.
 
+#[path = "host_uplink/fallback.rs"]
+mod fallback;
 #[path = "host_uplink/providers.rs"]
 mod providers;
 #[path = "host_uplink/server.rs"]
