@@ -44,6 +44,14 @@ pub fn new_path(asked: Option<&PathBuf>, kind: &str) -> Result<PathBuf, Failure>
         return Err(Failure::new(Exit::Usage, format!("cannot create {}: it exists", path.display()))
             .next("choose another name"));
     }
+    // A refusal would stop a scheduled backup that has always had this name.
+    if let Err(why) = orama_files::check_output_name(&path, &[kind]) {
+        let text = format!(
+            "{}: {why}; it is written here under that name, in the command's own format",
+            path.display()
+        );
+        Output::new(crate::output::wants_json()).warning(&text);
+    }
     Ok(path)
 }
 

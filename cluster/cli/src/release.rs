@@ -110,6 +110,12 @@ fn unsigned(arg: &FolderArg, version: Option<&str>) -> Result<Published, Failure
     })
 }
 
+fn warn(folder: &Folder, release: &Published, output: &Output) -> Result<(), Failure> {
+    let warnings = folder.warnings(release, now()).map_err(|error| failed(&error))?;
+    warnings.iter().for_each(|warning| output.warning(warning));
+    Ok(())
+}
+
 fn how_to_sign(folder: &Path, latest: &Latest) -> String {
     let sign = suggest::local_command(&["release", "sign", &operand(folder), "--version", &latest.version]);
     format!("manifest {}\nSign it to publish it: {sign}", latest.sha256)

@@ -3,8 +3,10 @@
 
 #![forbid(unsafe_code)]
 
+mod name;
 mod read;
 mod write;
 
+pub use name::check_output_name;
 pub use read::{read_secret, read_secret_from, read_text};
 pub use write::{TEMPORARY_PREFIX, create, create_directory, replace, replace_via};

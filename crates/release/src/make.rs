@@ -8,6 +8,7 @@ pub(crate) mod matching;
 mod sbom;
 mod similar;
 mod steps;
+mod warnings;
 
 pub use build::{BuildError, Plan, build, build_with_sbom, content_of, renew};
 pub use check::{CheckError, PassedOver, SLOT_BYTES};

@@ -33,7 +33,7 @@ pub fn run(args: &CreateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     let request = CreateRequest { download: args.output.is_some(), full: args.full };
     let (summary, place): (Summary, _) = match &args.output {
         Some(path) => (
-            download(&archive::new_path(Some(path), "")?, request, gateway, output)?,
+            download(&archive::new_path(Some(path), "tar")?, request, gateway, output)?,
             path.display().to_string(),
         ),
         None => {

@@ -165,7 +165,7 @@ pub fn read_whole(chosen: &Chosen, output: &Output) -> Result<Summary, Failure> 
 }
 
 pub fn identity(args: &IdentityArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let path = archive::new_path(Some(&args.output), "")?;
+    let path = archive::new_path(Some(&args.output), "age")?;
     let identity = args.choice.choose(connection, None)?.identity()?;
     let recipient = identity.recipient().to_string();
     let text = Zeroizing::new(["# public key: ", &recipient, "\n", &identity.expose_text(), "\n"].concat());

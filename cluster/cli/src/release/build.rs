@@ -8,7 +8,7 @@ use orama_release::make::{Effort, Folder, Plan, Published, build_with_sbom};
 use serde_json::json;
 
 use super::contents::{CheckArgs, Settings};
-use super::{TrustArgs, changes, how_to_sign, inside, now, sbom, sign};
+use super::{TrustArgs, changes, how_to_sign, inside, now, sbom, sign, warn};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -66,6 +66,7 @@ pub struct BuildArgs {
 }
 
 pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
+    check_destination(&args.to)?;
     let (root, uki) = (only(&args.from, "squashfs")?, only(&args.from, "efi")?);
     let version = args.version.map_or_else(|| version_of(&uki), Ok)?;
     let uki = read(&uki)?;
@@ -106,12 +107,26 @@ pub fn execute(args: BuildArgs, output: &Output) -> Result<(), Failure> {
     let (published, next) = match args.sign {
         true => sign::add(&folder, &release, None, &args.wallet, &args.checks, output)
             .inspect_err(|_| output.progress(&format!("{human}\n{later}")))?,
-        false => (false, later),
+        false => warn(&folder, &release, output).map(|()| (false, later))?,
     };
     let json =
         json!({ "sha256": release.latest.sha256, "manifest": release.manifest, "published": published });
     output.answer(&json, &format!("{human}\n{next}"));
     Ok(())
+}
+
+fn check_destination(to: &Path) -> Result<(), Failure> {
+    let checked = match to.is_dir() {
+        true if to.ends_with("v1") && to.join("latest").is_file() => {
+            Err("it is inside a release directory".into())
+        }
+        true => Ok(()),
+        false => orama_files::check_output_name(to, &[]),
+    };
+    checked.map_err(|why| {
+        Failure::new(Exit::Usage, format!("cannot build into {}: {why}", to.display()))
+            .next("name the local release directory with --to, and upload it afterwards")
+    })
 }
 
 /// Reports the settings that differ from the newest published release that a node could load, and refuses dangerous ones.

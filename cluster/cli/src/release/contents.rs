@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::Args;
+use orama_config::review::Review;
 use orama_config::root::{self, below};
 use orama_release::make::Content;
 use orama_release::{FLAVOUR_KEY, os_release_value};
@@ -55,7 +56,10 @@ impl CheckArgs {
             output.progress("warning: the image's files are not checked; install squashfs-tools");
             return Ok(None);
         }
-        let settings = read(root, uki).map_err(refused)?;
+        let (settings, review) = read(root, uki).map_err(refused)?;
+        for warning in review.verdict().map_err(|why| refused(broken(format!("agent.toml: {why}"))))? {
+            output.warning(&format!("agent.toml: {warning}"));
+        }
         if !settings.contains_key("update.url") {
             output.progress(
                 "warning: agent.toml has no [update] url, so new nodes get releases only from their peers",
@@ -70,14 +74,14 @@ impl CheckArgs {
 
 /// The settings of a release, if a node would load it.
 pub fn of(content: &Content) -> Result<Settings, Failure> {
-    read(content.root(), content.uki())
+    read(content.root(), content.uki()).map(|(settings, _)| settings)
 }
 
 fn broken(why: impl Into<String>) -> Failure {
     Failure::new(Exit::Failed, text::printable(&why.into(), 2000))
 }
 
-fn read(packed: &[u8], uki: &[u8]) -> Result<Settings, Failure> {
+fn read(packed: &[u8], uki: &[u8]) -> Result<(Settings, Review), Failure> {
     if !packed.starts_with(SQUASHFS) {
         return Err(broken("its root file system is not SquashFS"));
     }
@@ -122,7 +126,7 @@ fn read(packed: &[u8], uki: &[u8]) -> Result<Settings, Failure> {
         let state = if is_program(&profile.binary.to_string_lossy()) { mode } else { NO_PROGRAM.into() };
         settings.insert(format!("service.{}", profile.name), state);
     }
-    Ok(settings)
+    Ok((settings, Review::of_image(&loaded.config, &loaded.profiles)))
 }
 
 /// The mode of each path that `unsquashfs -lln` lists.

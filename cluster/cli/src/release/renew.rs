@@ -1,9 +1,10 @@
 //! `orama release renew`: gives the newest release a new expiry date, without the image.
 
 use clap::Args;
+use orama_release::make::Published;
 use serde_json::json;
 
-use super::{FolderArg, how_to_sign, now};
+use super::{FolderArg, how_to_sign, now, warn};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -25,6 +26,7 @@ pub fn execute(args: &RenewArgs, output: &Output) -> Result<(), Failure> {
     if folder.sbom(&manifest.version).is_none() {
         output.warning(&format!("release {} is renewed without an SBOM", manifest.version));
     }
+    warn(&folder, &Published { latest: latest.clone(), manifest: manifest.clone() }, output)?;
     let human = format!(
         "release {} is renewed as sequence {}\n{}",
         manifest.version,

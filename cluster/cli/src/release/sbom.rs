@@ -44,7 +44,7 @@ fn components(folder: &Folder, release: &Latest) -> Result<BTreeMap<String, Stri
     let listed =
         document["components"].as_array().ok_or_else(|| unusable("has an SBOM without components"))?;
     let mut versions: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for component in listed {
+    for component in listed.iter().filter(|component| component["type"] != "operating-system") {
         let [purl, name, version] =
             ["purl", "name", "version"].map(|key| component[key].as_str().unwrap_or("unknown"));
         let kind = purl.trim_start_matches("pkg:").split('/').next().unwrap_or_default();

@@ -7,7 +7,7 @@ use orama_wallet::Signature;
 use serde_json::json;
 
 use super::contents::CheckArgs;
-use super::{FolderArg, changes, failed, unsigned, verify};
+use super::{FolderArg, changes, failed, unsigned, verify, warn};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::wallet::{Wallet, WalletArgs};
@@ -52,6 +52,7 @@ pub fn add(
         // A signer need not be who built it, and must also learn of dropped services.
         changes::since_published(folder, &settings, output)?;
     }
+    warn(folder, release, output)?;
     let signature = match signature {
         Some(signature) => signature.to_string(),
         None => {

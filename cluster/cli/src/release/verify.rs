@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::contents::{CheckArgs, Settings};
 use super::tool::temporary;
-use super::{FolderArg, TrustArgs, failed, image, inside, now, unsigned};
+use super::{FolderArg, TrustArgs, failed, image, inside, now, unsigned, warn};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -44,7 +44,14 @@ pub fn contents(
     let root = temporary(content.root())?;
     inside::check_version(root.path(), content.uki(), &manifest.version)?;
     inside::trust(root.path(), Some(manifest.trust.clone()), output)?;
-    checks.check(content.root(), content.uki(), &manifest.arch, output)
+    let settings = checks.check(content.root(), content.uki(), &manifest.arch, output)?;
+    let age_hours = settings.as_ref().and_then(|it| it.get("update.minimum_age_hours")?.parse::<u64>().ok());
+    if age_hours.is_some_and(|hours| hours * 3600 >= manifest.expires - manifest.published) {
+        output.warning(
+            "the release expires before update.minimum_age_hours; renew it with a longer --expires-in",
+        );
+    }
+    Ok(settings)
 }
 
 pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
@@ -55,6 +62,7 @@ pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
     };
     let manifest = &release.manifest;
     contents(&folder, manifest, &args.checks, output)?;
+    warn(&folder, &release, output)?;
     if let Some(path) = &args.image {
         image::check(path, manifest)?;
     }

@@ -70,6 +70,7 @@ fn a_root_that_a_node_cannot_load_is_refused() {
         ("etc/orama/agent.toml", Some(format!("{good}windw = \"x\"\n")), "unknown field `windw`"),
         ("etc/orama/agent.toml", Some(good.replace("example.com/os", "")), "update.url"),
         ("etc/orama/policies/a.toml", Some(profile.into()), "would refuse /etc/orama/policies/a.toml:"),
+        ("etc/orama/agent.toml", Some(format!("{good}trial_minutes = 0\n")), "update.trial_minutes is 0"),
         ("etc/os-release", Some("ID=oramaos\n".into()), "no IMAGE_VERSION"),
         ("sbin/orama-agent", None, "/sbin/orama-agent is missing"),
     ] {
@@ -162,4 +163,60 @@ fn a_dropped_service_needs_a_flag_and_each_signer_is_told() {
     assert!(ran.code == 1 && ran.err.contains(words) && ran.err.contains("--allow-changes"), "{ran:?}");
     let ran = sign(&place, &build(&place, &without, &["--allow-changes", "--json"]), 0x11);
     assert!(ran.code == 0 && ran.err.contains(words), "{ran:?}");
+}
+
+#[test]
+fn no_wrong_member_of_an_announcement_passes_in_silence() {
+    let (place, owner) = (Orama::new(), address(0x11));
+    let built = build(&place, &image(&place, "1.0.0", &owned_by(&owner)), &["--json"]);
+    assert_eq!(sign(&place, &built, 0x11).code, 0);
+    let verify = || place.run(&["release", "verify", "out", "--signer", &owner], "");
+    assert!(verify().code == 0 && !verify().err.contains("warning"), "{:?}", verify());
+    for file in ["latest", "1.0.0"] {
+        let path = place.folder.path().join("out/v1").join(file);
+        let good: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        let url = |start: &str| json!(format!("{start}{}", good["url"].as_str().unwrap()));
+        let cases = [
+            ("url", url("nowhere/"), true),
+            ("url", url("old-"), true),
+            ("url", url("https://example.com/old-"), true),
+            ("url", url("https://example.com/"), false),
+            ("version", json!("1.0.1"), true),
+            ("arch", json!("x86_64"), true),
+            ("size", json!(1), true),
+            ("sha256", json!("0".repeat(64)), true),
+            ("signature", json!(""), false),
+            ("signatures", json!(["0x"]), file == "latest"),
+        ];
+        assert!(good.as_object().unwrap().keys().all(|key| cases.iter().any(|case| case.0 == key)));
+        for (key, value, is_refused) in cases {
+            let mut wrong = good.clone();
+            wrong[key] = value;
+            std::fs::write(&path, wrong.to_string()).unwrap();
+            let ran = verify();
+            assert!(
+                (ran.code != 0) == is_refused && (is_refused || ran.err.contains("warning")),
+                "{file}: {wrong}: {ran:?}"
+            );
+        }
+        std::fs::write(&path, good.to_string()).unwrap();
+    }
+}
+
+#[test]
+fn options_that_keep_a_release_from_nodes_are_reported() {
+    let (place, agent_toml) = (Orama::new(), owned_by(&address(0x11)));
+    assert_eq!(sign(&place, &build(&place, &image(&place, "1.0.0", &agent_toml), &["--json"]), 0x11).code, 0);
+    let from = image(&place, "1.1.0", &agent_toml);
+    for (options, words) in [
+        (&["--sequence", "9", "--minimum", "5"][..], "no node can update"),
+        (&["--sequence", "18446744073709551615"], "huge sequence"),
+        (&["--expires-in", "6m"], "expires within a day"),
+    ] {
+        let ran = build(&place, &from, options);
+        assert!(ran.code == 0 && ran.err.contains(words), "{words}: {ran:?}");
+    }
+    for to in ["s3://releases", "server:/srv", "out.tar.gz", "out/v1"] {
+        assert_eq!(place.run(&["release", "build", "--from", &from, "--to", to], "").code, 2, "{to}");
+    }
 }

@@ -143,7 +143,7 @@ pub fn build_with_sbom(
 /// sequence number, because nodes treat two manifests with one number as a conflict. Times are Unix seconds.
 pub fn renew(folder: &Folder, published: u64, expires: u64) -> Result<(Latest, Manifest), BuildError> {
     let signed = folder.releases()?.into_iter().next();
-    let lowest = signed.as_ref().map_or(0, |release| release.manifest.sequence) + 1;
+    let lowest = signed.as_ref().map_or(0, |release| release.manifest.sequence).saturating_add(1);
     let unsigned = folder.unsigned()?.into_iter().next();
     let Published { latest, manifest: old } = unsigned.or(signed).ok_or(BuildError::Empty)?;
     let manifest = Manifest { sequence: old.sequence.max(lowest), published, expires, ..old };
@@ -168,7 +168,7 @@ fn sequence(plan: &Plan, before: &[Published], waiting: &[Published]) -> Result<
         return Err(BuildError::Waiting(other.manifest.version.clone()));
     }
     let newest = before.first().map_or(0, |release| release.manifest.sequence);
-    let sequence = plan.sequence.unwrap_or(newest + 1);
+    let sequence = plan.sequence.unwrap_or(newest.saturating_add(1));
     if sequence > newest { Ok(sequence) } else { Err(BuildError::Sequence { sequence, newest }) }
 }
 

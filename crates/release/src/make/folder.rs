@@ -69,7 +69,7 @@ impl Folder {
     }
 
     /// Releases with enough signatures: nodes see them.
-    fn signed(&self) -> PathBuf {
+    pub(super) fn signed(&self) -> PathBuf {
         self.path.join("v1")
     }
 
@@ -128,7 +128,7 @@ impl Folder {
         self.published(&self.signed().join(LATEST))
     }
 
-    fn published(&self, path: &Path) -> Result<Published, FolderError> {
+    pub(super) fn published(&self, path: &Path) -> Result<Published, FolderError> {
         let latest = Latest::parse(&read(path, LATEST_LIMIT_BYTES)?)
             .map_err(|source| FolderError::Latest { path: path.to_owned(), source })?;
         // Pieces lie beside the manifest, and here they have one place.
@@ -155,12 +155,19 @@ impl Folder {
             source: io::Error::other(why),
         };
         // A damaged release that waits for signatures is no fault of a published one.
-        let announced = [self.releases()?, self.unsigned().unwrap_or_default()].concat();
+        let announced =
+            [self.releases()?, self.unsigned().unwrap_or_default(), Vec::from_iter(self.latest())].concat();
         for Published { latest, .. } in announced.iter().filter(|release| release.manifest == *manifest) {
             let bytes = self.read(&latest.sha256, MANIFEST_LIMIT_BYTES)?;
             let checked = latest.check_bytes(&bytes).and_then(|()| latest.check_names(manifest));
             let next = format!("run `orama release renew {}`, then sign it", self.path.display());
             checked.map_err(|error| wrong(&latest.sha256, format!("{error}; {next}")))?;
+            let own = format!("pieces/{}", latest.sha256);
+            if latest.url != own && !(latest.url.contains("://") && latest.url.ends_with(&format!("/{own}")))
+            {
+                let why = format!("its announced url, {}, does not lead nodes to it; {next}", latest.url);
+                return Err(wrong(&latest.sha256, why));
+            }
             self.check_sbom(latest)?;
         }
         for file in &manifest.recipes {
