@@ -22,12 +22,13 @@ include $(sort $(wildcard $(BR2_EXTERNAL_ORAMA_PATH)/package/*/*.mk))
 # Only now, because defining a package sets this variable.
 LINUX_HASH_FILES += $(BUILD_DIR)/linux.hash
 ORAMA_BOOT_LOADER_HASH_FILES = $(BUILD_DIR)/orama-boot-loader.hash
+ORAMA_FIRMWARE_HASH_FILES = $(BUILD_DIR)/orama-firmware.hash
 
 # For the image's bill of materials.
 define ORAMA_LIST_PACKAGES
 	printf '%s %s\n' $(foreach p,$(sort $(filter-out host-%,$(PACKAGES))), \
 		$(addprefix $(p) ,$($(call UPPERCASE,$(p))_VERSION))) > $(BINARIES_DIR)/packages.txt
-	printf '%s %s %s %s\n' $(foreach p,grub-pc-bin systemd-boot-efi, \
+	printf '%s %s %s %s\n' $(foreach p,grub-pc-bin systemd-boot-efi $(if $(BR2_PACKAGE_ORAMA_FIRMWARE),$(ORAMA_FIRMWARE_DEBS)), \
 		$(p) $(foreach f,version source sha256,$(call orama-locked,$(p),$(f)))) >> $(BINARIES_DIR)/packages.txt
 endef
 TARGET_FINALIZE_HOOKS += ORAMA_LIST_PACKAGES

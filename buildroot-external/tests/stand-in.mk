@@ -5,6 +5,8 @@
 .NOTPARALLEL:
 BR2_EXTERNAL_ORAMA_PATH = $(CURDIR)
 include configs/oramaos_x86_64_defconfig
+# It is off by default, and its recipe is tested all the same.
+BR2_PACKAGE_ORAMA_FIRMWARE = y
 
 export TARGET_DIR = $(OUT)/target
 export HOST_DIR = $(OUT)/host
@@ -69,6 +71,7 @@ include external.mk
 ORAMA_AGENT_PROGRAMS += orama
 ORAMA_AGENT_CARGO_BUILD_OPTS = --no-default-features --features orama/sandbox
 ORAMA_BOOT_LOADER_DL_DIR = $(OUT)
+ORAMA_FIRMWARE_DL_DIR = $(OUT)
 
 # With a shell, which must not reach the image.
 .PHONY: skeleton
@@ -83,6 +86,8 @@ skeleton:
 	ln -s $(dir $(KERNEL))../lib/modules $(TARGET_DIR)/lib/modules
 	cd $(OUT) && tar -cJf data.tar.xz -C $(DEBIAN_BOOT) ./usr/lib/systemd && ar rc $(ORAMA_BOOT_LOADER_SOURCE) data.tar.xz
 	cd $(OUT) && tar -cJf data.tar.xz -C $(DEBIAN_BOOT) ./usr/lib/grub/i386-pc && ar rc $(ORAMA_BOOT_LOADER_GRUB) data.tar.xz
+	cd $(OUT) && XZ_OPT=-0 tar -cJf data.tar.xz -C $(DEBIAN_FIRMWARE) $(addprefix ./lib/firmware/,amd-ucode intel-ucode intel/ice) \
+		$(foreach file,$(notdir $(ORAMA_FIRMWARE_URLS)),&& ar rc $(file) data.tar.xz)
 	install -D -t $(HOST_DIR)/bin $(DEBIAN_BOOT)/usr/bin/grub-mkimage
 
 image:

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// Path below /proc/sys, value, and why.
-const SETTINGS: [(&str, &str, &str); 24] = [
+const SETTINGS: [(&str, &str, &str); 30] = [
     ("kernel/modules_disabled", "1", "every module was loaded by the initramfs; nothing may add code later"),
     ("kernel/kexec_load_disabled", "1", "a new kernel comes through a verified boot only"),
     ("kernel/sysrq", "0", "the console must not be a way around the agent"),
@@ -14,6 +14,12 @@ const SETTINGS: [(&str, &str, &str); 24] = [
     ("kernel/dmesg_restrict", "1", "services must not read the kernel log"),
     ("kernel/yama/ptrace_scope", "3", "nobody debugs a process on a node"),
     ("kernel/unprivileged_bpf_disabled", "1", "no service loads BPF"),
+    ("net/core/bpf_jit_harden", "2", "a socket filter's constants must not become kernel code"),
+    ("dev/tty/ldisc_autoload", "0", "no service needs another line discipline"),
+    ("fs/protected_symlinks", "1", "a link in a shared folder must not mislead another user"),
+    ("fs/protected_hardlinks", "1", "a service must not link to a file that it cannot write"),
+    ("fs/protected_fifos", "2", "a FIFO in a shared folder must not capture another user's output"),
+    ("fs/protected_regular", "2", "a file in a shared folder must not capture another user's output"),
     ("kernel/perf_event_paranoid", "3", "no service profiles the kernel"),
     ("kernel/core_pattern", "/dev/null", "a core dump could hold a key"),
     ("fs/suid_dumpable", "0", "same"),
@@ -42,7 +48,8 @@ const SETTINGS: [(&str, &str, &str); 24] = [
 ];
 
 /// These switch off what a kernel may be built without.
-const MAY_LACK: [&str; 6] = [
+const MAY_LACK: [&str; 7] = [
+    "net/core/bpf_jit_harden",
     "kernel/modules_disabled",
     "kernel/kexec_load_disabled",
     "kernel/sysrq",
@@ -94,7 +101,9 @@ mod tests {
         fs::create_dir_all(root.join("kernel")).unwrap();
         fs::write(root.join("kernel/sysrq"), "176").unwrap();
         fs::create_dir_all(root.join("net/ipv4/conf/eth0")).unwrap();
+        fs::create_dir_all(root.join("net/core")).unwrap();
         let missed = apply(&root);
+        assert_eq!(fs::read_to_string(root.join("net/core/bpf_jit_harden")).unwrap(), "2");
         assert_eq!(fs::read_to_string(root.join("net/ipv4/conf/eth0/accept_redirects")).unwrap(), "0");
         assert!(!missed.iter().any(|line| line.contains("mptcp")), "{missed:?}");
         assert_eq!(fs::read_to_string(root.join("kernel/sysrq")).unwrap(), "0");

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use orama_config::ConfigError;
+use orama_config::{Config, ConfigError};
 
 use super::listing::FILES;
 
@@ -19,13 +19,13 @@ pub enum AgentTomlError {
 }
 
 /// Checks the file at `path` against an image with or without a certificate of its gateway.
-pub fn check(path: &Path, has_gateway_ca: bool) -> Result<(), AgentTomlError> {
+pub fn check(path: &Path, has_gateway_ca: bool) -> Result<Config, AgentTomlError> {
     let config = orama_config::load(path).map_err(|error| AgentTomlError::Config(error.into()))?;
-    match config.gateway.and_then(|gateway| gateway.ca) {
+    match config.gateway.as_ref().and_then(|gateway| gateway.ca.clone()) {
         Some(ca) if !is_in_image(&ca, has_gateway_ca) => {
             Err(AgentTomlError::NoAuthority { path: path.to_owned(), ca })
         }
-        Some(_) | None => Ok(()),
+        Some(_) | None => Ok(config),
     }
 }
 

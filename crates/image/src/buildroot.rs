@@ -31,6 +31,7 @@ pub fn build(options: &ImageOptions, folder: &Path) -> Result<(), ImageError> {
     make.env("ARGUMENTS", format!("--version {}{}", options.version, arguments.collect::<String>()));
     let debian = options.debian()?;
     make.env("DEBIAN_BOOT", debian.unpacked(Part::Boot)?.root).env("DEBIAN_SYSTEM", options.system_root()?);
+    make.env("DEBIAN_FIRMWARE", debian.unpacked(Part::Firmware)?.root);
     make.env("RELEASE_CC", toolchain::c_compiler(&debian.unpacked(Part::Link)?.root));
     let variables = programs::release_variables(options, "programs")?;
     make.envs(variables.map(|(name, value)| (format!("RELEASE_{name}"), value)));

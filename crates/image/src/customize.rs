@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use orama_config::network::Mode;
+use orama_config::review::Review;
 use orama_config::seed::{self, Seed};
 use orama_slots::disk::PARTITION_NAMES;
 use orama_slots::{Device, kept, previous};
@@ -21,7 +21,8 @@ use tempfile::NamedTempFile;
 use toml::{Table, Value};
 
 use self::qcow2::Qcow2;
-use super::disk::{self, Format};
+use super::disk::{self, Format, Sectors};
+use super::inputs::check_formats;
 
 pub(super) type Cause = Box<dyn std::error::Error + Send + Sync>;
 
@@ -101,6 +102,7 @@ impl CustomizeError {
 /// What an image holds already.
 struct Found {
     format: Format,
+    sectors: Sectors,
     config: orama_config::Config,
     seed: Table,
 }
@@ -111,12 +113,15 @@ impl Customize {
         let image = File::open(&self.image).map_err(|error| unreadable(error.into()))?;
         let found = inspect(&image).map_err(unreadable)?;
         let text = self.seed_over(found.seed)?.to_string();
-        let notes = judge(&text, &found.config)?;
+        let mut notes = judge(&text, &found.config)?;
 
         let named = self.out.as_deref().and_then(Format::of_name);
         let format = self.format.or(named).unwrap_or(found.format);
         let stem = self.image.file_stem().unwrap_or_default().display();
         let path = self.out.clone().unwrap_or_else(|| format!("{stem}-custom.{}", format.extension()).into());
+        check_formats(&[format], found.sectors)
+            .map_err(|error| CustomizeError::Settings(error.to_string()))?;
+        notes.extend(check_name(&path, format).map_err(CustomizeError::Settings)?);
         if path.symlink_metadata().is_ok() {
             return Err(CustomizeError::Exists(path));
         }
@@ -163,6 +168,39 @@ impl Customize {
     }
 }
 
+/// Refuses a name that promises another format, and returns a note for one that does not tell the format.
+fn check_name(path: &Path, format: Format) -> Result<Option<String>, String> {
+    let (shown, kind) = (path.display(), format!("{format:?}").to_lowercase());
+    if path.as_os_str().as_encoded_bytes().ends_with(b"/") || path.is_dir() {
+        return Err(format!("--out {shown} is a folder; name a file"));
+    }
+    // Cloud images of any format are commonly called .img.
+    orama_files::check_output_name(path, &[&kind, "img"]).map_err(|why| {
+        format!(
+            "--out {shown}: {why}, and the copy would be a {kind} disk; write a .{} file, and then compress, \
+             convert or upload it",
+            format.extension()
+        )
+    })?;
+    Ok((Format::of_name(path) != Some(format))
+        .then(|| format!("{shown} is a {kind} disk, which its name does not say")))
+}
+
+/// The option that sets a key of the seed.
+fn option_for(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "owner.wallet" => "--owner",
+        "network.mode.static.address" => "--address",
+        "network.mode.static.gateway" => "--router",
+        "network.dns" => "--dns",
+        "network.interface" => "--interface",
+        "network.mtu" => "--mtu",
+        "update.url" => "--update-url",
+        "update.signers" => "--signer",
+        _ => return None,
+    })
+}
+
 /// Refuses what the node would refuse or ignore, and returns what the operator should know.
 fn judge(text: &str, image: &orama_config::Config) -> Result<Vec<String>, CustomizeError> {
     if text.is_empty() {
@@ -182,19 +220,13 @@ fn judge(text: &str, image: &orama_config::Config) -> Result<Vec<String>, Custom
     if let Some((what, _)) = conflicts.into_iter().find(|(_, conflicts)| *conflicts) {
         return Err(CustomizeError::BuiltIn(what));
     }
-    let mut notes = Vec::new();
+    let mut review = Review::of_seed(&seed);
+    for finding in &mut review.findings {
+        finding.key.extend(option_for(&finding.key).map(|option| format!(" ({option})")));
+    }
+    let mut notes = review.verdict().map_err(CustomizeError::Settings)?;
     if own.or(named).is_none() && image.gateway.is_none() && seed.gateway.is_none() {
         notes.push("no --owner: enrollment will ask for the code on the node's console".into());
-    }
-    if let Some(network) = &seed.network
-        && let Mode::Static(fixed) = &network.mode
-    {
-        if fixed.gateway.is_none() {
-            notes.push("no --router: the node will reach only its own subnet".into());
-        }
-        if fixed.dns.is_empty() && network.dns.is_empty() {
-            notes.push("no --dns: the node will not resolve its time and update servers".into());
-        }
     }
     Ok(notes)
 }
@@ -207,6 +239,7 @@ fn inspect(image: &File) -> Result<Found, Cause> {
     let seed = kept::read_file(&esp, seed::FILE)?.unwrap_or_default();
     Ok(Found {
         format: disk.format(),
+        sectors: disk.sectors()?,
         config: orama_config::parse(Path::new(orama_config::PATH), str::from_utf8(&config)?)?,
         seed: orama_files::read_secret_from(seed.as_slice(), seed::LIMIT_BYTES)?.parse()?,
     })
@@ -275,6 +308,13 @@ impl<'f> Disk<'f> {
 
     pub fn format(&self) -> Format {
         if self.qcow2.is_some() { Format::Qcow2 } else { Format::Raw }
+    }
+
+    /// The GPT's header is in the second sector.
+    pub fn sectors(&self) -> io::Result<Sectors> {
+        let mut signature = [0; 8];
+        self.read_at(&mut signature, Sectors::Small as u64)?;
+        Ok(if signature == *b"EFI PART" { Sectors::Small } else { Sectors::Large })
     }
 
     /// A download that broke off would otherwise fail only at the provider. A qcow2 file ends with the backup GPT.

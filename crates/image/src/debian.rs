@@ -1,10 +1,13 @@
 //! The Debian packages of image/debian.lock: downloaded, checked against their hashes and unpacked, never installed.
 //! A package that Debian has dropped is replaced by the newest of its series, unless the caller requires the lock.
+//! Only such a caller asks Debian's snapshot service for the locked file.
 //! Threads and processes share the cache: writers lock its folder, and whatever is finished gets its name last.
 //! xtask includes this file too, so it uses only `tool` and xtask's dependencies.
 
 #[path = "debian/index.rs"]
 pub mod index;
+#[path = "debian/snapshot.rs"]
+mod snapshot;
 
 use std::cell::OnceCell;
 use std::fs::{self, File};
@@ -36,10 +39,13 @@ pub enum Part {
     System,
     /// What static programs are compiled and linked against.
     Link,
+    /// Microcode and device firmware, for the metal flavour.
+    Firmware,
 }
 
 impl Part {
-    pub const ALL: [Part; 5] = [Self::Kernel, Self::KernelSource, Self::Boot, Self::System, Self::Link];
+    pub const ALL: [Part; 6] =
+        [Self::Kernel, Self::KernelSource, Self::Boot, Self::System, Self::Link, Self::Firmware];
 
     /// After a change, run `cargo xtask bump`.
     pub fn series(self) -> &'static [&'static str] {
@@ -69,6 +75,7 @@ impl Part {
             ],
             // cgo links a dynamic program to probe the compiler.
             Self::Link => &["libc6", "libc6-dev", "libgcc-12-dev"],
+            Self::Firmware => &["amd64-microcode", "firmware-misc-nonfree", "intel-microcode"],
         }
     }
 }
@@ -87,6 +94,8 @@ pub struct Package {
     pub(crate) source: String,
     /// Of the .deb file.
     pub(crate) sha256: String,
+    /// The version of the source package, if it differs from `version`.
+    pub(crate) source_version: Option<String>,
 }
 
 /// A table of the lock.
@@ -100,10 +109,11 @@ pub struct Entry {
 impl Entry {
     /// buildroot-external reads these lines with awk.
     pub fn table(&self) -> String {
-        let Self { package: Package { name, version, source, sha256 }, url } = self;
+        let Self { package: Package { name, version, source, sha256, source_version }, url } = self;
         let fields =
             [("name", name), ("version", version), ("source", source), ("url", url), ("sha256", sha256)];
-        "\n[[package]]\n".to_owned() + &fields.map(|(key, value)| format!("{key} = {value:?}\n")).concat()
+        let fields = fields.into_iter().chain(source_version.iter().map(|it| ("source_version", it)));
+        fields.fold("\n[[package]]\n".into(), |text, (key, value)| format!("{text}{key} = {value:?}\n"))
     }
 
     pub fn file_name(&self) -> &str {
@@ -142,9 +152,13 @@ pub enum DebianError {
     #[error("cannot find {0} in Debian's indexes: name its successor in crates/image/src/debian.rs")]
     NotOffered(String),
     #[error(
-        "cannot download the locked {0}: Debian no longer serves it; run `cargo xtask bump`, or rebuild a published release with `cargo xtask dist --inputs FILE`"
+        "cannot download the locked {file}: {mirror}, and {snapshot}; try again later, run `cargo xtask bump`, or rebuild a published release with `cargo xtask dist --inputs FILE`"
     )]
-    Dropped(String),
+    Dropped { file: String, mirror: String, snapshot: String },
+    #[error(
+        "cannot verify Debian's indexes: Debian's keyring is missing; run `sudo apt-get install debian-archive-keyring`"
+    )]
+    NoKeyring,
     #[error("cannot unpack Debian's packages")]
     Unpack(#[from] ToolError),
 }
@@ -169,6 +183,8 @@ pub struct Debian {
     pub folder: PathBuf,
     /// What Debian's indexes list, read at the first need.
     pub(crate) offered: OnceCell<Vec<Entry>>,
+    /// The URL of the snapshot service, unless it is turned off.
+    pub(crate) snapshot: Option<String>,
 }
 
 impl Debian {
@@ -182,6 +198,7 @@ impl Debian {
             locked: locked.map_err(failed(&path))?,
             folder: cache.join("debian"),
             offered: OnceCell::new(),
+            snapshot: snapshot::service(),
         })
     }
 
@@ -190,9 +207,16 @@ impl Debian {
         let _writing = self.exclusive()?;
         for part in parts {
             for entry in self.entries(*part)? {
-                if !self.fetch(entry)? {
-                    return Err(DebianError::Dropped(entry.file_name().into()));
-                }
+                let mirror = match self.fetch(entry) {
+                    Ok(true) => continue,
+                    Ok(false) => "Debian no longer serves it".into(),
+                    Err(error) => orama_failure::chain(&error),
+                };
+                snapshot::fetch(self, entry).map_err(|snapshot| DebianError::Dropped {
+                    file: entry.file_name().into(),
+                    mirror,
+                    snapshot,
+                })?;
             }
         }
         Ok(())
@@ -218,11 +242,7 @@ impl Debian {
     /// The first package of a part, as a file.
     pub fn packed(&self, part: Part) -> Result<PathBuf, DebianError> {
         let (_writing, locked) = (self.exclusive()?, self.entries(part)?[0]);
-        let used = self.locked_or_newest(locked)?;
-        if let Some(note) = note(locked, &used) {
-            eprintln!("image: {note}");
-        }
-        Ok(self.file(&used))
+        Ok(self.file(&self.locked_or_newest(locked)?))
     }
 
     /// Keeps other writers out until the result is dropped.
@@ -268,6 +288,7 @@ impl Debian {
         }
         let newest = index::newest(self.offered()?, series(&locked.package.name))?;
         self.download(&newest.url, newest)?;
+        note(locked, newest).inspect(|note| eprintln!("warning: {note}"));
         // A reader that sees half of it waits for the folder's lock.
         let path = self.file(locked).with_extension("instead");
         fs::write(&path, newest.table()).map_err(failed(&path))?;
@@ -295,10 +316,7 @@ impl Debian {
         if is_it(&file) {
             return Ok(());
         }
-        // apt would continue what is there.
-        let _ = fs::remove_file(&fresh);
-        run(tool(APT_HELPER).args(["download-file", url]).arg(&fresh))
-            .map_err(|source| DebianError::Download { url: url.into(), source })?;
+        get(url, &fresh)?;
         if !is_it(&fresh) {
             return Err(DebianError::Digest(url.into()));
         }
@@ -320,10 +338,19 @@ impl Debian {
         match part {
             Part::Kernel => index_modules(&fresh)?,
             Part::System => bundle_certificates(&fresh).map_err(failed(&fresh))?,
-            Part::KernelSource | Part::Boot | Part::Link => {}
+            Part::KernelSource | Part::Boot | Part::Link | Part::Firmware => {}
         }
         fs::rename(&fresh, &root).map_err(failed(&root))
     }
+}
+
+fn get(url: &str, to: &Path) -> Result<(), DebianError> {
+    // apt would continue what is there.
+    let _ = fs::remove_file(to);
+    // A proxy cannot reach a server on this machine.
+    run(tool(APT_HELPER).args(["-o", "Acquire::http::Proxy::127.0.0.1=DIRECT", "download-file", url]).arg(to))
+        .map(drop)
+        .map_err(|source| DebianError::Download { url: url.into(), source })
 }
 
 fn note(locked: &Entry, used: &Entry) -> Option<String> {
@@ -335,7 +362,13 @@ fn note(locked: &Entry, used: &Entry) -> Option<String> {
 
 /// Plain modules, and their modules.dep: the deltas of updates cannot see into compressed ones.
 fn index_modules(root: &Path) -> Result<(), DebianError> {
-    let modules = root.join("lib/modules");
+    // A later package may have its modules below /usr, and this machine's depmod may look there.
+    let (modules, merged) = (root.join("lib/modules"), root.join("usr/lib/modules"));
+    fs::create_dir_all(root.join("lib"))
+        .and_then(|()| fs::create_dir_all(root.join("usr/lib")))
+        .and_then(|()| if merged.is_dir() { fs::rename(&merged, &modules) } else { Ok(()) })
+        .and_then(|()| std::os::unix::fs::symlink("../../lib/modules", &merged))
+        .map_err(failed(&modules))?;
     run(tool("find").arg(&modules).args(["-name", "*.ko.xz", "-exec", "xz", "--decompress", "{}", "+"]))?;
     for release in fs::read_dir(&modules).map_err(failed(&modules))? {
         run(tool("depmod").arg("-b").arg(root).arg(release.map_err(failed(&modules))?.file_name()))?;

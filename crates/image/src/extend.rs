@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::customize::{Cause, Disk, copy_sparse};
 use super::disk::{self, Format};
-use super::inputs::{InputsError, check_version};
+use super::inputs::{InputsError, check_formats, check_out_folder, check_version};
 use super::published::{Published, section_of};
 use super::request::{OUT, RequestError, require};
 use super::ship::{POLICIES, ServiceArguments, ShipError, Shipment, set_mode};
@@ -114,6 +114,7 @@ impl Extended {
 impl Extension {
     pub fn run(&self) -> Result<Extended, ExtendError> {
         let out = self.out.clone().unwrap_or_else(|| OUT.into());
+        check_out_folder(&out)?;
         let unusable = |source| ExtendError::Published { path: self.from.clone(), source };
         let unwritable = |source| ExtendError::Write { path: out.clone(), source };
         let trust = Trust { threshold: self.threshold.unwrap_or(1), signers: self.signer.clone() };
@@ -151,6 +152,9 @@ impl Extension {
         }
         if published.disk.is_none() && !self.format.is_empty() {
             return Err("a release has no boot loader, so --format needs a disk image as --from".into());
+        }
+        if let Some((disk, _)) = &published.disk {
+            check_formats(&self.format, Disk::open(&File::open(disk)?)?.sectors()?)?;
         }
         let home = published
             .disk

@@ -1,5 +1,5 @@
-//! The initramfs: /init, the modules with their list, and empty mount points, as a newc archive that is
-//! the same on every build. See Documentation/driver-api/early-userspace/buffer-format.rst.
+//! The initramfs: firmware, /init, the modules with their list, and empty mount points, as a newc archive
+//! that is the same on every build. See Documentation/driver-api/early-userspace/buffer-format.rst.
 //! It is not compressed, so that a delta can reuse it; a release's pieces are compressed anyway.
 
 use std::collections::BTreeSet;
@@ -38,12 +38,22 @@ pub fn make(
     let read =
         |path: &Path| fs::read(path).map_err(|source| InitramfsError::Read { path: path.into(), source });
     let mut archive = Archive::default();
+    // The kernel's early search for microcode reads any uncompressed archive, so it needs none of its own.
+    for (inside, files) in &kernel.firmware.files {
+        let mut contents = Vec::new();
+        for file in files {
+            // Intel repeats an update for each processor model that it serves.
+            let bytes = read(&kernel.firmware.root.join(file))?;
+            if !contents.contains(&bytes) {
+                contents.push(bytes);
+            }
+        }
+        archive.add(inside, FILE, &contents.concat());
+    }
     for folder in MOUNT_POINTS {
         archive.add(folder, FOLDER, &[]);
     }
     archive.add("init", PROGRAM, &read(init)?);
-    archive.add("lib", FOLDER, &[]);
-    archive.add("lib/modules", FOLDER, &[]);
     let (mut list, mut added) = (String::new(), BTreeSet::new());
     for module in &kernel.modules {
         let name = module.path.file_name().unwrap_or_default().to_string_lossy();
@@ -81,10 +91,17 @@ fn without_signature(module: &[u8]) -> &[u8] {
 struct Archive {
     bytes: Vec<u8>,
     entries: u32,
+    parents: BTreeSet<String>,
 }
 
 impl Archive {
     fn add(&mut self, name: &str, mode: u32, contents: &[u8]) {
+        // The kernel creates no folder by itself.
+        if let Some((parent, _)) = name.rsplit_once('/')
+            && self.parents.insert(parent.into())
+        {
+            self.add(parent, FOLDER, &[]);
+        }
         self.entries += 1;
         let links = if mode == FOLDER { 2 } else { 1 };
         self.header(self.entries, mode, links, BUILD_TIME as u32, contents, name);
@@ -127,6 +144,39 @@ mod tests {
         assert_eq!(without_signature(b"code"), b"code");
         let wrong = b"\0\0\0\xff~Module signature appended~\n";
         assert_eq!(without_signature(wrong), wrong);
+    }
+
+    /// Reads the names and contents of an archive.
+    fn entries(mut bytes: &[u8]) -> Vec<(&str, &[u8])> {
+        let mut found = Vec::new();
+        while bytes.starts_with(b"070702") {
+            let field =
+                |at: usize| usize::from_str_radix(str::from_utf8(&bytes[at..at + 8]).unwrap(), 16).unwrap();
+            let (size, name_end) = (field(54), 110 + field(94));
+            let contents = &bytes[name_end.next_multiple_of(4)..];
+            found.push((str::from_utf8(&bytes[110..name_end - 1]).unwrap(), &contents[..size]));
+            bytes = &contents[size.next_multiple_of(4)..];
+        }
+        found
+    }
+
+    #[test]
+    fn microcode_is_where_the_kernel_looks_for_it() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join("lib/firmware").join(name);
+        for (name, text) in [("b", "two"), ("a.initramfs", "one"), ("c", "one"), ("README", "text")] {
+            fs::create_dir_all(at("intel-ucode")).unwrap();
+            fs::write(at("intel-ucode").join(name), text).unwrap();
+        }
+        let firmware = crate::kernel::Firmware::find(root.path()).unwrap();
+        assert_eq!(firmware.missing.len(), 2);
+        let (vmlinuz, release, packages, modules, notes) = Default::default();
+        let kernel = Kernel { vmlinuz, release, packages, firmware, modules, notes };
+        make(&at("intel-ucode/b"), &kernel, None, false, &at("initrd")).unwrap();
+        let bytes = fs::read(at("initrd")).unwrap();
+        let (names, contents): (Vec<_>, Vec<_>) = entries(&bytes).into_iter().unzip();
+        assert_eq!(names[..3], ["kernel", "kernel/x86", "kernel/x86/microcode"]);
+        assert_eq!((names[3], contents[3]), ("kernel/x86/microcode/GenuineIntel.bin", &b"onetwo"[..]));
     }
 
     #[test]

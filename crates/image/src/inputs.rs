@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use orama_config::review::Review;
 use orama_release::{CHANNEL_KEY, DEFAULT_CHANNEL, FLAVOUR_KEY};
 
 use super::agent_toml;
@@ -120,7 +121,7 @@ pub struct ImageOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum InputsError {
     #[error(
-        "cannot use version {version:?}: it must start with a digit and have at most 32 digits, letters, dots and ~; write a release candidate as 1.2.0~rc1, because a hyphen sorts after 1.2.0"
+        "cannot use version {version:?}: it must start with a digit and have at most 32 digits, letters, single dots and ~; write a release candidate as 1.2.0~rc1, because a hyphen sorts after 1.2.0"
     )]
     Version { version: String },
     #[error("cannot make a data partition of {mib} MiB: choose --data-mib between 32 and 1048576")]
@@ -133,15 +134,32 @@ pub enum InputsError {
     Profiles(#[source] Box<orama_config::root::RootError>),
     #[error("cannot use {}: it is not a folder", path.display())]
     NotAFolder { path: PathBuf },
+    #[error("cannot use {}: {why}", path.display())]
+    Unusable { path: PathBuf, why: String },
+    #[error("cannot write a disk with 4096-byte sectors as {0}, whose sectors have 512; choose raw or qcow2")]
+    Sectors(&'static str),
 }
 
 pub(super) fn check_version(version: &str) -> Result<(), InputsError> {
-    let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'~');
-    let starts_well = version.as_bytes().first().is_some_and(u8::is_ascii_digit);
-    if !starts_well || version.len() > 32 || !version.bytes().all(known) {
-        return Err(InputsError::Version { version: version.into() });
+    orama_release::check_version(version).map_err(|_| InputsError::Version { version: version.into() })
+}
+
+pub(super) fn check_out_folder(path: &Path) -> Result<(), InputsError> {
+    match orama_files::check_output_name(path, &[]) {
+        _ if path.is_dir() => Ok(()),
+        _ if path.exists() => Err(InputsError::NotAFolder { path: path.into() }),
+        checked => checked.map_err(|why| InputsError::Unusable {
+            path: path.into(),
+            why: format!("{why}; --out names a folder, and --format the formats of the disks in it"),
+        }),
     }
-    Ok(())
+}
+
+pub(super) fn check_formats(formats: &[Format], sectors: Sectors) -> Result<(), InputsError> {
+    match formats.iter().find(|format| matches!(format, Format::Vhd | Format::Vmdk)) {
+        Some(format) if sectors == Sectors::Large => Err(InputsError::Sectors(format.extension())),
+        Some(_) | None => Ok(()),
+    }
 }
 
 impl ImageArguments {
@@ -221,7 +239,10 @@ impl ImageOptions {
             (system_root, Part::System),
             (system_root, Part::Link),
         ];
-        parts.into_iter().filter(|(given, _)| given.is_none()).map(|(_, part)| part).collect()
+        // A build system that gives both kernel and root gives the firmware too.
+        let has_firmware = self.flavour == Flavour::Metal && (kernel.is_none() || system_root.is_none());
+        let parts = parts.into_iter().filter(|(given, _)| given.is_none()).map(|(_, part)| part);
+        parts.chain(has_firmware.then_some(Part::Firmware)).collect()
     }
 
     /// Debian's packages in the image, and a note for each that is not the locked one.
@@ -261,8 +282,10 @@ impl ImageOptions {
         self.policies.clone().unwrap_or_else(|| self.workspace.join("policies"))
     }
 
-    /// Refuses early what would fail late or, worse, boot.
-    pub(super) fn validate(&self) -> Result<(), InputsError> {
+    /// Refuses early what would fail late or, worse, boot. Returns warnings.
+    pub(super) fn validate(&self) -> Result<Vec<String>, InputsError> {
+        self.out.as_deref().map_or(Ok(()), check_out_folder)?;
+        check_formats(&self.formats, self.sectors)?;
         check_version(&self.version)?;
         // LUKS2 with 1 MiB of metadata twice and an ext4 that is worth having need this much.
         if !(32..=1 << 20).contains(&self.data_mib) {
@@ -285,12 +308,23 @@ impl ImageOptions {
         {
             return Err(InputsError::NotAFolder { path: path.clone() });
         }
-        if !self.agent_fails {
-            agent_toml::check(&self.agent_toml_file(), self.gateway_ca.is_some())?;
-            orama_config::root::profiles(&self.policies_folder())
-                .map_err(|error| InputsError::Profiles(error.into()))?;
+        if self.agent_fails {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let path = self.agent_toml_file();
+        let config = agent_toml::check(&path, self.gateway_ca.is_some())?;
+        let profiles = orama_config::root::profiles(&self.policies_folder())
+            .map_err(|error| InputsError::Profiles(error.into()))?;
+        // The profiles of added services are read later.
+        let review = match self.services.folders.is_empty() {
+            true => Review::of_image(&config, &profiles),
+            false => Review::of_config(&config),
+        };
+        let mut warnings = review.verdict().map_err(|why| InputsError::Unusable { path, why })?;
+        if self.gateway_ca.is_some() && config.gateway.and_then(|gateway| gateway.ca).is_none() {
+            warnings.push("--gateway-ca is not used, because agent.toml has no gateway.ca".into());
+        }
+        Ok(warnings)
     }
 
     /// The lines of os-release that name flavour and channel.
@@ -313,7 +347,7 @@ mod tests {
     fn with_version(version: &str) -> Result<(), InputsError> {
         let mut options = ImageOptions::new(&workspace(), "/t".as_ref());
         options.version = version.into();
-        options.validate()
+        options.validate().map(drop)
     }
 
     #[test]
@@ -321,7 +355,7 @@ mod tests {
         for version in ["0.1.0", "1.10.0", "1.2.0~rc1", "2026.01"] {
             assert!(with_version(version).is_ok(), "{version}");
         }
-        for version in ["", "1.2.0-rc1", "v1.0", "1.0+3", "../x", "1 0", &"1".repeat(33)] {
+        for version in ["", "1.2.0-rc1", "v1.0", "1.0+3", "../x", "1 0", "1..2", &"1".repeat(33)] {
             assert!(with_version(version).is_err(), "{version}");
         }
     }
@@ -345,6 +379,27 @@ mod tests {
         std::fs::write(file.path(), plain + "[update]\nchannel = \"devnet\"\n").unwrap();
         (options.agent_toml, options.flavour) = (Some(file.path().into()), Flavour::Metal);
         assert_eq!(options.track(), "VARIANT_ID=metal\nORAMA_CHANNEL=devnet\n");
+    }
+
+    #[test]
+    fn options_that_cannot_work_are_named_before_the_build() {
+        let (plain, file) =
+            (ImageOptions::new(&workspace(), "/t".as_ref()), tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&file, "update.trial_minutes = 0").unwrap();
+        let (path, to) = (Some(file.path().to_owned()), |out: &str| Some(PathBuf::from(out)));
+        assert!(plain.validate().unwrap().is_empty());
+        for (options, words) in [
+            (ImageOptions { out: to("node.qcow2"), ..plain.clone() }, "--out names a folder"),
+            (ImageOptions { out: to("s3://images/new"), ..plain.clone() }, "not a local path"),
+            (ImageOptions { out: path.clone(), ..plain.clone() }, "not a folder"),
+            (ImageOptions { formats: vec![Format::Vhd], sectors: Sectors::Large, ..plain.clone() }, "as vhd"),
+            (ImageOptions { agent_toml: path.clone(), ..plain.clone() }, "update.trial_minutes is 0"),
+            (ImageOptions { gateway_ca: path, ..plain.clone() }, "--gateway-ca is not used"),
+        ] {
+            let said =
+                options.validate().map_or_else(|error| error.to_string(), |warnings| warnings.concat());
+            assert!(said.contains(words), "{words}: {said}");
+        }
     }
 
     #[test]

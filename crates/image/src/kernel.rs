@@ -1,14 +1,16 @@
 //! The kernel of an image: the builder's own or Debian's, and the modules that a node needs, in the order in which they
 //! load. It is 6.12 and not Debian 12's usual 6.1, because Landlock knows ports only since Linux 6.7 and scopes since 6.12.
 
+mod firmware;
 mod modules;
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use self::firmware::Firmware;
 pub use self::modules::{Module, Need};
-use super::debian::{Debian, DebianError, Part};
+use super::debian::{Debian, DebianError, Package, Part};
 use super::inputs::ImageOptions;
 
 /// The set of drivers in an image.
@@ -26,7 +28,7 @@ pub enum KernelError {
     File { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Debian(#[from] DebianError),
-    #[error("kernel package has no {what}")]
+    #[error("cannot find {what} in Debian's packages")]
     Incomplete { what: &'static str },
     #[error("{} does not hold exactly one name", folder.display())]
     NotOne { folder: PathBuf },
@@ -41,8 +43,9 @@ pub struct Kernel {
     pub vmlinuz: PathBuf,
     /// What `uname -r` will say.
     pub release: String,
-    /// Debian's name and version of the package.
-    pub package: Option<(String, String)>,
+    /// Debian's packages of the kernel and the firmware.
+    pub packages: Vec<Package>,
+    pub firmware: Firmware,
     /// In load order.
     pub modules: Vec<Module>,
     /// What a builder should know.
@@ -63,14 +66,36 @@ pub fn prepare(options: &ImageOptions) -> Result<Kernel, KernelError> {
     let bytes = fs::read(&path).map_err(|source| KernelError::File { path: path.clone(), source })?;
     let Some(release) = release_of(&bytes) else { return Err(KernelError::NoKernel { path }) };
     let folder = options.prebuilt.system_root.as_ref().map(|root| root.join("lib/modules").join(release));
-    let (modules, notes) = match folder.filter(|folder| folder.is_dir()) {
+    let (mut modules, mut notes) = match folder.filter(|folder| folder.is_dir()) {
         Some(folder) => (modules_in(&folder, options.flavour)?, Vec::new()),
         None => (
             Vec::new(),
             vec![format!("kernel {release} comes without modules: it has the drivers that are built in")],
         ),
     };
-    Ok(Kernel { vmlinuz: path, release: release.into(), package: None, modules, notes })
+    // The parts of an earlier release list every module, but have only the drivers of that release.
+    let absent = modules.extract_if(.., |it| matches!(it.need, Need::Device(_)) && !it.path.is_file());
+    notes.extend(absent.map(|it| format!("the driver {} is missing", it.path.display())));
+    let firmware = match (options.flavour, &options.prebuilt.system_root) {
+        (Flavour::Metal, Some(root)) => Firmware::find(root)?,
+        _ => debian_firmware(options)?.0,
+    };
+    notes.extend(
+        firmware.missing.iter().map(|it| format!("the system root has no {it}, so servers run without it")),
+    );
+    Ok(Kernel { vmlinuz: path, release: release.into(), packages: Vec::new(), firmware, modules, notes })
+}
+
+fn debian_firmware(options: &ImageOptions) -> Result<(Firmware, Vec<Package>), KernelError> {
+    if options.flavour != Flavour::Metal {
+        return Ok(Default::default());
+    }
+    let unpacked = options.debian()?.unpacked(Part::Firmware)?;
+    let firmware = Firmware::find(&unpacked.root)?;
+    match firmware.missing.first() {
+        Some(what) => Err(KernelError::Incomplete { what }),
+        None => Ok((firmware, unpacked.packages)),
+    }
 }
 
 /// Documentation/arch/x86/boot.rst: `header` and `kernel_version`. With an EFI stub the file is a PE program too.
@@ -90,15 +115,16 @@ fn modules_in(folder: &Path, flavour: Flavour) -> Result<Vec<Module>, KernelErro
 }
 
 fn of_debian(options: &ImageOptions) -> Result<Kernel, KernelError> {
-    let mut unpacked = options.debian()?.unpacked(Part::Kernel)?;
+    let unpacked = options.debian()?.unpacked(Part::Kernel)?;
     let release = only_name_in(&unpacked.root.join("lib/modules"))?;
     let vmlinuz = unpacked.root.join("boot").join(format!("vmlinuz-{release}"));
     if !vmlinuz.is_file() {
         return Err(KernelError::Incomplete { what: "boot/vmlinuz" });
     }
     let modules = modules_in(&unpacked.root.join("lib/modules").join(&release), options.flavour)?;
-    let package = unpacked.packages.pop().map(|package| (package.name, package.version));
-    Ok(Kernel { vmlinuz, release, package, modules, notes: Vec::new() })
+    let (firmware, mut packages) = debian_firmware(options)?;
+    packages.extend(unpacked.packages);
+    Ok(Kernel { vmlinuz, release, packages, firmware, modules, notes: Vec::new() })
 }
 
 /// Debian's package with the source of the locked kernel, fetched below `folder` unless it is there.

@@ -191,7 +191,7 @@ pub fn build(options: &ImageOptions) -> Result<Image, ImageError> {
 
 /// Builds one of several images. Unchanged services are not built again.
 pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageError> {
-    options.validate()?;
+    let warnings = options.validate()?;
     let programs = &parts.programs;
     let out = options.out_folder();
     let work = out.join("work");
@@ -242,7 +242,7 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
 
     let initrd = out.join("initrd");
     initramfs::make(&programs.init, kernel, None, options.secure_boot.is_some(), &initrd)?;
-    let cmdline = uki::command_line(&verified);
+    let cmdline = uki::command_line(&verified, options.purpose);
     let boot_loader = &options.boot_loader_folder()?;
     let parts = uki::Parts {
         os_release: &rootfs::os_release(options),
@@ -283,8 +283,8 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
 
     let (debian, replaced) = options.debian_packages(bios.is_some())?;
     // Nobody prints the notes of an image for tests.
-    replaced.iter().for_each(|note| eprintln!("image: {note}"));
-    let mut notes = [replaced, kernel.notes.clone(), shipment.notes.clone()].concat();
+    replaced.iter().for_each(|note| eprintln!("warning: {note}"));
+    let mut notes = [warnings, replaced, kernel.notes.clone(), shipment.notes.clone()].concat();
     if bios.is_none() {
         notes.push("the disk boots only by UEFI: BIOS boot needs GRUB and 512-byte sectors".into());
     }
@@ -321,6 +321,27 @@ pub fn build_from(parts: &Parts, options: &ImageOptions) -> Result<Image, ImageE
         sbom::write(&contents, &image.folder)?;
     }
     Ok(image)
+}
+
+/// Writes only the SBOM of an image with these Go programs into `folder`, and returns its path.
+pub fn write_sbom(
+    options: &ImageOptions,
+    services: &[PathBuf],
+    folder: &Path,
+) -> Result<PathBuf, ImageError> {
+    let root = options.system_root()?;
+    let contents = sbom::Contents {
+        version: &options.version,
+        workspace: &options.workspace,
+        packages: &programs::Programs::IN_IMAGE,
+        services,
+        root: &root,
+        debian: &options.debian_packages(true)?.0,
+        prebuilt: &options.prebuilt,
+        shipment: &ship::Shipment::new(&root),
+    };
+    sbom::write(&contents, folder)?;
+    Ok(folder.join(sbom::FILE))
 }
 
 /// The programs that the profiles of an image name.

@@ -1,7 +1,7 @@
 //! Exported parts: everything compiled or downloaded for an image, in one folder, from which `orama image` builds
 //! without Rust, Go or a network. The archive of `cargo xtask dist` carries them.
 //! ```text
-//! root/             programs, libraries, certificates, kernel modules     image/, policies/   as in the workspace
+//! root/             programs, libraries, certificates, modules, firmware  image/, policies/   as in the workspace
 //! kernel-FLAVOUR    with kernel-FLAVOUR.packages for the SBOM             orama-init, boot-loader/, sbom.cdx.json
 //! ```
 
@@ -94,9 +94,11 @@ pub fn export(options: &ImageOptions, parts: &Parts, image: &Image, to: &Path) -
 fn export_kernel(kernel: &Kernel, to: &Path, root: &Path) -> Result<(), ExportError> {
     copy(&kernel.vmlinuz, to)?;
     let path = to.with_extension("packages");
-    let package: String =
-        kernel.package.iter().map(|(name, version)| format!("{name} {version}\n")).collect();
-    fs::write(&path, package).map_err(|source| ExportError::Write { path, source })?;
+    let packages: String = kernel.packages.iter().map(|package| sbom::line(package) + "\n").collect();
+    fs::write(&path, packages).map_err(|source| ExportError::Write { path, source })?;
+    for file in kernel.firmware.files.iter().flat_map(|(_, files)| files) {
+        copy(&kernel.firmware.root.join(file), &root.join(file))?;
+    }
     let Some(from) = kernel.modules_folder() else { return Ok(()) };
     let modules = kernel.modules.iter().filter_map(|module| module.path.strip_prefix(from).ok());
     for name in modules.chain(["modules.dep", "modules.builtin"].map(Path::new)) {

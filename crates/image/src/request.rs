@@ -9,7 +9,7 @@ use super::disk::Format;
 use super::inputs::{ImageArguments, ImageOptions};
 use super::parts::{self, ExportError};
 use super::workspace::{Folders, FoldersError};
-use super::{Image, ImageError, Parts, programs, tool};
+use super::{Flavour, Image, ImageError, Parts, programs, tool};
 
 /// The output folder outside a checkout.
 pub(super) const OUT: &str = "oramaos-image";
@@ -137,7 +137,10 @@ impl Request {
         options.validate().map_err(ImageError::from)?;
         check_tools(&options, tool::exists)?;
         if is_locked {
-            programs::require_locked(&options).map_err(ImageError::from)?;
+            // Exported parts serve both flavours.
+            let flavour = if export_to.is_some() { Flavour::Metal } else { options.flavour };
+            programs::require_locked(&ImageOptions { flavour, ..options.clone() })
+                .map_err(ImageError::from)?;
         }
         let prepared = Parts::prepare(&options)?;
         let image = super::build_from(&prepared, &options)?;

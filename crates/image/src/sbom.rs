@@ -2,6 +2,7 @@
 //! cargo, from the Go programs themselves, and from Debian's lock or the other build system's list of packages.
 //! It has no date and no path of this machine, so the same inputs give the same bytes.
 
+mod debian;
 mod go;
 mod rust;
 
@@ -13,11 +14,12 @@ use std::path::{Path, PathBuf};
 use orama_release::Hash;
 use serde_json::{Value, json};
 
-use super::debian::Package;
+use super::debian::{Package, Part};
 use super::inputs::Prebuilt;
 use super::listing::LIBRARY_FOLDER;
 use super::ship::Shipment;
 use super::tool::ToolError;
+pub use debian::{debian_package, line};
 pub use go::go_modules;
 
 pub const FILE: &str = "sbom.cdx.json";
@@ -45,6 +47,8 @@ pub struct Component {
     name: String,
     version: String,
     license: Option<String>,
+    /// The name and version of a Debian package's source package.
+    source: Option<(String, String)>,
     /// Of its file or Debian package.
     sha256: Option<String>,
     /// The Go module that it replaces.
@@ -55,8 +59,7 @@ pub struct Component {
 
 impl Component {
     fn new(kind: &str, name: &str, version: &str) -> Self {
-        let namespace = if kind == "deb" { "debian/" } else { "" };
-        let purl = format!("pkg:{kind}/{namespace}{}@{}", encoded(name), encoded(version));
+        let purl = format!("pkg:{kind}/{}@{}", encoded(name), encoded(version));
         Self { purl, name: name.into(), version: version.into(), ..Self::default() }
     }
 
@@ -68,11 +71,8 @@ impl Component {
         Self { purl, name: name.into(), version, sha256: Some(digest), ..Self::default() }
     }
 
-    /// Debian's advisories name the source package, which scanners take from `upstream`.
     fn locked(name: &str, version: &str, source: &str, sha256: &str) -> Self {
-        let package = debian_package(name, version);
-        let purl = format!("{}?upstream={}", package.purl, encoded(source));
-        Self { purl, sha256: Some(sha256.into()), ..package }
+        Self { sha256: Some(sha256.into()), ..debian_package(name, version).with_source(source) }
     }
 
     /// A line of `--packages`: a name and a version, and for a Debian package also its source package and SHA-256.
@@ -92,7 +92,8 @@ impl Component {
     fn from_json(value: &Value) -> Option<Self> {
         let text = |pointer: &str| value.pointer(pointer)?.as_str().map(str::to_owned);
         let patches = value["pedigree"]["patches"].as_array().into_iter().flatten();
-        Some(Self {
+        let component = Self {
+            source: None,
             purl: text("/purl")?,
             name: text("/name")?,
             version: text("/version")?,
@@ -100,7 +101,8 @@ impl Component {
             sha256: text("/hashes/0/content").filter(|digest| digest.parse::<Hash>().is_ok()),
             notes: text("/pedigree/notes"),
             patches: patches.filter_map(|patch| patch["diff"]["url"].as_str().map(str::to_owned)).collect(),
-        })
+        };
+        Some(component.with_source_of_purl())
     }
 
     fn to_json(&self) -> Value {
@@ -113,6 +115,9 @@ impl Component {
         if let Some(digest) = &self.sha256 {
             value["hashes"] = json!([{ "alg": "SHA-256", "content": digest }]);
         }
+        if let Some(source) = &self.source {
+            value["properties"] = debian::properties(source);
+        }
         if let Some(notes) = &self.notes {
             value["pedigree"]["notes"] = json!(notes);
         }
@@ -123,10 +128,6 @@ impl Component {
         }
         value
     }
-}
-
-pub fn debian_package(name: &str, version: &str) -> Component {
-    Component::new("deb", name, version)
 }
 
 /// Percent-encoded for a package URL.
@@ -170,9 +171,7 @@ pub fn write(contents: &Contents<'_>, folder: &Path) -> Result<(), SbomError> {
     if is_foreign(&contents.prebuilt.system_root, contents.prebuilt) {
         all.extend(glibc(&contents.root.join(LIBRARY_FOLDER).join("libc.so.6"))?);
     }
-    all.extend(
-        contents.debian.iter().map(|it| Component::locked(&it.name, &it.version, &it.source, &it.sha256)),
-    );
+    all.extend(contents.debian.iter().filter_map(|package| Component::listed(&line(package))));
     all.extend(contents.shipment.components.iter().cloned());
     // The parts' own SBOM knows more about their kernel than their list does.
     listed.retain(|it| !all.iter().any(|known| known.is_same(it)));
@@ -204,12 +203,13 @@ fn save(version: &str, components: &BTreeSet<Component>, folder: &Path) -> Resul
         let patches = &before.patches | &component.patches;
         merged.insert(&component.purl, Component { patches, ..component.clone() });
     }
+    let distribution = merged.values().any(|it| it.source.is_some()).then(debian::distribution);
     let document = json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
-        "metadata": { "component": { "type": "operating-system", "name": "oramaos", "version": version } },
-        "components": Vec::from_iter(merged.values().map(Component::to_json)),
+        "metadata": { "component": { "type": "application", "name": "oramaos", "version": version } },
+        "components": Vec::from_iter(merged.values().map(Component::to_json).chain(distribution)),
     });
     let path = folder.join(FILE);
     fs::write(&path, format!("{document:#}\n")).map_err(|source| SbomError::Write { path, source })
@@ -236,6 +236,9 @@ fn inherited(
             (&prebuilt.system_root, present.iter().any(|found| found.is_same(it)))
         } else if is_kernel(it) {
             (&prebuilt.kernel, present.iter().all(|found| !is_kernel(found) || found.is_same(it)))
+        } else if Part::Firmware.series().contains(&it.name.as_str()) {
+            // The parts list these with the kernel of the metal flavour, unless they have only that flavour.
+            (&prebuilt.kernel, !present.iter().any(|found| is_kernel(found)))
         } else if ["grub-pc-bin", "systemd-boot-efi", "orama-boot-loader"].contains(&it.name.as_str()) {
             (&prebuilt.boot_loader, true)
         } else {

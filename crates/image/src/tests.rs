@@ -69,7 +69,8 @@ fn build(text: &str) -> Built {
     let kernel = Kernel {
         vmlinuz: at("vmlinuz"),
         release: "6.1.0".into(),
-        package: None,
+        packages: Vec::new(),
+        firmware: Default::default(),
         modules: vec![Module { path: at("a.ko"), need: Need::Required }],
         notes: Vec::new(),
     };

@@ -9,6 +9,7 @@ use orama_formats::pe;
 use orama_slots::bios::{SECTION_BYTES, SECTION_OFFSET};
 
 use super::bios;
+use super::programs::Purpose;
 use super::rootfs::Verified;
 use super::tool::{ToolError, run, tool};
 
@@ -22,8 +23,13 @@ const SECTION_ALIGNMENT_BYTES: u64 = 4096;
 /// (`console_no_auto_verbose`), whose stack trace would push the reason off a screen of 25 lines. `init_on_free`: a
 /// key went to cryptsetup through a pipe, whose pages are the kernel's, and only the kernel can wipe them.
 /// `io_timeout`: network disks such as EBS can stall for longer than the default 30 s, and a failed write stops the file system.
-const FIXED_WORDS: &str = "panic=10 init_on_free=1 nvme_core.io_timeout=4294967295 loglevel=4 \
+/// `slab_nomerge`: an overflow in one kind of kernel object cannot reach another kind of the same size.
+const FIXED_WORDS: &str = "panic=10 init_on_free=1 slab_nomerge nvme_core.io_timeout=4294967295 loglevel=4 \
                            printk.console_no_auto_verbose=1 console=tty0 console=ttyS0,115200";
+
+/// Unmaps the kernel while a service runs, also on processors that claim not to need it. Images for tests
+/// leave it out, because an emulator would then flush its TLB twice in each system call.
+const PAGE_TABLE_ISOLATION: &str = "pti=on";
 
 #[derive(Debug, thiserror::Error)]
 pub enum UkiError {
@@ -51,8 +57,9 @@ pub struct Parts<'a> {
 }
 
 /// Names no slot: the same image starts from both.
-pub fn command_line(root: &Verified) -> String {
-    with_root(FIXED_WORDS, root)
+pub fn command_line(root: &Verified, purpose: Purpose) -> String {
+    let isolation = if purpose == Purpose::Release { PAGE_TABLE_ISOLATION } else { "" };
+    with_root(&format!("{isolation} {FIXED_WORDS}"), root)
 }
 
 /// A command line that boots this root in place of any that it names.
@@ -139,7 +146,9 @@ mod tests {
             data_blocks: 1234,
             bytes_without_services: None,
         };
-        let read = orama_slots::cmdline::parse(&command_line(&root)).unwrap();
+        let line = command_line(&root, Purpose::Release);
+        assert!(line.contains(" slab_nomerge ") && line.contains(" pti=on "), "{line}");
+        let read = orama_slots::cmdline::parse(&line).unwrap();
         assert_eq!(read.root_hash, root.root_hash);
         assert_eq!(read.data_blocks, 1234);
     }

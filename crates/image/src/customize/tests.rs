@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use orama_config::network::Mode;
+
 use super::*;
 use crate::tool::{run, tool};
 
@@ -88,6 +90,7 @@ fn a_second_run_adds_to_the_first() {
     let second = Customize { owner: None, address, mtu: Some(1400), ..place.owning("own.img", "one.img") };
     assert!(second.run().unwrap().notes[0].contains("--router"));
     let seed = place.seed_in("one.img");
+    assert!(place.owning("own.img", "two.disk").run().unwrap().notes[0].contains("is a raw disk"));
     assert!(seed.owner.is_some() && seed.update.url.is_some());
     let network = seed.network.unwrap();
     assert!(network.mtu == Some(1400) && matches!(network.mode, Mode::Static(_)));
@@ -119,6 +122,12 @@ fn a_refusal_says_why_and_leaves_no_file() {
         (Customize { address: Some("203.0.113.7".into()), ..good.clone() }, "prefix length"),
         (Customize { address: Some("10.0.0.7/24".into()), ..good.clone() }, "mesh network"),
         (place.owning("generic.img", "generic.img"), "it exists"),
+        (Customize { address: Some("203.0.113.0/24".into()), ..good.clone() }, "(--address) is the network"),
+        (Customize { update_url: Some("https://a:99999".into()), ..good.clone() }, "(--update-url) has no"),
+        (place.owning("generic.img", "new.img.gz"), "promises a .gz file"),
+        (place.owning("generic.img", "new.VHDX"), "promises a .vhdx file"),
+        (place.owning("generic.img", "new/"), "is a folder"),
+        (Customize { format: Some(Format::Raw), ..place.owning("generic.img", "new.qcow2") }, "a raw disk"),
         (place.owning("root", "new.img"), "cannot read"),
         (place.owning("short.img", "new.img"), "truncated"),
         (place.owning("short.qcow2", "new.img"), "cannot read"),

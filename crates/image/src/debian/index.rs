@@ -8,7 +8,11 @@ use std::process::Command;
 use super::{APT_HELPER, DebianError, Entry, Package, Part, failed, series};
 use crate::tool::{ToolError, run, tool};
 
-const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+/// Debian 13 has the second name. On Ubuntu, the package debian-archive-keyring must be installed.
+const KEYRINGS: [&str; 2] =
+    ["/usr/share/keyrings/debian-archive-keyring.gpg", "/usr/share/keyrings/debian-archive-keyring.pgp"];
+/// The machine's hooks and its default release are meant for its own sources, and may fail on ours.
+const APT_CONF: &str = "#clear APT::Update;\n#clear APT::Default-Release;\n";
 /// Of equal versions the first is taken: the release keeps its files longest.
 const SUITES: [&str; 3] = ["debian bookworm", "debian bookworm-updates", "debian-security bookworm-security"];
 
@@ -18,8 +22,13 @@ pub fn read(folder: &Path) -> Result<Vec<Entry>, DebianError> {
         fs::create_dir_all(folder.join(name)).map_err(failed(folder))?;
     }
     let folder = &folder.canonicalize().map_err(failed(folder))?;
+    let keyring = KEYRINGS.iter().find(|path| Path::new(path).is_file()).ok_or(DebianError::NoKeyring)?;
+    fs::write(folder.join("apt.conf"), APT_CONF).map_err(failed(folder))?;
     let source = |suite| {
-        format!("deb [arch=amd64 target=Packages signed-by={KEYRING}] https://deb.debian.org/{suite} main\n")
+        format!(
+            "deb [arch=amd64 target=Packages signed-by={keyring}] \
+             https://deb.debian.org/{suite} main non-free-firmware\n"
+        )
     };
     fs::write(folder.join("sources.list"), SUITES.map(source).concat()).map_err(failed(folder))?;
     let ask = |command: &mut Command| run(command).map_err(DebianError::Index);
@@ -35,6 +44,7 @@ pub fn read(folder: &Path) -> Result<Vec<Entry>, DebianError> {
 
 fn apt_get(folder: &Path) -> Command {
     let mut command = tool("apt-get");
+    command.arg("--config-file").arg(folder.join("apt.conf"));
     for (option, path) in [
         ("Dir::Etc::sourcelist", folder.join("sources.list")),
         ("Dir::Etc::sourceparts", "/dev/null".into()),
@@ -55,11 +65,15 @@ pub fn parse(archive: &str, text: &str) -> Vec<Entry> {
         let name = field("Package")?;
         let wanted = series(name);
         Part::ALL.iter().find(|part| part.series().contains(&wanted))?;
+        let (version, source) = (field("Version")?, field("Source").unwrap_or(name));
+        // The source of a signed kernel has only signatures. Advisories name the one that it was built from.
+        let source = field("Built-Using").filter(|_| source.starts_with("linux-signed")).unwrap_or(source);
+        let mut source = source.split([' ', '(', '=', ')']).filter(|word| !word.is_empty());
         let package = Package {
             name: name.into(),
-            version: field("Version")?.into(),
-            // Its version follows if that differs.
-            source: field("Source").unwrap_or(name).split(' ').next()?.into(),
+            version: version.into(),
+            source: source.next()?.into(),
+            source_version: source.next().filter(|own| *own != version).map(str::to_owned),
             sha256: field("SHA256")?.into(),
         };
         Some(Entry { package, url: format!("{archive}{}", field("Filename")?) })

@@ -84,7 +84,7 @@ fn a_disk_and_its_release_give_the_same_image_with_the_service() {
     let sbom: Value = serde_json::from_slice(&fs::read(place.at("out/sbom.cdx.json")).unwrap()).unwrap();
     let names =
         Vec::from_iter(sbom["components"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap()));
-    assert_eq!(names, ["libc6", "mine"]);
+    assert_eq!(names, ["libc6", "mine", "debian"]);
 
     let (disk, mut slot) = (made.disk.unwrap(), vec![0; root.len()]);
     File::open(&disk).unwrap().read_exact_at(&mut slot, SLOT_AT).unwrap();

@@ -21,6 +21,12 @@ const MAY_LACK: &[&str] = &[
     "sym53c8xx",
     "e1000",
     "e1000e",
+    "aacraid",
+    "hpsa",
+    "ice",
+    "mpi3mr",
+    "smartpqi",
+    "vmd",
 ];
 
 /// Modules that every node needs. Their dependencies come from modules.dep.
@@ -84,15 +90,20 @@ const CLOUD: &[Drivers] = &[
 /// Azure's NVMe disks appear only when `pci-hyperv` is there.
 const HYPER_V: &[&str] = &["hv_storvsc", "sd_mod", "sr_mod", "hv_netvsc", "hv_utils", "pci-hyperv", "nvme"];
 
-/// None of them needs a firmware file.
+/// `ice` needs a file of `firmware`. `tg3` and `r8169` run without their optional patches, which they ask for
+/// only when the initramfs is gone.
 const METAL: &[Drivers] = &[
-    ("pci:v00001000*bc01", &["megaraid_sas", "mpt3sas", "sd_mod"]), // Broadcom's RAID and SAS
-    ("pci:v00008086*bc02", &["igb", "igc", "ixgbe", "i40e"]),       // Intel
-    ("pci:v000014E4*bc02", &["tg3", "bnxt_en"]),                    // Broadcom
-    ("pci:v000010EC*bc02", &["realtek", "r8169"]),                  // Realtek
-    ("pci:v000015B3*bc02", &["mlx5_core"]),                         // Mellanox
+    ("pci:v00001000*bc01", &["megaraid_sas", "mpt3sas", "mpi3mr", "sd_mod"]), // Broadcom's RAID and SAS
+    ("pci:v00009005*bc01", &["smartpqi", "aacraid", "sd_mod"]),               // Microchip, Adaptec, newer HPE
+    ("pci:v0000103C*bc01", &["hpsa", "sd_mod"]),                              // older HPE
+    // The disks behind Intel's VMD appear only when `vmd` is loaded, so their own patterns find nothing.
+    ("pci:v00008086*bc01sc04", &["vmd", "nvme", "ahci", "sd_mod"]),
+    ("pci:v00008086*bc02", &["igb", "igc", "ixgbe", "i40e", "ice"]), // Intel
+    ("pci:v000014E4*bc02", &["tg3", "bnxt_en"]),                     // Broadcom
+    ("pci:v000010EC*bc02", &["realtek", "r8169"]),                   // Realtek
+    ("pci:v000015B3*bc02", &["mlx5_core"]),                          // Mellanox
     ("pci:v00008086*bc06sc01", &["lpc_ich", "i2c-i801", "iTCO_wdt"]), // Intel's watchdog
-    ("pci:v00001022*bc0Csc05", &["sp5100_tco"]),                    // AMD's
+    ("pci:v00001022*bc0Csc05", &["sp5100_tco"]),                     // AMD's
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -98,12 +98,32 @@ fn a_patch_is_listed_with_the_module_that_it_changes_also_from_parts() {
     let from_parts = read(&workspace);
     assert_eq!(
         purls(exported.difference(&from_parts)),
-        ["pkg:deb/debian/linux-image-6@1%3A2?upstream=source", "pkg:golang/b@v4"]
+        ["pkg:deb/debian/linux-image-6@1%3A2?distro=debian-12&upstream=source", "pkg:golang/b@v4"]
     );
     assert_eq!(
         purls(from_parts.difference(&exported)),
-        ["pkg:deb/debian/grub-pc-bin@7?upstream=grub2", "pkg:generic/tool@1%20beta"]
+        ["pkg:deb/debian/grub-pc-bin@7?distro=debian-12&upstream=grub2", "pkg:generic/tool@1%20beta"]
     );
+}
+
+#[test]
+fn an_extended_sbom_names_the_distribution_and_sources_even_if_the_published_one_does_not() {
+    let folder = tempfile::tempdir().unwrap();
+    let purl = "pkg:deb/debian/linux-image-6@1?upstream=linux-signed-6.12-amd64";
+    let mut document = json!({ "components": [{ "purl": purl, "name": "linux-image-6", "version": "1" }] });
+    for added in [[debian_package("mine", "1").with_source("c++ (1:2)")].into(), BTreeSet::new()] {
+        extend(Some(&document), "1.1", &added, folder.path()).unwrap();
+        document = serde_json::from_slice(&fs::read(folder.path().join(FILE)).unwrap()).unwrap();
+        let [kernel, mine, system] = &document["components"].as_array().unwrap()[..] else {
+            panic!("{document}")
+        };
+        assert_eq!(kernel["purl"], "pkg:deb/debian/linux-image-6@1?distro=debian-12&upstream=linux-6.12");
+        assert_eq!([0, 1].map(|index| &mine["properties"][index]["value"]), ["c++", "1:2"]);
+        assert_eq!(
+            [&system["type"], &document["metadata"]["component"]["type"]],
+            ["operating-system", "application"]
+        );
+    }
 }
 
 #[test]

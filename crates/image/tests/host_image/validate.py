@@ -13,6 +13,7 @@ if error := JsonStrictValidator(SchemaVersion.V1_6).validate_str(text):
     sys.exit(str(error))
 components = json.loads(text)["components"]
 for component in components:
-    PackageURL.from_string(component["purl"])
+    if component["type"] != "operating-system":
+        PackageURL.from_string(component["purl"])
 if len({component["bom-ref"] for component in components}) != len(components):
     sys.exit("two components have the same bom-ref")
