@@ -19,6 +19,8 @@ const LAST_WORDS: Duration = Duration::from_secs(5);
 
 enum Order {
     Line(String),
+    /// A line that stays out of the boot record, which is not encrypted.
+    Secret(String),
     Record(Record),
     /// Tell when everything before this is written.
     Tell(SyncSender<()>),
@@ -63,6 +65,15 @@ impl Terminal {
 
     /// Prints one line; control characters are replaced, so nothing received can steer the terminal.
     pub fn print(&self, text: &str) {
+        self.enqueue(Order::Line(format(uptime_seconds(), text)));
+    }
+
+    /// Prints one line on the terminals only.
+    pub(crate) fn print_secret(&self, text: &str) {
+        self.enqueue(Order::Secret(format(uptime_seconds(), text)));
+    }
+
+    fn enqueue(&self, line: Order) {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             let note = Order::Line(format(uptime_seconds(), &format!("{dropped} console lines were lost")));
@@ -70,7 +81,7 @@ impl Terminal {
                 self.dropped.fetch_add(dropped, Ordering::Relaxed);
             }
         }
-        if self.queue.try_send(Order::Line(format(uptime_seconds(), text))).is_err() {
+        if self.queue.try_send(line).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -80,6 +91,7 @@ fn write(order: Order, terminals: &[File], record: &mut Option<Record>) {
     match order {
         Order::Record(begun) => *record = Some(begun),
         Order::Tell(tell) => _ = tell.try_send(()),
+        Order::Secret(line) => write(Order::Line(line), terminals, &mut None),
         Order::Line(line) => {
             for mut terminal in terminals {
                 // There is nowhere to report a terminal's error.

@@ -44,6 +44,10 @@ impl Console for Screen {
             uptime_seconds()
         ));
     }
+
+    fn secret_line(&self, text: &str) {
+        self.terminal.print_secret(text);
+    }
 }
 
 /// Hands the decision to end to the main thread, which waits on the other half.
@@ -152,5 +156,28 @@ impl Mesh for Wireguard {
 
     fn read(&self) -> Result<InterfaceStatus, MeshFailure> {
         self.with(|interface| interface.read())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_slots::record::{self, Record};
+
+    use super::*;
+
+    #[test]
+    fn a_secret_line_reaches_the_terminal_but_neither_the_log_nor_the_boot_record() {
+        let [device, partition] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+        partition.as_file().set_len(16 << 20).unwrap();
+        let terminal = Arc::new(Terminal::on(vec![device.reopen().unwrap()]).unwrap());
+        terminal.keep(Record::begin(partition.path(), "boot").unwrap());
+        let screen = Screen { terminal, log: AgentLog::default() };
+        screen.secret_line("secret");
+        screen.line("public");
+        screen.terminal.finish();
+        assert!(std::fs::read_to_string(device.path()).unwrap().contains("secret"));
+        for kept in [screen.log.tail(9), record::read(partition.path()).unwrap()[0].lines.concat()] {
+            assert!(kept.contains("public") && !kept.contains("secret"), "{kept}");
+        }
     }
 }

@@ -266,8 +266,7 @@ impl CustodyActor {
                     } else {
                         Lifecycle::start(custody, actor.now())
                     };
-                    let identity = orama_mesh::identity(&owner.private_key);
-                    let client = GuardianClient::new(identity, actor.settings.guardian_port);
+                    let client = GuardianClient::for_node(&owner.private_key, actor.settings.guardian_port);
                     actor.open = Some(Open {
                         record,
                         asker: Asker::new(client, owner.volume),

@@ -18,6 +18,7 @@ use orama_volume::vault::AgentToken;
 use orama_wallet::Address;
 use orama_wallet::statement::OneTimeKey;
 use tokio::sync::{mpsc, oneshot};
+use zeroize::Zeroizing;
 
 use crate::describe;
 use crate::facts::Facts;
@@ -56,6 +57,9 @@ use preflight::{OtherClock, Survey, Unfit};
 const OUTGOING: usize = 32;
 /// Pause before port 9999 is bound again when it could not be.
 const BIND_AGAIN: Duration = Duration::from_secs(2);
+/// How long guardians have to answer after a sealed push. Upstream's hosts read their peers every 60 s, and
+/// this allows for one failed read and the handshake.
+const PEER_WAIT: Duration = Duration::from_secs(150);
 
 /// How long the code waits for the node's first address, and how often that is looked for. A node without a network
 /// shows its code all the same.
@@ -101,6 +105,7 @@ pub struct EnrollActor {
     last_trouble: String,
     survey: Option<Survey>,
     gateway_clock: Option<OtherClock>,
+    peer_wait: Duration,
 }
 
 /// What a provisioning starts from.
@@ -180,6 +185,7 @@ impl EnrollActor {
             last_trouble: String::new(),
             survey: None,
             gateway_clock: None,
+            peer_wait: PEER_WAIT,
         }
     }
 
@@ -193,6 +199,12 @@ impl EnrollActor {
     #[must_use]
     pub fn checking(self, survey: Option<Survey>) -> Self {
         Self { survey, ..self }
+    }
+
+    /// Changes how long guardians have to answer after a sealed push.
+    #[must_use]
+    pub fn waiting_for_peers(self, peer_wait: Duration) -> Self {
+        Self { peer_wait, ..self }
     }
 
     fn preflight(&self, other: Option<OtherClock>) -> Result<(), Unfit> {
@@ -285,7 +297,11 @@ impl EnrollActor {
 
     fn announce(&self) {
         if let Some(shown) = &self.code {
-            self.console.line(&self.console_line(shown));
+            let line = Zeroizing::new(self.console_line(shown));
+            match self.settings.mode {
+                EnrollMode::SealedPush => self.console.secret_line(&line),
+                EnrollMode::Websocket => self.console.line(&line),
+            }
             if let (Some(genesis), Some(key)) = (&shown.genesis, &shown.wireguard_public_key) {
                 self.console.line(&format!(
                     "or, without a gateway, by the wallet {}: orama node enroll --genesis (WireGuard key {key})",

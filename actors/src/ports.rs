@@ -13,9 +13,14 @@ use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
 
-/// Where a person reads what the node does. Lines carry no secret.
+/// Where a person reads what the node does. Only `secret_line` may carry a secret.
 pub trait Console: Send + Sync {
     fn line(&self, text: &str);
+
+    /// Shows a code that proves access to the console. A console that logs its lines must leave this one out.
+    fn secret_line(&self, text: &str) {
+        self.line(text);
+    }
 }
 
 /// The last step of a node: everything is stopped and closed by then.

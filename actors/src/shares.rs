@@ -4,6 +4,9 @@
 mod client;
 mod connections;
 mod deal;
+mod http;
+mod proof;
+mod session;
 pub(crate) mod spare;
 
 pub(crate) use client::{Asks, ask_all};

@@ -24,6 +24,7 @@ use crate::wg::{Limits, WgActor};
 
 mod challenges;
 mod comeback;
+mod discovery;
 mod gather;
 mod loading;
 mod machine;
@@ -34,6 +35,7 @@ mod recovery;
 #[cfg(feature = "loopback")]
 pub use crate::shares::CALLS_FROM;
 pub use crate::shares::{GUARDIAN_TIMEOUT, GuardianClient};
+pub(crate) use discovery::FindGuardians;
 pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
+use orama_mesh::PrivateKey;
 use orama_protocol::enroll::NodeMessage;
 use orama_protocol::genesis::HANDSHAKE_STEP;
 use tokio::sync::{mpsc, oneshot};
@@ -16,7 +17,7 @@ use super::{Agreed, EnrollActor, Links, recovery};
 use crate::describe;
 use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine as boot;
-use crate::unlock::{NodeSetup, Provision, Recovered, RecoverySeal};
+use crate::unlock::{FindGuardians, Keeper, NodeSetup, Provision, Recovered, RecoverySeal};
 use crate::wg::BringUp;
 use crate::wg::mesh_state;
 
@@ -31,7 +32,9 @@ impl EnrollActor {
         let Some(mut agreed) = self.agreed.take() else {
             return self.apply(Event::ProvisioningFailed("the configuration is lost".into()), context);
         };
-        agreed.handshake &= self.survey.is_some();
+        // After a sealed push even the first handshake may take a minute; the wait for guardians covers it.
+        let peer_wait = self.state.push_only.then_some(self.peer_wait);
+        agreed.handshake &= self.survey.is_some() && peer_wait.is_none();
         let (progress, mut steps) = mpsc::channel::<String>(STEPS);
         let outgoing = self.outgoing.clone();
         let shown = self.progress.clone();
@@ -55,7 +58,7 @@ impl EnrollActor {
             // Steps are forwarded while the work goes on, and the last of them before its end is told.
             let run = async {
                 genesis.await_receipt().await?;
-                run(&links, agreed, seal, gateway_url, progress).await
+                run(&links, agreed, seal, gateway_url, peer_wait, progress).await
             };
             let (result, (), ()) = tokio::join!(run, forward, hand_out);
             if let Err(why) = &result {
@@ -117,11 +120,16 @@ impl EnrollActor {
     }
 }
 
+fn copy(key: &PrivateKey) -> PrivateKey {
+    PrivateKey::from_bytes(zeroize::Zeroizing::new(*key.expose()))
+}
+
 async fn run(
     links: &Links,
     agreed: Agreed,
     recovery: Option<RecoverySeal>,
     gateway_url: String,
+    peer_wait: Option<Duration>,
     progress: mpsc::Sender<String>,
 ) -> Result<(), String> {
     let Agreed { node, agent_token, cluster_secret, first, successions, handshake, .. } = agreed;
@@ -139,9 +147,8 @@ async fn run(
     let listen_port = wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
     let Some(private_key) = wireguard.private_key.take() else { return Err("no WireGuard key".into()) };
     // The interface and the volume each get a copy, and wipe it.
-    wireguard.private_key =
-        Some(orama_mesh::PrivateKey::from_bytes(zeroize::Zeroizing::new(*private_key.expose())));
-    let setup = NodeSetup {
+    wireguard.private_key = Some(copy(&private_key));
+    let mut setup = NodeSetup {
         node_id,
         address,
         listen_port,
@@ -161,6 +168,11 @@ async fn run(
     if let Some(handshake) = handshake {
         let _ = progress.try_send(HANDSHAKE_STEP.into());
         handshake.wait(&links.wg).await?;
+    }
+    if let (Some(limit), Keeper::Guardians(guardians)) = (peer_wait, &mut setup.keeper) {
+        let find = FindGuardians { private_key: copy(&setup.private_key), peers: guardians.clone(), limit };
+        let found = links.unlock.ask(find).await.map_err(|error| format!("unlock actor: {error}"))?;
+        *guardians = found.map_err(|error| describe(&error))?;
     }
     let provisioned = links.unlock.ask(Provision { setup, progress }).await;
     provisioned.map_err(|error| format!("unlock actor: {error}"))?.map_err(|error| describe(&error))

@@ -1,4 +1,4 @@
-//! The compatibility mode `sealed-push`, seen from the actor: a request that knew the code and whose body opens with it
+//! The compatibility mode `sealed-push`, seen from the actor: a request whose body decrypts with the code
 //! is a configuration. The seal is `sealed_push`, the HTTP is `page`.
 
 use actix::{Context, Handler, Message};
@@ -16,6 +16,7 @@ use super::{EnrollActor, EnrollMode};
 #[derive(Message)]
 #[rtype(result = "Result<String, PushRefused>")]
 pub struct SealedPush {
+    /// Older gateways also send the code in a header. It is empty for current ones.
     pub code: String,
     pub body: String,
 }
@@ -51,17 +52,19 @@ impl Handler<SealedPush> for EnrollActor {
             (Some(shown), EnrollMode::SealedPush) => Zeroizing::new(shown.code.clone()),
             (None, _) | (_, EnrollMode::Websocket) => return Err(PushRefused::NotNow),
         };
-        if !bool::from(push.code.as_bytes().ct_eq(code.as_bytes())) {
+        if !push.code.is_empty() && !bool::from(push.code.as_bytes().ct_eq(code.as_bytes())) {
             return Err(PushRefused::WrongCode);
-        }
-        if self.state.phase != Phase::Offline {
-            return Err(PushRefused::NotNow);
         }
         let seal = Seal::from_code(&code);
         let plain = seal.open(&push.body).map_err(PushRefused::Sealed)?;
-        let config: NodeConfig = serde_json::from_slice(&plain)
-            .map_err(|error| PushRefused::Malformed { line: error.line(), column: error.column() })?;
-        self.consider(config, None).map_err(PushRefused::Config)?;
+        if self.state.phase != Phase::Offline {
+            return Err(PushRefused::NotNow);
+        }
+        // Upstream's gateway discards the reason, and reports every 400 as a wrong code.
+        serde_json::from_slice::<NodeConfig>(&plain)
+            .map_err(|error| PushRefused::Malformed { line: error.line(), column: error.column() })
+            .and_then(|config| self.consider(config, None).map_err(PushRefused::Config))
+            .inspect_err(|refused| self.console.line(&format!("cannot accept the sealed push: {refused}")))?;
         let Some(agreed) = &self.agreed else { return Err(PushRefused::NotNow) };
         let agent_token = Redacted::new(agreed.agent_token.expose().to_owned());
         let answer = serde_json::to_vec(&PushAnswer { status: "ok", agent_token: &agent_token })

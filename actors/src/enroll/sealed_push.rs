@@ -1,4 +1,4 @@
-//! The seal of the compatibility mode `sealed-push`: what an older gateway posts to port 9999 and what it gets back.
+//! The seal of the compatibility mode `sealed-push`: what upstream's gateway posts to port 9999 and what it gets back.
 //! `base64(nonce ‖ ciphertext ‖ tag)`, AES-256-GCM, key from the registration code. Handles no HTTP.
 
 use aes_gcm::aead::Aead;

@@ -1,29 +1,31 @@
-//! A node's side of the guardians' V2 secrets API: challenge, session, one request. Turns every way in which a
-//! guardian can fail into a [`Failure`]. Judges no share and decides no retry.
+//! A node's side of the guardians' V2 secrets API. It judges no share and decides no retry.
+//!
+//! A node has a plain identity, and a signed one for each guardian. Our guardian only sees the plain one,
+//! and upstream's current guardian only accepts the signed one. Upstream's older guardian gets each share
+//! under both: release 0.4 looks for the plain copy, and only the signed copy survives the guardian's upgrade.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use awc::error::{ConnectError, JsonPayloadError, PayloadError, SendRequestError};
-use awc::http::StatusCode;
-use awc::http::header::RETRY_AFTER;
-use awc::{ClientRequest, ClientResponse};
+use awc::ClientRequest;
+use awc::http::{Method, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use orama_keyshare::collector::{Collector, Failure};
+use orama_mesh::PrivateKey;
+use orama_protocol::Redacted;
 use orama_protocol::guardian::{
-    Challenge, ChallengeRequest, FINALIZED_HEADER, HELD_DOWN, Presence, PutSecret, SESSION_HEADER, Secret,
-    SecretEntry, SecretList, Session, SessionRequest, Stored,
+    FINALIZED_HEADER, Presence, PutSecret, Secret, SecretEntry, SecretList, Stored,
 };
-use orama_protocol::{ErrorBody, Redacted};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use super::connections;
+use super::http::{answer, answer_within, refused, send, send_json};
+use super::proof::{Operation, ProofKey};
+use super::session::Session;
 
 /// Longest a guardian may take for everything, from the first connection to the share.
 pub const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,30 +35,50 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same two limits for a reshare. Nobody waits for it, and on a saturated machine a request that is given up and
 /// repeated only adds load. Their sum stays below the pause before a sweep, which waits for late shares.
 const PATIENT_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(40));
-/// Largest answer that is read, bytes. A share envelope has under 300; a guardian that sends more lies.
-const ANSWER_LIMIT_BYTES: usize = 16 * 1024;
 /// Largest list that is read, bytes: 1000 secrets with the longest names.
 const LIST_LIMIT_BYTES: usize = 512 * 1024;
+/// Upstream's error for a request without a proof. Only this text tells it from the 401 for an expired
+/// session or a revoked node, which must not make the node change its identity.
+const PROOF_REQUIRED: &str = "invalid ownership signature";
 
-/// Requests that one errand takes: challenge, session, and what it is about.
-const REQUESTS: u8 = 3;
-
-/// Asks guardians in the name of one node. Every guardian listens on the same port of its own address. An errand takes
-/// four round trips, the first connection included.
+/// Asks guardians in the name of one node. An operation takes four round trips for each identity, the first
+/// connection included.
 #[derive(Clone)]
 pub struct GuardianClient {
     /// Lowercase hex SHA-256 of the base64 text of the node's WireGuard private key. Every guardian learns it, so each
     /// binds it to the node's mesh address.
     identity: String,
+    /// The signed identities are derived from this key.
+    wireguard_key: Option<Arc<PrivateKey>>,
     port: u16,
     timeout: Duration,
     store_timeout: Duration,
     is_finalized: bool,
 }
 
+/// A guardian's answers to one operation, for each identity that it serves.
+enum Answers<T> {
+    One(Result<T, Failure>),
+    Both { plain: Result<T, Failure>, signed: Result<T, Failure> },
+}
+
 impl GuardianClient {
+    /// A client with a plain identity only, which upstream's current guardian refuses.
     pub fn new(identity: String, port: u16) -> Self {
-        Self { identity, port, timeout: GUARDIAN_TIMEOUT, store_timeout: STORE_TIMEOUT, is_finalized: false }
+        Self {
+            identity,
+            wireguard_key: None,
+            port,
+            timeout: GUARDIAN_TIMEOUT,
+            store_timeout: STORE_TIMEOUT,
+            is_finalized: false,
+        }
+    }
+
+    /// A client for every kind of guardian, in the name of the node that has this WireGuard key.
+    pub fn for_node(key: &PrivateKey, port: u16) -> Self {
+        let copy = PrivateKey::from_bytes(Zeroizing::new(*key.expose()));
+        Self { wireguard_key: Some(Arc::new(copy)), ..Self::new(orama_mesh::identity(key), port) }
     }
 
     /// A client that waits for slow guardians.
@@ -72,10 +94,8 @@ impl GuardianClient {
 
     /// The secret of this name.
     pub async fn get(&self, guardian: Ipv4Addr, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        self.in_time(async {
-            let (client, session) = self.session(guardian).await?;
-            let request = client.get(self.url(guardian, &format!("secrets/{name}")));
-            let response = send(request.insert_header((SESSION_HEADER, session))).await?;
+        let fetch = async |request: ClientRequest| {
+            let response = send(request).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Err(Failure::NoShare);
             }
@@ -84,11 +104,14 @@ impl GuardianClient {
                 .decode(secret.share.expose())
                 .map(Zeroizing::new)
                 .map_err(|_| Failure::Malformed("its share is not base64".into()))
-        })
-        .await
+        };
+        match self.ask(guardian, Operation::Get { name }, fetch).await {
+            Answers::One(share) | Answers::Both { plain: Err(Failure::NoShare), signed: share } => share,
+            Answers::Both { plain, signed } => signed.or(plain),
+        }
     }
 
-    /// Stores a secret; the same once more is success.
+    /// Stores a secret. Upstream's guardian refuses a version that it already has.
     pub async fn put(
         &self,
         guardian: Ipv4Addr,
@@ -96,21 +119,19 @@ impl GuardianClient {
         version: u64,
         secret: &[u8],
     ) -> Result<(), Failure> {
-        let (client, session) = self.in_time(self.session(guardian)).await?;
-        let request = client.put(self.url(guardian, &format!("secrets/{name}"))).timeout(self.store_timeout);
         let body = PutSecret { share: Redacted::new(STANDARD.encode(secret)), version };
-        let request = request.insert_header((SESSION_HEADER, session));
-        let request =
-            if self.is_finalized { request.insert_header((FINALIZED_HEADER, "1")) } else { request };
-        let store = async { answer::<Stored>(send_json(request, &body).await?).await };
-        let stored =
-            tokio::time::timeout(self.store_timeout, store).await.unwrap_or(Err(Failure::TimedOut))?;
-        if stored.status == "stored" && stored.name == name && stored.version == version {
-            Ok(())
-        } else {
-            let said = format!("it says {} {} {}", stored.status, stored.name, stored.version);
-            Err(Failure::Malformed(said))
-        }
+        let store = async |request: ClientRequest| {
+            let request =
+                if self.is_finalized { request.insert_header((FINALIZED_HEADER, "1")) } else { request };
+            let stored: Stored = answer(send_json(request, &body).await?).await?;
+            if stored.status == "stored" && stored.name == name && stored.version == version {
+                Ok(())
+            } else {
+                let said = format!("it says {} {} {}", stored.status, stored.name, stored.version);
+                Err(Failure::Malformed(said))
+            }
+        };
+        self.write(guardian, Operation::Put { name, version }, store).await
     }
 
     /// Names of all secrets that the guardian keeps for this node.
@@ -119,37 +140,38 @@ impl GuardianClient {
     }
 
     pub(crate) async fn entries(&self, guardian: Ipv4Addr) -> Result<Vec<SecretEntry>, Failure> {
-        self.in_time(async {
-            let (client, session) = self.session(guardian).await?;
-            let request = client.get(self.url(guardian, "secrets"));
-            let response = send(request.insert_header((SESSION_HEADER, session))).await?;
-            let list: SecretList = answer_within(response, LIST_LIMIT_BYTES).await?;
+        let list = async |request: ClientRequest| {
+            let list: SecretList = answer_within(send(request).await?, LIST_LIMIT_BYTES).await?;
             Ok(list.secrets)
-        })
-        .await
+        };
+        match self.ask(guardian, Operation::List, list).await {
+            Answers::One(entries) => entries,
+            Answers::Both { plain, signed } => {
+                let mut entries = [plain?, signed?].concat();
+                entries.sort_by(|left, right| left.name.cmp(&right.name));
+                entries.dedup_by(|left, right| left.name == right.name);
+                Ok(entries)
+            }
+        }
     }
 
     /// Deletes a secret; one that is not there is success.
     pub async fn delete(&self, guardian: Ipv4Addr, name: &str) -> Result<(), Failure> {
-        let (client, session) = self.in_time(self.session(guardian)).await?;
-        let request =
-            client.delete(self.url(guardian, &format!("secrets/{name}"))).timeout(self.store_timeout);
-        let delete = async {
-            let mut response = send(request.insert_header((SESSION_HEADER, session))).await?;
+        let delete = async |request: ClientRequest| {
+            let mut response = send(request).await?;
             match response.status() {
                 status if status.is_success() || status == StatusCode::NOT_FOUND => Ok(()),
                 _ => Err(refused(&mut response).await),
             }
         };
-        tokio::time::timeout(self.store_timeout, delete).await.unwrap_or(Err(Failure::TimedOut))
+        self.write(guardian, Operation::Delete { name }, delete).await
     }
 
-    /// Tells the guardian that the node is there or goes down for a while. False when it does not know of such things.
+    /// Sends a heartbeat or announces a reboot. Returns false if the guardian supports neither.
     pub async fn show(&self, guardian: Ipv4Addr, presence: Presence) -> Result<bool, Failure> {
-        self.in_time(async {
-            let (client, session) = self.session(guardian).await?;
-            let request = client.put(self.url(guardian, "presence"));
-            let mut response = send_json(request.insert_header((SESSION_HEADER, session)), &presence).await?;
+        within(self.timeout, async {
+            let session = self.session(guardian, &self.identity).await?;
+            let mut response = send_json(session.request(Method::PUT, "presence"), &presence).await?;
             match response.status() {
                 status if status.is_success() => Ok(true),
                 StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Ok(false),
@@ -159,37 +181,65 @@ impl GuardianClient {
         .await
     }
 
-    /// A session, and a client that has the connection for the next request.
-    async fn session(&self, guardian: Ipv4Addr) -> Result<(awc::Client, String), Failure> {
-        let client = connections::client((guardian, self.port).into(), REQUESTS, self.timeout);
-        let ask = ChallengeRequest { identity: self.identity.clone() };
-        let request = client.post(self.url(guardian, "auth/challenge"));
-        let challenge: Challenge = answer(send_json(request, &ask).await?).await?;
-        // Back exactly as received: created_ns is an i128 on the way in and on the way out.
-        let proof = SessionRequest {
-            identity: self.identity.clone(),
-            nonce: challenge.nonce,
-            created_ns: challenge.created_ns,
-            tag: challenge.tag,
+    /// Succeeds if every copy was changed. The copies share one time limit, which sweeps rely on.
+    async fn write(
+        &self,
+        guardian: Ipv4Addr,
+        operation: Operation<'_>,
+        exchange: impl AsyncFn(ClientRequest) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        within(self.timeout + self.store_timeout, async {
+            match self.ask(guardian, operation, exchange).await {
+                Answers::One(result) => result,
+                // A retry is refused for the plain copy that it stored before. That refusal must not hide
+                // that the signed copy is still missing.
+                Answers::Both { plain, signed } => signed.and(plain),
+            }
+        })
+        .await
+    }
+
+    /// Runs the operation under the plain identity, and then under the signed one where that is needed.
+    async fn ask<T>(
+        &self,
+        guardian: Ipv4Addr,
+        operation: Operation<'_>,
+        exchange: impl AsyncFn(ClientRequest) -> Result<T, Failure>,
+    ) -> Answers<T> {
+        let mut is_upstream = false;
+        let ask_as = async |key: Option<&ProofKey>, is_upstream: &mut bool| {
+            let began = orama_runtime::now();
+            let identity = key.map_or_else(|| self.identity.clone(), ProofKey::identity);
+            let session = self.session(guardian, &identity).await?;
+            *is_upstream = session.is_upstream;
+            let limit = match operation {
+                Operation::Put { .. } | Operation::Delete { .. } => self.store_timeout,
+                Operation::Get { .. } | Operation::List => {
+                    self.timeout.saturating_sub(orama_runtime::elapsed(began))
+                }
+            };
+            within(limit, exchange(session.request_for(operation, key).timeout(limit))).await
         };
-        let request = client.post(self.url(guardian, "auth/session"));
-        let session: Session = answer(send_json(request, &proof).await?).await?;
-        let token = format!("{}:{}:{}", session.identity, session.expiry_ns, session.tag);
-        let printable = token.bytes().all(|byte| byte.is_ascii_graphic());
-        if printable {
-            Ok((client, token))
-        } else {
-            Err(Failure::Malformed("its session is not printable".into()))
-        }
+        let plain = ask_as(None, &mut is_upstream).await;
+        let requires_proof = matches!(&plain, Err(Failure::Refused(text)) if text == PROOF_REQUIRED);
+        let continues = match (&plain, operation) {
+            (Ok(_), Operation::Get { .. }) | (Err(Failure::TimedOut | Failure::Unreachable(_)), _) => false,
+            (Ok(_) | Err(_), _) => requires_proof || is_upstream,
+        };
+        let Some(key) = self.wireguard_key.as_ref().filter(|_| continues) else { return Answers::One(plain) };
+        let signed = ask_as(Some(&ProofKey::derive(key, guardian)), &mut is_upstream).await;
+        if requires_proof { Answers::One(signed) } else { Answers::Both { plain, signed } }
     }
 
-    async fn in_time<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        tokio::time::timeout(self.timeout, work).await.unwrap_or(Err(Failure::TimedOut))
+    async fn session(&self, guardian: Ipv4Addr, identity: &str) -> Result<Session, Failure> {
+        // Boxing keeps this large future out of those of all callers.
+        let open = Box::pin(Session::open((guardian, self.port).into(), identity, self.timeout));
+        within(self.timeout, open).await
     }
+}
 
-    fn url(&self, guardian: Ipv4Addr, path: &str) -> String {
-        format!("http://{guardian}:{}/v2/vault/{path}", self.port)
-    }
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    tokio::time::timeout(limit, work).await.unwrap_or(Err(Failure::TimedOut))
 }
 
 pub(crate) type GuardianAnswer = (usize, Result<Zeroizing<Vec<u8>>, Failure>);
@@ -205,60 +255,4 @@ pub(crate) fn ask_all(client: &GuardianClient, name: &str, collector: &Collector
             async move { (index, client.get(guardian, &name).await) }.boxed_local()
         })
         .collect()
-}
-
-type Response = ClientResponse;
-
-async fn send(request: ClientRequest) -> Result<Response, Failure> {
-    request.force_close().send().await.map_err(|error| unsent(&error))
-}
-
-async fn send_json(request: ClientRequest, body: &impl Serialize) -> Result<Response, Failure> {
-    request.force_close().send_json(body).await.map_err(|error| unsent(&error))
-}
-
-async fn answer<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
-    answer_within(response, ANSWER_LIMIT_BYTES).await
-}
-
-async fn answer_within<T: DeserializeOwned>(mut response: Response, limit: usize) -> Result<T, Failure> {
-    if !response.status().is_success() {
-        return Err(refused(&mut response).await);
-    }
-    response.json::<T>().limit(limit).await.map_err(|error| match error {
-        JsonPayloadError::ContentType => Failure::Malformed("its answer is not JSON".into()),
-        JsonPayloadError::Deserialize(error) => Failure::Malformed(format!("its answer: {error}")),
-        JsonPayloadError::Payload(error) => unread(&error, limit),
-    })
-}
-
-async fn refused(response: &mut Response) -> Failure {
-    let status = response.status();
-    let seconds = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());
-    match response.json::<ErrorBody>().limit(ANSWER_LIMIT_BYTES).await {
-        Ok(body) => match (seconds, body.error.strip_prefix(HELD_DOWN)) {
-            (Some(seconds), Some(text)) => Failure::HeldDown { seconds, text: text.to_owned() },
-            // Its rate limit ends within a minute, and says nothing about the guardian or the share.
-            _ if status == StatusCode::TOO_MANY_REQUESTS => Failure::Unreachable(body.error),
-            _ => Failure::Refused(body.error),
-        },
-        Err(_) => Failure::Refused(format!("status {}", status.as_u16())),
-    }
-}
-
-fn unsent(error: &SendRequestError) -> Failure {
-    match error {
-        SendRequestError::Timeout | SendRequestError::Connect(ConnectError::Timeout) => Failure::TimedOut,
-        SendRequestError::Connect(error) => Failure::Unreachable(error.to_string()),
-        SendRequestError::Send(error) => Failure::Unreachable(error.to_string()),
-        SendRequestError::Response(error) => Failure::Malformed(error.to_string()),
-        other => Failure::Unreachable(other.to_string()),
-    }
-}
-
-fn unread(error: &PayloadError, limit: usize) -> Failure {
-    match error {
-        PayloadError::Overflow => Failure::Malformed(format!("its answer has more than {limit} bytes")),
-        other => Failure::Malformed(format!("its answer ended early: {other}")),
-    }
 }

@@ -19,6 +19,7 @@ struct Line {
     guardian: SocketAddr,
     /// Connections that will still be asked for.
     left: u8,
+    first: Option<TcpStream>,
     next: Option<Ahead>,
 }
 
@@ -32,21 +33,24 @@ impl Drop for Ahead {
 }
 
 /// A client for this many requests to one guardian, one after the other; more work too, only slower. The first
-/// connection is begun at once.
-pub(super) fn client(guardian: SocketAddr, requests: u8, timeout: Duration) -> awc::Client {
-    let mut line = Line { guardian, left: requests, next: None };
-    line.begin();
+/// connection is open when this returns.
+pub(super) async fn client(guardian: SocketAddr, requests: u8, timeout: Duration) -> io::Result<awc::Client> {
+    let first = Some(connect(guardian).await?);
+    let line = Line { guardian, left: requests.saturating_sub(1), first, next: None };
     let line = Rc::new(RefCell::new(line));
     let connector = fn_service(move |asked: ConnectInfo<Uri>| {
         let line = Rc::clone(&line);
         async move {
-            let (guardian, next) = {
+            let (guardian, first, next) = {
                 let mut line = line.borrow_mut();
-                (line.guardian, line.next.take())
+                (line.guardian, line.first.take(), line.next.take())
             };
-            let stream = match next {
-                Some(mut next) => (&mut next.0).await.unwrap_or_else(|error| Err(io::Error::other(error))),
-                None => connect(guardian).await,
+            let stream = match (first, next) {
+                (Some(first), _) => Ok(first),
+                (None, Some(mut next)) => {
+                    (&mut next.0).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+                }
+                (None, None) => connect(guardian).await,
             };
             let stream = stream.map_err(ConnectError::Io)?;
             line.borrow_mut().begin();
@@ -55,7 +59,7 @@ pub(super) fn client(guardian: SocketAddr, requests: u8, timeout: Duration) -> a
     });
     // Redirects are off: an answer that sends us elsewhere is not the guardian's protocol.
     let builder = awc::Client::builder().timeout(timeout).disable_redirects();
-    builder.connector(awc::Connector::new().timeout(timeout).connector(connector)).finish()
+    Ok(builder.connector(awc::Connector::new().timeout(timeout).connector(connector)).finish())
 }
 
 impl Line {
@@ -103,7 +107,7 @@ mod tests {
             }
             listener
         });
-        let client = client(guardian, 3, Duration::from_secs(5));
+        let client = client(guardian, 3, Duration::from_secs(5)).await.unwrap();
         for path in 0..3 {
             let get = client.get(format!("http://{guardian}/{path}")).force_close().send();
             let answer = tokio::time::timeout(Duration::from_secs(5), get).await.expect("no hang");

@@ -55,7 +55,7 @@ impl Gathering {
             self.tell(boot::Event::Waiting { why });
             tokio::time::sleep(Duration::from_secs(16)).await;
         };
-        let client = GuardianClient::new(orama_mesh::identity(&private_key), self.guardian_port);
+        let client = GuardianClient::for_node(&private_key, self.guardian_port);
         let name = secret_name(state.volume_uuid, set.generation());
         let fresh = new_collector(state, set, private_key);
         let mut collector = fresh();

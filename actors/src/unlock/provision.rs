@@ -139,7 +139,7 @@ pub(super) async fn provision(
     progress: mpsc::Sender<String>,
 ) -> Result<(AgentToken, Limits), ProvisionError> {
     let mut work = Work { volume, console, owner: settings.owner, progress, stored: None };
-    let client = GuardianClient::new(orama_mesh::identity(&setup.private_key), settings.guardian_port);
+    let client = GuardianClient::for_node(&setup.private_key, settings.guardian_port);
     let guardians = setup.keeper.guardians().to_vec();
     let result = work.run(&client, setup).await;
     if result.is_err() {

@@ -29,6 +29,7 @@ fn options(gateway: &Gateway, guardians: &Guardians) -> Options {
         owner: None,
         custody: false,
         network: true,
+        peer_wait: None,
     }
 }
 

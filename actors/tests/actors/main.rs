@@ -18,3 +18,5 @@ mod succession;
 mod supervision;
 mod support;
 mod unlocking;
+mod upstream;
+mod upstream_client;

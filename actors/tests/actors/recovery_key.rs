@@ -34,6 +34,7 @@ fn options(gateway: &Gateway, guardians: &Guardians, custody: bool) -> Options {
         owner: Some(owner().public_key().address()),
         custody,
         network: true,
+        peer_wait: None,
     }
 }
 

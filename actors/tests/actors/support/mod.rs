@@ -5,6 +5,7 @@ pub mod enrolled;
 pub mod gateway;
 pub mod guardians;
 pub mod relay;
+pub mod upstream;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -35,6 +36,7 @@ use orama_volume::{DataVolume, DirectoryVolume};
 #[derive(Default)]
 pub struct Screen {
     lines: Mutex<Vec<String>>,
+    pub secret_lines: Mutex<Vec<String>>,
     break_on: Mutex<Option<&'static str>>,
 }
 
@@ -44,6 +46,11 @@ impl Console for Screen {
         self.lines.lock().unwrap().push(text.to_owned());
         let breaks = self.break_on.lock().unwrap().take_if(|on| text.starts_with(*on)).is_some();
         assert!(!breaks, "the console broke on `{text}`");
+    }
+
+    fn secret_line(&self, text: &str) {
+        self.secret_lines.lock().unwrap().push(text.to_owned());
+        self.line(text);
     }
 }
 
@@ -183,6 +190,8 @@ pub struct Options {
     pub custody: bool,
     /// Whether the uplink has its address at once.
     pub network: bool,
+    /// Replaces the time that guardians have to answer after a sealed push.
+    pub peer_wait: Option<Duration>,
 }
 
 impl Options {
@@ -196,6 +205,7 @@ impl Options {
             owner: None,
             custody: false,
             network: true,
+            peer_wait: None,
         }
     }
 }
@@ -249,9 +259,13 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
     });
     let (of_node, of_screen) = (registry.clone(), screen.clone());
     supervise("enroll", &registry.enroll, restarts, INTENSITY, escalate, move |_| {
-        EnrollActor::new(of_node.clone(), settings.clone(), of_screen.clone())
+        let actor = EnrollActor::new(of_node.clone(), settings.clone(), of_screen.clone())
             .in_overlay("127.0.0.0/24".parse().unwrap())
-            .checking(survey.clone())
+            .checking(survey.clone());
+        match options.peer_wait {
+            Some(limit) => actor.waiting_for_peers(limit),
+            None => actor,
+        }
     });
     let roster = Arc::new(Roster::default());
     let launch = LaunchThread::start(Arc::new(NoServices), logs.path()).unwrap();
@@ -276,6 +290,10 @@ impl Node {
         let mut settings = CustodySettings::new(guardian_port);
         settings.look_every = Duration::from_millis(500);
         settings.verify_every = Duration::from_secs(1);
+        self.start_custody_with(settings);
+    }
+
+    pub fn start_custody_with(&self, settings: CustodySettings) {
         let (registry, record) = (self.registry.clone(), self.record.clone());
         let screen: Arc<dyn Console> = self.console.clone();
         let escalate = |gave_up| panic!("{gave_up}");

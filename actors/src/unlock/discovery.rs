@@ -1,0 +1,78 @@
+//! Finds out which peers of a sealed push can keep shares, before anything is formatted. Upstream's gateway
+//! lists every row of its peer table: hosts that have not learned of this node yet, leftovers of failed
+//! enrollments, and other OramaOS nodes, which it never notifies.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{Handler, Message, ResponseFuture};
+use futures_util::future::join_all;
+use orama_keyshare::collector::Failure;
+use orama_keyshare::lifecycle::Guardian;
+use orama_keyshare::{K_MIN, printable};
+use orama_mesh::PrivateKey;
+
+use super::UnlockActor;
+use crate::shares::GuardianClient;
+
+/// An attempt takes up to six requests, so this pause keeps below a guardian's 120 a minute.
+const ASK_AGAIN: Duration = Duration::from_secs(4);
+
+/// Answered with the peers whose guardians serve this node, when all do or the time is up.
+#[derive(Message)]
+#[rtype(result = "Result<Vec<Guardian>, TooFewGuardians>")]
+pub(crate) struct FindGuardians {
+    pub private_key: PrivateKey,
+    pub peers: Vec<Guardian>,
+    pub limit: Duration,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot find {needed} guardians: {found} answered, so nothing was formatted; start the others, allow \
+     WireGuard's UDP port in the firewalls, remove this node at the gateway and enroll it again"
+)]
+pub(crate) struct TooFewGuardians {
+    found: usize,
+    needed: usize,
+}
+
+impl Handler<FindGuardians> for UnlockActor {
+    type Result = ResponseFuture<Result<Vec<Guardian>, TooFewGuardians>>;
+
+    fn handle(&mut self, message: FindGuardians, _: &mut Self::Context) -> Self::Result {
+        let FindGuardians { private_key, peers, limit } = message;
+        let client = GuardianClient::for_node(&private_key, self.settings.guardian_port);
+        let console = Arc::clone(&self.console);
+        Box::pin(async move {
+            console.line(&format!("waiting up to {} s for {} guardians", limit.as_secs(), peers.len()));
+            let answers = join_all(peers.iter().map(|peer| wait_for(&client, peer, limit))).await;
+            let (mut found, mut is_host_missing) = (Vec::new(), false);
+            for (peer, answer) in peers.into_iter().zip(answers) {
+                match answer {
+                    Ok(()) => found.push(peer),
+                    Err(failure) => {
+                        let why = printable(&failure.to_string());
+                        console.line(&format!("{} gets no share: {why}", peer.wg_ip));
+                        // Upstream's own hosts have libp2p ids; other rows are named after their address.
+                        is_host_missing |= peer.node_id != orama_protocol::node_id(peer.wg_ip);
+                    }
+                }
+            }
+            // The choice is permanent, so a passing outage must not leave the key without a spare share.
+            let needed = usize::from(K_MIN) + usize::from(is_host_missing);
+            if found.len() < needed { Err(TooFewGuardians { found: found.len(), needed }) } else { Ok(found) }
+        })
+    }
+}
+
+/// Listing secrets tests the tunnel, the session and the proof, and changes nothing.
+async fn wait_for(client: &GuardianClient, peer: &Guardian, limit: Duration) -> Result<(), Failure> {
+    let began = orama_runtime::now();
+    loop {
+        match client.list(peer.wg_ip).await {
+            Err(_) if orama_runtime::elapsed(began) < limit => tokio::time::sleep(ASK_AGAIN).await,
+            answer => return answer.map(drop),
+        }
+    }
+}
