@@ -10,6 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orama_mesh::control::{Client, ClientError};
 use orama_protocol::mesh_control::{MeshPeer, MeshResponse};
+use orama_testing::Process;
+use orama_testing::wait::blocking::until;
 
 /// RFC 7748 §6.1, Bob's public key: any valid one will do.
 const PEER: &str = "3p7bfXt9wbTTW2HC7OQ1Nz+DQ8hbeGdNrfx+FG+IK08=";
@@ -39,11 +41,30 @@ fn links() -> String {
     std::fs::read_to_string("/proc/thread-self/net/dev").unwrap()
 }
 
-/// The routing rules of this thread's network.
-fn rules() -> String {
-    let output = Command::new("/usr/sbin/ip").arg("rule").env_clear().output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+/// Runs `ip` or `nft` in this thread's network, and returns its output.
+fn run(line: &str) -> String {
+    let mut words = line.split(' ');
+    let output = Command::new(words.next().unwrap()).args(words).output().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// The routing rules, each with its protocol.
+fn rules() -> String {
+    run("ip -details rule")
+}
+
+fn is_confined() -> bool {
+    run("nft list ruleset").contains("ip daddr 10.0.0.0/24 drop")
+}
+
+/// A server that is ready, and is killed when it is dropped.
+fn ready(folder: &Path, interface: &str) -> Process {
+    let mut server = Process(serve(folder, interface, 51820));
+    let mut line = String::new();
+    BufReader::new(server.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    assert!(line.contains("ready"), "{:?}", std::io::read_to_string(server.0.stderr.take().unwrap()));
+    server
 }
 
 fn wait(mut child: Child) -> (i32, String) {
@@ -94,16 +115,17 @@ fn peers_are_managed_over_the_socket_and_a_signal_removes_everything() {
         assert_eq!((addresses, peers), (vec!["10.0.0.1/24".into(), "10.0.0.11/24".into()], vec![peer]));
         client.remove_peer(PEER).unwrap();
         assert!(links().contains("oramatest0"));
-        // What they do is tested in crates/mesh.
-        let confined = rules();
-        assert!(confined.contains("from all to 10.0.0.0/24 blackhole"), "{confined}");
+        // What the table does is tested in crates/mesh.
+        assert!(is_confined());
+        assert_eq!(rules(), rules_before);
 
         kill(Pid::from_raw(child.id() as i32), signal).unwrap();
         let (code, text) = wait(child);
         assert_eq!(code, 0, "{signal}: {text}");
         assert!(!links().contains("oramatest0"), "{signal}: the interface goes");
         assert!(!folder.path().join("mesh.sock").exists(), "{signal}: the socket goes");
-        assert_eq!(rules(), rules_before, "{signal}: the rules go");
+        assert_eq!(run("nft list ruleset"), "", "{signal}: the table goes");
+        assert_eq!(rules(), rules_before);
         assert!(folder.path().join("wg.key").exists(), "the key stays");
     }
 }
@@ -120,4 +142,55 @@ fn a_port_or_a_name_in_use_is_an_error_and_leaves_nothing() {
     let (code, text) = wait(serve(folder.path(), "lo", 51822));
     assert_eq!(code, 1, "{text}");
     assert!(text.contains("lo exists and is not a WireGuard interface"), "{text}");
+}
+
+#[test]
+fn what_a_firewall_or_a_network_manager_removes_is_restored() {
+    own_network();
+    let (folder, rules_before) = (tempfile::tempdir().unwrap(), rules());
+    let server = ready(folder.path(), "oramatest2");
+    let (ruleset, saved) = (run("nft list ruleset"), folder.path().join("nftables.conf"));
+    std::fs::write(&saved, format!("flush ruleset\n{ruleset}")).unwrap();
+    for change in [
+        "nft flush ruleset",
+        "nft flush table inet orama-mesh-oramatest2",
+        "nft insert rule inet orama-mesh-oramatest2 prerouting accept",
+        &format!("nft --file {}", saved.display()),
+    ] {
+        run(change);
+        until(&format!("the table after `{change}`"), || run("nft list ruleset") == ruleset);
+    }
+    let routes = run("ip route");
+    run("ip address flush dev oramatest2");
+    until("the addresses", || run("ip address").contains("10.0.0.11/24") && run("ip route") == routes);
+    drop(server);
+    assert!(is_confined(), "the kernel's WireGuard outlives a crash, so the table must too");
+    assert_eq!(rules(), rules_before);
+}
+
+#[test]
+fn the_routing_rules_of_earlier_releases_are_repaired_and_the_operators_are_kept() {
+    let after_a_crash =
+        ["4 lookup local", "1 iif lo goto 4", "2 iif orama0 goto 4", "3 to 10.0.0.0/24 blackhole"];
+    let cases: [(&[&str], bool); 5] = [
+        (&after_a_crash, true),
+        (&["0 lookup local"], true),
+        // systemd-networkd has already deleted them.
+        (&[], true),
+        (&["4 lookup local"], false),
+        (&["0 iif lo lookup local", "32765 lookup local"], false),
+    ];
+    for (instead_of_rule_0, is_ours) in cases {
+        own_network();
+        run("ip rule add priority 2 from 192.0.2.0/24 lookup 7");
+        let original = rules();
+        run("ip rule delete priority 0");
+        for rule in instead_of_rule_0 {
+            run(&format!("ip rule add priority {rule}"));
+        }
+        let expected = if is_ours { original } else { rules() };
+        let folder = tempfile::tempdir().unwrap();
+        let _server = ready(folder.path(), "oramatest3");
+        assert_eq!(rules(), expected, "{instead_of_rule_0:?}");
+    }
 }

@@ -1,9 +1,10 @@
 //! The packet filter of a node, for IPv4 and IPv6: what passes on interfaces other than loopback and the mesh, and limits on single peers. It keeps no state, so a
 //! flood has no table to fill. TCP is judged by who begins a connection, an answer over UDP by its ports.
-//! Mesh addresses are kept off other interfaces by `orama_mesh::confine`.
+//! Mesh addresses are kept off other interfaces by a table of their own, on hosts too: see [`confinement`].
 
 #![forbid(unsafe_code)]
 
+pub mod confinement;
 mod nftables;
 
 use std::io;
@@ -16,6 +17,7 @@ pub const FIRST_LOCAL_PORT: u16 = 32768;
 /// Root's own packets always leave.
 pub const ROOT: u32 = 0;
 
+const TABLE: &str = "orama";
 const TCP: Match<'_> = Match::Protocol(libc::IPPROTO_TCP as u8);
 const UDP: Match<'_> = Match::Protocol(libc::IPPROTO_UDP as u8);
 
@@ -87,7 +89,7 @@ pub fn apply_closed(
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
     let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
-    nftables::replace(limits.chain(closing(mesh, closed)).chain(rules))
+    nftables::replace(TABLE, &[Chain::Input, Chain::Output], limits.chain(closing(mesh, closed)).chain(rules))
 }
 
 fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {

@@ -1,16 +1,18 @@
-//! One table of nftables, replaced by one netlink transaction. Knows the few expressions that the filter needs; attributes are
+//! Tables of nftables, each replaced by one netlink transaction. Knows the few expressions that the filter needs; attributes are
 //! numbered as in the kernel's include/uapi/linux/netfilter/nf_tables.h.
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, setsockopt, socket, sockopt,
 };
 
-const TABLE: &str = "orama";
+/// The sequence number of all our messages. The kernel repeats it in its notifications, which tells our own
+/// changes from those of other programs.
+pub const SEQUENCE: [u8; 4] = *b"oram";
 /// Of `struct nlmsghdr`.
 const HEADER_BYTES: usize = 16;
 /// Where an IPv4 header has its addresses.
@@ -23,6 +25,8 @@ const ACK: u8 = 0x10;
 
 #[derive(Clone, Copy)]
 pub enum Chain {
+    /// Sees packets for this machine and forwarded ones, after destination NAT.
+    Prerouting,
     Input,
     Output,
 }
@@ -30,6 +34,10 @@ pub enum Chain {
 #[derive(Clone, Copy)]
 pub enum Match<'a> {
     Interface(&'a str),
+    /// The group of the interface on which a packet has arrived.
+    ArrivalGroup(u32),
+    /// The destination is in the /24 network with these first octets.
+    ToNetwork([u8; 3]),
     Protocol(u8),
     /// The source of a packet that comes in, the destination of one that goes out.
     Peer(Ipv4Addr),
@@ -58,18 +66,19 @@ pub struct Rule<'a> {
     pub verdict: Verdict,
 }
 
-pub fn replace<'a>(rules: impl Iterator<Item = Rule<'a>>) -> io::Result<()> {
+/// Replaces the table's content. Without chains, the table is deleted.
+pub fn replace<'a>(table: &str, chains: &[Chain], rules: impl Iterator<Item = Rule<'a>>) -> io::Result<()> {
     let mut batch = message(libc::NFNL_MSG_BATCH_BEGIN, 0, &[]);
     let mut add = |kind: i32, flags: i32, attributes: &[Vec<u8>]| {
-        let body = [text(1, TABLE), attributes.concat()].concat();
+        let body = [text(1, table), attributes.concat()].concat();
         batch.extend(message(libc::NFNL_SUBSYS_NFTABLES << 8 | kind, flags, &body));
     };
     // Only a table that exists can be deleted.
     add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[]);
     add(libc::NFT_MSG_DELTABLE, 0, &[]);
     add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[]);
-    for (chain, hook) in [(Chain::Input, libc::NF_INET_LOCAL_IN), (Chain::Output, libc::NF_INET_LOCAL_OUT)] {
-        let hook_and_priority = nested(4, &[number(1, hook), number(2, 0)]);
+    for chain in chains {
+        let hook_and_priority = nested(4, &[number(1, chain.hook()), number(2, 0)]);
         add(libc::NFT_MSG_NEWCHAIN, libc::NLM_F_CREATE, &[text(3, chain.name()), hook_and_priority]);
     }
     for Rule { chain, matches, verdict } in rules {
@@ -78,20 +87,25 @@ pub fn replace<'a>(rules: impl Iterator<Item = Rule<'a>>) -> io::Result<()> {
         let attributes = [text(2, chain.name()), nested(4, &expressions)];
         add(libc::NFT_MSG_NEWRULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND, &attributes);
     }
-    // Changes nothing. Errors are reported in order, so a first answer without one says that all went well.
-    add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE | libc::NLM_F_ACK, &[]);
+    // Only the last message is acknowledged. Errors are reported in order, so a first answer without one says
+    // that all went well.
+    match chains {
+        [] => add(libc::NFT_MSG_DELTABLE, libc::NLM_F_ACK, &[]),
+        _ => add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE | libc::NLM_F_ACK, &[]),
+    }
     batch.extend(message(libc::NFNL_MSG_BATCH_END, 0, &[]));
     Ok(commit(&batch)?)
 }
 
+pub fn open() -> nix::Result<OwnedFd> {
+    socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkNetFilter)
+}
+
 fn commit(batch: &[u8]) -> nix::Result<()> {
-    let kernel = socket(
-        AddressFamily::Netlink,
-        SockType::Raw,
-        SockFlag::SOCK_CLOEXEC,
-        SockProtocol::NetlinkNetFilter,
-    )?;
-    setsockopt(&kernel, sockopt::SndBufForce, &batch.len())?;
+    let kernel = open()?;
+    // In a user namespace the buffer cannot be forced beyond the system's limit.
+    setsockopt(&kernel, sockopt::SndBufForce, &batch.len())
+        .or_else(|_| setsockopt(&kernel, sockopt::SndBuf, &batch.len()))?;
     send(kernel.as_raw_fd(), batch, MsgFlags::empty())?;
     // The kernel has answered before `send` returns.
     let mut answer = [0; HEADER_BYTES + 4];
@@ -106,8 +120,17 @@ fn commit(batch: &[u8]) -> nix::Result<()> {
 impl Chain {
     fn name(self) -> &'static str {
         match self {
+            Self::Prerouting => "prerouting",
             Self::Input => "input",
             Self::Output => "output",
+        }
+    }
+
+    fn hook(self) -> i32 {
+        match self {
+            Self::Prerouting => libc::NF_INET_PRE_ROUTING,
+            Self::Input => libc::NF_INET_LOCAL_IN,
+            Self::Output => libc::NF_INET_LOCAL_OUT,
         }
     }
 }
@@ -124,27 +147,29 @@ impl Match<'_> {
         let header = |offset, length| payload(libc::NFT_PAYLOAD_TRANSPORT_HEADER, offset, length);
         let compare = |how, bytes: &[u8]| expression("cmp", &[register(1), number(2, how), data(3, bytes)]);
         let is = |bytes: &[u8]| compare(libc::NFT_CMP_EQ, bytes);
+        let address_starts_with = |offset, octets: &[u8]| {
+            vec![
+                meta(libc::NFT_META_NFPROTO),
+                is(&[libc::NFPROTO_IPV4 as u8]),
+                payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, octets.len() as i32),
+                is(octets),
+            ]
+        };
         match self {
             Self::Interface(name) => {
                 let key = match chain {
-                    Chain::Input => libc::NFT_META_IIFNAME,
+                    Chain::Prerouting | Chain::Input => libc::NFT_META_IIFNAME,
                     Chain::Output => libc::NFT_META_OIFNAME,
                 };
                 vec![meta(key), is(format!("{name}\0").as_bytes())]
             }
             Self::Protocol(protocol) => vec![meta(libc::NFT_META_L4PROTO), is(&[protocol])],
-            Self::Peer(address) => {
-                let offset = match chain {
-                    Chain::Input => SOURCE_AT,
-                    Chain::Output => DESTINATION_AT,
-                };
-                vec![
-                    meta(libc::NFT_META_NFPROTO),
-                    is(&[libc::NFPROTO_IPV4 as u8]),
-                    payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, 4),
-                    is(&address.octets()),
-                ]
-            }
+            Self::ArrivalGroup(group) => vec![meta(libc::NFT_META_IIFGROUP), is(&group.to_ne_bytes())],
+            Self::ToNetwork(octets) => address_starts_with(DESTINATION_AT, &octets),
+            Self::Peer(address) => match chain {
+                Chain::Prerouting | Chain::Input => address_starts_with(SOURCE_AT, &address.octets()),
+                Chain::Output => address_starts_with(DESTINATION_AT, &address.octets()),
+            },
             Self::From(port) => vec![header(0, 2), is(&port.to_be_bytes())],
             Self::To(port) => vec![header(2, 2), is(&port.to_be_bytes())],
             Self::ToAtLeast(port) => vec![header(2, 2), compare(libc::NFT_CMP_GTE, &port.to_be_bytes())],
@@ -178,12 +203,12 @@ impl Verdict {
     }
 }
 
-/// `struct nlmsghdr` without sequence and port, `struct nfgenmsg`, and the body.
+/// `struct nlmsghdr` without a port, `struct nfgenmsg`, and the body.
 fn message(kind: i32, flags: i32, body: &[u8]) -> Vec<u8> {
     let family = [libc::NFPROTO_INET as u8, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8];
     let length = ((HEADER_BYTES + family.len() + body.len()) as u32).to_ne_bytes();
     let [kind, flags] = [kind, libc::NLM_F_REQUEST | flags].map(|half| (half as u16).to_ne_bytes());
-    [&length[..], &kind, &flags, &[0; 8], &family, body].concat()
+    [&length[..], &kind, &flags, &SEQUENCE, &[0; 4], &family, body].concat()
 }
 
 fn expression(name: &str, attributes: &[Vec<u8>]) -> Vec<u8> {

@@ -141,6 +141,17 @@ impl Interface {
         Ok(self.set_peers(&config.peers)?)
     }
 
+    /// Adds those of these addresses that the interface has lost, with their routes. True if it had lost any.
+    pub(crate) fn restore_addresses(&self, wanted: &[Ipv4Net]) -> io::Result<bool> {
+        let present = link::addresses(self.index)?;
+        if wanted.iter().all(|address| present.contains(address)) {
+            return Ok(false);
+        }
+        link::set_up(self.index, MTU_BYTES)?;
+        wanted.iter().try_for_each(|address| link::add_address(self.index, *address))?;
+        self.match_routes().map(|()| true).map_err(io::Error::other)
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -17,6 +17,8 @@ mod key;
 mod link;
 mod outgoing;
 #[cfg(target_os = "linux")]
+mod upkeep;
+#[cfg(target_os = "linux")]
 mod userspace;
 pub mod wgquick;
 
@@ -30,6 +32,8 @@ pub use key::{KeyError, PrivateKey, PublicKey, identity};
 #[cfg(target_os = "linux")]
 pub use link::set_mtu;
 pub use outgoing::{away, interface_to, interface_with};
+#[cfg(target_os = "linux")]
+pub use upkeep::Upkeep;
 pub use wgquick::{PeerConfig, WgConfig, WgQuickError};
 
 /// A 1500-byte Ethernet payload less WireGuard's 80 bytes of overhead over IPv6; wg-quick's default.

@@ -64,13 +64,14 @@ pub fn create_wireguard(name: &str) -> io::Result<()> {
     request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).map(drop)
 }
 
-/// Sets MTU and brings the link up.
+/// Sets MTU and group, and brings the link up.
 pub fn set_up(index: u32, mtu_bytes: u32) -> io::Result<()> {
     let mut message = LinkMessage::default();
     message.header.index = index;
     message.header.flags = LinkFlags::Up;
     message.header.change_mask = LinkFlags::Up;
     message.attributes.push(LinkAttribute::Mtu(mtu_bytes));
+    message.attributes.push(LinkAttribute::Group(orama_firewall::confinement::INTERFACE_GROUP));
     request(RouteNetlinkMessage::SetLink(message), 0).map(drop)
 }
 

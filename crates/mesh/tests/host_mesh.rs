@@ -159,6 +159,11 @@ fn neighbour_stays_out() {
     assert_eq!(b.ask("connect 10.0.0.2:7000"), "hello", "through the mesh");
     assert_eq!(a.ask("connect 10.0.0.2:7000"), "hello", "from the node itself");
     assert_eq!(a.ask("connect 10.0.0.3:7000"), "hello", "to the mesh");
+
+    assert_eq!(a.ask("confine second"), "done");
+    let group = orama_firewall::confinement::INTERFACE_GROUP.to_string();
+    ip(a.pid(), &["link", "set", "mesh", "group", &group]);
+    assert_eq!(b.ask("connect 10.0.0.2:7000"), "hello", "beside the table of a second mesh interface");
 }
 
 /// The power was off, and B and C came up with other public addresses. Each calls where the other was; both call A.

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 use ipnet::Ipv4Net;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::SignalFd;
+use nix::unistd::Pid;
 use orama_mesh::control::{Server, ServerConfig};
-use orama_mesh::{Backend, Interface, InterfaceStatus, UpError, WgConfig};
+use orama_mesh::{Backend, Interface, InterfaceStatus, UpError, Upkeep, WgConfig};
 use orama_protocol::WIREGUARD_PORT;
 use serde::Deserialize;
 
@@ -116,17 +117,16 @@ fn serve(settings: &Settings, output: &Output) -> Result<(), Failure> {
     let (interface, backend) = bring_up(settings, &config, output)?;
     drop(config);
     let tunnel = Mutex::new(interface);
-    let rules = |done: std::io::Result<()>| {
-        let cannot = |error| format!("cannot change the routing rules for mesh addresses: {error}");
-        done.map_err(|error| Failure::new(Exit::Failed, cannot(error)))
-    };
-    // Only after it is up: until then the rules may belong to another process with an interface of this name.
-    let served = rules(orama_mesh::confine(&settings.interface))
-        .and_then(|()| serve_until_signal(settings, &tunnel, backend, &signals, output));
+    // The table is written only now: until the interface is ours, it may belong to another process.
+    let served = serve_until_signal(settings, &tunnel, backend, &signals, output);
     let interface = tunnel.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     let removed = interface.down().map_err(|error| Failure::because(Exit::Failed, &error));
-    let unconfined = rules(orama_mesh::unconfine(&settings.interface));
-    served.and(removed).and(unconfined)
+    served.and(removed.and_then(|()| orama_mesh::unconfine(&settings.interface).map_err(filter_failure)))
+}
+
+fn filter_failure(error: std::io::Error) -> Failure {
+    Failure::new(Exit::Failed, format!("cannot change the packet filter for mesh addresses: {error}"))
+        .next("check that the kernel has nftables: `sudo modprobe nf_tables`")
 }
 
 /// Logs peer changes. Records of the `log` crate are left out, because the WireGuard library logs netlink messages that
@@ -182,6 +182,7 @@ fn serve_until_signal(
     signals: &SignalFd,
     output: &Output,
 ) -> Result<(), Failure> {
+    let upkeep = Upkeep::start(&settings.interface).map_err(filter_failure)?;
     let server = Server::bind(&ServerConfig {
         path: &settings.control,
         group: settings.control_gid,
@@ -194,9 +195,19 @@ fn serve_until_signal(
         .read()
         .map_err(|error| Failure::because(Exit::Failed, &error))?;
     announce(settings, &status, backend, output);
-    server
-        .serve(tunnel, signals.as_fd())
-        .map_err(|error| Failure::new(Exit::Failed, format!("cannot serve the control socket: {error}")))?;
+    // Nothing reads the signal, so it ends both loops. A loop that fails ends the other one in the same way.
+    let finish = |action: &str, result: std::io::Result<()>| {
+        result.map_err(|error| {
+            let _cannot_fail_for_oneself = kill(Pid::this(), Signal::SIGTERM);
+            Failure::new(Exit::Failed, format!("cannot {action}: {error}")).next("start it again")
+        })
+    };
+    std::thread::scope(|scope| {
+        let kept =
+            scope.spawn(|| finish("restore the mesh", upkeep.run(tunnel, &settings.addresses, signals)));
+        let served = finish("serve the control socket", server.serve(tunnel, signals.as_fd()));
+        served.and(kept.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })?;
     output.progress(&format!("removing {}", settings.interface));
     Ok(())
 }
