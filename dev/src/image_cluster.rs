@@ -72,6 +72,9 @@ pub fn run(image: &Path, count: u8, place: &Place, cli: PathBuf) -> Result<(), F
     let interface = format!("orama{}", std::process::id());
     fs::write(MARK, &interface)?;
     say(BANNER);
+    for missing in orama_sandbox::Missing::on_this_kernel() {
+        say(&format!("note: services are less confined than on a node, as this kernel lacks {missing}"));
+    }
     let _stale = fs::remove_file(SOCKET);
     let socket = UnixListener::bind(SOCKET)?;
     host::enter_segment(subnet, &interface)?;

@@ -31,6 +31,8 @@ pub struct SandboxLauncher {
     limits: Mutex<Limits>,
     /// Of the volume. In the agent's folder there it remembers which service is one with the same on other nodes.
     volume_root: PathBuf,
+    /// False for a development node, whose kernel is the host's. What that kernel lacks raises no alarm.
+    has_own_kernel: bool,
 }
 
 impl SandboxLauncher {
@@ -45,14 +47,14 @@ impl SandboxLauncher {
 
         let task = facts.tasks().add(Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE));
         let watcher = watch(task, &facts)?;
-        Ok(Self { policies, facts, watcher, limits, volume_root })
+        Ok(Self { policies, facts, watcher, limits, volume_root, has_own_kernel: true })
     }
 
     /// For a node on another system's kernel, which may lack controllers and quotas: no profile's limits apply.
     #[cfg(feature = "loopback")]
     pub fn without_limits(self) -> Self {
         lock(&self.limits).ignore_profiles();
-        self
+        Self { has_own_kernel: false, ..self }
     }
 
     fn ready(&self, service: &str) -> Result<(Arc<Policy>, Ready), LaunchFailure> {
@@ -104,7 +106,10 @@ impl SandboxLauncher {
         }
         let notify = running.take_notify();
         let account = policy.data_dir().and_then(|path| Account::find(path, policy.uid).ok());
-        let (broken_promise, joins) = (ready.prepared.fence().broken_promise(), ready.joins);
+        let (mut broken_promise, joins) = (ready.prepared.fence().broken_promise(), ready.joins);
+        if let Some(lacks) = broken_promise.take_if(|_| !self.has_own_kernel) {
+            tracing::info!(service = %policy.name, "less confined than on a node: the host's kernel lacks {lacks}");
+        }
         Ok(Box::new(Confined { running, notify, account, broken_promise, joins }))
     }
 }

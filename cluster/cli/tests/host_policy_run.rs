@@ -9,12 +9,15 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use nix::libc;
+use orama_sandbox::Missing;
+use orama_testing::not_checked;
 use orama_testing::wait::blocking::until;
 use rig::{Mode, Rig, SIGSYS_CODE};
 
 /// The errors that an attempt may meet behind the filter.
 type Wall = &'static [i32];
 
+const SUCCEEDS: Wall = &[0];
 const ABSENT: Wall = &[libc::ENOENT];
 const READ_ONLY: Wall = &[libc::EROFS, libc::EACCES];
 
@@ -59,7 +62,25 @@ fn walls() -> BTreeMap<&'static str, Wall> {
         ("forbidden_port", &[libc::EACCES]),
         ("inherited_descriptors", &[libc::EBADF]),
     ];
-    walls.iter().copied().collect()
+    let mut walls: BTreeMap<_, _> = walls.iter().copied().collect();
+    for missing in Missing::on_this_kernel() {
+        let unstopped: &[&str] = match missing {
+            Missing::Landlock => &["abstract_socket", "forbidden_port", "write_own_oom_score"],
+            Missing::Scopes => &["abstract_socket"],
+            Missing::TcpPorts => &["forbidden_port"],
+            Missing::Truncation => &[],
+        };
+        for name in unstopped {
+            not_checked(&format!("that the attempt {name} fails: this kernel lacks {missing}"));
+            walls.insert(name, SUCCEEDS);
+        }
+    }
+    walls
+}
+
+/// The error that the hostile program printed for an attempt, or 0 after a success.
+fn errno(result: &str) -> Option<i32> {
+    if result == "ok" { Some(0) } else { result.parse().ok() }
 }
 
 fn attempts(rig: &Rig) -> Vec<String> {
@@ -82,7 +103,7 @@ fn every_attempt_fails_and_the_service_lives_under_an_errno_profile() {
     let results: BTreeMap<&str, &str> = end.stdout.lines().filter_map(|line| line.split_once(' ')).collect();
     for name in &names {
         let result = results.get(name.as_str()).unwrap_or_else(|| panic!("no word about {name}: {end:?}"));
-        let errno: i32 = result.parse().unwrap_or_else(|_| panic!("{name}: {result}"));
+        let errno = errno(result).unwrap_or_else(|| panic!("{name}: {result}"));
         match walls.get(name.as_str()) {
             None => assert_eq!(errno, rig::REFUSED, "{name} did not meet the filter"),
             Some(known) => assert!(known.contains(&errno), "{name}: {errno}, not {known:?}"),
@@ -109,8 +130,7 @@ fn every_attempt_that_meets_the_filter_is_death_under_a_kill_profile() {
                 assert!(end.stderr.contains("was ended by SIGSYS"), "{name}: {end:?}");
             }
             Some(known) => {
-                let errno =
-                    end.stdout.trim().strip_prefix(name.as_str()).and_then(|text| text.trim().parse().ok());
+                let errno = end.stdout.trim().strip_prefix(name.as_str()).and_then(|text| errno(text.trim()));
                 assert!(errno.is_some_and(|errno| known.contains(&errno)), "{name}: {end:?}");
                 assert!(end.stderr.contains("no system call was refused"), "{name}: {end:?}");
             }

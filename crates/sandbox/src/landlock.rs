@@ -101,6 +101,12 @@ pub enum Missing {
 }
 
 impl Missing {
+    /// All that the running kernel lacks of what any profile can ask for.
+    pub fn on_this_kernel() -> Vec<Self> {
+        let all = Landlock { mode: LandlockMode::BestEffort, tcp_bind: Some(Vec::new()), tcp_connect: None };
+        Fence::on(sys::landlock_abi(), &all).missing
+    }
+
     /// Whether the profile asks for it in so many words, or the sandbox only takes it along.
     fn is_essential(self) -> bool {
         matches!(self, Missing::Landlock | Missing::TcpPorts)

@@ -189,7 +189,11 @@ fn the_service_starts_no_program() {
     let mut rig = Rig::new();
     let own = rig.folder.join("probe").to_str().expect("utf-8").to_owned();
     // In mode audit the filter lets it run, and Landlock is what is left.
-    assert_eq!(rig.run(&["exec", LIBRARY]).of("exec"), ("errno", libc::EACCES));
+    if orama_sandbox::Missing::on_this_kernel().contains(&orama_sandbox::Missing::Landlock) {
+        orama_testing::not_checked("Landlock's file rules: this kernel has no Landlock");
+    } else {
+        assert_eq!(rig.run(&["exec", LIBRARY]).of("exec"), ("errno", libc::EACCES));
+    }
     let outcome = rig.run(&["exec", &own]);
     assert_eq!(outcome.of("exec"), ("ok", 0));
     assert!(outcome.refusals.iter().any(|refusal| refusal.call.name() == "execve"), "{outcome:?}");

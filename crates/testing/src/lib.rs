@@ -27,3 +27,10 @@ pub fn isolate_network() {
     let status = std::process::Command::new("/sbin/ip").args(["link", "set", "lo", "up"]).status();
     assert!(status.expect("Debian's package iproute2").success(), "cannot bring up loopback");
 }
+
+/// Reports something that a test cannot check on this machine. libtest does not capture the line, and
+/// `cargo xtask test` repeats it at the end of the run.
+pub fn not_checked(what: &str) {
+    use std::io::Write as _;
+    std::io::stderr().write_all(format!("not checked: {what}\n").as_bytes()).expect("standard error is open");
+}

@@ -7,8 +7,11 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use ipnet::Ipv4Net;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::InterfaceFlags;
 use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::Failure;
@@ -24,6 +27,8 @@ const PROGRAMS: [(&str, &str); 4] =
 const DEVICES: [(&str, &str); 2] = [("/dev/loop-control", "loop"), ("/dev/net/tun", "tun")];
 /// Wider routes stand for the default route, as the 0.0.0.0/1 of a VPN does.
 const SHORTEST_PREFIX: u8 = 8;
+/// How often the address of the host's interface is checked.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 pub fn require_root(verb: &str) -> Result<(), Failure> {
     if nix::unistd::geteuid().is_root() {
@@ -95,10 +100,33 @@ pub fn enter_segment(subnet: Subnet, interface: &str) -> Result<(), Failure> {
     setns(&outside, CloneFlags::CLONE_NEWNET)?;
     let place = format!("/proc/{}/fd/{}", std::process::id(), inside.as_raw_fd());
     run(&format!("link add {interface} type veth peer name host netns {place}"))?;
-    run(&format!("address add {}/24 dev {interface}", subnet.address(OCTET)))?;
-    run(&format!("link set {interface} up"))?;
+    let (interface, address) = (interface.to_owned(), subnet.address(OCTET));
+    configure(&interface, address)?;
+    // This thread stays in the host's namespace.
+    std::thread::spawn(move || keep_configured(&interface, address));
     setns(&inside, CloneFlags::CLONE_NEWNET)?;
     run(&format!("link set dev host master {BRIDGE} up"))
+}
+
+fn configure(interface: &str, address: Ipv4Addr) -> Result<(), Failure> {
+    ip(&["address", "replace", &format!("{address}/24"), "dev", interface])?;
+    ip(&["link", "set", interface, "up"])
+}
+
+/// A network manager that is set up for every Ethernet card takes the interface for one, and removes its address.
+fn keep_configured(interface: &str, address: Ipv4Addr) {
+    let is_ours = |found: InterfaceAddress| {
+        found.flags.contains(InterfaceFlags::IFF_UP)
+            && found.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())) == Some(address)
+    };
+    loop {
+        std::thread::sleep(CHECK_EVERY);
+        if getifaddrs().is_ok_and(|mut all| !all.any(is_ours))
+            && let Err(error) = configure(interface, address)
+        {
+            crate::say(&format!("cannot restore the address of {interface}: {error}"));
+        }
+    }
 }
 
 #[cfg(test)]

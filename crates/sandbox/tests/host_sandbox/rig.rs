@@ -238,5 +238,9 @@ pub fn cgroup_base() -> PathBuf {
 /// Whether the hierarchy could limit this.
 pub fn has_controller(name: &str) -> bool {
     let file = cgroup_base().parent().expect("mount").join("cgroup.controllers");
-    fs::read_to_string(file).expect("controllers").split_whitespace().any(|controller| controller == name)
+    let has = fs::read_to_string(file).expect("controllers").split_whitespace().any(|found| found == name);
+    if !has {
+        orama_testing::not_checked(&format!("cgroup limits: this machine lacks the controller {name}"));
+    }
+    has
 }

@@ -92,6 +92,7 @@ fn abi(rig: &mut Rig) -> u32 {
 fn ports_outside_the_lists_are_refused_where_the_kernel_can() {
     let mut rig = Rig::new();
     if abi(&mut rig) < 4 {
+        orama_testing::not_checked("tcp_bind and tcp_connect: they need Landlock of Linux 6.7");
         rig.sections = "[landlock]\nmode = \"require\"\ntcp_connect = [1]\n".to_owned();
         let error = rig.try_prepare(&["report"]).expect_err("an old kernel");
         assert!(matches!(error, PrepareError::Landlock { .. }), "{}", chain(&error));
@@ -117,6 +118,11 @@ fn abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can() {
     let address = SocketAddr::from_abstract_name(&name).expect("address");
     let _listener = UnixListener::bind_addr(&address).expect("bind");
     let fenced = abi(&mut rig) >= 6;
+    if !fenced {
+        orama_testing::not_checked(
+            "that abstract sockets are out of reach: that needs Landlock of Linux 6.12",
+        );
+    }
     for (mode, reachable) in [("off", true), ("best_effort", !fenced)] {
         rig.sections = format!("[landlock]\nmode = \"{mode}\"\n");
         let end = rig.run(&["abstract", &name]);
@@ -129,7 +135,10 @@ fn abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can() {
 #[test]
 fn landlock_keeps_a_service_from_running_and_writing_what_it_may_only_read() {
     let mut rig = Rig::new();
-    assert!(abi(&mut rig) >= 2, "this test needs Landlock of Linux 5.19 or later");
+    if abi(&mut rig) < 2 {
+        assert_eq!(rig.prepared().fence().missing, [orama_sandbox::Missing::Landlock]);
+        return orama_testing::not_checked("Landlock's file rules: this kernel has no Landlock");
+    }
     let proc = "/proc/self/oom_score_adj";
     assert_eq!(rig.run(&["write", proc]).of(proc), ("errno", libc::EACCES));
     let (from, to) = (rig.data().join("a/file"), rig.data().join("b/file"));
