@@ -16,7 +16,7 @@ use orama_protocol::claim::{CLAIM_PATH, Claim, parse_code};
 use orama_slots::Slot;
 use orama_slots::disk::BootDisk;
 use orama_slots::kept;
-use orama_testing::releases::PREVIOUS;
+use orama_testing::releases::SINCE_0_3;
 use orama_volume::vault::AGENT_DIRECTORY;
 use tokio::sync::watch;
 
@@ -380,16 +380,18 @@ fn a_node_without_an_owner_takes_one_only_against_its_console_code() {
 }
 
 #[test]
-fn the_seed_and_the_owner_record_of_the_previous_release_are_read() {
-    let boot = Machine::flashed(&PREVIOUS.text("boot/orama-seed.toml")).boot("");
-    assert_eq!(boot.trusts(), [ALICE, BOB]);
-    assert_eq!(boot.address().as_deref(), Some("203.0.113.7/24"));
-    assert_eq!(boot.config.update.url.as_deref(), Some("https://releases.example.org/oramaos"));
+fn the_seeds_and_owner_records_of_earlier_releases_are_read() {
+    for release in SINCE_0_3 {
+        let boot = Machine::flashed(&release.text("boot/orama-seed.toml")).boot("");
+        assert_eq!(boot.trusts(), [ALICE, BOB]);
+        assert_eq!(boot.address().as_deref(), Some("203.0.113.7/24"));
+        assert_eq!(boot.config.update.url.as_deref(), Some("https://releases.example.org/oramaos"));
 
-    let enrolled = Machine { is_enrolled: true.into(), ..Machine::flashed("") };
-    kept::write_named(&enrolled.esp(), RECORD, &PREVIOUS.bytes("boot/trust.json")).unwrap();
-    PREVIOUS.copy("boot/trust.json", &enrolled.at(AGENT_DIRECTORY).join(VOLUME_FILE));
-    let boot = enrolled.boot("");
-    assert_eq!(boot.trusts(), [ALICE, BOB], "{}", boot.said);
-    assert!(!boot.said.contains("ALARM") && !boot.said.contains("REBOOT"), "{}", boot.said);
+        let enrolled = Machine { is_enrolled: true.into(), ..Machine::flashed("") };
+        kept::write_named(&enrolled.esp(), RECORD, &release.bytes("boot/trust.json")).unwrap();
+        release.copy("boot/trust.json", &enrolled.at(AGENT_DIRECTORY).join(VOLUME_FILE));
+        let boot = enrolled.boot("");
+        assert_eq!(boot.trusts(), [ALICE, BOB], "{}", boot.said);
+        assert!(!boot.said.contains("ALARM") && !boot.said.contains("REBOOT"), "{}", boot.said);
+    }
 }

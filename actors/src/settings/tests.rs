@@ -376,10 +376,12 @@ async fn a_panic_loses_no_outcome_even_if_it_is_not_stored() {
 }
 
 #[test]
-fn every_member_that_the_previous_release_kept_on_the_boot_partition_is_read() {
-    let text = include_str!("../../../tests/compatibility/5761bc7/boot/settings.json");
-    let kept: super::kept::Kept = serde_json::from_str(text).unwrap();
-    assert_eq!(serde_json::json!(kept), serde_json::from_str::<serde_json::Value>(text).unwrap());
+fn every_member_that_earlier_releases_kept_on_the_boot_partition_is_read() {
+    for release in orama_testing::releases::SINCE_0_3 {
+        let text = &release.text("boot/settings.json");
+        let kept: super::kept::Kept = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::json!(kept), serde_json::from_str::<serde_json::Value>(text).unwrap());
+    }
 }
 
 #[actix::test]

@@ -10,8 +10,13 @@ use std::path::{Path, PathBuf};
 pub struct Release(pub &'static str);
 
 pub const OLDEST: Release = Release("9ed1074");
-pub const PREVIOUS: Release = Release("5761bc7");
-pub const ALL: [Release; 2] = [OLDEST, PREVIOUS];
+pub const V0_3: Release = Release("5761bc7");
+pub const V0_4: Release = Release("2e3dde62");
+/// The latest release. A test of one release's fixture names that release instead.
+pub const PREVIOUS: Release = V0_4;
+pub const ALL: [Release; 3] = [OLDEST, V0_3, V0_4];
+/// The releases whose fixtures include two whole clusters, in the same layout.
+pub const SINCE_0_3: [Release; 2] = [V0_3, V0_4];
 
 /// Of every keystore among the fixtures.
 pub const PASSWORD: &str = "development";

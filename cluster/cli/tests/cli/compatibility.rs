@@ -3,19 +3,19 @@
 use std::path::Path;
 
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, PREVIOUS, hex};
+use orama_testing::releases::{OLDEST, PASSWORD, Release, SINCE_0_3, V0_4, hex};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::support::{FakeGateway, Orama, error};
 
 /// With the owner's wallet, which the environment names, and a copy of this fixture.
-fn orama(fixture: &str) -> Orama {
+fn orama(release: Release, fixture: &str) -> Orama {
     let orama =
         Orama::new().variable("ORAMA_KEYSTORE", "wallet.json").variable("ORAMA_PASSWORD_FILE", "password");
     orama.file("password", PASSWORD);
     for name in ["wallet.json", fixture] {
-        OLDEST.copy(name, &orama.folder.path().join(name));
+        release.copy(name, &orama.folder.path().join(name));
     }
     orama
 }
@@ -33,20 +33,22 @@ fn checksum(file: &Path) -> String {
 
 #[test]
 fn a_backup_and_a_bundle_unpack_to_the_same_files() {
-    for archive in ["cluster.backup", "support.bundle"] {
-        let orama = orama(archive);
+    for (release, archive) in
+        [(OLDEST, "cluster.backup"), (OLDEST, "support.bundle"), (V0_4, "cluster.backup")]
+    {
+        let orama = orama(release, archive);
         let answer = succeeds(&orama, &["unpack", archive, "--into", "files"]);
         let names = answer["files"].as_array().unwrap().iter().map(|name| name.as_str().unwrap());
         let sums =
             names.map(|name| format!("{}  {name}", checksum(&orama.folder.path().join("files").join(name))));
-        OLDEST.assert_content(archive, &sums.collect::<Vec<_>>());
+        release.assert_content(archive, &sums.collect::<Vec<_>>());
     }
 }
 
 /// The gateway's own tests read the registry that this leaves in the folder.
 #[test]
 fn a_backup_becomes_the_folder_of_a_gateway() {
-    let orama = orama("cluster.backup");
+    let orama = orama(OLDEST, "cluster.backup");
     succeeds(&orama, &["cluster", "restore", "cluster.backup", "--into", "new", "--yes"]);
     let (folder, expected) = (orama.folder.path().join("new"), OLDEST.text("expected/cluster.backup.txt"));
     for name in [orama_protocol::backup::DUMP_FILE, "gateway.crt", "gateway.key"] {
@@ -62,29 +64,61 @@ fn a_backup_becomes_the_folder_of_a_gateway() {
 /// `verify` does what a node does: it checks the signature, and follows every recipe to the release's root hash.
 #[test]
 fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
-    let orama = orama("releases");
-    let owner = orama_wallet::Keystore::parse(&OLDEST.bytes("wallet.json")).unwrap().address().unwrap();
-    // The tiny images of this fixture cannot boot.
-    let verify = ["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()];
-    let verified = succeeds(&orama, &verify);
-    let latest: Value = serde_json::from_str(&OLDEST.text("releases/v1/latest")).unwrap();
-    assert_eq!((&verified["version"], &verified["sha256"]), (&"1.0.1".into(), &latest["sha256"]));
-    let diff = succeeds(&orama, &["release", "diff", "releases", "1.0.0", "1.0.1"]);
-    assert_eq!(diff["recipe"], true, "{diff}");
+    for release in [OLDEST, V0_4] {
+        let orama = orama(release, "releases");
+        let owner = orama_wallet::Keystore::parse(&release.bytes("wallet.json")).unwrap().address().unwrap();
+        // The tiny images of this fixture cannot boot.
+        let verify = ["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()];
+        let verified = succeeds(&orama, &verify);
+        let latest: Value = serde_json::from_str(&release.text("releases/v1/latest")).unwrap();
+        assert_eq!((&verified["version"], &verified["sha256"]), (&"1.0.1".into(), &latest["sha256"]));
+        let diff = succeeds(&orama, &["release", "diff", "releases", "1.0.0", "1.0.1"]);
+        assert_eq!(diff["recipe"], true, "{diff}");
+    }
+}
+
+#[test]
+fn the_signed_manifest_still_covers_its_sbom() {
+    let orama = orama(V0_4, "releases");
+    let owner = orama_wallet::Keystore::parse(&V0_4.bytes("wallet.json")).unwrap().address().unwrap();
+    orama.file("releases/sbom/1.0.1.cdx.json", "{}");
+    let ran =
+        orama.run(&["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()], "");
+    assert!(ran.code == 1 && ran.err.contains("sbom/1.0.1.cdx.json"), "{ran:?}");
+}
+
+#[test]
+fn environments_keep_their_gateways_and_wallets() {
+    let orama = Orama::new();
+    V0_4.copy("config", &orama.folder.path().join(".config/orama"));
+    let mut found = Vec::new();
+    for environment in succeeds(&orama, &["env", "list"])["environments"].as_array().unwrap() {
+        let fields = ["name", "gateway_url", "is_active"];
+        found.push(fields.map(|field| environment[field].to_string()).join(" "));
+    }
+    V0_4.assert_content("environments", &found);
+
+    // The active environment has recorded an external signer, which the CLI asks for a signature.
+    let signer =
+        orama_wallet::Keystore::parse(&V0_4.bytes("self-hosted/wallet.json")).unwrap().address().unwrap();
+    let ran = orama.run(&["--json", "wallet"], "");
+    assert!(ran.err.contains(&format!(r#"{{"sign":{{"address":"{signer}""#)), "{ran:?}");
 }
 
 /// The owner's second wallet, which a succession added, checks every signature and hash.
 #[test]
 fn a_backup_of_service_data_verifies() {
-    let orama = Orama::new();
-    orama.file("password", PASSWORD);
-    PREVIOUS.copy("data.backup", &orama.folder.path().join("backup"));
-    PREVIOUS.copy("self-hosted/successor.json", &orama.folder.path().join("wallet"));
-    let verify =
-        ["backup", "verify", "--file", "backup", "--keystore", "wallet", "--password-file", "password"];
-    let (today, before) = (succeeds(&orama, &verify), PREVIOUS.text("expected/data.backup.json"));
-    for (key, value) in serde_json::from_str::<Value>(&before).unwrap().as_object().unwrap() {
-        assert_eq!(&today[key], value, "{key}");
+    for release in SINCE_0_3 {
+        let orama = Orama::new();
+        orama.file("password", PASSWORD);
+        release.copy("data.backup", &orama.folder.path().join("backup"));
+        release.copy("self-hosted/successor.json", &orama.folder.path().join("wallet"));
+        let verify =
+            ["backup", "verify", "--file", "backup", "--keystore", "wallet", "--password-file", "password"];
+        let (today, before) = (succeeds(&orama, &verify), release.text("expected/data.backup.json"));
+        for (key, value) in serde_json::from_str::<Value>(&before).unwrap().as_object().unwrap() {
+            assert_eq!(&today[key], value, "{key}");
+        }
     }
 }
 

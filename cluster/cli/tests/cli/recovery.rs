@@ -308,14 +308,14 @@ fn a_key_that_does_not_arrive_or_is_another_nodes_is_no_success() {
 
 #[test]
 fn the_two_kinds_of_backup_are_told_apart() {
-    use orama_testing::releases::{OLDEST, PASSWORD, PREVIOUS};
+    use orama_testing::releases::{OLDEST, PASSWORD, V0_3};
     let orama =
         Orama::new().variable("ORAMA_KEYSTORE", "wallet.json").variable("ORAMA_PASSWORD_FILE", "password");
     orama.file("password", PASSWORD);
     for name in ["wallet.json", "cluster.backup", "support.bundle"] {
         OLDEST.copy(name, &orama.folder.path().join(name));
     }
-    PREVIOUS.copy("data.backup", &orama.folder.path().join("data.backup"));
+    V0_3.copy("data.backup", &orama.folder.path().join("data.backup"));
     let whole = std::fs::read_to_string(orama.folder.path().join("cluster.backup")).unwrap();
     orama.file("cut.backup", &whole[..whole.len() - 9]);
     for (line, code, says) in [

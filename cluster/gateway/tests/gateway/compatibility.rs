@@ -7,7 +7,7 @@ use orama_gateway::registry::{Node, Registry, Seal};
 use orama_gateway::{Config, open_registry, token};
 use orama_protocol::backup::DUMP_FILE;
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, PREVIOUS, Release};
+use orama_testing::releases::{OLDEST, PASSWORD, Release, V0_3, V0_4};
 use orama_wallet::invite::SignedInvite;
 use orama_wallet::owner::Owner;
 use orama_wallet::{Keystore, SecretKey, archive};
@@ -120,34 +120,36 @@ fn the_secrets_of_a_sealed_registry_open() {
 
 #[test]
 fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_invite() {
-    let folder = tempfile::tempdir().unwrap();
-    import(PREVIOUS, "sealed-gateway/registry.sql", folder.path());
-    let key = PrivateKeyDer::from_pem_slice(&PREVIOUS.bytes("sealed-gateway/tls.key")).unwrap();
-    let registry = open(folder.path()).sealed(Seal::of(&key));
-    let digest = |text: &str| token::digest(&orama_protocol::Redacted::new(text.trim().to_owned()));
-    assert!(registry.operator(&digest(&PREVIOUS.text("sealed-gateway/admin.key"))).unwrap().is_some());
-    assert_eq!(registry.rotated().unwrap().epoch, 1);
-    assert!(registry.finalization().unwrap().unwrap().finalized);
+    for (release, invited) in [(V0_3, "node-127.77.112.3"), (V0_4, "node-127.77.114.4")] {
+        let folder = tempfile::tempdir().unwrap();
+        import(release, "sealed-gateway/registry.sql", folder.path());
+        let key = PrivateKeyDer::from_pem_slice(&release.bytes("sealed-gateway/tls.key")).unwrap();
+        let registry = open(folder.path()).sealed(Seal::of(&key));
+        let digest = |text: &str| token::digest(&orama_protocol::Redacted::new(text.trim().to_owned()));
+        assert!(registry.operator(&digest(&release.text("sealed-gateway/admin.key"))).unwrap().is_some());
+        assert_eq!(registry.rotated().unwrap().epoch, 1);
+        assert!(registry.finalization().unwrap().unwrap().finalized);
 
-    // What the two nodes had at that time.
-    let agents: Value = serde_json::from_str(&PREVIOUS.text("expected/self-hosted.json")).unwrap();
-    let token = |node: Node| node.agent_token.unwrap().expose().to_owned();
-    let tokens = Vec::from_iter(registry.nodes().unwrap().into_iter().map(token));
-    assert_eq!(json!(tokens), json!([agents[0]["token"], agents[1]["token"]]));
-    let (statements, at_node) = (registry.statements().unwrap(), &agents[0]["responses"]["statements"]);
-    for (kind, held) in at_node["held"].as_object().unwrap() {
-        assert_eq!(
-            *held,
-            json!({ "sequence": statements[kind].sequence, "sha256": statements[kind].sha256() })
-        );
+        // What the two nodes had at that time.
+        let agents: Value = serde_json::from_str(&release.text("expected/self-hosted.json")).unwrap();
+        let token = |node: Node| node.agent_token.unwrap().expose().to_owned();
+        let tokens = Vec::from_iter(registry.nodes().unwrap().into_iter().map(token));
+        assert_eq!(json!(tokens), json!([agents[0]["token"], agents[1]["token"]]));
+        let (statements, at_node) = (registry.statements().unwrap(), &agents[0]["responses"]["statements"]);
+        for (kind, held) in at_node["held"].as_object().unwrap() {
+            assert_eq!(
+                *held,
+                json!({ "sequence": statements[kind].sequence, "sha256": statements[kind].sha256() })
+            );
+        }
+
+        let founder = at_node["owner"].as_str().unwrap().parse().unwrap();
+        let owner = Owner::of(founder, Some(&statements["owner"].body)).unwrap();
+        assert_eq!((owner.threshold(), owner.wallets().len()), (1, 2));
+        let invite = &registry.signed_invites(0).unwrap()[invited].invite;
+        assert!(release.text("invite").contains(&format!("orama-invite-1.{invite}.")));
+        invite.parse::<SignedInvite>().unwrap().verify(owner).unwrap();
     }
-
-    let founder = at_node["owner"].as_str().unwrap().parse().unwrap();
-    let owner = Owner::of(founder, Some(&statements["owner"].body)).unwrap();
-    assert_eq!((owner.threshold(), owner.wallets().len()), (1, 2));
-    let invite = &registry.signed_invites(0).unwrap()["node-127.77.112.3"].invite;
-    assert!(PREVIOUS.text("invite").contains(&format!("orama-invite-1.{invite}.")));
-    invite.parse::<SignedInvite>().unwrap().verify(owner).unwrap();
 }
 
 #[test]
