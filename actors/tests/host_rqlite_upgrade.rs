@@ -26,6 +26,7 @@ use std::sync::{LazyLock, Mutex};
 
 use cluster::{Cluster, TEMPORARY};
 use orama_policy::JoinAs;
+use orama_testing::releases::{self, Release};
 use transcript::{call, check, common_digest, differences, sections};
 
 const PACKAGE: &str = "github.com/rqlite/rqlite/v8/cmd/rqlited";
@@ -36,11 +37,14 @@ static NEW: LazyLock<PathBuf> = LazyLock::new(|| {
     let module = Path::new(ROOT).join("services/rqlite");
     program::built(&module, PACKAGE, OPTIONS, Path::new(TEMPORARY).join("rqlited"))
 });
-static OLD: LazyLock<PathBuf> = LazyLock::new(|| released("5761bc7"));
+/// The latest release, which applies strict entries.
+static PREVIOUS: LazyLock<PathBuf> = LazyLock::new(|| released(releases::PREVIOUS));
+/// Release 0.3, which has neither sessions nor strict entries.
+static OLD: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_3));
 /// Uses its own clock and random numbers.
-static OLDEST: LazyLock<PathBuf> = LazyLock::new(|| released("9ed1074"));
+static OLDEST: LazyLock<PathBuf> = LazyLock::new(|| released(releases::OLDEST));
 
-fn released(commit: &str) -> PathBuf {
+fn released(Release(commit): Release) -> PathBuf {
     // All are built in one folder, so that Go compiles SQLite once.
     static FOLDER: Mutex<()> = Mutex::new(());
     let (_held, kept) = (FOLDER.lock().unwrap(), Path::new(TEMPORARY).join(format!("rqlited-{commit}")));
@@ -148,9 +152,25 @@ async fn a_mixed_cluster_agrees_whichever_release_leads() {
 }
 
 #[actix_rt::test]
+async fn strict_entries_are_shared_with_the_previous_release_and_replayed_by_either() {
+    let cluster = started(181, &[]).await;
+    for [leader, follower] in [[&**NEW, &**PREVIOUS], [&**PREVIOUS, &**NEW]] {
+        start_empty(&cluster, &[leader, follower]).await;
+        for section in sections() {
+            check(&cluster, 2, section).await;
+        }
+        let digest = common_digest(&cluster, &[1, 2]).await;
+        run(&cluster, 1, follower).await;
+        run(&cluster, 2, leader).await;
+        assert_eq!(common_digest(&cluster, &[1, 2]).await, digest);
+    }
+}
+
+#[actix_rt::test]
 async fn both_releases_get_the_same_data_from_generated_requests() {
     let cluster = started(162, &[]).await;
-    for (seed, programs) in [(1, [&**NEW, &**OLD]), (2, [&**OLD, &**NEW])] {
+    let pairs = [&**OLD, &**PREVIOUS].into_iter().flat_map(|old| [[&**NEW, old], [old, &**NEW]]);
+    for (seed, programs) in (1..).zip(pairs) {
         start_empty(&cluster, &programs).await;
         let mut grammar = grammar::Grammar::new(seed);
         send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
@@ -180,45 +200,52 @@ async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Gram
 
 #[actix_rt::test]
 async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
-    let (cluster, mut grammar) = (started(169, &[&OLD]).await, grammar::Grammar::new(3));
-    cluster.set_members(&[1, 2, 3]);
-    for node in [2, 3] {
-        start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
-    }
-    send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
-    check(&cluster, 1, r#"execute ["CREATE TABLE restarts (id)"] => ok"#).await;
-    for program in [&**NEW, &**OLD] {
-        for (node, other) in [(1, 2), (2, 3), (3, 1)] {
-            println!("node {node} restarts with {}", program.display());
-            cluster.stop(node);
-            until_ready(&cluster, other).await;
-            send_generated(&cluster, other, &mut grammar, &["request"; 50]).await;
-            check(&cluster, other, r#"execute ["INSERT INTO restarts VALUES (random())"] => ok"#).await;
-            start(&cluster, node, program, Some(JoinAs::Voter)).await;
-            send_generated(&cluster, node, &mut grammar, &["request"; 50]).await;
-            common_digest(&cluster, &[1, 2, 3]).await;
+    let cluster = started(169, &[]).await;
+    for old in [&**OLD, &**PREVIOUS] {
+        let mut grammar = grammar::Grammar::new(3);
+        start_empty(&cluster, &[old]).await;
+        cluster.set_members(&[1, 2, 3]);
+        for node in [2, 3] {
+            start(&cluster, node, old, Some(JoinAs::Voter)).await;
         }
+        send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
+        check(&cluster, 1, r#"execute ["CREATE TABLE restarts (id)"] => ok"#).await;
+        for program in [&**NEW, old] {
+            for (node, other) in [(1, 2), (2, 3), (3, 1)] {
+                println!("node {node} restarts with {}", program.display());
+                cluster.stop(node);
+                until_ready(&cluster, other).await;
+                send_generated(&cluster, other, &mut grammar, &["request"; 50]).await;
+                check(&cluster, other, r#"execute ["INSERT INTO restarts VALUES (random())"] => ok"#).await;
+                start(&cluster, node, program, Some(JoinAs::Voter)).await;
+                send_generated(&cluster, node, &mut grammar, &["request"; 50]).await;
+                common_digest(&cluster, &[1, 2, 3]).await;
+            }
+        }
+        check(&cluster, 1, r#"query ["SELECT count(*) FROM restarts"] => [[6]]"#).await;
     }
-    check(&cluster, 1, r#"query ["SELECT count(*) FROM restarts"] => [[6]]"#).await;
 }
 
 #[actix_rt::test]
 async fn a_node_that_rolls_back_has_the_same_data() {
-    let cluster = started(163, &[&NEW, &NEW, &NEW]).await;
-    // It misses the entries, and gets a snapshot in their place.
-    cluster.cut(3);
-    for section in sections() {
-        check(&cluster, 1, section).await;
+    let cluster = started(163, &[]).await;
+    for old in [&**OLD, &**PREVIOUS] {
+        start_empty(&cluster, &[&NEW, &NEW, &NEW]).await;
+        // It misses the entries, and on release 0.3 gets a snapshot in their place.
+        cluster.cut(3);
+        for section in sections() {
+            check(&cluster, 1, section).await;
+        }
+        let digest = common_digest(&cluster, &[1, 2]).await;
+        cluster.stop(2);
+        run(&cluster, 2, old).await;
+        run(&cluster, 3, old).await;
+        assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
     }
-    let digest = common_digest(&cluster, &[1, 2]).await;
-    cluster.stop(2);
-    run(&cluster, 2, &OLD).await;
-    run(&cluster, 3, &OLD).await;
-    assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
 }
 
 #[actix_rt::test]
-async fn a_leader_that_crashes_into_the_previous_release_has_the_same_data() {
+async fn a_leader_that_crashes_into_release_0_3_has_the_same_data() {
     let cluster = started(164, &[&NEW]).await;
     for section in sections().filter(|section| !is_strict(section)) {
         check(&cluster, 1, section).await;
@@ -273,6 +300,7 @@ async fn a_write_gets_no_default_timeout_that_could_split_a_transaction_or_the_r
         (&**OLD, plain, true),
         (&**OLDEST, plain, false),
         (&**OLD, transaction, false),
+        (&**PREVIOUS, transaction, true),
         (&**NEW, transaction, true),
     ] {
         start_empty(&cluster, &[&NEW, follower]).await;

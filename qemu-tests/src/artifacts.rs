@@ -55,7 +55,7 @@ pub enum Image {
     SignedNext,
     /// No services, for a disk with sectors of 4096 bytes.
     LargeSectors,
-    /// The small one with the programs and profiles of the previous release, 5761bc7.
+    /// The small one with the programs and profiles of the previous release, 0.4.
     Previous,
     /// Guardian, gateway and registry. As the published image, it names no owner, gateway or update server.
     Generic,
@@ -63,8 +63,10 @@ pub enum Image {
     GenericNext,
     /// The small one with longer Raft timeouts, for several emulated machines on few processors.
     Patient,
-    /// The small one with the programs and profiles of 9ed1074.
+    /// The small one with the programs and profiles of release 0.2.
     Oldest,
+    /// The small one with the programs and profiles of release 0.3.
+    Release03,
     /// As in the archive: every service, and no owner, gateway or update server.
     Published,
     /// Guardian, gateway, registry and rqlite of the previous release, without a host and with longer Raft timeouts.
@@ -88,7 +90,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 27] = [
+    pub const ALL: [Image; 28] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -113,6 +115,7 @@ impl Image {
         Image::GenericNext,
         Image::Patient,
         Image::Oldest,
+        Image::Release03,
         Image::Published,
         Image::PreviousCluster,
         Image::UpgradedCluster,
@@ -130,6 +133,7 @@ impl Image {
             | Image::BadPolicy
             | Image::Previous
             | Image::Oldest
+            | Image::Release03
             | Image::Next
             | Image::Broken => 320,
             Image::Cluster
@@ -192,6 +196,7 @@ impl Artifacts {
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",
             Image::Oldest => "oldest.img",
+            Image::Release03 => "release-03.img",
             Image::Published => "published.img",
             Image::Generic => "generic.img",
             Image::GenericNext => "generic-next.img",
@@ -243,6 +248,9 @@ impl Artifacts {
             _ => {}
         }
         std::fs::create_dir_all(&path).map_err(failed)?;
+        // libtest does not capture this line. `cargo xtask test` reads it, to delete the disks after a pass.
+        let line = format!("disks and logs: {}\n", path.display());
+        std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).map_err(failed)?;
         Ok(path)
     }
 

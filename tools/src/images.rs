@@ -142,7 +142,7 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let debug = compiled(Purpose::Test)?;
     let is_release = |kind: &Kind| match kind {
         Kind::Shipped => true,
-        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Oldest => false,
+        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Release03 | Kind::Oldest => false,
         _ => optimised,
     };
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
@@ -241,6 +241,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Small
         | Kind::Patient
         | Kind::Previous
+        | Kind::Release03
         | Kind::Oldest
         | Kind::Shipped
         | Kind::BadPolicy
@@ -275,6 +276,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
+        | Kind::Release03
         | Kind::Oldest
         | Kind::UnsignedNext
         | Kind::SignedNext => {}
@@ -282,7 +284,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
         Kind::Generic | Kind::GenericNext | Kind::Published => &[],
-        Kind::Previous | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
+        Kind::Previous | Kind::Release03 | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
         Kind::Small
         | Kind::Patient
         | Kind::Shipped

@@ -74,7 +74,7 @@ fn enroll(owned: &mut OwnedCluster) -> Vec<String> {
     owned.begins().or_fail();
     let mut nodes = vec!["node-10.0.0.1".to_owned()];
     for machine in 1..NODES {
-        // That release does not wait out an election.
+        // Under emulation, a cluster that is still starting can outlast the CLI's wait for a leader.
         owned.wait_healthy(machine);
         nodes.push(owned.joins(machine).or_fail());
     }

@@ -15,6 +15,7 @@ use crate::workspace::Workspace;
 
 /// Shared with today's images.
 const DOWNLOADS: &str = "image/cache/debian";
+const LOCK: &str = "image/debian.lock";
 const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama"];
 
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +37,8 @@ impl Previous {
     /// `None` for an image of today's code. The commits are those of the fixtures in `tests/compatibility`.
     pub fn export(workspace: &Workspace, kind: Kind) -> Result<Option<Self>, PreviousError> {
         let commit = match kind {
-            Kind::Previous | Kind::PreviousCluster => "5761bc7",
+            Kind::Previous | Kind::PreviousCluster => "2e3dde62",
+            Kind::Release03 => "5761bc7",
             Kind::Oldest => "9ed1074",
             _ => return Ok(None),
         };
@@ -90,8 +92,10 @@ impl Previous {
     }
 }
 
-/// Today's builder reads them from files, and 0.2 has them in its Rust code.
-fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
+/// Gives an exported tree the files that belong to today's builder: the package lock, since a release's own may
+/// lack a package that the builder now needs, and the services' build flags, which 0.2 has in its Rust code.
+pub(super) fn copy_build_facts(from: &Path, to: &Path) -> io::Result<()> {
+    fs::copy(from.join(LOCK), to.join(LOCK))?;
     for entry in fs::read_dir(from.join("services"))? {
         let name = Path::new("services").join(entry?.file_name());
         if name.extension().is_some_and(|extension| extension == "toml") {

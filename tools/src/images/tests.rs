@@ -29,3 +29,15 @@ fn a_twin_is_the_profile_in_another_place() {
         }
     }
 }
+
+#[test]
+fn an_earlier_release_is_assembled_from_the_packages_of_todays_lock() {
+    let (root, exported) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), tempfile::tempdir().unwrap());
+    for folder in ["image", "services"] {
+        fs::create_dir(exported.path().join(folder)).unwrap();
+    }
+    let [today, old] = [&root, exported.path()].map(|tree| tree.join("image/debian.lock"));
+    fs::write(&old, "# The lock of an earlier release.\n").unwrap();
+    previous::copy_build_facts(&root, exported.path()).unwrap();
+    assert_eq!(fs::read_to_string(old).unwrap(), fs::read_to_string(today).unwrap());
+}

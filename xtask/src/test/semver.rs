@@ -11,9 +11,10 @@ use xtask::workspace::{Workspace, cargo};
 
 use crate::audit::{cannot, pinned};
 
-const BASELINE: &str = "5761bc7";
-/// Items that have moved to another crate since, by the path of their definition then. cargo-semver-checks sees one crate at a
-/// time and would call them missing, so they are only required to be re-exported.
+const BASELINE: &str = "2e3dde62";
+/// Released items that have moved to another crate, by the path of their former definition. cargo-semver-checks
+/// sees one crate at a time: it calls them missing at first, and ignores them once the baseline re-exports them
+/// too. So they are only required to be re-exported.
 const MOVED: [&str; 5] = [
     "orama_actors::revisions::turn::PeerState",
     "orama_actors::supervise::GaveUp",
@@ -40,8 +41,9 @@ pub fn check(workspace: &Workspace, run: &mut Run<'_>) -> Result<(), String> {
         let file = entry.map_err(cannot("read", &old))?.file_name();
         let Some(name) = file.to_str().and_then(|file| file.strip_suffix(".json")) else { continue };
         let (old, new) = (old.join(&file), new.join(&file));
-        let mut baseline = read(&old)?;
-        hide_moved(&mut baseline, &read(&new)?);
+        let (mut baseline, current) = (read(&old)?, read(&new)?);
+        hide_moved(&mut baseline, &current);
+        results.extend(lost_reexports(name, &current).into_iter().map(|path| Err(path.to_owned())));
         fs::write(&old, baseline.to_string()).map_err(cannot("write", &old))?;
         let mut compare = Command::new(&program);
         compare.args(["semver-checks", "--release-type=minor", "--package", name]);
@@ -99,16 +101,25 @@ fn read(path: &Path) -> Result<Value, String> {
     parsed.map_err(cannot("read", path))
 }
 
+fn is_reexported(current: &Value, name: &str) -> bool {
+    let mut items = current["index"].as_object().into_iter().flatten();
+    items.any(|(_, item)| item["visibility"] == "public" && item["inner"]["use"]["name"] == name)
+}
+
+/// The items of [`MOVED`] that this library no longer re-exports.
+fn lost_reexports(library: &str, current: &Value) -> Vec<&'static str> {
+    let own = MOVED.into_iter().filter(|path| path.split("::").next() == Some(library));
+    own.filter(|path| path.rsplit("::").next().is_some_and(|name| !is_reexported(current, name))).collect()
+}
+
 /// Makes private each item of [`MOVED`] that today's crate re-exports.
 fn hide_moved(baseline: &mut Value, current: &Value) {
-    let is_reexported = |name: &str| {
-        let mut items = current["index"].as_object().into_iter().flatten();
-        items.any(|(_, item)| item["visibility"] == "public" && item["inner"]["use"]["name"] == name)
-    };
     let mut hidden = Vec::new();
     for (id, item) in baseline["paths"].as_object().into_iter().flatten() {
         let path = Vec::from_iter(item["path"].as_array().into_iter().flatten().filter_map(Value::as_str));
-        if MOVED.contains(&path.join("::").as_str()) && path.last().copied().is_some_and(is_reexported) {
+        if MOVED.contains(&path.join("::").as_str())
+            && path.last().is_some_and(|name| is_reexported(current, name))
+        {
             hidden.push(format!("/index/{id}/visibility"));
         }
     }

@@ -15,3 +15,13 @@ fn only_a_listed_item_that_is_still_reexported_is_left_out() {
     hide_moved(&mut baseline, &json!({ "index": items }));
     assert_eq!(baseline["index"], json!({ "1": { "visibility": "crate" }, "2": public, "3": public }));
 }
+
+#[test]
+fn an_item_that_moved_before_the_baseline_must_stay_reexported() {
+    let current =
+        json!({ "index": { "1": { "visibility": "public", "inner": { "use": { "name": "GaveUp" } } } } });
+    let lost = lost_reexports("orama_actors", &current);
+    assert!(lost.contains(&"orama_actors::supervise::Intensity"), "{lost:?}");
+    assert!(!lost.contains(&"orama_actors::supervise::GaveUp"), "{lost:?}");
+    assert!(lost_reexports("another_library", &current).is_empty());
+}
