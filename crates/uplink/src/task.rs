@@ -43,7 +43,7 @@ pub(crate) struct Task {
     cards: Vec<Card>,
     /// The cards that ask by DHCP while a seed's network cannot be applied.
     fallback: Vec<Card>,
-    /// Why the kernel refused the configuration's address or default route.
+    /// Why the kernel refused the static address or its default route.
     refusal: Option<String>,
     /// What the kernel and the resolver file have.
     applied: Vec<Held>,
@@ -169,13 +169,16 @@ impl Task {
                 continue;
             }
             let has_static = self.cards.iter().any(|card| card.client.is_none());
-            self.cards.push(match &self.config.mode {
+            let card = match &self.config.mode {
                 Mode::Static(fixed) if !has_static && named.contains(interface) => {
+                    // The refusal may have come from the removal of the previous card.
+                    self.refusal = None;
                     Card::with_address(interface, fixed)
                 }
                 Mode::Static(_) if !is_mixed => continue,
                 Mode::Static(_) | Mode::Dhcp => Card::with_dhcp(interface),
-            });
+            };
+            self.cards.push(card);
         }
     }
 
@@ -258,7 +261,10 @@ impl Task {
         let Some((first, others)) = self.applied.split_first() else { return Ok(()) };
         let put = netlink.put(first.index, &first.lease).await;
         if is_own {
-            self.refusal = put.as_ref().err().map(|error| orama_failure::chain(error));
+            // A refused lease is only retried: the fallback would use that lease too, and never end.
+            let is_static =
+                self.cards.iter().any(|it| it.interface.index == first.index && it.client.is_none());
+            self.refusal = put.as_ref().err().filter(|_| is_static).map(|error| orama_failure::chain(error));
         }
         put?;
         for other in others {
