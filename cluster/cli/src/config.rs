@@ -243,8 +243,9 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
             .next("to remove all settings, apply a file that has only a comment"));
     }
     // A mistake is reported without a gateway, unless the file needs its secrets or a node's id.
+    // The review waits for the stored settings, whose values it does not refuse.
     let scope = args.part.label.clone().map_or(Scope::Cluster, Scope::Label);
-    match Document::parse_part(&file, &Document::default(), &scope) {
+    match Document::parse_unreviewed(&file, &Document::default(), &scope) {
         Ok(_) | Err(SettingsError::NoSecret(_)) => {}
         Err(SettingsError::Invalid(_)) if args.part.node.is_some() => {}
         Err(error @ SettingsError::Syntax { line, .. }) if orama_config::has_odd_space(&file, line) => {

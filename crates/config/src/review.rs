@@ -187,7 +187,7 @@ impl Review {
     fn time(&mut self, Time { servers, nts }: &Time) {
         let key = "time.servers";
         if *nts && servers.is_empty() {
-            self.refuse(key, "is empty, and `nts` uses no others; name a server");
+            self.warn(key, "is empty, and `nts` uses no others, so nothing sets the clock; name a server");
         }
         for (index, server) in servers.iter().enumerate() {
             self.host(key, server);

@@ -99,8 +99,9 @@ pub struct NodeSettings {
 }
 
 impl Settings {
+    /// Reads a file without reviewing it, because a restore must accept the file of an earlier release.
     pub fn parse(text: &str) -> Result<Self, SettingsError> {
-        Document::parse(text, &Document::default())?.strict()
+        Document::parse_unreviewed(text, &Document::default(), &Scope::Cluster)?.strict()
     }
 
     /// What [`Self::for_node`] would leave of one service.

@@ -11,7 +11,7 @@ fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(&path, text)?;
     match file {
         "agent.toml" => drop(orama_config::load(&path)?),
-        "settings.toml" => drop(orama_config::settings::Settings::parse(text)?),
+        "settings.toml" => drop(orama_config::settings::Document::parse(text, &Default::default())?),
         "gateway.toml" => drop(orama_gateway::Config::load(&path)?),
         "guardian.toml" => {
             let file = vault_guardian::FileConfig::parse(text)?;

@@ -67,9 +67,12 @@ impl Review {
         if address.prefix_len() < 8 {
             self.refuse(key, &format!("puts all of {subnet} on the local link; correct the prefix length"));
         } else if is_edge(own) {
-            self.refuse(
+            // Linux can use the lowest address of a block that a router outside it forwards.
+            let is_routed = own == subnet.network() && gateway.is_some_and(|it| !subnet.contains(&it));
+            self.add(
                 key,
                 &format!("is the network or broadcast address of {subnet}; use the machine's own"),
+                !is_routed,
             );
         } else if own.is_link_local() || matches!(own.octets()[0], 0 | 240..) {
             self.warn(

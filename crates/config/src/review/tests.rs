@@ -21,7 +21,8 @@ const IMAGE: Write = |text| {
 };
 const SEED: Write = |text| Review::of_seed(&Seed::parse(text)?).verdict();
 const CLUSTER: Write = |text| {
-    let settings = Settings::parse(text).map_err(|error| error.to_string())?;
+    let document = Document::parse(text, &Document::default()).map_err(|error| error.to_string())?;
+    let settings = document.strict().unwrap();
     Ok(Review::of_settings(&settings).verdict().expect("writing settings refuses what is fatal"))
 };
 const LABEL: Write = |text| CLUSTER(&format!("[label.eu]\n{text}"));
@@ -81,7 +82,7 @@ fn networks() {
     let files = &[IMAGE, SEED, NODE];
     let address = "network.mode.static = { address = '@', gateway = '192.0.2.1', dns = ['192.0.2.53'] }";
     check(files, address, Accepted, &["192.0.2.7/24", "192.0.2.0/31", "203.0.113.0/32", "192.0.2.255/23"]);
-    check(files, address, Reported, &["203.0.113.7/24", "169.254.1.1/32", "192.0.2.53/24"]);
+    check(files, address, Reported, &["203.0.113.7/24", "203.0.113.8/29", "169.254.1.1/32", "192.0.2.53/24"]);
     check(files, address, Refused, &["192.0.2.0/24", "192.0.2.255/24", "192.0.2.1/24", "192.0.2.7/2"]);
     let fixed = "network.mode.static = { address = '192.0.2.7/@ }";
     check(files, fixed, Reported, &["24', gateway = '192.0.2.1'", "24', dns = ['192.0.2.53']"]);
@@ -98,7 +99,8 @@ fn updates_time_logs_and_quotas() {
     check(&[IMAGE, SEED], "owner.wallet = @", Refused, &[&zero]);
     check(&[IMAGE], "@ = 0", Refused, &["update.trial_minutes", "wireguard.port", "guardian.port"]);
     let nts = "time = { nts = true, servers = [@] }";
-    check(files, nts, Refused, &[""]);
+    check(&[CLUSTER, LABEL, NODE], nts, Refused, &[""]);
+    check(&[IMAGE], nts, Reported, &[""]);
     check(files, nts, Reported, &["'192.0.2.1'", "'0.pool.ntp.org'", "'a', 'A'"]);
     check(files, "logs.url = '@'", Refused, &["tcp://a:0", "tcp://a/b:514"]);
     check(files, "logs.url = '@'", Reported, &["http://a:3100", "tcp://a:3100", "tcp://a:6514"]);
@@ -133,6 +135,8 @@ fn a_stored_mistake_still_loads_and_does_not_block_other_changes() {
     assert!(Seed::parse(mistake).is_ok() && crate::parse(Path::new("agent.toml"), mistake).is_ok());
     let stored: Document = toml::from_str(mistake).unwrap();
     assert!(stored.strict().is_ok() && stored.lenient().1.is_empty());
+    Settings::parse(mistake).unwrap();
+    Document::parse(&format!("{mistake}channel = 'beta'"), &stored).unwrap();
     let label = Scope::Label("eu".into());
     Document::parse_part("update.channel = 'beta'", &stored, &label).unwrap();
     Document::parse_part(mistake, &stored, &label).unwrap_err();

@@ -86,6 +86,17 @@ impl Document {
 
     /// `current` with one part replaced by an operator's file.
     pub fn parse_part(text: &str, current: &Self, scope: &Scope) -> Result<Self, SettingsError> {
+        let document = Self::parse_unreviewed(text, current, scope)?;
+        let mut review = Review::of_settings(&document.strict()?);
+        // A mistake that an earlier release has stored must not block a change elsewhere.
+        let stored = Review::of_settings(&current.lenient().0).findings;
+        review.findings.retain(|finding| !stored.contains(finding));
+        review.verdict().map_err(SettingsError::Invalid)?;
+        Ok(document)
+    }
+
+    /// Like [`Self::parse_part`], but accepts what only a [`Review`] refuses. The result is not for signing.
+    pub fn parse_unreviewed(text: &str, current: &Self, scope: &Scope) -> Result<Self, SettingsError> {
         let file: Table = text.parse().map_err(|error: toml::de::Error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
@@ -162,11 +173,7 @@ impl Document {
             secrets.insert(path.clone(), secret.ok_or(SettingsError::NoSecret(path))?);
         }
         let document = Self { public, secrets };
-        let mut review = Review::of_settings(&document.strict()?);
-        // A mistake that an earlier release has stored must not block a change elsewhere.
-        let stored = Review::of_settings(&current.lenient().0).findings;
-        review.findings.retain(|finding| !stored.contains(finding));
-        review.verdict().map_err(SettingsError::Invalid)?;
+        document.strict()?;
         Ok(document)
     }
 
