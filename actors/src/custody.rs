@@ -106,6 +106,7 @@ pub struct CustodyActor {
     record: Record,
     console: Arc<dyn Console>,
     settings: CustodySettings,
+    has_port_fallback: bool,
     sweep_pause: Duration,
     started: Instant,
     open: Option<Open>,
@@ -135,6 +136,9 @@ struct Open {
     why: Option<String>,
     signs: Signs,
     verified: verify::Verified,
+    /// The generation that the node booted with. Release 0.4 may have stored it without signed copies, which
+    /// is no guardian's fault, and the reshare after every boot replaces it.
+    inherited: Option<u64>,
     withdrawal: Option<Withdrawal>,
     /// Held during a step of a key replacement.
     rekey: Arc<Mutex<rekey::Progress>>,
@@ -204,6 +208,7 @@ impl CustodyActor {
             record,
             console,
             settings,
+            has_port_fallback: false,
             sweep_pause: SWEEP_PAUSE,
             started: orama_runtime::now(),
             open: None,
@@ -215,6 +220,12 @@ impl CustodyActor {
     /// With another pause than [`SWEEP_PAUSE`].
     pub fn sweeping_after(self, sweep_pause: Duration) -> Self {
         Self { sweep_pause, ..self }
+    }
+
+    /// See [`GuardianClient::with_port_fallback`].
+    #[must_use]
+    pub fn with_port_fallback(self, has_port_fallback: bool) -> Self {
+        Self { has_port_fallback, ..self }
     }
 
     fn now(&self) -> Duration {
@@ -261,12 +272,14 @@ impl CustodyActor {
                     if peers_revision > 0 {
                         actor.links.facts.set_listed();
                     }
-                    let lifecycle = if actor.links.facts.enrolled_now() {
+                    let inherited = (!actor.links.facts.enrolled_now()).then(|| custody.generation());
+                    let lifecycle = if inherited.is_none() {
                         Lifecycle::enrolled(custody, actor.now())
                     } else {
                         Lifecycle::start(custody, actor.now())
                     };
-                    let client = GuardianClient::for_node(&owner.private_key, actor.settings.guardian_port);
+                    let client = GuardianClient::for_node(&owner.private_key, actor.settings.guardian_port)
+                        .with_port_fallback(actor.has_port_fallback);
                     actor.open = Some(Open {
                         record,
                         asker: Asker::new(client, owner.volume),
@@ -283,6 +296,7 @@ impl CustodyActor {
                         why: None,
                         signs: Signs::default(),
                         verified: Default::default(),
+                        inherited,
                         withdrawal: None,
                         rekey: Arc::default(),
                         fingerprint: None,

@@ -9,7 +9,7 @@ mod proof;
 mod session;
 pub(crate) mod spare;
 
-pub(crate) use client::{Asks, ask_all};
+pub(crate) use client::{Asks, Identities, Listing, ask_all};
 pub use client::{GUARDIAN_TIMEOUT, GuardianClient};
 #[cfg(feature = "loopback")]
 pub use connections::CALLS_FROM;

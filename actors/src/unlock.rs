@@ -53,6 +53,7 @@ pub struct UnlockActor {
     pub(crate) volume: Arc<dyn DataVolume>,
     pub(crate) console: Arc<dyn Console>,
     pub(crate) settings: UnlockSettings,
+    has_port_fallback: bool,
     /// While the node waits for somebody's shares or for its owner, and after.
     owner: Option<owner::OwnerWait>,
     /// A key that the owner brought although guardians have it: for the custody actor, once the volume is mounted.
@@ -147,7 +148,18 @@ impl UnlockActor {
             ownership,
             readers,
             is_closed: false,
+            has_port_fallback: false,
         }
+    }
+
+    /// See [`GuardianClient::with_port_fallback`].
+    #[must_use]
+    pub fn with_port_fallback(self, has_port_fallback: bool) -> Self {
+        Self { has_port_fallback, ..self }
+    }
+
+    fn client(&self, key: &orama_mesh::PrivateKey) -> GuardianClient {
+        GuardianClient::for_node(key, self.settings.guardian_port).with_port_fallback(self.has_port_fallback)
     }
 }
 
@@ -179,6 +191,7 @@ impl UnlockActor {
             volume: Arc::clone(&self.volume),
             console: Arc::clone(&self.console),
             guardian_port: self.settings.guardian_port,
+            has_port_fallback: self.has_port_fallback,
             opening: Arc::clone(&self.opening),
         };
         let recovered = self.await_recovery(Arc::clone(&state));
@@ -222,14 +235,16 @@ impl Handler<Provision> for UnlockActor {
 
     fn handle(&mut self, Provision { setup, progress }: Provision, _: &mut Self::Context) -> Self::Result {
         let (volume, console) = (Arc::clone(&self.volume), Arc::clone(&self.console));
-        let (settings, links) = (self.settings, self.links.clone());
+        let (owner, links) = (self.settings.owner, self.links.clone());
+        let client = self.client(&setup.private_key);
         let (node_id, wg_ip) = (setup.node_id.clone(), setup.address.addr());
         let identity = Identity { node_id, wg_ip, first: setup.first };
         links.facts.set_wireguard_key(setup.private_key.public());
         let successions = setup.successions.clone();
         self.is_closed = false;
         let work = async move {
-            let (token, limits) = provision::provision(&volume, &*console, settings, setup, progress).await?;
+            let (token, limits) =
+                provision::provision(&volume, &*console, owner, client, setup, progress).await?;
             // The node is enrolled either way, and a failure raises an alarm.
             let _ = limits.enforce(&links.wg, &links.facts).await;
             Ok::<_, ProvisionError>(token)

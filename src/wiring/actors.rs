@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use orama_actors::boot::BootActor;
 use orama_actors::custody::{CustodyActor, CustodySettings, Record};
 use orama_actors::enroll::preflight::Survey;
-use orama_actors::enroll::{EnrollActor, EnrollSettings};
+use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings};
 use orama_actors::held::HeldShares;
 use orama_actors::lifecycle::Load;
 use orama_actors::logs::Logs;
@@ -184,9 +184,12 @@ impl Actors {
     ) {
         let registry = &self.registry;
         self.start("wg", &registry.wg, |it| WgActor::new(it.mesh, it.console));
+        // Only upstream's gateway enrolls by sealed push, and in its cluster no OramaOS peer is reachable.
+        let is_upstream = enroll.mode == EnrollMode::SealedPush;
         let settings = UnlockSettings { guardian_port, owner: enroll.owner };
         self.start("unlock", &registry.unlock, move |it| {
             UnlockActor::new(it.registry, it.volume, it.console, settings)
+                .with_port_fallback(is_upstream)
                 .loading(ownership.clone(), readers.clone())
         });
         let settings = CustodySettings {
@@ -197,6 +200,7 @@ impl Actors {
         };
         self.start("custody", &registry.custody, move |it| {
             CustodyActor::new(it.registry, it.record, it.console, settings)
+                .with_port_fallback(is_upstream)
                 .sweeping_after(timings.sweep_pause)
         });
         let settings = Arc::new(enroll);

@@ -12,12 +12,17 @@ use orama_protocol::guardian::{Presence, SecretEntry};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-use crate::shares::{Encoded, GuardianClient, ask_all};
+use crate::shares::{Encoded, GuardianClient, Identities, Listing, ask_all};
 
-/// Guardians asked at a time: each question is three connections, and a split has at most 255 guardians.
+/// Guardians asked at a time: each has up to two connections open, and a split has at most 255 guardians.
 const PARALLEL: usize = 32;
-/// Most secrets that one sweep deletes at a guardian, which allows 120 requests a minute; the next sweep goes on.
+/// Most secrets that one sweep deletes at our guardian; the next sweep goes on. With the list, that takes 51
+/// of the 120 requests that a guardian allows in a minute.
 const SWEPT_MAX: usize = 16;
+/// An operation at upstream's guardian takes six requests instead of three, so this sweep takes 54.
+const SWEPT_UPSTREAM_MAX: usize = SWEPT_MAX / 2;
+// Pruning must delete generations as fast as a boot loop makes them.
+const _: () = assert!(SWEPT_UPSTREAM_MAX as u64 >= super::PRUNE_EVERY);
 /// With more guardians, the heartbeats of one round could wait into the next, and use up the turns.
 const PATIENT_MAX: usize = 64;
 
@@ -79,9 +84,10 @@ impl Asker {
         judged(guardian, "storing a share", put.map(drop))
     }
 
+    /// Reads every copy of a new share back.
     pub async fn get(&self, generation: u64, guardian: &Guardian) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let _turn = self.turns.acquire().await;
-        self.client.get(guardian.wg_ip, &secret_name(self.volume, generation)).await
+        self.client.needing_every_copy().get(guardian.wg_ip, &secret_name(self.volume, generation)).await
     }
 
     /// Tells a guardian that its owner is there or goes down for a while. False when it does not know of such things.
@@ -96,20 +102,24 @@ impl Asker {
 
     /// Succeeds if the holder has its share. A list raises no hold, so the share itself is fetched only if its entry is
     /// not the `known` one. Returns the entry of a share that has the right digest.
+    /// Every copy is required, unless the split `is_inherited` from before this boot.
     pub async fn verify(
         &self,
         generation: u64,
         holder: &Holder,
         known: Option<SecretEntry>,
+        is_inherited: bool,
     ) -> Result<Option<SecretEntry>, Failure> {
         let _turn = self.turns.acquire().await;
         let name = secret_name(self.volume, generation);
-        let entries = self.quick.entries(holder.wg_ip).await?;
+        let Listing { entries, identities } = self.quick.listing(holder.wg_ip).await?;
         let entry = Some(entries.into_iter().find(|entry| entry.name == name).ok_or(Failure::NoShare)?);
-        if entry == known {
+        // One entry cannot vouch for two copies, and a guardian that keeps two has no holds.
+        if entry == known && identities != Identities::Both {
             return Ok(entry);
         }
-        match self.quick.get(holder.wg_ip, &name).await {
+        let client = if is_inherited { self.quick.clone() } else { self.quick.needing_every_copy() };
+        match client.get(holder.wg_ip, &name).await {
             Ok(share) if digest(&share) == holder.digest.0 => Ok(entry),
             Ok(_) => Err(Failure::NoShare),
             Err(Failure::HeldDown { .. }) => Ok(None),
@@ -131,25 +141,26 @@ impl Asker {
 
     async fn delete_where(&self, guardian: &Guardian, is_obsolete: impl Fn(u64) -> bool) -> Answer {
         let _turn = self.turns.acquire().await;
-        let mut obsolete = match self.generations(guardian).await {
-            Ok(generations) => generations,
+        let (mut obsolete, identities) = match self.generations(guardian).await {
+            Ok(listed) => listed,
             Err(refusal) => return judged(guardian, "listing shares", Err(refusal)),
         };
         obsolete.retain(|generation| is_obsolete(*generation));
-        for generation in obsolete.iter().take(SWEPT_MAX) {
+        let most = if identities == Identities::Plain { SWEPT_MAX } else { SWEPT_UPSTREAM_MAX };
+        for generation in obsolete.iter().take(most) {
             let deleted = self.client.delete(guardian.wg_ip, &secret_name(self.volume, *generation)).await;
             let answer = judged(guardian, "deleting an old share", deleted);
             if answer != Answer::Good {
                 return answer;
             }
         }
-        if obsolete.len() > SWEPT_MAX { Answer::Silent } else { Answer::Good }
+        if obsolete.len() > most { Answer::Silent } else { Answer::Good }
     }
 
     /// Deletes all shares of the volume's key, the newest first.
     pub async fn delete_all(&self, guardian: &Guardian) -> Result<(), Failure> {
         let _turn = self.turns.acquire().await;
-        let mut generations = self.generations(guardian).await?;
+        let (mut generations, _) = self.generations(guardian).await?;
         generations.sort_unstable();
         for generation in generations.into_iter().rev() {
             self.client.delete(guardian.wg_ip, &secret_name(self.volume, generation)).await?;
@@ -163,11 +174,12 @@ impl Asker {
     }
 
     /// Generations of this volume's key that the guardian has shares of.
-    async fn generations(&self, guardian: &Guardian) -> Result<Vec<u64>, Failure> {
+    async fn generations(&self, guardian: &Guardian) -> Result<(Vec<u64>, Identities), Failure> {
         let prefix = secret_name(self.volume, 0);
         let prefix = prefix.trim_end_matches('0');
-        let names = self.client.list(guardian.wg_ip).await?;
-        Ok(names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok()).collect())
+        let Listing { entries, identities } = self.client.listing(guardian.wg_ip).await?;
+        let generations = entries.iter().filter_map(|entry| entry.name.strip_prefix(prefix)?.parse().ok());
+        Ok((generations.collect(), identities))
     }
 }
 

@@ -71,7 +71,8 @@ impl Handler<VerifyShares> for CustodyActor {
         let asks = of_split.into_iter().flat_map(|(open, set)| {
             set.holders().iter().cloned().map(move |holder| {
                 let (asker, known) = (open.asker.clone(), open.verified.entries.get(&holder.wg_ip).cloned());
-                async move { (asker.verify(generation, &holder, known).await, holder) }
+                let is_inherited = open.inherited == Some(generation);
+                async move { (asker.verify(generation, &holder, known, is_inherited).await, holder) }
             })
         });
         let asked = join_all(asks).into_actor(self);

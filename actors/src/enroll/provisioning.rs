@@ -172,7 +172,9 @@ async fn run(
     if let (Some(limit), Keeper::Guardians(guardians)) = (peer_wait, &mut setup.keeper) {
         let find = FindGuardians { private_key: copy(&setup.private_key), peers: guardians.clone(), limit };
         let found = links.unlock.ask(find).await.map_err(|error| format!("unlock actor: {error}"))?;
-        *guardians = found.map_err(|error| describe(&error))?;
+        let found = found.map_err(|error| describe(&error))?;
+        *guardians = found.guardians;
+        setup.expect_guardians(&found.absent_hosts);
     }
     let provisioned = links.unlock.ask(Provision { setup, progress }).await;
     provisioned.map_err(|error| format!("unlock actor: {error}"))?.map_err(|error| describe(&error))

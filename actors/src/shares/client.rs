@@ -21,6 +21,7 @@ use orama_protocol::Redacted;
 use orama_protocol::guardian::{
     FINALIZED_HEADER, Presence, PutSecret, Secret, SecretEntry, SecretList, Stored,
 };
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::http::{answer, answer_within, refused, send, send_json};
@@ -51,6 +52,8 @@ pub struct GuardianClient {
     /// The signed identities are derived from this key.
     wireguard_key: Option<Arc<PrivateKey>>,
     port: u16,
+    has_port_fallback: bool,
+    needs_every_copy: bool,
     timeout: Duration,
     store_timeout: Duration,
     is_finalized: bool,
@@ -58,8 +61,23 @@ pub struct GuardianClient {
 
 /// A guardian's answers to one operation, for each identity that it serves.
 enum Answers<T> {
-    One(Result<T, Failure>),
+    Plain(Result<T, Failure>),
+    Signed(Result<T, Failure>),
     Both { plain: Result<T, Failure>, signed: Result<T, Failure> },
+}
+
+/// The secrets of which a guardian has at least one copy.
+pub(crate) struct Listing {
+    pub entries: Vec<SecretEntry>,
+    pub identities: Identities,
+}
+
+/// The identities that a guardian serves. An operation takes three requests with `Plain`, and otherwise six.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Identities {
+    Plain,
+    Signed,
+    Both,
 }
 
 impl GuardianClient {
@@ -69,6 +87,8 @@ impl GuardianClient {
             identity,
             wireguard_key: None,
             port,
+            has_port_fallback: false,
+            needs_every_copy: false,
             timeout: GUARDIAN_TIMEOUT,
             store_timeout: STORE_TIMEOUT,
             is_finalized: false,
@@ -79,6 +99,18 @@ impl GuardianClient {
     pub fn for_node(key: &PrivateKey, port: u16) -> Self {
         let copy = PrivateKey::from_bytes(Zeroizing::new(*key.expose()));
         Self { wireguard_key: Some(Arc::new(copy)), ..Self::new(orama_mesh::identity(key), port) }
+    }
+
+    /// Sets whether upstream's port is tried when the default one is closed. That is only safe in upstream's
+    /// cluster: on an OramaOS peer, a custom service could listen there and be given shares.
+    #[must_use]
+    pub fn with_port_fallback(self, has_port_fallback: bool) -> Self {
+        Self { has_port_fallback, ..self }
+    }
+
+    /// A client whose `get` fails unless the guardian has the same bytes under each identity that it serves.
+    pub(crate) fn needing_every_copy(&self) -> Self {
+        Self { needs_every_copy: true, ..self.clone() }
     }
 
     /// A client that waits for slow guardians.
@@ -92,7 +124,7 @@ impl GuardianClient {
         Self { is_finalized, ..self.clone() }
     }
 
-    /// The secret of this name.
+    /// The secret of this name. By default either copy is enough.
     pub async fn get(&self, guardian: Ipv4Addr, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let fetch = async |request: ClientRequest| {
             let response = send(request).await?;
@@ -106,7 +138,12 @@ impl GuardianClient {
                 .map_err(|_| Failure::Malformed("its share is not base64".into()))
         };
         match self.ask(guardian, Operation::Get { name }, fetch).await {
-            Answers::One(share) | Answers::Both { plain: Err(Failure::NoShare), signed: share } => share,
+            Answers::Plain(share) | Answers::Signed(share) => share,
+            Answers::Both { plain, signed } if self.needs_every_copy => {
+                let (plain, signed) = (plain?, signed?);
+                if bool::from(plain.ct_eq(&signed)) { Ok(plain) } else { Err(Failure::NoShare) }
+            }
+            Answers::Both { plain: Err(Failure::NoShare), signed } => signed,
             Answers::Both { plain, signed } => signed.or(plain),
         }
     }
@@ -136,21 +173,22 @@ impl GuardianClient {
 
     /// Names of all secrets that the guardian keeps for this node.
     pub async fn list(&self, guardian: Ipv4Addr) -> Result<Vec<String>, Failure> {
-        Ok(self.entries(guardian).await?.into_iter().map(|secret| secret.name).collect())
+        Ok(self.listing(guardian).await?.entries.into_iter().map(|secret| secret.name).collect())
     }
 
-    pub(crate) async fn entries(&self, guardian: Ipv4Addr) -> Result<Vec<SecretEntry>, Failure> {
+    pub(crate) async fn listing(&self, guardian: Ipv4Addr) -> Result<Listing, Failure> {
         let list = async |request: ClientRequest| {
             let list: SecretList = answer_within(send(request).await?, LIST_LIMIT_BYTES).await?;
             Ok(list.secrets)
         };
         match self.ask(guardian, Operation::List, list).await {
-            Answers::One(entries) => entries,
+            Answers::Plain(entries) => Ok(Listing { entries: entries?, identities: Identities::Plain }),
+            Answers::Signed(entries) => Ok(Listing { entries: entries?, identities: Identities::Signed }),
             Answers::Both { plain, signed } => {
                 let mut entries = [plain?, signed?].concat();
                 entries.sort_by(|left, right| left.name.cmp(&right.name));
                 entries.dedup_by(|left, right| left.name == right.name);
-                Ok(entries)
+                Ok(Listing { entries, identities: Identities::Both })
             }
         }
     }
@@ -181,59 +219,62 @@ impl GuardianClient {
         .await
     }
 
-    /// Succeeds if every copy was changed. The copies share one time limit, which sweeps rely on.
+    /// Succeeds if every copy was changed.
     async fn write(
         &self,
         guardian: Ipv4Addr,
         operation: Operation<'_>,
         exchange: impl AsyncFn(ClientRequest) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        within(self.timeout + self.store_timeout, async {
-            match self.ask(guardian, operation, exchange).await {
-                Answers::One(result) => result,
-                // A retry is refused for the plain copy that it stored before. That refusal must not hide
-                // that the signed copy is still missing.
-                Answers::Both { plain, signed } => signed.and(plain),
-            }
-        })
-        .await
+        match self.ask(guardian, operation, exchange).await {
+            Answers::Plain(result) | Answers::Signed(result) => result,
+            // A retry is refused for the plain copy that it stored before. That refusal must not hide
+            // that the signed copy is still missing.
+            Answers::Both { plain, signed } => signed.and(plain),
+        }
     }
 
     /// Runs the operation under the plain identity, and then under the signed one where that is needed.
+    /// Both share one deadline, which unlock rounds and sweeps rely on.
     async fn ask<T>(
         &self,
         guardian: Ipv4Addr,
         operation: Operation<'_>,
         exchange: impl AsyncFn(ClientRequest) -> Result<T, Failure>,
     ) -> Answers<T> {
+        let (total, limit) = match operation {
+            Operation::Put { .. } | Operation::Delete { .. } => {
+                (self.timeout + self.store_timeout, self.store_timeout)
+            }
+            Operation::Get { .. } | Operation::List => (self.timeout, self.timeout),
+        };
+        let began = orama_runtime::now();
         let mut is_upstream = false;
         let ask_as = async |key: Option<&ProofKey>, is_upstream: &mut bool| {
-            let began = orama_runtime::now();
             let identity = key.map_or_else(|| self.identity.clone(), ProofKey::identity);
-            let session = self.session(guardian, &identity).await?;
+            let left = || total.saturating_sub(orama_runtime::elapsed(began));
+            let session = within(left(), self.session(guardian, &identity)).await?;
             *is_upstream = session.is_upstream;
-            let limit = match operation {
-                Operation::Put { .. } | Operation::Delete { .. } => self.store_timeout,
-                Operation::Get { .. } | Operation::List => {
-                    self.timeout.saturating_sub(orama_runtime::elapsed(began))
-                }
-            };
-            within(limit, exchange(session.request_for(operation, key).timeout(limit))).await
+            within(limit.min(left()), exchange(session.request_for(operation, key).timeout(limit))).await
         };
         let plain = ask_as(None, &mut is_upstream).await;
         let requires_proof = matches!(&plain, Err(Failure::Refused(text)) if text == PROOF_REQUIRED);
         let continues = match (&plain, operation) {
-            (Ok(_), Operation::Get { .. }) | (Err(Failure::TimedOut | Failure::Unreachable(_)), _) => false,
+            (Ok(_), Operation::Get { .. }) if !self.needs_every_copy => false,
+            (Err(Failure::TimedOut | Failure::Unreachable(_)), _) => false,
             (Ok(_) | Err(_), _) => requires_proof || is_upstream,
         };
-        let Some(key) = self.wireguard_key.as_ref().filter(|_| continues) else { return Answers::One(plain) };
+        let Some(key) = self.wireguard_key.as_ref().filter(|_| continues) else {
+            return Answers::Plain(plain);
+        };
         let signed = ask_as(Some(&ProofKey::derive(key, guardian)), &mut is_upstream).await;
-        if requires_proof { Answers::One(signed) } else { Answers::Both { plain, signed } }
+        if requires_proof { Answers::Signed(signed) } else { Answers::Both { plain, signed } }
     }
 
     async fn session(&self, guardian: Ipv4Addr, identity: &str) -> Result<Session, Failure> {
+        let address = (guardian, self.port).into();
         // Boxing keeps this large future out of those of all callers.
-        let open = Box::pin(Session::open((guardian, self.port).into(), identity, self.timeout));
+        let open = Box::pin(Session::open(address, self.has_port_fallback, identity, self.timeout));
         within(self.timeout, open).await
     }
 }

@@ -33,15 +33,21 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Tries upstream's port if the default one is closed. The result is not remembered, because a guardian
-    /// can be upgraded or downgraded between any two requests.
-    pub async fn open(address: SocketAddr, identity: &str, timeout: Duration) -> Result<Self, Failure> {
+    /// With `has_fallback`, tries upstream's port if the default one is closed. The result is not remembered,
+    /// because a guardian can be upgraded or downgraded between any two requests.
+    pub async fn open(
+        address: SocketAddr,
+        has_fallback: bool,
+        identity: &str,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
         let error = match connections::client(address, REQUESTS, timeout).await {
             Ok(client) => return Self::authenticate(client, address, identity).await,
             Err(error) => error,
         };
         let moved = SocketAddr::new(address.ip(), UPSTREAM_PORT);
-        if address.port() == GUARDIAN_PORT
+        if has_fallback
+            && address.port() == GUARDIAN_PORT
             && error.kind() == ErrorKind::ConnectionRefused
             && let Ok(client) = connections::client(moved, REQUESTS, timeout).await
         {

@@ -20,11 +20,17 @@ const ASK_AGAIN: Duration = Duration::from_secs(4);
 
 /// Answered with the peers whose guardians serve this node, when all do or the time is up.
 #[derive(Message)]
-#[rtype(result = "Result<Vec<Guardian>, TooFewGuardians>")]
+#[rtype(result = "Result<Found, TooFewGuardians>")]
 pub(crate) struct FindGuardians {
     pub private_key: PrivateKey,
     pub peers: Vec<Guardian>,
     pub limit: Duration,
+}
+
+pub(crate) struct Found {
+    pub guardians: Vec<Guardian>,
+    /// Upstream's own hosts that did not answer.
+    pub absent_hosts: Vec<Guardian>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -38,32 +44,46 @@ pub(crate) struct TooFewGuardians {
 }
 
 impl Handler<FindGuardians> for UnlockActor {
-    type Result = ResponseFuture<Result<Vec<Guardian>, TooFewGuardians>>;
+    type Result = ResponseFuture<Result<Found, TooFewGuardians>>;
 
     fn handle(&mut self, message: FindGuardians, _: &mut Self::Context) -> Self::Result {
         let FindGuardians { private_key, peers, limit } = message;
-        let client = GuardianClient::for_node(&private_key, self.settings.guardian_port);
+        let client = self.client(&private_key);
         let console = Arc::clone(&self.console);
         Box::pin(async move {
             console.line(&format!("waiting up to {} s for {} guardians", limit.as_secs(), peers.len()));
             let answers = join_all(peers.iter().map(|peer| wait_for(&client, peer, limit))).await;
-            let (mut found, mut is_host_missing) = (Vec::new(), false);
+            let (mut guardians, mut absent_hosts) = (Vec::new(), Vec::new());
             for (peer, answer) in peers.into_iter().zip(answers) {
                 match answer {
-                    Ok(()) => found.push(peer),
+                    Ok(()) => guardians.push(peer),
                     Err(failure) => {
                         let why = printable(&failure.to_string());
                         console.line(&format!("{} gets no share: {why}", peer.wg_ip));
-                        // Upstream's own hosts have libp2p ids; other rows are named after their address.
-                        is_host_missing |= peer.node_id != orama_protocol::node_id(peer.wg_ip);
+                        absent_hosts.extend(Some(peer).filter(is_host));
                     }
                 }
             }
-            // The choice is permanent, so a passing outage must not leave the key without a spare share.
-            let needed = usize::from(K_MIN) + usize::from(is_host_missing);
-            if found.len() < needed { Err(TooFewGuardians { found: found.len(), needed }) } else { Ok(found) }
+            // A passing outage must not leave the key without a spare share.
+            require(guardians.len(), usize::from(K_MIN) + usize::from(!absent_hosts.is_empty()))?;
+            if !absent_hosts.is_empty() {
+                // As in a reshare, an attacker who blocks most hosts must not thereby choose the guardians.
+                let hosts = guardians.iter().filter(|peer| is_host(peer)).count();
+                let all_hosts = hosts + absent_hosts.len();
+                require(hosts, all_hosts / 2 + 1)?;
+            }
+            Ok(Found { guardians, absent_hosts })
         })
     }
+}
+
+/// Upstream's own hosts have libp2p ids; other rows are named after their address.
+fn is_host(peer: &Guardian) -> bool {
+    peer.node_id != orama_protocol::node_id(peer.wg_ip)
+}
+
+fn require(found: usize, needed: usize) -> Result<(), TooFewGuardians> {
+    if found < needed { Err(TooFewGuardians { found, needed }) } else { Ok(()) }
 }
 
 /// Listing secrets tests the tunnel, the session and the proof, and changes nothing.

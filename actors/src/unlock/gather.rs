@@ -24,8 +24,8 @@ use crate::shares::{Asks, GuardianClient, ask_all};
 /// Largest part of a pause that jitter adds or takes: nodes that lost power together shall not ask together.
 const JITTER: f64 = 0.2;
 
-/// Shortest pause for the sake of a guardian that releases its share soon: four rounds take at most 12 of the 120 requests
-/// that a guardian allows in a minute, each.
+/// Shortest pause for the sake of a guardian that releases its share soon. A round takes up to six requests
+/// at each guardian, so these rounds take at most 90 of the 120 that it allows in a minute.
 const RELEASE_PAUSE_MIN: Duration = Duration::from_secs(4);
 
 /// Stands while the volume does not open with the shares.
@@ -37,6 +37,7 @@ pub(super) struct Gathering {
     pub volume: Arc<dyn DataVolume>,
     pub console: Arc<dyn Console>,
     pub guardian_port: u16,
+    pub has_port_fallback: bool,
     pub opening: Arc<Mutex<()>>,
 }
 
@@ -55,7 +56,8 @@ impl Gathering {
             self.tell(boot::Event::Waiting { why });
             tokio::time::sleep(Duration::from_secs(16)).await;
         };
-        let client = GuardianClient::for_node(&private_key, self.guardian_port);
+        let client = GuardianClient::for_node(&private_key, self.guardian_port)
+            .with_port_fallback(self.has_port_fallback);
         let name = secret_name(state.volume_uuid, set.generation());
         let fresh = new_collector(state, set, private_key);
         let mut collector = fresh();

@@ -24,7 +24,6 @@ use orama_wallet::{Address, PublicKey, SealError, seal_key};
 use tokio::sync::{mpsc, oneshot};
 
 use self::first_shares::{read_back, store};
-use super::UnlockSettings;
 use crate::ports::Console;
 use crate::shares::{DealError, GuardianClient, SplitFor, deal, spare};
 use crate::wg::Limits;
@@ -134,12 +133,12 @@ impl From<DealError> for ProvisionError {
 pub(super) async fn provision(
     volume: &Arc<dyn DataVolume>,
     console: &dyn Console,
-    settings: UnlockSettings,
+    owner: Option<Address>,
+    client: GuardianClient,
     setup: NodeSetup,
     progress: mpsc::Sender<String>,
 ) -> Result<(AgentToken, Limits), ProvisionError> {
-    let mut work = Work { volume, console, owner: settings.owner, progress, stored: None };
-    let client = GuardianClient::for_node(&setup.private_key, settings.guardian_port);
+    let mut work = Work { volume, console, owner, progress, stored: None };
     let guardians = setup.keeper.guardians().to_vec();
     let result = work.run(&client, setup).await;
     if result.is_err() {
@@ -155,6 +154,13 @@ pub(super) async fn provision(
         }
     }
     result
+}
+
+impl NodeSetup {
+    /// Records these peers as guardians without giving them a share, so that a later reshare can.
+    pub(crate) fn expect_guardians(&mut self, absent: &[Guardian]) {
+        self.peers = named(std::mem::take(&mut self.peers), absent, false);
+    }
 }
 
 impl Keeper {

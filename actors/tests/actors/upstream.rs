@@ -11,6 +11,7 @@ use orama_actors::boot::Leave;
 use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{CustodySettings, VerifyShares};
 use orama_actors::enroll::EnrollMode;
+use orama_keyshare::lifecycle::SWEEP_PAUSE;
 use orama_mesh::PrivateKey;
 use orama_protocol::GUARDIAN_PORT;
 use orama_volume::DirectoryVolume;
@@ -36,11 +37,12 @@ struct Cluster {
     base: tempfile::TempDir,
 }
 
-fn boot(base: &Path, peer_wait: Option<Duration>) -> (Node, Arc<DirectoryVolume>) {
+fn boot(base: &Path, peer_wait: Option<Duration>, sweep_pause: Duration) -> (Node, Arc<DirectoryVolume>) {
     let volume = Arc::new(DirectoryVolume::power_on(base).unwrap());
     let options =
         Options { mode: EnrollMode::SealedPush, peer_wait, ..Options::without_gateway(GUARDIAN_PORT) };
-    let node = power_on_with(volume.clone(), options);
+    let mut node = power_on_with(volume.clone(), options);
+    node.sweep_pause = sweep_pause;
     // The real intervals must keep within the guardians' rate limit.
     node.start_custody_with(CustodySettings::new(GUARDIAN_PORT));
     (node, volume)
@@ -65,7 +67,7 @@ impl Cluster {
     async fn of(versions: &[Version], peer_wait: Option<Duration>) -> Self {
         let guardians = join_all(versions.iter().copied().map(Upstream::start)).await;
         let base = tempfile::tempdir().unwrap();
-        let (node, volume) = boot(base.path(), peer_wait);
+        let (node, volume) = boot(base.path(), peer_wait, SWEEP_PAUSE);
         Self { guardians, key: PrivateKey::generate(), node, volume, base }
     }
 
@@ -114,11 +116,22 @@ impl Cluster {
     /// Cuts the power, and waits until the node has unlocked and reshared.
     async fn reboot(&mut self) {
         let before = wait_custody(&self.node, |_| true).await.generation;
+        self.power_cycle().await;
+        wait_custody(&self.node, |custody| custody.generation > before).await;
+    }
+
+    async fn power_cycle(&mut self) {
         self.volume.cut_power();
         self.guardians.iter().for_each(|guardian| guardian.state().next_minute());
-        (self.node, self.volume) = boot(self.base.path(), None);
+        (self.node, self.volume) = boot(self.base.path(), None, self.node.sweep_pause);
         self.node.wait_for(Phase::Running, LIMIT).await;
-        wait_custody(&self.node, |custody| custody.generation > before).await;
+        wait_custody(&self.node, |_| true).await;
+    }
+
+    /// Checks the shares, and counts those that are lost.
+    async fn lost(&self) -> usize {
+        let check = self.node.registry.custody.ask(VerifyShares).await.unwrap().unwrap();
+        check.custody.holders.iter().filter(|holder| holder.lost).count()
     }
 
     async fn upgrade(&mut self) {
@@ -187,7 +200,7 @@ async fn the_push_is_answered_at_once_and_the_node_waits_for_late_peers() {
 }
 
 #[actix::test]
-async fn a_peer_that_never_answers_is_left_out_if_enough_remain() {
+async fn an_absent_peer_is_left_out_if_enough_remain_and_a_host_is_added_later() {
     for (answering, is_host, enrolls) in
         [(4, true, true), (3, true, false), (3, false, true), (2, false, false)]
     {
@@ -202,7 +215,11 @@ async fn a_peer_that_never_answers_is_left_out_if_enough_remain() {
         until("the peer is named", || cluster.node.console.says(&format!("{absent} gets no share"))).await;
         if enrolls {
             wait_custody(&cluster.node, |custody| usize::from(custody.n) == answering).await;
+            cluster.guardians[0].restart_as(Version::Current).await;
+            let holders = answering + usize::from(is_host);
+            wait_custody(&cluster.node, |custody| usize::from(custody.n) == holders).await;
             cluster.reboot().await;
+            assert_eq!(cluster.guardians[0].generations().is_empty(), !is_host);
         } else {
             cluster.node.wait_for_reason("nothing was formatted", LIMIT).await;
             assert!(!cluster.node.console.says("volume formatted"));
@@ -256,4 +273,80 @@ async fn the_code_is_neither_served_nor_logged() {
     }
     let shown = Vec::from_iter(cluster.node.console.lines().into_iter().filter(|line| line.contains(&code)));
     assert_eq!(shown, *cluster.node.console.secret_lines.lock().unwrap());
+}
+
+#[actix::test]
+async fn an_enrollment_needs_a_majority_of_the_hosts() {
+    for (hosts, says) in [(7, "key split"), (8, "cannot find 5 guardians: 4 answered")] {
+        let mut cluster = Cluster::of(&vec![Version::Current; hosts], Some(Duration::ZERO)).await;
+        join_all(cluster.guardians[4..].iter_mut().map(Upstream::stop)).await;
+        cluster.enroll(&cluster.config()).await;
+        until(says, || cluster.node.console.says(says)).await;
+    }
+}
+
+#[actix::test]
+async fn a_lost_or_damaged_copy_is_noticed_and_replaced() {
+    for (is_plain, is_damaged) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cluster = Cluster::enrolled(&[Version::Old; 3]).await;
+        assert_eq!(cluster.lost().await, 0);
+        let (plain, guardian) = (orama_mesh::identity(&cluster.key), &cluster.guardians[0]);
+        guardian.state().secrets.retain(|(identity, _), secret| {
+            let is_hit = (*identity == plain) == is_plain;
+            if is_hit {
+                secret.share.replace_range(..4, "////");
+            }
+            !is_hit || is_damaged
+        });
+        assert_eq!(cluster.lost().await, 1, "plain: {is_plain}, damaged: {is_damaged}");
+        until("both copies are new", || guardian.copies_of(2) == 2).await;
+    }
+}
+
+#[actix::test]
+async fn a_split_whose_signed_copy_was_refused_is_not_committed() {
+    // A refusal after an unanswered attempt passes for a share that is already stored.
+    let errors = vec![(500, "disk full"), (429, "rate limit exceeded")];
+    let cluster = Cluster::of(&[Version::Old; 3], None).await;
+    cluster.guardians[0].state().signed_put_errors.clone_from(&errors);
+    cluster.enroll(&cluster.config()).await;
+    cluster.node.wait_for_reason("cannot read the shares back", LIMIT).await;
+
+    let mut cluster = Cluster::enrolled(&[Version::Old; 3]).await;
+    cluster.guardians[0].state().signed_put_errors = errors;
+    cluster.reboot().await;
+    assert_eq!(wait_custody(&cluster.node, |_| true).await.generation, 3);
+}
+
+#[actix::test]
+async fn a_split_of_the_previous_release_is_replaced_without_blame() {
+    let mut cluster = Cluster::enrolled(&[Version::Old; 4]).await;
+    cluster.drop_signed_copies();
+    // The reshare waits for this guardian, so the check sees the inherited split.
+    cluster.guardians[3].stop().await;
+    cluster.power_cycle().await;
+    assert_eq!(cluster.lost().await, 0);
+    cluster.guardians[3].restart_as(Version::Old).await;
+    until("all have both copies", || cluster.guardians.iter().all(|it| it.copies_of(2) == 2)).await;
+}
+
+#[actix::test]
+async fn a_sweep_takes_less_than_half_of_the_rate_limit() {
+    let mut cluster = Cluster::enrolled(&VERSIONS).await;
+    // Each of these names is listed as the first generation, which the reboot makes obsolete.
+    for guardian in &cluster.guardians {
+        let secrets = &mut guardian.state().secrets;
+        let ((identity, name), secret) = secrets.clone().pop_first().unwrap();
+        for width in 2..20 {
+            let name = name.replace("-g1", &format!("-g{:0width$}", 1));
+            secrets.insert((identity.clone(), name), secret.clone());
+        }
+    }
+    cluster.node.sweep_pause = Duration::from_secs(10);
+    cluster.reboot().await;
+    let deletions = || Vec::from_iter(cluster.guardians.iter().map(|it| it.state().deletions));
+    until("the sweep has run", || deletions().iter().all(|count| *count >= 16)).await;
+    // A sweep that went on would delete more during this check.
+    assert_eq!(cluster.lost().await, 0);
+    assert_eq!(deletions(), [16; 3]);
 }

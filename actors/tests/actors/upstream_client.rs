@@ -1,6 +1,6 @@
 //! The guardian client against each version of upstream's guardian, and against ours.
 
-use orama_actors::unlock::GuardianClient;
+use orama_actors::unlock::{GUARDIAN_TIMEOUT, GuardianClient};
 use orama_keyshare::collector::Failure;
 use orama_mesh::PrivateKey;
 use orama_protocol::GUARDIAN_PORT;
@@ -16,7 +16,7 @@ fn key() -> PrivateKey {
 }
 
 fn client() -> GuardianClient {
-    GuardianClient::for_node(&key(), GUARDIAN_PORT)
+    GuardianClient::for_node(&key(), GUARDIAN_PORT).with_port_fallback(true)
 }
 
 /// Uses only the identity that release 0.4 knows.
@@ -106,7 +106,28 @@ async fn the_rate_limit_at_any_request_is_not_a_lost_share() {
 #[actix::test]
 async fn a_configured_port_is_the_only_one_tried() {
     let guardian = Upstream::start(Version::Current).await;
-    let client = GuardianClient::for_node(&key(), crate::support::free_address(guardian.ip).port());
+    let client = GuardianClient::for_node(&key(), crate::support::free_address(guardian.ip).port())
+        .with_port_fallback(true);
     assert!(matches!(client.list(guardian.ip).await, Err(Failure::Unreachable(_))));
     assert_eq!(guardian.state().connections, 0);
+}
+
+#[actix::test]
+async fn by_default_a_program_on_upstreams_port_is_never_asked() {
+    let program = Upstream::start(Version::Moved).await;
+    let stored = GuardianClient::for_node(&key(), GUARDIAN_PORT).put(program.ip, NAME, 1, b"share").await;
+    assert!(matches!(stored, Err(Failure::Unreachable(_))), "{stored:?}");
+    assert_eq!(program.state().connections, 0);
+}
+
+#[actix::test]
+async fn both_identities_share_one_deadline() {
+    let (old, current) = tokio::join!(Upstream::start(Version::Old), Upstream::start(Version::Current));
+    // The three requests of one identity fit into the limit, and six do not.
+    for guardian in [&old, &current] {
+        guardian.state().delay = GUARDIAN_TIMEOUT / 4;
+    }
+    let client = client();
+    let answers = tokio::join!(client.list(old.ip), client.get(current.ip, NAME));
+    assert_eq!(answers, (Err(Failure::TimedOut), Err(Failure::TimedOut)));
 }

@@ -63,7 +63,7 @@ pub(super) async fn read_back(
     let seal = ShareSeal::new(setup.private_key.expose(), volume);
     let mut collector = Collector::new(set.clone(), volume, setup.node_id.clone()).sealed_to(seal);
     let everyone = collector.ask_again();
-    let mut asks = ask_all(client, name, &collector, &everyone);
+    let mut asks = ask_all(&client.needing_every_copy(), name, &collector, &everyone);
     while let Some((index, answer)) = asks.next().await {
         let judged = collector.answer(index, answer);
         judged.map_err(|error| ProvisionError::ReadBack(error.to_string()))?;

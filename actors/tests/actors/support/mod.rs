@@ -175,7 +175,10 @@ pub struct Node {
     pub mesh: Arc<Loopback>,
     pub page: SocketAddr,
     pub held: HeldShares,
+    /// Applies to a custody actor that is started later.
+    pub sweep_pause: Duration,
     record: Record,
+    is_upstream: bool,
     _logs: tempfile::TempDir,
 }
 
@@ -239,10 +242,12 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
     supervise("wg", &registry.wg, restarts, INTENSITY, escalate, move |_| {
         WgActor::new(wg_mesh.clone(), wg_screen.clone())
     });
+    let is_upstream = options.mode == EnrollMode::SealedPush;
     let settings = UnlockSettings { guardian_port: options.guardian_port, owner: options.owner };
     let (of_node, of_volume, of_screen) = (registry.clone(), volume.clone(), screen.clone());
     supervise("unlock", &registry.unlock, restarts, INTENSITY, escalate, move |_| {
         UnlockActor::new(of_node.clone(), of_volume.clone(), of_screen.clone(), settings)
+            .with_port_fallback(is_upstream)
     });
     let record = Record::new(volume.clone(), options.owner);
     let held = HeldShares::new(volume.clone(), record.clone(), registry.clone(), screen.clone());
@@ -278,7 +283,9 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
     supervise("boot", &registry.boot, restarts, INTENSITY, escalate, move |_| {
         BootActor::new(of_node.clone(), volume.clone(), screen.clone(), switch.clone())
     });
-    let node = Node { registry, console, power, mesh, page, held, record, _logs: logs };
+    let sweep_pause = orama_keyshare::lifecycle::SWEEP_PAUSE;
+    let node =
+        Node { registry, console, power, mesh, page, held, sweep_pause, record, is_upstream, _logs: logs };
     if options.custody {
         node.start_custody(options.guardian_port);
     }
@@ -295,6 +302,7 @@ impl Node {
 
     pub fn start_custody_with(&self, settings: CustodySettings) {
         let (registry, record) = (self.registry.clone(), self.record.clone());
+        let (is_upstream, sweep_pause) = (self.is_upstream, self.sweep_pause);
         let screen: Arc<dyn Console> = self.console.clone();
         let escalate = |gave_up| panic!("{gave_up}");
         supervise(
@@ -303,7 +311,11 @@ impl Node {
             &self.registry.restarts,
             INTENSITY,
             escalate,
-            move |_| CustodyActor::new(registry.clone(), record.clone(), screen.clone(), settings),
+            move |_| {
+                CustodyActor::new(registry.clone(), record.clone(), screen.clone(), settings)
+                    .sweeping_after(sweep_pause)
+                    .with_port_fallback(is_upstream)
+            },
         );
     }
 

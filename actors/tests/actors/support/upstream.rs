@@ -5,7 +5,7 @@ use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use base16ct::lower::{decode_vec, encode_string};
 use base64::Engine;
@@ -48,16 +48,22 @@ pub struct State {
     pub unreachable_until: Option<Instant>,
     /// The answer to the next request for a secret.
     pub next_error: Option<Error>,
+    /// The answers to the next signed stores, the last one first.
+    pub signed_put_errors: Vec<Error>,
+    /// Every answer takes this long.
+    pub delay: Duration,
+    /// How many deletions were requested.
+    pub deletions: u32,
     challenges: Vec<Value>,
     tokens: Vec<String>,
     /// The secrets by identity and name.
     pub secrets: BTreeMap<(String, String), Secret>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Secret {
-    share: String,
+    pub share: String,
     pub version: u64,
 }
 
@@ -111,6 +117,10 @@ impl Upstream {
         self.state.borrow_mut()
     }
 
+    pub fn copies_of(&self, generation: u64) -> usize {
+        self.state().secrets.values().filter(|secret| secret.version == generation).count()
+    }
+
     /// The generation of every stored copy.
     pub fn generations(&self) -> Vec<u64> {
         self.state().secrets.values().map(|secret| secret.version).collect()
@@ -121,6 +131,8 @@ async fn serve(stream: TcpStream, state: &RefCell<State>) -> Option<()> {
     if state.borrow().unreachable_until.is_some_and(|until| Instant::now() < until) {
         return None;
     }
+    let delay = state.borrow().delay;
+    tokio::time::sleep(delay).await;
     let mut stream = BufReader::new(stream);
     state.borrow_mut().connections += 1;
     let answer = if state.borrow().connections > 120 {
@@ -197,6 +209,10 @@ impl State {
 
     fn secret(&mut self, request: &Request, name: &str) -> Result<Value, Error> {
         self.next_error.take().map_or(Ok(()), Err)?;
+        if request.method == "PUT" && request.headers.contains_key("x-vault-signature") {
+            self.signed_put_errors.pop().map_or(Ok(()), Err)?;
+        }
+        self.deletions += u32::from(request.method == "DELETE");
         if name.len() > 128 || !name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
             return Err((400, "bad name"));
         }
