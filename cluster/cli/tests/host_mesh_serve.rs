@@ -163,6 +163,8 @@ fn what_a_firewall_or_a_network_manager_removes_is_restored() {
     let routes = run("ip route");
     run("ip address flush dev oramatest2");
     until("the addresses", || run("ip address").contains("10.0.0.11/24") && run("ip route") == routes);
+    run("ip link set oramatest2 down");
+    until("the link", || run("ip route") == routes);
     drop(server);
     assert!(is_confined(), "the kernel's WireGuard outlives a crash, so the table must too");
     assert_eq!(rules(), rules_before);

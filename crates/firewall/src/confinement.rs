@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, NetlinkAddr, bind, recv};
 
-use crate::nftables::{self, Chain, Match, Rule, Verdict};
+use crate::nftables::{self, Chain, Match, Rule, Table, Verdict};
 
 /// The link group of all our WireGuard interfaces. On a host with two of them, each one's table lets the
 /// other's packets pass. The number is arbitrary.
@@ -31,14 +31,29 @@ pub fn apply(interface: &str, network: [u8; 3]) -> io::Result<()> {
         (Match::ArrivalGroup(INTERFACE_GROUP), Verdict::Accept),
         (Match::ToNetwork(network), Verdict::Drop),
     ];
-    let chain = Chain::Prerouting;
-    let rules = rules.into_iter().map(|(only, verdict)| Rule { chain, matches: vec![only], verdict });
-    nftables::replace(&table(interface), &[chain], rules)
+    for_both_families(interface, |table, chain| {
+        let rules = rules.into_iter().map(|(only, verdict)| Rule { chain, matches: vec![only], verdict });
+        nftables::replace(table, &[chain], rules)
+    })
 }
 
 /// Deletes the table, if it exists.
 pub fn remove(interface: &str) -> io::Result<()> {
-    nftables::replace(&table(interface), &[], std::iter::empty())
+    for_both_families(interface, |table, _| nftables::replace(table, &[], std::iter::empty()))
+}
+
+/// The table has a twin for ARP. Without it this machine would claim its mesh address on a LAN that uses the
+/// same one. The twin protects nothing of ours, so a kernel without CONFIG_NF_TABLES_ARP does without.
+fn for_both_families(
+    interface: &str,
+    change: impl Fn(&Table<'_>, Chain) -> io::Result<()>,
+) -> io::Result<()> {
+    let name = &table(interface);
+    change(&Table { family: libc::NFPROTO_INET, name }, Chain::Prerouting)?;
+    match change(&Table { family: libc::NFPROTO_ARP, name }, Chain::ArpInput) {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOENT)) => Ok(()),
+        other => other,
+    }
 }
 
 /// A subscription to changes of the ruleset. Its descriptor becomes readable after each of them.

@@ -10,14 +10,14 @@ mod nftables;
 use std::io;
 use std::net::Ipv4Addr;
 
-use nftables::{Chain, Match, Rule, Verdict};
+use nftables::{Chain, Match, Rule, Table, Verdict};
 
 /// The first port that the kernel chooses by itself.
 pub const FIRST_LOCAL_PORT: u16 = 32768;
 /// Root's own packets always leave.
 pub const ROOT: u32 = 0;
 
-const TABLE: &str = "orama";
+const TABLE: Table<'_> = Table { family: libc::NFPROTO_INET, name: "orama" };
 const TCP: Match<'_> = Match::Protocol(libc::IPPROTO_TCP as u8);
 const UDP: Match<'_> = Match::Protocol(libc::IPPROTO_UDP as u8);
 
@@ -89,7 +89,11 @@ pub fn apply_closed(
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
     let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
-    nftables::replace(TABLE, &[Chain::Input, Chain::Output], limits.chain(closing(mesh, closed)).chain(rules))
+    nftables::replace(
+        &TABLE,
+        &[Chain::Input, Chain::Output],
+        limits.chain(closing(mesh, closed)).chain(rules),
+    )
 }
 
 fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {

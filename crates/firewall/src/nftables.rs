@@ -18,13 +18,23 @@ const HEADER_BYTES: usize = 16;
 /// Where an IPv4 header has its addresses.
 const SOURCE_AT: i32 = 12;
 const DESTINATION_AT: i32 = 16;
+/// Where an ARP packet on Ethernet has the IPv4 address that it asks for.
+const ARP_TARGET_AT: i32 = 24;
 /// Where a TCP header has its flags, and two of them.
 const TCP_FLAGS_AT: i32 = 13;
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 
+pub struct Table<'a> {
+    /// `NFPROTO_INET` or `NFPROTO_ARP`.
+    pub family: i32,
+    pub name: &'a str,
+}
+
 #[derive(Clone, Copy)]
 pub enum Chain {
+    /// The only chain of an ARP table.
+    ArpInput,
     /// Sees packets for this machine and forwarded ones, after destination NAT.
     Prerouting,
     Input,
@@ -67,11 +77,15 @@ pub struct Rule<'a> {
 }
 
 /// Replaces the table's content. Without chains, the table is deleted.
-pub fn replace<'a>(table: &str, chains: &[Chain], rules: impl Iterator<Item = Rule<'a>>) -> io::Result<()> {
-    let mut batch = message(libc::NFNL_MSG_BATCH_BEGIN, 0, &[]);
+pub fn replace<'a>(
+    table: &Table<'_>,
+    chains: &[Chain],
+    rules: impl Iterator<Item = Rule<'a>>,
+) -> io::Result<()> {
+    let mut batch = message(table.family, libc::NFNL_MSG_BATCH_BEGIN, 0, &[]);
     let mut add = |kind: i32, flags: i32, attributes: &[Vec<u8>]| {
-        let body = [text(1, table), attributes.concat()].concat();
-        batch.extend(message(libc::NFNL_SUBSYS_NFTABLES << 8 | kind, flags, &body));
+        let body = [text(1, table.name), attributes.concat()].concat();
+        batch.extend(message(table.family, libc::NFNL_SUBSYS_NFTABLES << 8 | kind, flags, &body));
     };
     // Only a table that exists can be deleted.
     add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[]);
@@ -93,7 +107,7 @@ pub fn replace<'a>(table: &str, chains: &[Chain], rules: impl Iterator<Item = Ru
         [] => add(libc::NFT_MSG_DELTABLE, libc::NLM_F_ACK, &[]),
         _ => add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE | libc::NLM_F_ACK, &[]),
     }
-    batch.extend(message(libc::NFNL_MSG_BATCH_END, 0, &[]));
+    batch.extend(message(table.family, libc::NFNL_MSG_BATCH_END, 0, &[]));
     Ok(commit(&batch)?)
 }
 
@@ -121,13 +135,14 @@ impl Chain {
     fn name(self) -> &'static str {
         match self {
             Self::Prerouting => "prerouting",
-            Self::Input => "input",
+            Self::ArpInput | Self::Input => "input",
             Self::Output => "output",
         }
     }
 
     fn hook(self) -> i32 {
         match self {
+            Self::ArpInput => libc::NF_ARP_IN,
             Self::Prerouting => libc::NF_INET_PRE_ROUTING,
             Self::Input => libc::NF_INET_LOCAL_IN,
             Self::Output => libc::NF_INET_LOCAL_OUT,
@@ -158,16 +173,21 @@ impl Match<'_> {
         match self {
             Self::Interface(name) => {
                 let key = match chain {
-                    Chain::Prerouting | Chain::Input => libc::NFT_META_IIFNAME,
+                    Chain::ArpInput | Chain::Prerouting | Chain::Input => libc::NFT_META_IIFNAME,
                     Chain::Output => libc::NFT_META_OIFNAME,
                 };
                 vec![meta(key), is(format!("{name}\0").as_bytes())]
             }
             Self::Protocol(protocol) => vec![meta(libc::NFT_META_L4PROTO), is(&[protocol])],
             Self::ArrivalGroup(group) => vec![meta(libc::NFT_META_IIFGROUP), is(&group.to_ne_bytes())],
+            Self::ToNetwork(octets) if matches!(chain, Chain::ArpInput) => {
+                vec![payload(libc::NFT_PAYLOAD_NETWORK_HEADER, ARP_TARGET_AT, 3), is(&octets)]
+            }
             Self::ToNetwork(octets) => address_starts_with(DESTINATION_AT, &octets),
             Self::Peer(address) => match chain {
-                Chain::Prerouting | Chain::Input => address_starts_with(SOURCE_AT, &address.octets()),
+                Chain::ArpInput | Chain::Prerouting | Chain::Input => {
+                    address_starts_with(SOURCE_AT, &address.octets())
+                }
                 Chain::Output => address_starts_with(DESTINATION_AT, &address.octets()),
             },
             Self::From(port) => vec![header(0, 2), is(&port.to_be_bytes())],
@@ -204,8 +224,8 @@ impl Verdict {
 }
 
 /// `struct nlmsghdr` without a port, `struct nfgenmsg`, and the body.
-fn message(kind: i32, flags: i32, body: &[u8]) -> Vec<u8> {
-    let family = [libc::NFPROTO_INET as u8, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8];
+fn message(family: i32, kind: i32, flags: i32, body: &[u8]) -> Vec<u8> {
+    let family = [family as u8, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8];
     let length = ((HEADER_BYTES + family.len() + body.len()) as u32).to_ne_bytes();
     let [kind, flags] = [kind, libc::NLM_F_REQUEST | flags].map(|half| (half as u16).to_ne_bytes());
     [&length[..], &kind, &flags, &SEQUENCE, &[0; 4], &family, body].concat()

@@ -141,10 +141,11 @@ impl Interface {
         Ok(self.set_peers(&config.peers)?)
     }
 
-    /// Adds those of these addresses that the interface has lost, with their routes. True if it had lost any.
+    /// If the interface is down or has lost one of these addresses, restores them with their routes and returns true.
     pub(crate) fn restore_addresses(&self, wanted: &[Ipv4Net]) -> io::Result<bool> {
         let present = link::addresses(self.index)?;
-        if wanted.iter().all(|address| present.contains(address)) {
+        let is_up = link::find(&self.name)?.is_some_and(|link| link.is_up);
+        if is_up && wanted.iter().all(|address| present.contains(address)) {
             return Ok(false);
         }
         link::set_up(self.index, MTU_BYTES)?;

@@ -28,6 +28,7 @@ pub struct Link {
     pub index: u32,
     /// Whether its kind is `wireguard`.
     pub wireguard: bool,
+    pub is_up: bool,
 }
 
 /// The link of that name, if there is one.
@@ -40,9 +41,11 @@ pub fn find(name: &str) -> io::Result<Option<Link>> {
         Err(error) => return Err(error),
     };
     Ok(answers.into_iter().find_map(|answer| match answer {
-        RouteNetlinkMessage::NewLink(link) => {
-            Some(Link { index: link.header.index, wireguard: is_wireguard(&link) })
-        }
+        RouteNetlinkMessage::NewLink(link) => Some(Link {
+            index: link.header.index,
+            wireguard: is_wireguard(&link),
+            is_up: link.header.flags.contains(LinkFlags::Up),
+        }),
         _ => None,
     }))
 }

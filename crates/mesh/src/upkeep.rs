@@ -49,10 +49,7 @@ impl Upkeep {
                 tracing::info!("restored the mesh's nftables table, which another program had changed");
             }
             if tunnel.lock().unwrap_or_else(PoisonError::into_inner).restore_addresses(addresses)? {
-                tracing::warn!(
-                    "restored the addresses of {}, which another program had removed",
-                    self.interface
-                );
+                tracing::warn!("restored {}, which another program had reconfigured", self.interface);
             }
         }
     }

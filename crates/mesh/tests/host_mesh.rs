@@ -155,6 +155,11 @@ fn neighbour_stays_out() {
     route(b.pid(), &past_the_mesh);
     assert_eq!(b.ask("connect 10.0.0.2:7000"), "failed");
     assert_eq!(b.ask("connect 192.168.77.1:7000"), "hello", "the public address is what it was");
+    route(b.pid(), &["dev", "cable"]);
+    assert_eq!(b.ask("connect 10.0.0.2:7000"), "failed");
+    let neighbours = std::fs::read_to_string(format!("/proc/{}/net/arp", b.pid())).unwrap();
+    let is_unanswered = |line: &str| line.starts_with("10.0.0.2 ") && line.contains("00:00:00:00:00:00");
+    assert!(neighbours.lines().any(is_unanswered), "ARP for a mesh address: {neighbours}");
     route(b.pid(), &["dev", "mesh"]);
     assert_eq!(b.ask("connect 10.0.0.2:7000"), "hello", "through the mesh");
     assert_eq!(a.ask("connect 10.0.0.2:7000"), "hello", "from the node itself");
