@@ -62,8 +62,8 @@ define GO_SOURCES
 endef
 # A service must come out as the very bytes that all other tests run.
 define GO_BUILD
-	cd -P $(@D)/$($(1)_SUBDIR) && GOFLAGS= $($(1)_GO_ENV) CC="$$RELEASE_CC" go build -ldflags "$($(1)_LDFLAGS)" -tags "$($(1)_TAGS)" \
-		-trimpath -buildvcs=false -o $(@D)/bin/$(program) $($(1)_GOMOD)/$(or $($(1)_BUILD_TARGETS),.)
+	cd -P $(@D)/$($(1)_SUBDIR) && GOFLAGS= $($(1)_GO_ENV) CC="$$RELEASE_CC" CGO_CFLAGS=-O2 go build -ldflags "$($(1)_LDFLAGS)" -tags "$($(1)_TAGS)" \
+		-gcflags=all=-dwarf=false -trimpath -buildvcs=false -o $(@D)/bin/$(program) $($(1)_GOMOD)/$(or $($(1)_BUILD_TARGETS),.)
 	cmp $(@D)/bin/$(program) $(CACHE)/services/$(program)
 endef
 

@@ -13,7 +13,7 @@ ORAMA_IPFS_LICENSE = MIT or Apache-2.0
 ORAMA_IPFS_GOMOD = github.com/ipfs/kubo
 ORAMA_IPFS_BUILD_TARGETS = cmd/ipfs
 ORAMA_IPFS_GO_ENV = $(ORAMA_GO_ENV) CGO_ENABLED=0
-ORAMA_IPFS_TAGS = osusergo netgo nofuse
+ORAMA_IPFS_TAGS = osusergo netgo nofuse untested_go_version
 ORAMA_IPFS_LDFLAGS = -s -w -buildid=
 
 define ORAMA_IPFS_PATCH_VENDORED

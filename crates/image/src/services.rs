@@ -116,11 +116,13 @@ fn patched(service: &Service, scratch: &Path) -> Result<Source, ServicesError> {
 fn compile(service: &Service, (module, mode): &Source, binary: &Path) -> Result<(), ServicesError> {
     let mut go = tool("go");
     // A builder's own settings would change the program.
-    for name in ["GOFLAGS", "GOEXPERIMENT", "CGO_CFLAGS", "CGO_CPPFLAGS", "CGO_LDFLAGS"] {
+    for name in ["GOFLAGS", "GOEXPERIMENT", "CGO_CPPFLAGS", "CGO_LDFLAGS"] {
         go.env_remove(name);
     }
     go.envs([("GOOS", "linux"), ("GOARCH", "amd64"), ("GOAMD64", "v1"), ("CC", service.compiler.as_str())]);
     go.current_dir(module).env("CGO_ENABLED", if service.cgo { "1" } else { "0" }).args(["build", mode]);
+    // The linker drops debug information anyway, and Go's compiler is faster when it collects garbage less often.
+    go.arg("-gcflags=all=-dwarf=false").envs([("CGO_CFLAGS", "-O2"), ("GOGC", "400")]);
     go.args(["-trimpath", "-buildvcs=false", "-tags", &service.tags, "-ldflags", &service.ldflags, "-o"]);
     go.arg(binary).arg(&service.package);
     run_visibly(&mut go).map_err(|source| ServicesError::Build { binary: service.binary.clone(), source })
