@@ -52,7 +52,7 @@ pub async fn wait(listen: SocketAddr, console: &dyn Console) -> Result<Address, 
     })?;
     let (handle, serving) = (server.handle(), orama_runtime::spawn("claim-server", server));
     let owner = loop {
-        console.line(&format!(
+        console.secret_line(&format!(
             "no owner yet (port {port}): `orama node enroll` asks for the console code {shown}"
         ));
         if let Ok(changed) = tokio::time::timeout(SHOW_EVERY, claimed.changed()).await {
