@@ -138,7 +138,10 @@ impl Tree<'_> {
         let control = self.file(Path::new("DEBIAN/control")).ok()??;
         let control = orama_files::read_text(&control, CONTROL_LIMIT_BYTES).ok()?;
         let field = |key: &str| control.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-        Some(sbom::debian_package(field("Package:")?, field("Version:")?))
+        Some(
+            sbom::debian_package(field("Package:")?, field("Version:")?)
+                .with_source(field("Source:").unwrap_or_default()),
+        )
     }
 }
 
