@@ -129,15 +129,21 @@ pub fn in_child() {
 
 /// Children that die by SIGKILL while their refused calls wait or are being answered.
 pub fn dying(count: usize) {
+    use std::io::{Read as _, Write as _};
+    // Each child reports its first refusal, so that a slow machine does not kill it before it has run.
+    let (mut reports, mut report) = std::io::pipe().expect("a pipe");
     for _ in 0..count {
         // SAFETY: single-threaded; the child only makes calls until it is killed.
         unsafe {
             let child = libc::fork();
             if child == 0 {
+                refused();
+                report.write_all(&[0]).expect("report to the parent");
                 loop {
                     refused();
                 }
             }
+            reports.read_exact(&mut [0]).expect("the child's report");
             std::thread::sleep(Duration::from_micros(300));
             libc::kill(child, libc::SIGKILL);
             libc::waitpid(child, std::ptr::null_mut(), 0);

@@ -116,7 +116,7 @@ impl Rig {
             tmp = self.tmp_bytes,
             seccomp = self.seccomp,
         );
-        let sets = Sets::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies/sets"));
+        let sets = Sets::builtin();
         Policy::parse("test", &text, &sets).unwrap_or_else(|error| panic!("{error}\n{text}"))
     }
 
