@@ -86,15 +86,16 @@ pub fn run(image: &Path, count: u8, place: &Place, cli: PathBuf) -> Result<(), F
     for number in 1..=count {
         say(&machines.switch((number, true, false))?);
     }
-    let quoted = escape(folder.display());
+    // In a checkout, the CLI is not in the path of sudo.
+    let (quoted, orama) = (escape(folder.display()), escape(machines.cli.display()));
     say("\nenroll      with `orama node enroll`, without sudo, and the first with --genesis");
     say(&format!(
         "this host   {}, as the machines see it; they reach nothing else",
         subnet.address(host::OCTET)
     ));
     say(&format!("console     sudo tail -f '{quoted}/machine-1/console.log'"));
-    say(&format!("power cut   sudo orama dev power off 1 --folder '{quoted}'"));
-    say(&format!("{LAST_LINE}sudo orama dev down --folder '{quoted}'    # deletes the disks"));
+    say(&format!("power cut   sudo '{orama}' dev power off 1 --folder '{quoted}'"));
+    say(&format!("{LAST_LINE}sudo '{orama}' dev down --folder '{quoted}'    # deletes the disks"));
     loop {
         let (client, _) = socket.accept()?;
         let request = serde_json::from_reader::<_, Request>((&client).take(MESSAGE_LIMIT_BYTES));

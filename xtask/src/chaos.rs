@@ -43,7 +43,7 @@ pub enum ChaosError {
 }
 
 pub fn run(arguments: &Arguments) -> Result<bool, ChaosError> {
-    setup::ensure_needs(&[Need::Image, Need::Network, Need::Scenarios])?;
+    setup::ensure_needs(&[Need::Image, Need::Machines, Need::Network, Need::Scenarios])?;
     let workspace = Workspace::find()?;
     let target = scenarios::target(&workspace)?;
     let images = scenarios::images(&target, Tier::Process, SCENARIO)?;

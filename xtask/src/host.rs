@@ -14,7 +14,10 @@ pub fn unattended() -> bool {
 }
 
 /// The program as root: directly when we are root, else through sudo with only the named variables.
+/// Its `PATH` is ours with the administrator's folders, which a Debian user's lacks.
 pub fn as_root(program: &OsStr, environment: &[(&str, &OsStr)]) -> Command {
+    let path = crate::tool::search_path();
+    let environment = [&[("PATH", OsStr::new(&path))], environment].concat();
     if is_root() {
         let mut command = Command::new(program);
         command.envs(environment.iter().copied());
@@ -39,6 +42,7 @@ pub fn as_root(program: &OsStr, environment: &[(&str, &OsStr)]) -> Command {
 pub fn patient(command: &Command) -> Command {
     let mut nice = Command::new("nice");
     nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    nice.env("PATH", crate::tool::search_path());
     command.get_current_dir().map(|folder| nice.current_dir(folder));
     for (name, value) in command.get_envs() {
         match value {

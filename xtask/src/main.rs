@@ -7,6 +7,7 @@ mod audit;
 mod chaos;
 mod sim;
 mod test;
+mod up;
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -30,6 +31,10 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Build what a cluster needs, and leave one running on this machine.
+    Up(up::Arguments),
+    /// Stop and delete that cluster.
+    Down(up::Place),
     /// Boot a node in QEMU, enroll it, reboot it and manage it through the gateway.
     Demo(demo::Arguments),
     /// Run the core tests, with --ci those that CI adds, or with --full all of them.
@@ -75,6 +80,8 @@ type Outcome = Result<bool, Box<dyn Error>>;
 
 fn main() -> ExitCode {
     let outcome: Outcome = match Arguments::parse().command {
+        Command::Up(arguments) => up::up(&arguments).map(|()| true),
+        Command::Down(place) => up::down(&place).map(|()| true),
         Command::Demo(arguments) => run_demo(&arguments),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),

@@ -1,13 +1,20 @@
 //! `cargo xtask setup`: names the Debian packages that are missing and installs them. Those that would change the
 //! machine (upgrade its systemd, start a service) are unpacked into the target directory instead.
-//! The tests' S3 servers are not in Debian, and go there too. Does not install Rust or Go: it says when they are missing.
+//! Programs that Debian lacks go there too. What set-up cannot supply, such as Rust, Go, a kernel feature or disk
+//! space, it names with a remedy.
 
+mod machine;
+mod packages;
+
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use self::packages::{CONDA_PROGRAMS, PACKAGES, SHIPPED, UNIT_PACKAGES, UNPACKED};
 use crate::debian::{Debian, Part};
+use crate::tool::{self, tool};
 use crate::workspace::{Workspace, WorkspaceError};
 use crate::{host, images};
 
@@ -31,15 +38,19 @@ pub enum Need {
     Host,
     Linters,
     Bench,
+    /// Nodes as processes, which need root and several kernel features.
+    Machines,
+    /// Readers of an SBOM.
+    Scanners,
 }
 
 impl For {
     fn needs(self) -> &'static [Need] {
-        use Need::{Bench, Host, Image, Network, Qemu, Scenarios};
+        use Need::{Bench, Host, Image, Machines, Network, Qemu, Scenarios};
         match self {
             Self::Image => &[Image],
             Self::Demo => &[Image, Network, Qemu],
-            Self::Test => &[Image, Network, Qemu, Scenarios, Host],
+            Self::Test => &[Image, Machines, Network, Qemu, Scenarios, Host],
             Self::Bench => &[Image, Network, Qemu, Scenarios, Host, Bench],
         }
     }
@@ -64,99 +75,9 @@ struct Options {
     check: bool,
 }
 
-const PACKAGES: [(Need, &[&str]); 7] = [
-    (
-        Need::Image,
-        &[
-            "binutils",
-            "ca-certificates",
-            "cryptsetup-bin",
-            "dosfstools",
-            "e2fsprogs",
-            "efitools",
-            "fdisk",
-            "gcc", // SQLite and rqlite are C
-            "kmod",
-            "libc6-dev",
-            "mtools",
-            "patch",
-            "qemu-utils",
-            "sbsigntool",
-            "squashfs-tools",
-            "xz-utils",
-        ],
-    ),
-    (
-        Need::Network,
-        &[
-            "curl",         // what the demo tells to try; requests that the orama command would never send
-            "dnsmasq-base", // DHCP for several machines, and for the uplink's host test
-            "iproute2",     // the cluster's network namespace and its segments
-            "python3",      // the web server of releases; docs/tools
-        ],
-    ),
-    (
-        Need::Scenarios,
-        &[
-            "age",         // opens our backups
-            "redis-tools", // a client of Olric
-            "make",        // the kernel's Kconfig, and the recipes for Buildroot
-            "pebble",      // a certificate authority that speaks ACME
-            "swtpm",       // a TPM
-            "libfaketime", // slow clocks for six emulated machines
-            "nftables",    // network partitions
-            "genisoimage", // config drives
-            // cloud-localds
-            "cloud-image-utils",
-        ],
-    ),
-    (Need::Qemu, &["ovmf", "qemu-system-x86"]),
-    (
-        Need::Host,
-        &[
-            "bison",            // the kernel's Kconfig
-            "flex",             // the same
-            "chromium-driver",  // the fleet page in a browser
-            "python3-selenium", // the same
-            "python3-aiosmtpd", // a mail server for alarms
-            "git",              // the record of passes
-            "python3-venv",     // other wallets, which crates/wallet is tested against
-        ],
-    ),
-    (Need::Linters, &["flake8"]),
-    // What ours is measured against: sandboxes, updates, and a Debian.
-    (Need::Bench, &["bsdiff", "bubblewrap", "crun", "mmdebstrap", "runc", "wrk", "zstd"]),
-];
-
-/// Unpacked into [`unpacked_folder`], each with the libraries that a Debian may lack.
-const UNPACKED: [(Need, &[&str]); 6] = [
-    // A receiver of logs. Installing it enables a system service.
-    (Need::Host, &["rsyslog", "rsyslog-openssl", "libestr0", "libfastjson4", "liblognorm5"]),
-    // A service that reads /sys and /proc, and one with a public name. Installing them enables them.
-    (Need::Scenarios, &["caddy", "prometheus-node-exporter"]),
-    // The service of the profile tutorial. Installing it enables it.
-    (Need::Scenarios, &["redis-server", "redis-tools", "libatomic1", "libjemalloc2", "liblzf1"]),
-    // systemd-analyze, which `policy draft` is compared with.
-    (Need::Host, &["systemd", "libsystemd-shared", "libapparmor1", "libip4tc2"]),
-    // The application of the tutorial, and what public names are measured against. Installing it enables it.
-    (Need::Scenarios, &["haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1"]),
-    // systemd-nspawn, whose installation upgrades systemd too.
-    (Need::Bench, &["systemd-container"]),
-];
-
-/// Some unit tests run these packages' programs on plain files. The unit tier installs nothing.
-const UNIT_PACKAGES: [&str; 8] =
-    ["cryptsetup-bin", "dosfstools", "e2fsprogs", "fdisk", "git", "mtools", "python3", "squashfs-tools"];
-
 const INSTALL: [&str; 5] = ["install", "--yes", "--quiet", "--no-install-recommends", "--no-upgrade"];
 /// Chromium needs a session bus, and apt's first choice for one depends on systemd.
 const SESSION_BUS: &str = "dbus-x11";
-
-/// The tests' S3 servers: conda-forge's package and version, and the Go module. Debian 12's rclone cannot serve S3.
-const S3_SERVERS: [(Need, [&str; 3]); 2] = [
-    (Need::Scenarios, ["rclone", "1.73.3", "github.com/rclone/rclone@v1.73.3"]),
-    (Need::Host, ["minio-server", "2025.01.20.14.49.07", "github.com/minio/minio@827004cd6d3d"]),
-];
 
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
@@ -164,7 +85,7 @@ pub enum SetupError {
     Workspace(#[from] WorkspaceError),
     #[error("cannot write {}", path.display())]
     Write { path: PathBuf, source: std::io::Error },
-    #[error("cannot download {0}: run `sudo apt-get update`, or use --yes")]
+    #[error("cannot download {0}: run `sudo apt-get update`, or set CI=true to agree")]
     Download(String),
     #[error("{tool} is missing: install it as the README says ({hint})")]
     Toolchain { tool: &'static str, hint: &'static str },
@@ -172,9 +93,11 @@ pub enum SetupError {
     Query(#[source] std::io::Error),
     #[error("missing Debian packages: {0}")]
     Missing(String),
-    #[error("rclone or MinIO is missing: run `cargo xtask setup`")]
+    #[error("a program from conda-forge is missing: run `cargo xtask setup`")]
     NoRclone,
-    #[error("cannot install packages without confirmation: run `sudo apt-get install {0}`, or use --yes")]
+    #[error(
+        "cannot install packages without confirmation: run `sudo apt-get update && sudo apt-get install {0}`, or set CI=true to agree"
+    )]
     Declined(String),
     #[error("apt would install or upgrade systemd: if that is acceptable, run `sudo apt-get install {0}`")]
     ChangesSystemd(String),
@@ -191,6 +114,11 @@ pub enum SetupError {
 /// The root of the packages that are unpacked and not installed.
 pub fn unpacked_folder(workspace: &Workspace) -> PathBuf {
     workspace.target.join("packages")
+}
+
+/// The root of Debian 12's packages whose programs scenarios add to images.
+pub fn debian_12_folder(workspace: &Workspace) -> PathBuf {
+    unpacked_folder(workspace).join("debian-12")
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), SetupError> {
@@ -224,8 +152,15 @@ fn supply(needs: &[Need], options: &Options) -> Result<bool, SetupError> {
     toolchains(needs)?;
     let workspace = Workspace::find()?;
     let folder = unpacked_folder(&workspace);
+    machine::check_basics(&workspace, needs).map_err(unfit)?;
     let mut was_missing = supply_debian(needs, options, &folder)?;
-    for (_, server) in S3_SERVERS.into_iter().filter(|(by, _)| needs.contains(by)) {
+    if needs.contains(&Need::Machines) && !options.check {
+        machine::obtain_root().and_then(|()| machine::check_kernel()).map_err(unfit)?;
+    }
+    if needs.contains(&Need::Scenarios) {
+        was_missing |= supply_shipped(&workspace, options)?;
+    }
+    for (_, server) in CONDA_PROGRAMS.into_iter().filter(|(by, _)| needs.contains(by)) {
         was_missing |= supply_server(server, options, &folder)?;
     }
     // Host tests run as root, who would otherwise come to own the cache.
@@ -235,6 +170,33 @@ fn supply(needs: &[Need], options: &Options) -> Result<bool, SetupError> {
         unpacked.map_err(|error| SetupError::Write { path, source: std::io::Error::other(error) })?;
     }
     Ok(was_missing)
+}
+
+fn unfit(reason: String) -> SetupError {
+    SetupError::Run { command: "this command here".into(), source: std::io::Error::other(reason) }
+}
+
+/// Unpacks [`SHIPPED`] with all dependencies, as the tutorial does, but without root.
+fn supply_shipped(workspace: &Workspace, options: &Options) -> Result<bool, SetupError> {
+    let (root, names) = (debian_12_folder(workspace), SHIPPED.join(","));
+    let mark = root.join(format!("unpacked-{names}"));
+    if mark.exists() {
+        return Ok(false);
+    }
+    if options.check {
+        return Err(SetupError::Missing(SHIPPED.join(" ")));
+    }
+    println!("set-up: unpacking Debian 12's {names} into {}", root.display());
+    let failed = |source| SetupError::Write { path: root.clone(), source };
+    if root.exists() {
+        fs::remove_dir_all(&root).map_err(failed)?;
+    }
+    fs::create_dir_all(&root).map_err(failed)?;
+    let mut extract = tool("mmdebstrap");
+    // The check guards root against the packages' scripts, which this variant does not run.
+    extract.args(["--variant=extract", "--mode=chrootless", "--skip=check/chrootless"]);
+    quietly(extract.args(["--include", &names, "bookworm"]).arg(&root))?;
+    fs::write(mark, "").map(|()| true).map_err(failed)
 }
 
 /// conda-forge's build where micromamba is installed, or else compiled from its Go module, which takes minutes.
@@ -256,7 +218,7 @@ fn supply_server(server: [&str; 3], options: &Options, folder: &Path) -> Result<
     conda.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
     if to_the_end("micromamba create", conda.arg(&prefix).arg(format!("{name}={version}"))).is_err() {
         println!("set-up: micromamba is missing or has failed, so {name} is compiled");
-        let mut go = Command::new("go");
+        let mut go = tool("go");
         go.env("GOBIN", prefix.join("bin")).env("CGO_ENABLED", "0").env_remove("GOFLAGS");
         to_the_end("go install", go.args(["install", module]))?;
     }
@@ -265,7 +227,9 @@ fn supply_server(server: [&str; 3], options: &Options, folder: &Path) -> Result<
 }
 
 fn supply_debian(needs: &[Need], options: &Options, folder: &Path) -> Result<bool, SetupError> {
-    let to_install = missing(of(&PACKAGES, needs).collect())?;
+    let is_ubuntu = fs::read_to_string("/etc/os-release").is_ok_and(|text| text.contains("UBUNTU_CODENAME="));
+    let local_name = |package| if is_ubuntu { packages::on_ubuntu(package) } else { package };
+    let to_install = missing(Vec::from_iter(BTreeSet::from_iter(of(&PACKAGES, needs).map(local_name))))?;
     let to_unpack: Vec<&str> =
         of(&UNPACKED, needs).filter(|package| !mark(folder, package).exists()).collect();
     let list = [&to_install[..], &to_unpack[..]].concat().join(" ");
@@ -282,6 +246,7 @@ fn supply_debian(needs: &[Need], options: &Options, folder: &Path) -> Result<boo
         if !agreed(&format!("Install {} with sudo apt-get?", to_install.join(" "))) {
             return Err(SetupError::Declined(to_install.join(" ")));
         }
+        machine::obtain_root().map_err(unfit)?;
         apt(&["update", "--quiet"])?;
         apt(&[&INSTALL[..], &sparing_systemd(&to_install, simulate)?].concat())?;
     }
@@ -339,10 +304,16 @@ fn unpack(packages: &[&str], folder: &Path) -> Result<(), SetupError> {
         fs::remove_dir_all(&downloads).map_err(failed)?;
     }
     fs::create_dir_all(&downloads).and_then(|()| fs::create_dir_all(mark(folder, ""))).map_err(failed)?;
+    let plan =
+        quietly(tool("apt-get").args(["--simulate", "install", "--no-install-recommends"]).args(packages))?;
     let mut download = Command::new("apt-get");
     to_the_end(
         "apt-get download",
-        download.current_dir(&downloads).args(["download", "--quiet"]).args(packages),
+        download
+            .current_dir(&downloads)
+            .args(["download", "--quiet"])
+            .args(packages)
+            .args(libraries_in(&plan)),
     )?;
     for file in fs::read_dir(&downloads).map_err(failed)? {
         let file = file.map_err(failed)?.path();
@@ -354,6 +325,12 @@ fn unpack(packages: &[&str], folder: &Path) -> Result<(), SetupError> {
     fs::remove_dir_all(&downloads).map_err(failed)
 }
 
+/// The libraries that apt would install or upgrade. The C library must stay that of the host's loader.
+fn libraries_in(plan: &str) -> impl Iterator<Item = &str> {
+    let packages = plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
+    packages.filter(|name| name.starts_with("lib") && !name.starts_with("libc6"))
+}
+
 fn toolchains(needs: &[Need]) -> Result<(), SetupError> {
     let needed = [
         (Need::Image, "cargo", "--version", "https://rustup.rs"),
@@ -362,8 +339,7 @@ fn toolchains(needs: &[Need]) -> Result<(), SetupError> {
         (Need::Linters, "rustfmt", "--version", "rustup component add rustfmt"),
     ];
     for (_, tool, argument, hint) in needed.into_iter().filter(|(by, ..)| needs.contains(by)) {
-        let works = Command::new(tool).arg(argument).output().is_ok_and(|output| output.status.success());
-        if !works {
+        if tool::run(tool::tool(tool).arg(argument)).is_err() {
             return Err(SetupError::Toolchain { tool, hint });
         }
     }
@@ -399,6 +375,13 @@ fn apt(arguments: &[&str]) -> Result<(), SetupError> {
     println!("set-up: {command}");
     let environment = [("DEBIAN_FRONTEND", OsStr::new("noninteractive"))];
     to_the_end(&command, host::as_root(OsStr::new("apt-get"), &environment).args(arguments))
+}
+
+/// Returns the command's output, which is shown only if it fails.
+fn quietly(command: &mut Command) -> Result<String, SetupError> {
+    let name = command.get_program().display().to_string();
+    tool::run(command)
+        .map_err(|error| SetupError::Run { command: name, source: std::io::Error::other(error) })
 }
 
 fn to_the_end(name: &str, command: &mut Command) -> Result<(), SetupError> {

@@ -12,8 +12,11 @@ mod side_by_side;
 mod tiers;
 mod unit;
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use xtask::images;
 use xtask::setup::{self, SetupError};
 use xtask::workspace::{Workspace, WorkspaceError};
 
@@ -24,19 +27,23 @@ use selection::{Context, RELEASE_KEY, Selection};
 
 /// How many of the slowest rows are named.
 const SLOWEST: usize = 10;
+/// With these words a test names what this machine does not let it check, and a scenario names its folder.
+const NOT_CHECKED: &str = "not checked: ";
+const RUN_FOLDER: &str = "disks and logs: ";
 
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Which tier; `style` and `unit` need no root, the others do.
     #[arg(value_enum, default_value_t = Tier::All)]
     tier: Tier,
-    /// Run what .ci/run adds to a plain run: linters, the three-node demo and more scenarios.
-    #[arg(long, conflicts_with_all = ["full", "budget", "only"])]
+    /// Run what .ci/run adds to a plain run: linters, fixed simulations, and the rotating rows.
+    #[arg(long, conflicts_with_all = ["full", "only"])]
     ci: bool,
     /// Run every row that has not passed on this working tree, with release programs in QEMU.
     #[arg(long)]
     full: bool,
     /// Like --full, but only the rows that have gone longest without a pass and fit into this time, such as 60m or 2h.
+    /// With --ci, it limits only the rotating rows.
     #[arg(long = "for", value_name = "TIME", value_parser = budget, conflicts_with = "only")]
     budget: Option<Duration>,
     /// Only the rows of this name (or names, with commas), of any level; else those with this in their name; else such unit tests.
@@ -46,7 +53,7 @@ pub struct Arguments {
 
 impl Arguments {
     fn is_full(&self) -> bool {
-        self.full || self.budget.is_some()
+        self.full || (self.budget.is_some() && !self.ci)
     }
 }
 
@@ -157,6 +164,19 @@ impl Row {
         }
     }
 
+    /// What follows this mark in the lines of its output. libtest may have begun such a line with a test's name.
+    fn marked(&self, mark: &str) -> BTreeSet<&str> {
+        self.output.iter().filter_map(|line| Some(line.split_once(mark)?.1)).collect()
+    }
+
+    fn delete_disks(&self, images: &Path) {
+        for folder in self.marked(RUN_FOLDER).into_iter().map(Path::new).filter(|it| it.starts_with(images)) {
+            if let Err(error) = scenarios::delete_disks(folder) {
+                eprintln!("warning: cannot delete the disks in {}: {error}", folder.display());
+            }
+        }
+    }
+
     fn saying(self, output: Vec<String>) -> Self {
         Self { output, ..self }
     }
@@ -206,6 +226,9 @@ impl Report {
         }
         for (why, rows) in not_run {
             list(why, rows);
+        }
+        for row in &self.rows {
+            row.marked(NOT_CHECKED).iter().for_each(|what| println!("not checked by {}: {what}", row.name));
         }
         // Last, as a reader may see only the end of a long log.
         self.rows.iter().for_each(Row::print_note);
@@ -270,9 +293,16 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
     // After an edit during the run, it is not known which tree was tested.
     let pass = || Pass::now(context.tree.filter(|tree| Tree::of(&workspace.root) == Some(*tree)));
     let (mut report, full) = (Report::default(), arguments.is_full());
-    for rows in selection.stages(arguments) {
-        if deadline.is_some_and(|deadline| Instant::now() + context.release_build(&rows) > deadline) {
-            continue;
+    for mut rows in selection.stages(arguments) {
+        // The rows that `--ci` must run have no deadline.
+        let deadline = deadline.filter(|_| full || rows[0].expected().level == Level::Rotating);
+        if let Some(left) = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
+            if arguments.ci {
+                rows = context.fill(rows, left);
+            }
+            if rows.is_empty() || (full && context.release_build(&rows) >= left) {
+                continue;
+            }
         }
         let wanted = planned::wanted(&rows, full)?;
         let Some(prepared) = tiers::prepare(&workspace, &rows, &wanted, full, &mut report) else { break };
@@ -282,10 +312,16 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
         let jobs = rows.iter().filter_map(|row| prepared.job(row)).collect();
         side_by_side::run(jobs, context.processors, deadline, |row| {
             let passed = row.count.failed == 0;
-            if let Some(planned) = rows.iter().find(|planned| row.is(planned))
-                && (!passed || planned.is_complete(full))
-            {
-                Record::update(&path, |record| record.set(&planned.key(), passed.then(pass)));
+            if let Some(planned) = rows.iter().find(|planned| row.is(planned)) {
+                Record::update(&path, |record| {
+                    record.set(&planned.key_of_run(full), passed.then(pass));
+                    if !passed {
+                        record.set(&planned.key(), None);
+                    }
+                });
+            }
+            if passed {
+                row.delete_disks(&images::folder(&workspace));
             }
             report.add(row);
         });
@@ -308,11 +344,16 @@ fn conclude(mut report: Report, selection: Selection, arguments: &Arguments) -> 
         let reason = "this tier has no such row: see xtask/src/test/expected.toml";
         report.add(Row::step("build", "--only", Instant::now(), Err(reason.into())));
     }
-    let (to_ci, to_full) =
-        selection.left.into_iter().partition(|row| !arguments.is_full() && row.expected().level == Level::Ci);
+    let (to_ci, to_full) = selection
+        .left
+        .into_iter()
+        .partition(|row| !arguments.is_full() && row.expected().level != Level::Full);
     report.close(&[
         ("passed earlier on this tree", selection.passed),
-        ("not started", dropped),
+        (
+            if arguments.budget.is_some() { "not started in the time of --for" } else { "not started" },
+            dropped,
+        ),
         ("left to --ci", to_ci),
         ("left to --full", to_full),
         ("too long for this --for", selection.too_long),

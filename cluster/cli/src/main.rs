@@ -23,6 +23,8 @@ mod node;
 mod operator;
 mod owner;
 mod policy;
+#[cfg(all(test, target_os = "linux"))]
+mod prerequisites;
 #[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
 mod reference;
 mod release;

@@ -27,7 +27,7 @@ pub fn tool(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// A user's path often lacks the folders of Go and of the administrator's tools.
-fn search_path() -> String {
+pub(crate) fn search_path() -> String {
     format!("{}:/usr/local/go/bin:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default())
 }
 

@@ -31,13 +31,6 @@ const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 /// Makes the backup larger than one piece of its way between agent and gateway.
 const LARGE_BYTES: usize = orama_protocol::backup::FILES_PIECE_BYTES + 1;
 
-const REDIS: &[&str] = &[
-    "usr/bin/redis-server",
-    "usr/lib/x86_64-linux-gnu/libatomic.so.1",
-    "usr/lib/x86_64-linux-gnu/libjemalloc.so.2",
-    "usr/lib/x86_64-linux-gnu/liblzf.so.1",
-];
-
 #[test]
 fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_and_a_restore() {
     let artifacts = Artifacts::from_environment().or_fail();
@@ -48,8 +41,9 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
     let path = |name: &str| folder.join(name).display().to_string();
     let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
     let published = artifacts.image(Image::Generic).or_fail().display().to_string();
-    let build = ["image", "build", "--from", &published, "--libraries", "/", "--service", &path("redis")];
-    service(&folder, "redis", REDIS, "audit");
+    let build =
+        ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &path("redis")];
+    service(&folder, "redis", &["usr/bin/redis-server"], "audit");
     service(&folder, "node-exporter", &["usr/bin/prometheus-node-exporter"], "enforce");
 
     let built: Value =
@@ -136,9 +130,14 @@ fn id(machine: usize) -> String {
     orama_protocol::node_id(address(machine))
 }
 
+/// The root of Debian 12's unpacked packages. The host's own may need a newer C library than the image has.
+pub fn debian_12() -> String {
+    std::env::var("ORAMA_TEST_DEBIAN_12").expect("set by `cargo xtask test`")
+}
+
 /// A folder for `--service`: these files of Debian's packages, and the tutorial's last profile of this name.
 pub fn service(folder: &Path, name: &str, files: &[&str], mode: &str) {
-    let packages = PathBuf::from(std::env::var_os("ORAMA_TEST_PACKAGES").expect("set by `cargo xtask test`"));
+    let packages = PathBuf::from(debian_12());
     for file in files {
         let to = folder.join(name).join(file);
         fs::create_dir_all(to.with_file_name("")).or_fail();

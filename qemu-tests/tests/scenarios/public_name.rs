@@ -12,7 +12,7 @@ use qemu_tests::process::Process;
 use qemu_tests::vm::Start;
 use serde_json::{Value, json};
 
-use crate::own_service::service;
+use crate::own_service::{debian_12, service};
 
 const NAME: &str = "app.example.com";
 /// This machine, as nodes see it.
@@ -27,8 +27,18 @@ fn caddy_gets_a_certificate_and_answers_on_its_name_at_every_node() {
     let profile = caddy(&folder);
     let published = artifacts.image(Image::Generic).or_fail().display().to_string();
     let (source, out) = (path("caddy"), path("image"));
-    let build =
-        ["image", "build", "--from", &published, "--libraries", "/", "--service", &source, "--out", &out];
+    let build = [
+        "image",
+        "build",
+        "--from",
+        &published,
+        "--libraries",
+        &debian_12(),
+        "--service",
+        &source,
+        "--out",
+        &out,
+    ];
     let on_443 = profile.replace("[firewall]", "[firewall]\npublic_tcp = [443]");
     fs::write(path("caddy/caddy.toml"), &on_443).or_fail();
     let refused = owned.orama::<Value>(&[&build[..], &["--version", "0.1.1"]].concat()).unwrap_err();

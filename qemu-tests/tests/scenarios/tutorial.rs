@@ -1,6 +1,7 @@
 //! docs/tutorial.md as written, by a user with an empty home and in a network of its own. The archive is
-//! `ORAMA_TEST_ARCHIVE`, or else made of the test's CLI and image. An overlay on /usr stands in for `apt-get`, and a file for
-//! the typed password. On the process backend the rest of `orama dev up --image` follows: refusals, power, a blank disk and
+//! `ORAMA_TEST_ARCHIVE`, or else made of the test's CLI and image. What set-up has downloaded stands in for `apt-get`
+//! and `mmdebstrap`, and a file for the typed password.
+//! On the process backend the rest of `orama dev up --image` follows: refusals, power, a blank disk and
 //! a crash. In QEMU a VM takes its place.
 
 use std::fs;
@@ -17,8 +18,12 @@ use qemu_tests::scenario::BOOT_LIMIT;
 use qemu_tests::segment::Segment;
 use qemu_tests::vm::{Console, Machine, Start};
 
+use crate::own_service::debian_12;
+
 const PAGE: &str = include_str!("../../../docs/tutorial.md");
 const ADDRESS: &str = "10.77.0.101";
+const PREFIX: &str = "/usr/local";
+const DOWNLOAD: &str = "sudo mmdebstrap --variant=extract --include=haproxy bookworm debian-12";
 /// Its arguments are the CLI, the image and the folder dist.
 const PACK: &str = r#"
     mkdir -p oramaos/bin oramaos/share/orama/image
@@ -27,29 +32,33 @@ const PACK: &str = r#"
     cp -r "$2"/. oramaos
     tar -c --sparse -I 'gzip -1' --mode=u+rw,go=rX -f home/oramaos-test-x86_64-linux.tar.gz oramaos
     rm -r oramaos"#;
-/// Its arguments are the unpacked packages, and a command.
+/// Its arguments are the root of Debian 12's packages, and a command.
 const ENTER: &str = r#"
-    mount -t overlay -o "lowerdir=/usr:$0/usr" overlay /usr
+    mount --bind -o ro "$0" home/debian-12
     mount --bind local /usr/local
-    mount --bind home /mnt
+    mount --rbind home /mnt
     cd /mnt
     exec "$@""#;
 
-struct Laptop {
+pub struct Laptop {
     network: Arc<Namespace>,
-    folder: PathBuf,
+    pub folder: PathBuf,
 }
 
 #[test]
 fn the_tutorial_runs_as_written() {
     let blocks = PAGE.split("```sh\n").skip(1).map(|rest| rest.split_once("```").expect("its end").0);
     let lines = Vec::from_iter(blocks.flat_map(str::lines));
-    let [unpack, packages, steps @ .., down] = &lines[..] else { panic!("{lines:?}") };
-    assert!(packages.starts_with("sudo apt-get install ") && steps.len() < 12, "{lines:#?}");
-    let laptop = Laptop::with_archive();
+    let [unpack, export, packages, steps @ .., down] = &lines[..] else { panic!("{lines:?}") };
+    assert!(
+        packages.starts_with("sudo apt-get update && sudo apt-get install ") && steps.len() < 13,
+        "{lines:#?}"
+    );
+    assert_eq!(*export, format!("export ORAMA={PREFIX}"));
+    let laptop = Laptop::with_archive("tutorial");
     let (began, mut code, mut vm) = (Instant::now(), String::new(), None::<(Machine, Segment)>);
     laptop.run(unpack);
-    for step in steps {
+    for step in steps.iter().filter(|step| **step != DOWNLOAD) {
         let address = vm.as_ref().map(|(machine, _)| machine.public_address().to_string());
         let line = step.replace("CODE", &code).replace(ADDRESS, address.as_deref().unwrap_or(ADDRESS));
         let printed = if line.contains("dev up") && Backend::current() == Backend::Qemu {
@@ -81,6 +90,11 @@ fn system_authorities(laptop: &Laptop) {
     laptop.run(
         "grep -q @system-ca counter/counter.toml && orama service apply counter/counter.toml --approve --yes",
     );
+}
+
+/// The CLI that has `orama dev`. After a build of release programs, the artifacts' own `orama` lacks it.
+pub fn debug_cli(artifacts: &Artifacts) -> PathBuf {
+    artifacts.program("orama-dev").or_fail().canonicalize().or_fail().with_file_name("orama")
 }
 
 fn refusals(laptop: &Laptop) {
@@ -133,19 +147,16 @@ fn crash(laptop: &Laptop, down: &str) {
 }
 
 impl Laptop {
-    fn with_archive() -> Self {
+    pub fn with_archive(name: &str) -> Self {
         let artifacts = Artifacts::from_environment().or_fail();
-        let folder = std::path::absolute(artifacts.run_folder("tutorial").or_fail()).or_fail();
+        let folder = std::path::absolute(artifacts.run_folder(name).or_fail()).or_fail();
         let network = Namespace::create().or_fail().into();
         let run = |command: &mut Command| assert!(command.current_dir(&folder).status().or_fail().success());
         let cli = match Backend::current() {
             Backend::Qemu => artifacts.program("orama").or_fail(),
-            // After a build of release programs, the artifacts' own `orama` lacks `dev`.
-            Backend::Process => {
-                artifacts.program("orama-dev").or_fail().canonicalize().or_fail().with_file_name("orama")
-            }
+            Backend::Process => debug_cli(&artifacts),
         };
-        run(Command::new("mkdir").args(["-m", "755", "home", "local"]));
+        run(Command::new("mkdir").args(["-m", "755", "home", "home/debian-12", "local"]));
         match std::env::var_os("ORAMA_TEST_ARCHIVE") {
             Some(archive) => run(Command::new("cp").arg(archive).arg("home")),
             None => run(Command::new("sh")
@@ -159,10 +170,10 @@ impl Laptop {
     }
 
     /// As root after `sudo`, and otherwise as nobody.
-    fn output(&self, line: &str) -> Output {
-        let packages = std::env::var_os("ORAMA_TEST_PACKAGES").expect("set by `cargo xtask test`");
+    pub fn output(&self, line: &str) -> Output {
         let mut command = self.network.command("/usr/bin/unshare");
-        command.current_dir(&self.folder).env_clear().args(["--mount", "sh", "-ec", ENTER]).arg(packages);
+        command.current_dir(&self.folder).env_clear().args(["--mount", "sh", "-ec", ENTER]).arg(debian_12());
+        command.env("ORAMA", PREFIX);
         match line.strip_prefix("sudo ") {
             Some(line) => command.env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin").args(["sh", "-ec", line]),
             None => command
@@ -174,7 +185,7 @@ impl Laptop {
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> String {
+    pub fn run(&self, line: &str) -> String {
         let Output { status, stdout, stderr } = self.output(line);
         let [stdout, stderr] = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         assert!(status.success(), "{line}: {status}\n{stdout}\n{stderr}");

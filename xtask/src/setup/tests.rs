@@ -50,3 +50,13 @@ fn only_installed_counts() {
     let dpkg = "ovmf installed\nfdisk config-files\n";
     assert_eq!(without_installed(vec!["fdisk", "mtools", "ovmf"], dpkg), ["fdisk", "mtools"]);
 }
+
+#[test]
+fn an_unpacked_package_gets_its_libraries_under_the_names_of_this_release() {
+    let plan = "Inst libc6 [2.41-11] (2.41-12 Debian:13.1/stable [amd64])\n\
+                Inst libopentracing-c-wrapper0t64 (1.1.3-3.1 Debian:13.1/stable [amd64])\n\
+                Inst haproxy (3.0.11-1 Debian:13.1/stable [amd64])\n\
+                Conf libopentracing-c-wrapper0t64 (1.1.3-3.1 Debian:13.1/stable [amd64])\n";
+    assert_eq!(Vec::from_iter(libraries_in(plan)), ["libopentracing-c-wrapper0t64"]);
+    assert!(of(&UNPACKED, For::Bench.needs()).all(|package| !package.starts_with("lib")));
+}

@@ -20,7 +20,7 @@ pub enum Level {
     #[default]
     Test,
     Ci,
-    /// `--ci` runs those that have gone longest without a pass.
+    /// `--ci` fills its time with these, least recently passed first.
     Rotating,
     Full,
 }
@@ -48,6 +48,9 @@ pub struct Expected {
     /// Programs of Go services that a host test runs.
     #[serde(default)]
     pub services: Vec<String>,
+    /// Host tests that a scenario runs inside its machine.
+    #[serde(default)]
+    pub guests: Vec<String>,
 }
 
 /// By tier and name.

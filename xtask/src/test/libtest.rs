@@ -40,15 +40,19 @@ impl Ran {
 
 /// A test program as root, with what such tests expect around them and the further variables.
 pub fn as_root(workspace: &Workspace, executable: &Executable, more: &[(&str, &OsStr)]) -> Command {
-    let (path, packages) = (std::env::var_os("PATH").unwrap_or_default(), setup::unpacked_folder(workspace));
+    let (packages, debian_12) = (setup::unpacked_folder(workspace), setup::debian_12_folder(workspace));
+    let xtask = std::env::current_exe().unwrap_or_default();
     let probes = xtask::build::probes_folder(workspace);
     let variables = [
         ("ORAMA_TEST_PROBES", probes.as_os_str()),
         ("CARGO_MANIFEST_DIR", executable.folder.as_os_str()),
         ("CARGO_TARGET_DIR", workspace.target.as_os_str()),
         ("ORAMA_TEST_PACKAGES", packages.as_os_str()),
+        ("ORAMA_TEST_DEBIAN_12", debian_12.as_os_str()),
+        ("ORAMA_TEST_XTASK", xtask.as_os_str()),
+        // No test asks Debian's real snapshot service.
+        ("ORAMA_DEBIAN_SNAPSHOT", OsStr::new("")),
         ("RUST_BACKTRACE", OsStr::new("1")),
-        ("PATH", &path),
     ];
     let mut command = host::as_root(executable.path.as_os_str(), &[&variables, more].concat());
     // One at a time: the tests of one row share a node, and two cores run one node well.

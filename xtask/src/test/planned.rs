@@ -17,6 +17,8 @@ pub const DEMOS: [(&str, Option<u8>); 2] = [("demo", None), ("demo_cluster", Som
 pub const HOST_TOOLS: &str = "host_tools";
 /// The host test that compiles a release itself.
 pub const HOST_IMAGE: &str = "host_image";
+/// The host test that reads the SBOM with other programs.
+const HOST_SCANNERS: &str = "host_scanners";
 
 /// A row that has not run yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,27 +64,42 @@ impl Planned {
         format!("{}/{}", self.tier.name(), self.name)
     }
 
+    /// The name under which this run of the row is recorded. A run with fewer seeds or with debug programs has
+    /// a name of its own, so that `--full` does not count it.
+    pub fn key_of_run(&self, full: bool) -> String {
+        if self.is_complete(full) { self.key() } else { format!("{}/partial", self.key()) }
+    }
+
     /// Whether `--full` compiles a release for it.
     pub fn uses_release(&self) -> bool {
-        self.tier == Tier::Vm || self.name == HOST_IMAGE
+        self.boots_our_kernel() || self.name == HOST_IMAGE
+    }
+
+    /// A machine that runs host tests boots Debian, and its nodes are processes.
+    fn boots_our_kernel(&self) -> bool {
+        self.tier == Tier::Vm && self.expected().guests.is_empty()
     }
 
     /// Whether this run of the row is all that `--full` asks of it.
     pub fn is_complete(&self, full: bool) -> bool {
         match &self.work {
             Work::Unit(filter) => full && filter.is_none(),
-            _ => full || self.tier != Tier::Vm,
+            _ => full || !self.boots_our_kernel(),
         }
     }
 
     pub fn needs(&self) -> &'static [Need] {
-        use Need::{Host, Image, Linters, Network, Qemu, Scenarios};
+        use Need::{Host, Image, Linters, Machines, Network, Qemu, Scanners, Scenarios};
         match self.work {
             Work::Rustfmt | Work::Clippy | Work::GoVet | Work::Flake8 => &[Linters],
             Work::Semver | Work::Unit(_) => &[],
-            Work::HostTools | Work::Host(_) => &[Image, Network, Qemu, Scenarios, Host],
-            Work::Scenario(_) if self.tier == Tier::Process => &[Image, Network, Scenarios],
-            Work::Scenario(_) => &[Image, Network, Qemu, Scenarios],
+            Work::Host(_) if self.name == HOST_SCANNERS => &[Image, Scanners],
+            Work::HostTools | Work::Host(_) => &[Image, Machines, Network, Qemu, Scenarios, Host],
+            Work::Scenario(_) if self.tier == Tier::Process => &[Image, Machines, Network, Scenarios],
+            Work::Scenario(_) if !self.boots_our_kernel() => {
+                &[Image, Machines, Network, Qemu, Scenarios, Host]
+            }
+            Work::Scenario(_) => &[Image, Machines, Network, Qemu, Scenarios],
             Work::Demo { .. } => &[Image, Network, Qemu],
         }
     }
@@ -112,14 +129,20 @@ pub fn targets(rows: &[Planned]) -> Vec<TestTarget> {
     targets
 }
 
+/// The host tests that the rows run inside their machines.
+pub fn guests(workspace: &Workspace, rows: &[Planned]) -> Vec<TestTarget> {
+    let names = Vec::from_iter(rows.iter().flat_map(|row| row.expected().guests));
+    workspace.separate_tests().into_iter().filter(|target| names.contains(&target.name)).collect()
+}
+
 /// The images and services of the rows, and no others.
 pub fn wanted(rows: &[Planned], full: bool) -> Result<Wanted, ScenarioError> {
     let mut wanted = Wanted::default();
     for row in rows {
         wanted.images.extend(row.images()?);
         wanted.services.extend(row.expected().services);
-        wanted.processes |= row.tier == Tier::Process;
-        wanted.optimised |= full && row.tier == Tier::Vm;
+        wanted.processes |= row.tier == Tier::Process || !row.expected().guests.is_empty();
+        wanted.optimised |= full && row.boots_our_kernel();
     }
     Ok(wanted)
 }

@@ -105,6 +105,14 @@ pub fn command(
     Ok(command)
 }
 
+/// Deletes the disks and other large files in a passed scenario's folder, which belongs to root. Logs stay.
+pub fn delete_disks(folder: &Path) -> io::Result<()> {
+    let mut find = xtask::host::as_root(OsStr::new("find"), &[]);
+    find.arg(folder).args(["-xdev", "-type", "f", "-size", "+256k", "!", "-name", "*.log", "-delete"]);
+    let status = find.status()?;
+    status.success().then_some(()).ok_or_else(|| io::Error::other(format!("find ended with {status}")))
+}
+
 /// libtest's own filter matches anywhere in a name: `update::` would also select `rolling_update::`.
 fn tests_of<'a>(list: &'a str, scenario: &str) -> Vec<&'a str> {
     let tests = list.lines().filter_map(|line| line.strip_suffix(": test"));

@@ -8,8 +8,6 @@ use super::planned::Planned;
 use super::record::{Record, Tree};
 use super::{Arguments, Tier};
 
-/// Processor seconds, by the table, that `--ci` spends on rotating rows. The one that is most due runs even if it needs more.
-const ROTATING_BUSY_SECONDS: u32 = 300;
 /// What `--for` sets aside for compiling a release on two cores.
 const RELEASE_BUILD: Duration = Duration::from_secs(20 * 60);
 /// The record's entry for that build.
@@ -43,7 +41,7 @@ impl Selection {
         if let Some(only) = &arguments.only {
             return Self { rows: named(rows, only), ..Self::default() };
         }
-        context.sort_most_due_first(&mut rows);
+        context.sort_most_due_first(&mut rows, arguments.is_full());
         if arguments.is_full() {
             return Self::full(rows, arguments.budget, context);
         }
@@ -55,21 +53,11 @@ impl Selection {
         Self { rows, left, ..Self::default() }
     }
 
-    fn ci(rows: Vec<Planned>) -> Self {
-        let (mut selection, mut spent) = (Self::default(), 0);
-        for row in rows {
-            let expected = row.expected();
-            match expected.level {
-                Level::Test => {}
-                Level::Ci => selection.rows.push(row),
-                Level::Rotating if spent == 0 || spent + expected.busy <= ROTATING_BUSY_SECONDS => {
-                    spent += expected.busy;
-                    selection.rows.push(row);
-                }
-                Level::Rotating | Level::Full => selection.left.push(row),
-            }
-        }
-        selection
+    /// The rotating rows are all chosen here. [`Context::fill`] cuts them when the time that is left is known.
+    fn ci(mut rows: Vec<Planned>) -> Self {
+        rows.retain(|row| row.expected().level != Level::Test);
+        let (left, rows) = rows.into_iter().partition(|row| row.expected().level == Level::Full);
+        Self { rows, left, ..Self::default() }
     }
 
     fn full(rows: Vec<Planned>, budget: Option<Duration>, context: &Context) -> Self {
@@ -94,13 +82,16 @@ impl Selection {
         selection
     }
 
-    /// Groups of rows that are built and run one after the other. Those that need a release come last, unless a time limit
-    /// could then drop the row that is most due.
+    /// Groups of rows that are built and run one after the other. For `--ci` the rotating rows come last. Otherwise
+    /// those that need a release do, unless a time limit could then drop the row that is most due.
     pub fn stages(&self, arguments: &Arguments) -> Vec<Vec<Planned>> {
-        let (release, debug): (Vec<_>, Vec<_>) =
-            self.rows.iter().cloned().partition(|row| arguments.is_full() && row.uses_release());
-        let release_first = arguments.budget.is_some() && release.first() == self.rows.first();
-        let stages = if release_first { [release, debug] } else { [debug, release] };
+        let is_late = |row: &Planned| match arguments.ci {
+            true => row.expected().level == Level::Rotating,
+            false => arguments.is_full() && row.uses_release(),
+        };
+        let (late, early): (Vec<_>, Vec<_>) = self.rows.iter().cloned().partition(is_late);
+        let late_first = !arguments.ci && arguments.budget.is_some() && late.first() == self.rows.first();
+        let stages = if late_first { [late, early] } else { [early, late] };
         stages.into_iter().filter(|rows| !rows.is_empty()).collect()
     }
 }
@@ -126,7 +117,7 @@ fn named(mut rows: Vec<Planned>, only: &str) -> Vec<Planned> {
 
 impl Context {
     /// The tree breaks the last ties, so that machines without a record do not all choose the same rows.
-    fn sort_most_due_first(&self, rows: &mut [Planned]) {
+    fn sort_most_due_first(&self, rows: &mut [Planned], full: bool) {
         rows.sort_by_cached_key(|row| {
             let rank = match row.expected().level {
                 Level::Rotating => 0,
@@ -134,7 +125,7 @@ impl Context {
                 Level::Test | Level::Ci => 2,
             };
             let tie = BuildHasherDefault::<DefaultHasher>::default().hash_one((self.tree, row.key()));
-            (self.record.passed_at(&row.key()), rank, row.uses_release(), tie)
+            (self.record.passed_at(&row.key_of_run(full)), rank, full && row.uses_release(), tie)
         });
     }
 
@@ -147,18 +138,34 @@ impl Context {
 
     /// How long `--full` takes for these rows once the tests are compiled.
     fn estimate(&self, rows: &[Planned]) -> Duration {
-        let stage = |release: bool| {
-            let (mut serial, mut longest, mut busy) = (0, 0, 0);
-            for row in rows.iter().filter(|row| row.uses_release() == release).map(Planned::expected) {
-                if row.alone || row.sensitive {
-                    serial += row.seconds;
-                } else {
-                    (longest, busy) = (row.seconds.max(longest), busy + row.busy);
-                }
+        let stage =
+            |release: bool| self.running_time(rows.iter().filter(|row| row.uses_release() == release));
+        self.release_build(rows) + stage(false) + stage(true)
+    }
+
+    /// How long the rows of one stage take side by side.
+    fn running_time<'a>(&self, rows: impl Iterator<Item = &'a Planned>) -> Duration {
+        let (mut serial, mut longest, mut busy) = (0, 0, 0);
+        for row in rows.map(Planned::expected) {
+            if row.alone || row.sensitive {
+                serial += row.seconds;
+            } else {
+                (longest, busy) = (row.seconds.max(longest), busy + row.busy);
             }
-            f64::from(serial) + f64::from(longest).max(f64::from(busy) / self.processors as f64)
-        };
-        self.release_build(rows) + Duration::from_secs_f64(MARGIN * (stage(false) + stage(true)))
+        }
+        let together = f64::from(longest).max(f64::from(busy) / self.processors as f64);
+        Duration::from_secs_f64(MARGIN * (f64::from(serial) + together))
+    }
+
+    /// As many of these rows as fit into the time, the earlier ones first.
+    pub fn fill(&self, rows: Vec<Planned>, time: Duration) -> Vec<Planned> {
+        let mut chosen = Vec::new();
+        for row in rows {
+            if self.running_time(chosen.iter().chain([&row])) <= time {
+                chosen.push(row);
+            }
+        }
+        chosen
     }
 }
 

@@ -25,6 +25,8 @@ const LIMIT_FACTOR: u32 = 6;
 const HOST_IMAGE_LIMIT: Duration = Duration::from_secs(60 * 60);
 /// Tells host tests which Go services are compiled already: their paths, joined as in `PATH`.
 const SERVICES: &str = "ORAMA_TEST_SERVICES";
+/// Tells a scenario the test programs to run inside its machine, in the same form.
+const GUESTS: &str = "ORAMA_TEST_GUESTS";
 /// The modules that have Go source of ours outside a patch.
 const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The folders with Python source.
@@ -89,14 +91,15 @@ pub fn prepare<'a>(
 }
 
 fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildError> {
-    let (targets, mut compiled) = (planned::targets(rows), Compiled::default());
+    let targets = [planned::targets(rows), planned::guests(workspace, rows)].concat();
+    let mut compiled = Compiled::default();
     if rows.iter().any(|row| matches!(row.work, Work::Unit(_) | Work::HostTools)) {
         compiled.unit = build::unit_tests(workspace)?;
     }
     if targets.iter().any(|target| DEV.0.contains(&target.package.as_str())) {
         build::programs(workspace, &DEV.1)?;
     }
-    if rows.iter().any(|row| matches!(row.work, Work::Host(_))) {
+    if targets.iter().any(|target| target.name != scenarios::TARGET) {
         build::probes(workspace)?;
     }
     compiled.separate = build::separate_tests(workspace, &targets)?;
@@ -143,8 +146,18 @@ impl Prepared<'_> {
                 tests(libtest::as_root(workspace, self.executable(target)?, &[(SERVICES, &services)]))
             }
             Work::Scenario(target) => {
-                let command =
-                    scenarios::command(workspace, self.executable(target)?, row.tier, &row.name, &[]);
+                let mut guests = Vec::new();
+                for guest in planned::guests(workspace, std::slice::from_ref(row)) {
+                    guests.push(&self.executable(&guest)?.path);
+                }
+                let guests = std::env::join_paths(guests).map_err(|error| error.to_string())?;
+                let command = scenarios::command(
+                    workspace,
+                    self.executable(target)?,
+                    row.tier,
+                    &row.name,
+                    &[(GUESTS, &guests)],
+                );
                 tests(command.map_err(|error| chain(&error))?)
             }
             // What `cargo xtask demo` runs once it has built.
@@ -198,7 +211,15 @@ fn go_vet(workspace: &Workspace) -> Row {
     let commands = GO_MODULES.into_iter().flat_map(|module| {
         let [mut format, mut vet] = ["gofmt", "go"].map(Command::new);
         format.args(["-d", "."]);
-        vet.args(["vet", "-mod=readonly", "-trimpath", "-tags", "osusergo,netgo", "."]);
+        vet.args([
+            "vet",
+            "-mod=readonly",
+            "-gcflags=all=-dwarf=false",
+            "-trimpath",
+            "-tags",
+            "osusergo,netgo",
+            ".",
+        ]);
         vet.env("CGO_ENABLED", "0").env_remove("GOFLAGS");
         [format, vet].map(|mut command| patient(command.current_dir(workspace.root.join(module))))
     });

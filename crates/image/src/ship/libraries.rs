@@ -101,7 +101,8 @@ impl Shipment {
             Some((_, version)) => Err(refused(
                 user,
                 format!(
-                    "it needs {version}, which the image's {name} lacks; use a build for Debian 12, or a static one"
+                    "it needs {version}, which the image's {name} lacks; use a build for Debian 12, or a static one \
+                     (`sudo mmdebstrap --variant=extract --include=PACKAGE bookworm ROOT` unpacks one for --libraries)"
                 ),
             )),
             None => Ok(()),

@@ -24,14 +24,11 @@ pub fn measure(
     missed: &mut Vec<String>,
 ) -> Result<(), UpdateError> {
     let failed = |source| UpdateError::File { path: folder.into(), source };
-    let (service, unpacked) = (folder.join("redis"), setup::unpacked_folder(workspace));
+    let (service, unpacked) = (folder.join("redis"), setup::debian_12_folder(workspace));
     make(&service)?;
     fs::copy(unpacked.join(PROGRAM), service.join("redis-server")).map_err(failed)?;
     fs::write(service.join("redis.toml"), PROFILE).map_err(failed)?;
-    for name in ["libatomic.so.1", "libjemalloc.so.2", "liblzf.so.1"] {
-        fs::copy(unpacked.join("usr/lib/x86_64-linux-gnu").join(name), service.join(name)).map_err(failed)?;
-    }
-    let services = ServiceArguments { folders: vec![service], libraries: Some("/".into()) };
+    let services = ServiceArguments { folders: vec![service], libraries: Some(unpacked.clone()) };
     let out = Some(folder.join("with-redis"));
     let image = Extension { from: running.disk.clone(), services, out, ..Extension::default() }.run()?;
     let manifest = publish(releases, [&image.rootfs, &image.uki], &image.version, level)?;

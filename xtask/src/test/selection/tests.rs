@@ -12,8 +12,6 @@ use super::*;
 use crate::test::planned::{self, wanted};
 use crate::test::record::Pass;
 
-const ROTATING: [&str; 5] = ["quorum_lost", "rotation", "succession", "total_loss", "worker"];
-
 static ALL: LazyLock<Vec<Planned>> = LazyLock::new(|| planned::all(&Workspace::find().unwrap()).unwrap());
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
@@ -46,7 +44,7 @@ fn names(rows: &[Planned]) -> Vec<&str> {
 }
 
 fn rotating(context: &Context) -> Vec<Planned> {
-    context.select("--ci").rows.into_iter().filter(|row| row.expected().level == Level::Rotating).collect()
+    context.select("--ci").stages(&parse("--ci").unwrap()).pop().unwrap()
 }
 
 #[test]
@@ -139,7 +137,7 @@ fn a_full_run_continues_on_the_same_tree_and_starts_over_when_complete() {
 fn limited_runs_reach_every_row_that_fits_although_the_tree_keeps_changing() {
     let mut context = fresh(0);
     let first = context.select("--for 60m");
-    assert_eq!(names(&first.rows[..5]), ROTATING);
+    assert!(first.rows[..5].iter().all(|row| row.expected().level == Level::Rotating));
     assert_eq!(names(&first.too_long), ["rolling_update", "six_nodes"]);
     for run in 1..=12 {
         context.tree = Some(Tree(run));
@@ -159,17 +157,29 @@ fn limited_runs_reach_every_row_that_fits_although_the_tree_keeps_changing() {
 }
 
 #[test]
+fn ci_runs_the_linters_and_simulations_first_however_little_time_is_left() {
+    let line = "--ci --for 1s";
+    let stages = fresh(0).select(line).stages(&parse(line).unwrap());
+    assert_eq!(names(&stages[0]), ["clippy", "first_cluster", "flake8", "go_vet", "host_sim", "rustfmt"]);
+    assert_eq!(fresh(0).fill(stages[1].clone(), Duration::from_secs(1)), []);
+    assert!(!parse(line).unwrap().is_full());
+}
+
+#[test]
 fn ci_reaches_every_rotating_row_with_a_record_or_without() {
+    let (all, time) = (rotating(&fresh(0)), Duration::from_secs(10 * 60));
     let (mut context, mut seen) = (fresh(0), Vec::new());
-    for run in 1..=3 {
-        let rows = rotating(&context);
-        let busy: u32 = rows.iter().map(|row| row.expected().busy).sum();
-        assert!(rows.len() == 1 || busy <= ROTATING_BUSY_SECONDS);
-        context.pass(&rows, run);
+    for unix_seconds in 1..=6 {
+        let rows = context.fill(rotating(&context), time);
+        assert!(rows.len() < all.len() && context.running_time(rows.iter()) <= time);
+        for row in &rows {
+            context.record.set(&row.key_of_run(false), Some(Pass { unix_seconds, tree: context.tree }));
+        }
         seen.extend(rows);
     }
-    assert_eq!(names(&seen), ROTATING);
-    assert_eq!(names(&Vec::from_iter((0..60).flat_map(|tree| rotating(&fresh(tree))))), ROTATING);
+    assert_eq!(names(&seen), names(&all));
+    let on_new_machines = (0..60).map(fresh).flat_map(|context| context.fill(rotating(&context), time));
+    assert_eq!(names(&Vec::from_iter(on_new_machines)), names(&all));
 }
 
 #[test]

@@ -1,0 +1,8 @@
+//! The checks of `stock_debian` on Debian 13.
+
+use crate::stock_debian::{Release, check};
+
+#[test]
+fn the_units_a_process_node_and_the_sandbox_work() {
+    check(&Release { suite: "trixie", linux: "6.12.", has_landlock_for_ports: true });
+}
