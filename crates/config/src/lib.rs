@@ -216,7 +216,7 @@ fn wireguard_port() -> u16 {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guardian {
-    /// TCP port of the peers' guardians. Default: 7500.
+    /// TCP port of the peers' guardians. Default: 7500; if that is closed, a `"sealed-push"` node tries 10106.
     #[serde(default = "guardian_port")]
     pub port: u16,
 }
