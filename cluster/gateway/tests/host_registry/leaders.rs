@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orama_gateway::Config;
 use orama_gateway::registry::{Node, Registry};
+use orama_gateway::store::{self, Sql as _};
 use orama_protocol::Redacted;
 use orama_protocol::gateway::DEGRADED_HEADER;
 use orama_testing::Process;
@@ -22,7 +23,7 @@ use serde_json::{Value, json};
 use super::harness::member::Member;
 use super::harness::node::AGENT_TOKEN;
 use super::harness::{FakeMesh, public_key, read, trusting};
-use super::{Rqlited, TEMPORARY, ip, node, rqlite, run};
+use super::{Rqlited, TEMPORARY, ip, node, rqlite, run, statement};
 
 const NODES: [u8; 3] = [51, 52, 53];
 const KEY: &str = "abababababababababababababababababababababababababababababababab";
@@ -238,10 +239,11 @@ impl Cluster {
         ballast
     }
 
-    /// The index of the gateway that holds the lease.
+    /// The index of the gateway that holds the lease. Raft's leader is asked, because a replica that has just started
+    /// may not have applied its log yet.
     fn leader(&self) -> usize {
-        let holder = self.registry(0).leader_lease().unwrap().unwrap().wg_ip;
-        NODES.iter().position(|number| ip(*number) == holder).unwrap()
+        let rows = rqlite(&NODES).query(&statement("SELECT wg_ip FROM gateway_turn", vec![])).unwrap();
+        NODES.iter().position(|number| rows[0][0] == store::Value::Text(ip(*number).to_string())).unwrap()
     }
 
     fn terms(&self) -> usize {
