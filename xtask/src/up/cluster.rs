@@ -59,7 +59,8 @@ impl Cluster {
     }
 
     pub fn is_enrolled(&self) -> bool {
-        self.folder.join(CURL_OPTIONS).exists()
+        // `orama dev down` deletes only the machines.
+        [CURL_OPTIONS, MACHINES].iter().all(|name| self.folder.join(name).exists())
     }
 
     pub fn create(&self, nodes: u8, network: u8) -> Result<(), Failure> {
@@ -126,9 +127,6 @@ impl Cluster {
         if self.folder.join(MACHINES).exists() {
             run("remove the machines", &mut self.dev("down"))?;
         }
-        if self.is_enrolled() {
-            fs::remove_file(self.folder.join(CURL_OPTIONS))?;
-        }
         if let Ok(state) = self.state()
             && let Some(folder) = self.environment_folder(&state)?
         {
@@ -164,10 +162,13 @@ impl Cluster {
     fn boot(&self, state: &State) -> Result<(), Failure> {
         let mut up = self.dev("up");
         up.args(["--detach", "--image", DISK]);
-        run(
-            "start the machines",
-            up.args([format!("--nodes={}", state.nodes), format!("--network={}", state.network)]),
-        )
+        up.args([format!("--nodes={}", state.nodes), format!("--network={}", state.network)]);
+        println!("booting {} machines", state.nodes);
+        let output = up.stdin(Stdio::inherit()).stderr(Stdio::inherit()).output()?;
+        // The CLI's advice on enrolling and stopping is for those who do that by hand.
+        let applies = |line: &&str| !line.starts_with("enroll ") && !line.starts_with("stop it ");
+        String::from_utf8_lossy(&output.stdout).lines().filter(applies).for_each(|line| println!("{line}"));
+        if output.status.success() { Ok(()) } else { Err("cannot start the machines: see above".into()) }
     }
 
     fn write_curl_options(&self, state: &State) -> Result<(), Failure> {
