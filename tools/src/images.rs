@@ -164,6 +164,9 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
                 release.as_ref().filter(|_| is_release(&kind)).unwrap_or(&debug),
             )?
         };
+        // No scenario reads the unpacked root, which is a quarter of an image's folder.
+        let path = image.folder.join("work");
+        fs::remove_dir_all(&path).map_err(|source| ImagesError::File { path, source })?;
         if kind == Kind::Shipped {
             println!("the same by the recipes for Buildroot");
             let output = artifacts.folder().join("buildroot");
