@@ -18,7 +18,9 @@ use qemu_tests::segment::Segment;
 use qemu_tests::vm::Machine;
 
 const PORT: u16 = 8099;
-/// The limit on a boot, on a condition, and on a script's silence.
+/// One sandbox test starts the CLI a hundred times, which takes six minutes under emulation.
+const SILENCE_LIMIT: Duration = Duration::from_secs(20 * 60);
+/// The limit on a boot, and on waiting for a condition.
 const LIMIT: Duration = Duration::from_secs(400);
 /// The start of the line that follows a script's output.
 const STATUS: &str = "exit status of the script: ";
@@ -103,7 +105,7 @@ impl Guest {
         let address = (self.address(), PORT).into();
         let mut stream =
             self.network.run(|| TcpStream::connect_timeout(&address, Duration::from_secs(20)))?;
-        stream.set_read_timeout(Some(LIMIT))?;
+        stream.set_read_timeout(Some(SILENCE_LIMIT))?;
         writeln!(&self.log, "[{} s] $ {script}", self.began.elapsed().as_secs())?;
         let text =
             format!("(set -e; export HOME=/srv; cd\n{script}\n) </dev/null 2>&1; echo \"{STATUS}$?\"\n");
