@@ -229,6 +229,15 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
+    /// Stops the host's gateway and removes its mesh interface, whose addresses a self-hosted cluster gives to
+    /// its nodes.
+    pub(crate) fn stop_control_plane(&mut self) -> Result<(), ClusterError> {
+        self.gateway.kill();
+        self.mesh.signal(nix::sys::signal::Signal::SIGTERM)?;
+        self.mesh.wait(START_LIMIT)?;
+        Ok(())
+    }
+
     /// The part that is not running any more, if one is.
     pub fn dead_part(&mut self) -> Option<String> {
         for (name, process) in [("gateway", &mut self.gateway), ("mesh", &mut self.mesh)] {

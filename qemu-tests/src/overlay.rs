@@ -103,12 +103,7 @@ impl Overlay {
             allowed_ips: vec![format!("{}/32", node.wg_ip)],
             keepalive_seconds: 5,
         })?;
-        // Beside the gateway's interface, which has the same network; its address, too, where the node's cluster has no use for it.
-        network
-            .command("ip")
-            .args(["address", "flush", "to", &format!("{}/32", node.wg_ip)])
-            .status()
-            .map_err(failed)?;
+        // An external gateway's interface may have a route to the same network.
         let mut route = network.command("ip");
         route.args(["route", "replace", &format!("{}/32", node.wg_ip), "dev", INTERFACE]);
         match route.status().map_err(failed)? {

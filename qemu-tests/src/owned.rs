@@ -45,8 +45,20 @@ pub struct OwnedCluster {
 }
 
 impl OwnedCluster {
-    /// As many machines, all switched off.
+    /// Prepares the machines of a self-hosted cluster, all switched off.
     pub fn prepare(
+        artifacts: &Artifacts,
+        name: &str,
+        image: Image,
+        machines: u8,
+    ) -> Result<Self, ScenarioError> {
+        let mut owned = Self::prepare_with_external_gateway(artifacts, name, image, machines)?;
+        owned.fleet.cluster.stop_control_plane()?;
+        Ok(owned)
+    }
+
+    /// Prepares the machines beside a running gateway, which has the mesh's first address.
+    pub fn prepare_with_external_gateway(
         artifacts: &Artifacts,
         name: &str,
         image: Image,

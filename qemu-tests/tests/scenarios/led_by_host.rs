@@ -13,7 +13,8 @@ use serde_json::Value;
 #[test]
 fn a_host_adopts_the_first_node_and_enrolls_the_second() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "led-by-host", Image::Keeper, 2).or_fail();
+    let mut owned =
+        OwnedCluster::prepare_with_external_gateway(&artifacts, "led-by-host", Image::Keeper, 2).or_fail();
     owned.access = vec![
         ("ORAMA_GATEWAY", Operator::gateway_url()),
         ("ORAMA_CA", owned.fleet.cluster.pki().authority.display().to_string()),

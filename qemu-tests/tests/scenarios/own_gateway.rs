@@ -104,10 +104,6 @@ impl Cluster {
             let report = self.owned.wait_healthy(MACHINES.into());
             assert!(report.alarms.is_empty(), "{report:?}");
         }
-        assert!(
-            self.owned.fleet.operator.report().or_fail().nodes.is_empty(),
-            "the host's gateway was asked"
-        );
         self.owned.told("every node's gateway leads all three");
     }
 
