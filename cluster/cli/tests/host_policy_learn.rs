@@ -153,20 +153,21 @@ fn files_that_it_is_not_shown_are_named() {
 
 #[test]
 fn a_run_sees_the_files_and_names_that_a_node_has() {
-    const ZLIB: &str = "/usr/lib/x86_64-linux-gnu/libz.so.1";
+    // Every Debian has this library, and none of an image's libraries links it.
+    const BZIP2: &str = "/usr/lib/x86_64-linux-gnu/libbz2.so.1.0";
     let rig = Rig::new();
     let profile = fs::read_to_string(rig.path("base.toml")).expect("profile");
-    rig.write("more.toml", &format!("hostname = 'ledger'\nfilesystem.libraries = ['{ZLIB}']\n{profile}"));
+    rig.write("more.toml", &format!("hostname = 'ledger'\nfilesystem.libraries = ['{BZIP2}']\n{profile}"));
     let run = |profile: &str, command: &[&str], code| {
         rig.out(&[&["run", profile, "--audit", "--set", "wg_ip=127.0.0.7", "--"], command].concat(), code)
     };
     let list = |profile: &str, path: &str, code| run(profile, &["/bin/ls", "-L", path], code);
     assert_eq!(list("base.toml", "/usr/lib/ssl", 0), "cert.pem\ncerts\n");
     assert_eq!(list("base.toml", "/usr/lib/ssl/certs", 0), "ca-certificates.crt\n");
-    for absent in [ZLIB, "/usr/lib/os-release", "/etc/nsswitch.conf", "/etc/localtime"] {
+    for absent in [BZIP2, "/usr/lib/os-release", "/etc/nsswitch.conf", "/etc/localtime"] {
         list("base.toml", absent, 2);
     }
-    list("more.toml", ZLIB, 0);
+    list("more.toml", BZIP2, 0);
     list("base.toml", "/usr/lib/x86_64-linux-gnu/libuuid.so.1", 0);
     let found = run("more.toml", &["/usr/bin/getent", "-s", "files", "hosts", "ledger"], 0);
     assert!(found.starts_with("127.0.0.7 "), "{found}");

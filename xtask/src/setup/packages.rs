@@ -24,6 +24,7 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
             "qemu-utils",
             "sbsigntool",
             "squashfs-tools",
+            "util-linux-extra", // addpart, since Debian 13
             "xz-utils",
         ],
     ),
