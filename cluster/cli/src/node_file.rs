@@ -1,8 +1,6 @@
 //! Node files: how to reach a node without a gateway, and with which keys. Genesis writes `nodes/<node id>.toml` in
 //! the environment's folder; a recovery file is the same with the sealed volume key. Both have mode 0600.
 
-mod copy;
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -269,7 +267,7 @@ fn taken(path: &Path) -> Failure {
 mod tests {
     use super::*;
 
-    pub(super) fn file() -> NodeFile {
+    fn file() -> NodeFile {
         let operator = PrivateKey::generate();
         let node = PrivateKey::generate().public();
         NodeFile::new(

@@ -25,7 +25,6 @@ mod nodes;
 mod operators;
 mod owner;
 mod records;
-mod recovery_copies;
 mod request;
 mod retrying;
 mod revocations;

@@ -1,13 +1,11 @@
 //! The oracle. It judges from disks, meshes, processes and the Raft model, and never from what a node says of itself.
 //! A log line only tells it when to look. `world` reads the state; the other modules are pure.
 
-mod alarms;
 mod budget;
 mod healed;
 mod history;
 mod keys;
 mod programs;
-mod report;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -17,13 +15,9 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use orama_protocol::gateway::FleetReport;
-
-use self::alarms::Alarms;
 use self::budget::{Budget, Order};
 use self::history::History;
-use self::report::Timeline;
-pub(crate) use self::world::{CALM, GATEWAY, GUARDIAN};
+pub(crate) use self::world::CALM;
 use self::world::{Node, World};
 use crate::cluster::Cluster;
 use crate::coverage::Kind;
@@ -35,9 +29,7 @@ pub const SETTLE_LIMIT: Duration = Duration::from_secs(3600);
 /// How often processes, links and Raft groups are sampled.
 const TICK: Duration = Duration::from_secs(1);
 const SETTLE_PAUSE: Duration = Duration::from_secs(5);
-/// A gateway reviews its alarms this often.
-const ALARM_PAUSE: Duration = Duration::from_secs(20);
-/// The report is also read while the cluster is unsettled, as it says whether a rollout is stopped.
+/// The report is also read while the cluster is unsettled, so that the operator can act on it.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,8 +83,6 @@ struct State {
     world: World,
     history: History,
     budget: Budget,
-    timeline: Timeline,
-    alarms: Alarms,
     first: Option<Violation>,
     /// Log lines since the last tick that concern a check: time, host, program and line.
     lines: Vec<(Duration, String, String, String)>,
@@ -103,10 +93,7 @@ impl Checks {
     pub fn start(cluster: &Cluster, ledger: &Ledger) -> Self {
         let checks = Self { cluster: cluster.clone(), ledger: ledger.clone(), state: Rc::default() };
         let (sim, trace) = (cluster.sim(), cluster.trace());
-        trace.coverage().declare(
-            Kind::Recovery,
-            history::PATHS.into_iter().chain(budget::JUDGED).chain([report::JUDGED]),
-        );
+        trace.coverage().declare(Kind::Recovery, history::PATHS.into_iter().chain(budget::JUDGED));
 
         let (state, clock) = (checks.state.clone(), sim.clone());
         trace.on_log(move |host, program, line| {
@@ -171,24 +158,11 @@ impl Checks {
         }
     }
 
-    /// Judges a report that the operator requested at `asked`, and has just received.
-    pub fn observe(&self, report: &FleetReport, asked: Duration) {
-        self.judge(|state| {
-            let judged = state.timeline.check(&state.world, report, asked)?;
-            judged.into_iter().for_each(|name| self.cluster.trace().coverage().reach(Kind::Recovery, name));
-            for change in state.alarms.check(&state.world, report, asked)? {
-                self.cluster.trace().step(format_args!("  {change}"));
-            }
-            Ok(())
-        });
-    }
-
     /// Waits until the cluster has recovered, and returns how long that took. Call it when all faults have healed.
-    /// `report` runs `orama monitor report --json`, and `answer` does what a true report asks for.
+    /// `report` runs `orama monitor report --json`.
     pub async fn settle(
         &self,
         report: impl AsyncFn() -> Option<serde_json::Value>,
-        answer: impl AsyncFn(&FleetReport),
     ) -> Result<Duration, Violation> {
         let sim = self.cluster.sim();
         let (began, mut asked, mut last) = (sim.now(), sim.now(), None);
@@ -196,17 +170,11 @@ impl Checks {
         loop {
             let mut verdict = self.is_healed(last.as_ref());
             if verdict.is_ok() || sim.now() >= asked + REPORT_EVERY {
-                asked = sim.now();
                 last = report().await.and_then(|json| serde_json::from_value(json).ok());
+                asked = sim.now();
                 verdict = self.is_healed(last.as_ref());
                 verdict =
                     verdict.and_then(|()| healed::check_report(&self.state.borrow().world, last.as_ref()));
-                if let Some(report) = last.as_ref().filter(|_| verdict.is_ok()) {
-                    self.observe(report, asked);
-                    verdict = alarms::check_settled(&self.state.borrow().world, report);
-                    answer(report).await;
-                    sim.sleep(if verdict.is_ok() { Duration::ZERO } else { ALARM_PAUSE }).await;
-                }
             }
             self.judge(|state| self.tick(state));
             self.first().map_or(Ok(()), Err)?;
@@ -223,7 +191,7 @@ impl Checks {
         }
     }
 
-    fn is_healed(&self, report: Option<&FleetReport>) -> Verdict {
+    fn is_healed(&self, report: Option<&orama_protocol::gateway::FleetReport>) -> Verdict {
         self.judge(|state| self.read_all(state));
         let state = &mut *self.state.borrow_mut();
         state.world.sample(&self.cluster);
@@ -298,8 +266,6 @@ impl Checks {
             self.disk_changed(state, &machine)?;
         }
         state.budget.sample(&state.world);
-        state.timeline.sample(&state.world);
-        state.alarms.sample(&state.world);
         let led = self.cluster.raft().groups(world::REGISTRY).iter().filter(|it| it.leader.is_some()).count();
         require!(led <= 1, "raft", [], "the registry is split into {led} groups with a leader");
         let lost = self.cluster.raft().overwrites();

@@ -20,7 +20,7 @@ pub enum Request {
     Revoke {
         machine: usize,
     },
-    /// Reboot, power off, stop, start or restart.
+    /// Reboot, power off, stop or restart.
     Disrupt {
         machine: usize,
     },
@@ -78,10 +78,8 @@ pub enum Harm {
     /// A program is killed, or one of its loops made to panic.
     Crash,
     FullDisk,
-    /// The machine or its disk is gone permanently. The fault ends when the node is removed.
+    /// The machine or its disk is gone permanently.
     Loss,
-    /// The disk is restored from a snapshot. The fault ends when the node is unlocked.
-    Rewind,
     /// Nothing is expected of this machine any more, and its shares do not count.
     Lying,
     Other,
@@ -153,11 +151,6 @@ impl Ledger {
 
     pub fn entries(&self) -> Vec<Entry> {
         self.entries.borrow().clone()
-    }
-
-    /// Whether a fault was in effect at that time or later.
-    pub fn has_fault_since(&self, time: Duration) -> bool {
-        self.faults.borrow().iter().any(|fault| fault.ended.is_none_or(|ended| ended >= time))
     }
 
     pub fn faults(&self) -> Vec<Injected> {

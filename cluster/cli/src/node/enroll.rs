@@ -110,11 +110,7 @@ impl<'a> Cluster<'a> {
         if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
             environment.add_gateway(machine.ip, output);
         }
-        let running = await_running(args, &enrolled, recovery.as_deref(), gateway, output);
-        if let Some(path) = &recovery {
-            super::copies::sync_or_warn(gateway, environment, Some(path), &|| enrollment.wallet(), output);
-        }
-        running
+        await_running(args, &enrolled, recovery.as_deref(), gateway, output)
     }
 
     /// Once all of the command's nodes have joined, there is nothing left to resume.

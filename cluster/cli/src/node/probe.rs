@@ -19,7 +19,7 @@ use crate::output::warn;
 use crate::{suggest, text};
 
 /// Enough for one lost handshake, which WireGuard repeats after 5 s.
-pub const LIMIT: Duration = Duration::from_secs(6);
+const LIMIT: Duration = Duration::from_secs(6);
 
 /// The first state that some node is in decides the next step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,10 +100,7 @@ fn files(environment: &Environment) -> Vec<(PathBuf, NodeFile)> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
     for (path, file) in node_file::read_all(&environment.folder, ["recovery", "nodes"], warn) {
         let tunnel = (file.wireguard_public_key, file.operator_key().ok().map(|key| key.public()));
-        if file.agent_token.is_some()
-            && !super::removed::is_removed(environment, &file)
-            && seen.insert(tunnel)
-        {
+        if file.agent_token.is_some() && seen.insert(tunnel) {
             files.push((path, file));
         }
     }
@@ -170,9 +167,7 @@ impl Probe {
         match self.state {
             State::Locked => "run `orama node unlock --all`".into(),
             State::Healthy => "check the gateway's address and host, and that no firewall blocks it".into(),
-            State::Off => {
-                format!("check at its provider that {id} is on, at {}; {RUNBOOK}", self.file.node_ip)
-            }
+            State::Off => format!("check at its provider that {id} is on; {RUNBOOK}"),
             State::Unreachable => {
                 format!("check that {id} is reachable from here at UDP {endpoint}; {RUNBOOK}")
             }

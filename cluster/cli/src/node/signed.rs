@@ -1,7 +1,5 @@
 //! Commands that need the owner's signature. The wallet is used only if the node asks for one, and signs what the operator typed.
 
-use std::cell::OnceCell;
-
 use orama_protocol::agent::{NEEDS_OWNER, Status};
 use orama_protocol::recovery::OWNER_PARAMETER;
 use orama_wallet::owner::OF_THE_WALLETS;
@@ -56,20 +54,16 @@ impl Direct<'_> {
 pub struct Signer<'a> {
     args: &'a WalletArgs,
     /// A password is asked for once.
-    opened: OnceCell<Wallet>,
+    opened: Option<Wallet>,
 }
 
 impl<'a> Signer<'a> {
     pub fn new(args: &'a WalletArgs) -> Self {
-        Self { args, opened: OnceCell::new() }
-    }
-
-    pub fn wallet(&self) -> Result<&Wallet, Failure> {
-        Wallet::find_once(self.args, &self.opened)
+        Self { args, opened: None }
     }
 
     pub fn order<T>(
-        &self,
+        &mut self,
         node: &Node,
         deed: Deed<'_>,
         gateway: &Gateway,
@@ -94,7 +88,8 @@ impl<'a> Signer<'a> {
             .next("use the id that `orama status` shows"));
         }
         output.progress(&format!("signing the command for {id}: {deed}"));
-        let (wallet, order) = (self.wallet()?, Order { node: &id, boot: &status.boot_id, deed });
+        let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
+        let (wallet, order) = (self.opened.insert(wallet), Order { node: &id, boot: &status.boot_id, deed });
         Ok(give(Some(ownership::sign_under(
             ownership::successions_at(gateway)?.as_deref(),
             wallet,

@@ -13,7 +13,6 @@ mod restored;
 pub mod revoke;
 pub mod room;
 mod seen;
-pub(crate) mod shrink;
 mod unknown;
 mod visit;
 mod whereabouts;
@@ -212,7 +211,6 @@ impl Membership {
             None => self.alarms.clear(unknown::ALARM),
         }
         self.follow_moves(&mut memory.witnesses, &cluster).await?;
-        self.return_keys(agents, &cluster, &due).await?;
         let misses = cluster.misses_guardians();
         if std::mem::replace(&mut memory.missed_guardians, misses) && !misses {
             // The nodes drop the last peers that are not in their lists when they get a new one.

@@ -22,7 +22,6 @@ mod openapi;
 mod operators;
 mod program;
 mod public_name;
-mod recovery_copies;
 mod renewal;
 mod replicas;
 mod requests;

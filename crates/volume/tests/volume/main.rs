@@ -6,6 +6,5 @@ mod grow;
 mod held;
 mod luks;
 mod rekey;
-mod scrub;
 mod stand_in;
 mod vault;

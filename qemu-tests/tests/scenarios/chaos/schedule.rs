@@ -13,8 +13,6 @@ pub enum Round {
     Rotate { cut: Vec<usize>, after_ms: u64 },
     /// The owner changes.
     Succeed,
-    /// This node returns from a snapshot of its disk, which lacks writes that it has acknowledged since.
-    Restore(usize),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +61,6 @@ enum Kind {
     Update,
     Rotate,
     Succeed,
-    Restore,
 }
 
 /// Faults that may last while another begins.
@@ -119,7 +116,7 @@ impl Schedule {
             Kind::FullDisk => Fault::FullDisk(free.remove(0)),
             Kind::Pause => Fault::Pause(free.remove(0)),
             Kind::Starve => Fault::Starve(free.remove(0)),
-            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed | Kind::Restore => {
+            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed => {
                 unreachable!("{kind:?} is a round by itself")
             }
         }
@@ -131,7 +128,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         if self.deck.is_empty() {
-            let mut deck = [&LASTING[..], &OTHERS, &[Kind::Restore]].concat();
+            let mut deck = [LASTING, OTHERS].concat();
             if !self.decks.is_multiple_of(REPLACING_DECKS) {
                 deck.retain(|kind| !matches!(kind, Kind::Leave | Kind::Dismiss));
             }
@@ -145,7 +142,6 @@ impl Iterator for Schedule {
         match first {
             Kind::Update => return Some(Round::Update),
             Kind::Succeed => return Some(Round::Succeed),
-            Kind::Restore => return Some(Round::Restore(free[0])),
             Kind::Rotate => {
                 free.truncate(1 + self.below(self.nodes));
                 return Some(Round::Rotate { cut: free, after_ms: self.below(ROTATION_MS) as u64 });
@@ -191,7 +187,6 @@ mod tests {
             Round::Update => vec!["update"],
             Round::Rotate { .. } => vec!["rotate"],
             Round::Succeed => vec!["succeed"],
-            Round::Restore(_) => vec!["restore"],
         }
     }
 
@@ -208,7 +203,7 @@ mod tests {
             let found: Vec<_> = Schedule::new(seed, NODES).take(40).flat_map(kinds).collect();
             assert_eq!(BTreeSet::from_iter(&found[..11]).len(), 11, "seed {seed}: {found:?}");
             assert_eq!(found.iter().filter(|kind| **kind == "update").count(), 1, "seed {seed}");
-            assert!(["rotate", "succeed", "restore"].iter().all(|kind| found.contains(kind)), "seed {seed}");
+            assert!(found.contains(&"rotate") && found.contains(&"succeed"), "seed {seed}");
         }
     }
 }

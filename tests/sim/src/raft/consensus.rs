@@ -66,8 +66,6 @@ pub struct State {
     trace: Trace,
     pub log: Log,
     pub stored: Vec<Stored>,
-    /// The host of each of `stored`.
-    pub stored_on: Vec<Host>,
     pub replicas: BTreeMap<Key, Replica>,
     /// By host name and Raft port.
     listeners: BTreeMap<(String, u16), Key>,
@@ -95,7 +93,6 @@ impl State {
             trace,
             log: Log::new(),
             stored: Vec::new(),
-            stored_on: Vec::new(),
             replicas: BTreeMap::new(),
             listeners: BTreeMap::new(),
             started: 0,

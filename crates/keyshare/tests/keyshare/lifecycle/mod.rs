@@ -7,5 +7,4 @@ mod node;
 mod random;
 mod runs;
 mod scale;
-mod shrink;
 mod world;

@@ -1,0 +1,196 @@
+//! What the volume remembers of a replica's recoveries and rebuilds, and what follows from it for each start of the service: its
+//! Raft certificate, and a directive that the service carries out once. The agent never touches the service's data.
+
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use orama_policy::{Common, Policy};
+use orama_protocol::replicas::Epoch;
+use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::state_file::{self, damaged, read_if_present};
+
+/// In the service's data directory.
+const DIRECTIVE: &str = "replica.json";
+/// An epoch of 250 nodes takes 5 KiB.
+const LIMIT_BYTES: usize = 64 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    #[error("cannot write {}", path.display())]
+    Directive { path: PathBuf, source: io::Error },
+    #[error("the cluster was recovered without this node; enroll it again")]
+    Removed,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    #[serde(skip)]
+    service: String,
+    pub(super) epoch: Option<Epoch>,
+    /// A recovery left this node out, so whatever its service acknowledged would be lost.
+    pub(super) removed: bool,
+    /// Sequence of the statement by which the data was last replaced in this epoch.
+    pub(super) rebuilt: u64,
+    pub(super) rebuilding: Option<Rebuilding>,
+}
+
+/// The node is leaving its group, and still has its data.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Rebuilding {
+    pub sequence: u64,
+    pub trust_leader: bool,
+}
+
+fn path(service: &str, volume_root: &Path) -> PathBuf {
+    state_file::path(volume_root, &format!("replica-{service}.json"))
+}
+
+pub(super) fn address(node_id: &str) -> Option<Ipv4Addr> {
+    node_id.strip_prefix("node-")?.parse().ok()
+}
+
+/// The last part of [`Record::directive_id`].
+pub(super) fn rebuilt_by(directive_id: &str) -> Option<u64> {
+    directive_id.rsplit(' ').next()?.parse().ok()
+}
+
+/// The default if the file does not exist, as for the guardian, which starts before the volume is open.
+fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
+    let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
+    serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))
+}
+
+impl Record {
+    /// The default for a service that was never recovered or rebuilt.
+    pub fn load(service: &str, volume_root: &Path) -> Result<Self, RecordError> {
+        Ok(Self { service: service.to_owned(), ..read(&path(service, volume_root))? })
+    }
+
+    /// The record with which the service last ran, from its directive. The service must be stopped: it owns that file.
+    pub(super) fn last_handed_over(policy: &Policy) -> Result<Self, RecordError> {
+        #[derive(Default, Deserialize)]
+        struct Directive {
+            id: String,
+            recovery: Option<Epoch>,
+        }
+        // Opening a FIFO would block.
+        let path = policy.data_dir().map(|data| data.join(DIRECTIVE)).filter(|path| path.is_file());
+        let Directive { id, recovery } = path.map_or(Ok(Directive::default()), |path| read(&path))?;
+        let rebuilt = rebuilt_by(&id).unwrap_or_default();
+        Ok(Self { service: policy.name.clone(), epoch: recovery, rebuilt, ..Self::default() })
+    }
+
+    /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the
+    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again.
+    pub fn bars_rollback(volume_root: &Path) -> Option<String> {
+        if crate::finalize::has_finalized_any(volume_root) {
+            return None;
+        }
+        std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
+            let name = entry.ok()?.file_name();
+            let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
+            let epoch = Self::load(service, volume_root).ok()?.epoch;
+            epoch.map(|_| {
+                format!(
+                    "{service} was recovered from quorum loss, and the previous release could not rejoin it"
+                )
+            })
+        })
+    }
+
+    pub(super) fn entering(service: &str, epoch: Epoch, removed: bool) -> Self {
+        Self { service: service.to_owned(), epoch: Some(epoch), removed, ..Self::default() }
+    }
+
+    pub(super) fn store(&self, volume_root: &Path) -> Result<(), VaultError> {
+        write_atomically(&path(&self.service, volume_root), json!(self).to_string().as_bytes(), 0o600)
+    }
+
+    /// With the service's data: its directive would otherwise be carried out again on none.
+    pub(crate) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
+        match std::fs::remove_file(path(service, volume_root)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => std::fs::File::open(volume_root.join(AGENT_DIRECTORY))?.sync_all(),
+        }
+    }
+
+    fn epoch_name(&self) -> Option<String> {
+        self.epoch.as_ref().map(|epoch| format!("{} {}", epoch.number, epoch.source))
+    }
+
+    /// `None` if there is nothing to carry out.
+    pub(super) fn directive_id(&self) -> Option<String> {
+        let epoch = self.epoch_name();
+        (epoch.is_some() || self.rebuilt > 0)
+            .then(|| format!("epoch {}, rebuild {}", epoch.as_deref().unwrap_or("0"), self.rebuilt))
+    }
+
+    /// With the certificate of its epoch.
+    pub fn certify(&self, common: Common) -> Common {
+        match self.epoch_name() {
+            Some(epoch) => common.in_epoch(&self.service, &epoch),
+            None => common,
+        }
+    }
+
+    /// Before each start, once the data directory exists. After an error the service must not start.
+    pub fn hand_over(&self, policy: &Policy, node_id: &str) -> Result<(), RecordError> {
+        if self.removed {
+            return Err(RecordError::Removed);
+        }
+        let raft = policy.cluster.membership.as_ref().and_then(|membership| membership.raft.as_ref());
+        let (Some(id), Some(raft), Some(data)) = (self.directive_id(), raft, policy.data_dir()) else {
+            return Ok(());
+        };
+        let mut directive = json!({ "id": id });
+        if let Some(epoch) = &self.epoch {
+            (directive["epoch"], directive["recovery"]) = (epoch.number.into(), json!(epoch));
+            if epoch.source == node_id && self.rebuilt == 0 {
+                directive["peers"] = peers(epoch, raft.port);
+            }
+        }
+        let path = data.join(DIRECTIVE);
+        orama_sandbox::write_private(&path, (policy.uid, policy.gid), directive.to_string().as_bytes())
+            .map_err(|source| RecordError::Directive { path, source })
+    }
+}
+
+/// In the format of HashiCorp's Raft. With all voters in it, the source acknowledges nothing until a majority has its data.
+fn peers(epoch: &Epoch, port: u16) -> Value {
+    let peer = |node_id: &String| {
+        let address = format!("{}:{port}", address(node_id)?);
+        Some(json!({ "id": node_id, "address": address, "non_voter": !epoch.voters.contains(node_id) }))
+    };
+    epoch.voters.union(&epoch.replicas).filter_map(peer).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_bars_a_rollback_until_a_release_that_knows_epochs_is_finalized() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = volume.path();
+        std::fs::create_dir(root.join(AGENT_DIRECTORY)).unwrap();
+        Record { rebuilt: 1, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
+        assert_eq!(Record::bars_rollback(root), None, "a rebuild keeps the certificate");
+
+        let source = "node-10.0.0.1".to_owned();
+        let epoch = Epoch { number: 1, voters: [source.clone()].into(), source, replicas: [].into() };
+        Record::entering("registry", epoch, false).store(root).unwrap();
+        assert!(Record::bars_rollback(root).unwrap().starts_with("registry was recovered"));
+
+        let progress = r#"{"version":"3","finalized":"2"}"#;
+        std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
+        assert_eq!(Record::bars_rollback(root), None);
+    }
+}
