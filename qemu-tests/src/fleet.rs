@@ -66,8 +66,12 @@ impl Fleet {
         &mut self.machines[index]
     }
 
-    /// For more machines than the host can emulate in real time. Before any is switched on.
+    /// Slows the clocks of emulated machines that must share a processor. Their heartbeats and probes would
+    /// otherwise leave little time for anything else. Call this before any machine is switched on.
     pub fn slow_clocks(&mut self) {
+        if self.machines.len() <= std::thread::available_parallelism().map_or(1, usize::from) {
+            return;
+        }
         let since = SystemTime::now();
         self.machines.iter_mut().for_each(|machine| machine.slow_clock(since));
     }

@@ -1,5 +1,5 @@
-//! Machines and their owner's wallet, and nothing else: the first begins a cluster and is its gateway, the others join it. The gateway on
-//! the host, which the images name, is there to show that nobody asks it.
+//! A self-hosted cluster and its owner's wallet. The first machine starts the cluster and is its gateway, and
+//! the others join it. Some images name an external gateway, which is stopped unless a scenario asks for it.
 
 use std::io::Write as _;
 use std::os::fd::OwnedFd;

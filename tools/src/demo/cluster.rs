@@ -28,13 +28,13 @@ const SINGLE_ROWS: usize = 20;
 const BULK_ROWS: usize = 1200;
 const ROW_BYTES: usize = 4000;
 const RQLITE_PORT: u16 = 4001;
-/// An election, a gateway that takes over, or a node that starts its services.
+/// The limit for an election, a gateway's takeover or a node's services, by the machines' clocks.
 const LIMIT: Duration = Duration::from_secs(240);
 
 #[derive(Debug, thiserror::Error)]
 enum StoryError {
-    #[error("no {0} within four minutes")]
-    Late(&'static str),
+    #[error("no {0} within {seconds} s", seconds = .1.as_secs())]
+    Late(&'static str, Duration),
     #[error("interrupted")]
     Interrupted,
     #[error("{acknowledged} rows were acknowledged, but {node} answers {found}")]
@@ -68,6 +68,11 @@ pub fn tell(artifacts: &Artifacts, machines: u8, port: u16, narrator: &Narrator)
 
 fn play(owned: &mut OwnedCluster, machines: usize, narrator: &Narrator) -> Result<(), Reason> {
     narrator.begin("blank machines are switched on");
+    owned.fleet.slow_clocks();
+    let limit = owned.fleet.host_time(LIMIT);
+    if limit > LIMIT {
+        narrator.say("this host emulates more machines than it has processors, so their clocks run slowly");
+    }
     (0..machines).for_each(|machine| owned.fleet.machine(machine).set_memory_mib(MEMORY_MIB));
     owned.fleet.start_enrolling(0..machines)?;
     narrator.say(&format!("{machines} blank machines wait for their owner; no other host is asked"));
@@ -87,13 +92,13 @@ fn play(owned: &mut OwnedCluster, machines: usize, narrator: &Narrator) -> Resul
 
     narrator.begin("all nodes are healthy, says another gateway than the first");
     owned.lead_through((0..machines).rev());
-    let nodes = until("healthy cluster", || {
+    let nodes = until("healthy cluster", limit, || {
         let report = owned.report().ok()?;
         let is_healthy = report.nodes.len() == machines && report.nodes.iter().all(|node| node.healthy);
         is_healthy.then(|| report.nodes.into_iter().map(|node| node.node_id).collect::<Vec<_>>())
     })?;
     narrator.say(&format!("all {machines} are healthy, says the gateway of the last one"));
-    let mut table = Table { database: owned.database()?, acknowledged: 0 };
+    let mut table = Table { database: owned.database()?, acknowledged: 0, limit };
     the_leader_fails(owned, &nodes, &mut table, narrator)?;
     a_snapshot_is_taken(owned, &nodes, &mut table, narrator)?;
     the_power_fails(owned, &nodes, narrator)?;
@@ -136,13 +141,13 @@ fn a_snapshot_is_taken(
 ) -> Result<(), Reason> {
     narrator.begin("a client writes enough for a Raft snapshot");
     let client = owned.overlay(&nodes[1])?;
-    let before = until("status of rqlite", || table.raft_index(&client, "applied_index"))?;
+    let before = until("status of rqlite", table.limit, || table.raft_index(&client, "applied_index"))?;
     table.add(&client, BULK_ROWS)?;
     drop(client);
     for (machine, node) in nodes.iter().enumerate() {
         if owned.fleet.machine(machine).is_on() {
             let client = owned.overlay(node)?;
-            until("Raft snapshot", || {
+            until("Raft snapshot", table.limit, || {
                 table.raft_index(&client, "last_snapshot_index").filter(|at| *at > before)
             })?;
         }
@@ -184,8 +189,9 @@ fn the_power_fails(owned: &mut OwnedCluster, nodes: &[String], narrator: &Narrat
 
 /// From six nodes on, guardians may keep a node's key already, and then it unlocks by itself.
 fn waits_for_owner(owned: &mut OwnedCluster, machine: usize) -> Result<bool, Reason> {
+    let limit = owned.fleet.host_time(LIMIT);
     loop {
-        let line = owned.fleet.machine(machine).wait_for("orama: phase ", LIMIT)?;
+        let line = owned.fleet.machine(machine).wait_for("orama: phase ", limit)?;
         if line.contains("phase waiting-for-") || line.contains("phase mounting") {
             return Ok(line.contains("phase waiting-for-owner"));
         }
@@ -204,12 +210,12 @@ fn every_replica_is_read(
     for node in nodes {
         let client = owned.overlay(node)?;
         let mut found = Value::Null;
-        let complete = until("complete replica", || {
+        let complete = until("complete replica", table.limit, || {
             found = table.intact_rows(&client)?;
             (found["values"] == json!([[acknowledged]])).then_some(())
         });
         match complete {
-            Err(StoryError::Late(_)) if !found.is_null() => {
+            Err(StoryError::Late(..)) if !found.is_null() => {
                 return Err(StoryError::Lost { acknowledged, node: node.clone(), found }.into());
             }
             other => other?,
@@ -223,12 +229,14 @@ fn every_replica_is_read(
 struct Table {
     database: Database,
     acknowledged: usize,
+    /// How long to wait for rqlite.
+    limit: Duration,
 }
 
 impl Table {
     /// Again until it is acknowledged: each statement may be repeated.
     fn write(&self, client: &Overlay, statement: &str) -> Result<(), StoryError> {
-        until("write into rqlite", || {
+        until("write into rqlite", self.limit, || {
             let answer = self.database.execute_soon(client.file.wg_ip, statement).ok()?;
             (answer.status == 200 && !answer.text().contains("\"error\"")).then_some(())
         })
@@ -277,7 +285,11 @@ impl Table {
     }
 }
 
-fn until<T>(what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T, StoryError> {
+fn until<T>(
+    what: &'static str,
+    limit: Duration,
+    mut look: impl FnMut() -> Option<T>,
+) -> Result<T, StoryError> {
     let begun = Instant::now();
     loop {
         if let Some(found) = qemu_tests::reads::only(&mut look) {
@@ -286,8 +298,8 @@ fn until<T>(what: &'static str, mut look: impl FnMut() -> Option<T>) -> Result<T
         if interrupted() {
             return Err(StoryError::Interrupted);
         }
-        if begun.elapsed() > LIMIT {
-            return Err(StoryError::Late(what));
+        if begun.elapsed() > limit {
+            return Err(StoryError::Late(what, limit));
         }
         std::thread::sleep(Duration::from_millis(500));
     }

@@ -45,7 +45,6 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
             "make",        // the kernel's Kconfig, and the recipes for Buildroot
             "pebble",      // a certificate authority that speaks ACME
             "swtpm",       // a TPM
-            "libfaketime", // slow clocks for six emulated machines
             "nftables",    // network partitions
             "genisoimage", // config drives
             "mmdebstrap",  // Debian 12's programs on any host, and stock Debian machines
@@ -54,7 +53,8 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
         ],
     ),
     (Need::Machines, &["curl", "dnsmasq-base", "iproute2", "nftables"]),
-    (Need::Qemu, &["ovmf", "qemu-system-x86"]),
+    // libfaketime slows the clocks of emulated machines that must share a processor.
+    (Need::Qemu, &["libfaketime", "ovmf", "qemu-system-x86"]),
     (
         Need::Host,
         &[
