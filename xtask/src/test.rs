@@ -293,6 +293,7 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
     // After an edit during the run, it is not known which tree was tested.
     let pass = || Pass::now(context.tree.filter(|tree| Tree::of(&workspace.root) == Some(*tree)));
     let (mut report, full) = (Report::default(), arguments.is_full());
+    let mut pace = side_by_side::Pace::default();
     for mut rows in selection.stages(arguments) {
         // The rows that `--ci` must run have no deadline.
         let deadline = deadline.filter(|_| full || rows[0].expected().level == Level::Rotating);
@@ -310,7 +311,7 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
             Record::update(&path, |record| record.set(RELEASE_KEY, Some(pass())));
         }
         let jobs = rows.iter().filter_map(|row| prepared.job(row)).collect();
-        side_by_side::run(jobs, context.processors, deadline, |row| {
+        side_by_side::run(jobs, context.processors, &mut pace, deadline, |row| {
             let passed = row.count.failed == 0;
             if let Some(planned) = rows.iter().find(|planned| row.is(planned)) {
                 Record::update(&path, |record| {

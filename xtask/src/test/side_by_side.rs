@@ -28,11 +28,17 @@ pub struct Job<'a> {
 }
 
 /// Runs them all; `done` gets each row when it is complete. Those that restrict their neighbours come first.
-/// A job that is not expected to end by the deadline is dropped.
-pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, deadline: Option<Instant>, mut done: impl FnMut(Row)) {
+/// A job that is not expected to end by the deadline is dropped. `pace` carries this machine's speed from one
+/// call to the next.
+pub fn run(
+    mut jobs: Vec<Job<'_>>,
+    processors: usize,
+    pace: &mut Pace,
+    deadline: Option<Instant>,
+    mut done: impl FnMut(Row),
+) {
     // The last one is the next.
     jobs.sort_by_key(|job| (job.expected.alone, job.expected.sensitive, job.expected.seconds));
-    let mut pace = Pace::default();
     std::thread::scope(|scope| {
         let mut running = Vec::new();
         while !jobs.is_empty() || !running.is_empty() {
@@ -63,7 +69,7 @@ pub fn run(mut jobs: Vec<Job<'_>>, processors: usize, deadline: Option<Instant>,
 /// Processor time of the rows that have passed, by the table and on this machine. On a slower one a row waits for the same
 /// timers but computes for longer, so the table's loads would starve a virtual machine until it misses its limits.
 #[derive(Default)]
-struct Pace {
+pub struct Pace {
     expected_seconds: u32,
     took: Duration,
 }
@@ -139,7 +145,7 @@ mod tests {
             Job { name: name.to_owned(), expected, work: Box::new(work) }
         };
         let mut done = 0;
-        run(rows.iter().map(job).collect(), processors, None, |_| done += 1);
+        run(rows.iter().map(job).collect(), processors, &mut Pace::default(), None, |_| done += 1);
         assert_eq!(done, rows.len());
         events.into_inner().unwrap()
     }
@@ -178,7 +184,8 @@ mod tests {
             work: Box::new(move || Row::step("vm", name, Instant::now(), Ok(()))),
         });
         let mut ran = Vec::new();
-        run(jobs.into(), 2, Some(Instant::now() + Duration::from_secs(3600)), |row| ran.push(row.name));
+        let deadline = Instant::now() + Duration::from_secs(3600);
+        run(jobs.into(), 2, &mut Pace::default(), Some(deadline), |row| ran.push(row.name));
         assert_eq!(ran, ["short"]);
     }
 
@@ -188,6 +195,15 @@ mod tests {
             |expected, took| Pace { expected_seconds: expected, took: Duration::from_secs(took) }.room(2);
         assert_eq!([room(100, 100), room(100, 50), room(100, 125), room(100, 900)], [200, 200, 160, 125]);
         assert_eq!(room(5, 20), 200, "too little has run");
+    }
+
+    #[test]
+    fn the_speed_that_one_stage_measured_holds_for_the_next() {
+        let slow = Row { busy: Duration::from_secs(125), ..Row::step("vm", "slow", Instant::now(), Ok(())) };
+        let job = Job { name: "slow".into(), expected: row(100, 100), work: Box::new(move || slow) };
+        let mut pace = Pace::default();
+        run(vec![job], 2, &mut pace, None, drop);
+        assert_eq!(pace.room(2), 160);
     }
 
     #[test]
