@@ -78,8 +78,8 @@ struct Entry {
 
 /// Finds a partition by its GPT name.
 pub fn partition(disk: &Path, name: &str) -> Result<Extent, DiskError> {
-    let mut command = Command::new("sfdisk");
-    command.env("PATH", search_path()).arg("--json").arg(disk);
+    let mut command = sfdisk();
+    command.arg("--json").arg(disk);
     let output = run("sfdisk", command, &[])?;
     let listing: Listing =
         serde_json::from_slice(&output).map_err(|source| DiskError::Answer { program: "sfdisk", source })?;
@@ -213,6 +213,12 @@ impl Header {
     }
 }
 
+fn sfdisk() -> Command {
+    let mut command = Command::new("sfdisk");
+    command.env("PATH", search_path());
+    command
+}
+
 fn cryptsetup() -> Command {
     let mut command = Command::new("cryptsetup");
     command.env("PATH", search_path());
@@ -278,7 +284,7 @@ mod tests {
     fn disk(folder: &Path, key: &[u8]) -> PathBuf {
         let disk = folder.join("disk.img");
         File::create(&disk).unwrap().set_len(64 << 20).unwrap();
-        let mut command = Command::new("sfdisk");
+        let mut command = sfdisk();
         command.arg("--quiet").arg(&disk);
         run("sfdisk", command, b"label: gpt\nstart=2048, size=100000, name=\"orama-data\"\n").unwrap();
         let volume = folder.join("volume");

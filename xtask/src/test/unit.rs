@@ -1,5 +1,6 @@
 //! The unit tier: the test programs that plain `cargo test` would run, several side by side, and the doctests.
 
+use std::ffi::{OsStr, OsString};
 use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -38,6 +39,7 @@ pub fn run(workspace: &Workspace, executables: &[Executable], filter: &[String],
     let mut waiting: Vec<&Executable> = executables.iter().collect();
     waiting.sort_by_cached_key(|executable| executable.path.metadata().map_or(0, |file| file.len()));
     let (waiting, total) = (Mutex::new(waiting), Mutex::new(Ran::default()));
+    let path = without_sbin(&std::env::var_os("PATH").unwrap_or_default());
     let next = || waiting.lock().expect("no holder panics").pop();
     let run = |what: &str, command| {
         let (began, mut output) = (Instant::now(), Vec::new());
@@ -55,7 +57,7 @@ pub fn run(workspace: &Workspace, executables: &[Executable], filter: &[String],
                         executable.source.strip_prefix(&workspace.root).unwrap_or(&executable.source);
                     let mut command = Command::new(&executable.path);
                     command.current_dir(&executable.folder).env("CARGO_MANIFEST_DIR", &executable.folder);
-                    command.envs(all_seeds.then_some(("ORAMA_TEST_FULL", "1")));
+                    command.env("PATH", &path).envs(all_seeds.then_some(("ORAMA_TEST_FULL", "1")));
                     // They wait more than they compute.
                     command.arg(format!("--test-threads={}", 2 * processors())).args(filter);
                     run(&source.display().to_string(), command);
@@ -64,6 +66,13 @@ pub fn run(workspace: &Workspace, executables: &[Executable], filter: &[String],
         }
     });
     total.into_inner().expect("no holder panics")
+}
+
+/// An ordinary user's `PATH` on Debian lacks these folders. Without them, a test that would fail for that user
+/// fails for root too.
+fn without_sbin(path: &OsStr) -> OsString {
+    let folders = std::env::split_paths(path).filter(|folder| !folder.ends_with("sbin"));
+    std::env::join_paths(folders).expect("no folder of a PATH contains its separator")
 }
 
 /// The note names each program that failed, as its output is far above the closing table.
@@ -82,6 +91,12 @@ pub fn add(total: &mut Ran, what: &str, ran: &Ran) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unit_tests_get_the_path_of_an_ordinary_user() {
+        let roots = "/usr/local/sbin:/usr/local/bin:/usr/sbin/:/usr/bin:/sbin";
+        assert_eq!(without_sbin(roots.as_ref()), "/usr/local/bin:/usr/bin");
+    }
 
     #[test]
     fn a_program_that_failed_is_counted_and_named() {
