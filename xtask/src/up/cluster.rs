@@ -149,7 +149,7 @@ impl Cluster {
             "\nThe cluster is running. Its data is NOT ENCRYPTED, so keep nothing of value in it. Try:\n"
         );
         println!(r#"    export ORAMA='{prefix}'; PATH="$ORAMA/bin:$PATH""#);
-        println!("    orama status");
+        println!("    orama status --once");
         println!("    {}", curl("status", ""));
         println!(r#"    {} --json '{{"action":"restart","service":"rqlite"}}'"#, curl("command", ""));
         println!("    {}", curl("logs", "&service=gateway&lines=100"));
