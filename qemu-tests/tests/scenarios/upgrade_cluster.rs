@@ -24,6 +24,7 @@ fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
     let artifacts = Artifacts::from_environment().or_fail();
     let mut owned =
         OwnedCluster::prepare(&artifacts, "upgrade-cluster", Image::PreviousCluster, NODES as u8).or_fail();
+    owned.fleet.slow_clocks();
     let todays_cli = std::mem::replace(&mut owned.program, artifacts.cli_path(Image::PreviousCluster));
     let nodes = enroll(&mut owned);
     owned.program = todays_cli;
@@ -38,8 +39,9 @@ fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
         owned.orama::<Value>(&["node", "update", node, "--check"]).or_fail();
     }
     // Before any trial, which a download beside it would starve.
+    let limit = owned.fleet.host_time(UPDATE_LIMIT);
     for machine in 0..NODES {
-        owned.fleet.machine(machine).wait_for("orama: release 0.2.0 is ready", UPDATE_LIMIT).or_fail();
+        owned.fleet.machine(machine).wait_for("orama: release 0.2.0 is ready", limit).or_fail();
     }
     owned.told("every node has today's release ready");
     for (machine, node) in nodes.iter().enumerate() {
@@ -87,6 +89,7 @@ fn enroll(owned: &mut OwnedCluster) -> Vec<String> {
 fn update(owned: &mut OwnedCluster, machine: usize, node: &str) {
     // A service that is unhealthy now would be excused from the trial.
     owned.wait_healthy(NODES);
+    let limit = owned.fleet.host_time(UPDATE_LIMIT);
     let before = owned.fleet.machine(machine).console().to_end().or_fail();
     let log = owned.fleet.folder().join(format!("update-{node}.log"));
     let mut command = owned.start_with_wallet(&["node", "update", node, "--now"], &log);
@@ -94,13 +97,13 @@ fn update(owned: &mut OwnedCluster, machine: usize, node: &str) {
         let lines = owned.fleet.machine(machine).console().lines_from(before).or_fail();
         lines.iter().any(|line| line.contains("orama: phase waiting-for-owner"))
     };
-    command.wait_until("locked node", UPDATE_LIMIT, is_locked).or_fail();
+    command.wait_until("locked node", limit, is_locked).or_fail();
 
     let file = owned.file_of(node).expect("a node file").display().to_string();
     let public = owned.fleet.public_address(machine).to_string();
     let key: &[&str] = if machine == 0 { &["--genesis"] } else { &["--recovery", &file] };
     owned.with_wallet(&[&["node", "unlock", "--node-ip", &public, "--no-wait"], key].concat()).or_fail();
-    assert!(command.wait(UPDATE_LIMIT).or_fail().success(), "{}", tail(&log, TAIL_LINES));
+    assert!(command.wait(limit).or_fail().success(), "{}", tail(&log, TAIL_LINES));
 }
 
 /// Once, at this node's rqlite, as soon as that has a leader.
