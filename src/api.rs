@@ -38,8 +38,8 @@ use actix_web::{
 };
 use orama_actors::describe;
 use orama_actors::facts::Scope;
+use orama_actors::membership::CommonServices;
 use orama_actors::registry::Registry;
-use orama_actors::service::departures::CommonServices;
 use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::agent::{CommandResponse, LOG_SERVICES, NEEDS_OWNER};

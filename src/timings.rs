@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, newcomers};
-use orama_actors::service::departures::AGREE_LIMIT;
+use orama_actors::membership::AGREE_LIMIT;
 use orama_actors::trials::{NETWORK_TRIAL, PROFILE_TRIAL, RELEASE_CHECK};
 use orama_actors::update::FIRST_CHECK;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;

@@ -1,7 +1,9 @@
 //! Items of earlier releases that have moved or been replaced. The module that had one re-exports it from here, so its
 //! path still works. Nothing else in this crate uses them.
 
+pub mod departures;
 mod finalize;
+pub mod retire;
 pub mod revisions;
 pub(crate) mod secrets;
 mod statements;
@@ -20,7 +22,7 @@ pub(crate) mod roles {
 }
 
 pub(crate) mod service {
+    pub use super::{departures, retire};
     pub use crate::logs as log;
     pub use crate::logs::output;
-    pub use crate::retire;
 }

@@ -313,7 +313,7 @@ impl Facts {
         services.insert(name.to_owned(), ServiceStatus { voters, ..status });
     }
 
-    /// Written by whoever follows the service's Raft group.
+    /// Written by the membership actor.
     pub fn set_voters(&self, name: &str, voters: Vec<String>) {
         if let Some(status) = lock(&self.0.services).get_mut(name) {
             status.voters = voters;

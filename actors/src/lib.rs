@@ -5,7 +5,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-pub use compat::revisions;
+pub use compat::{retire, revisions};
 pub use orama_failure::chain as describe;
 
 pub mod admission;
@@ -21,6 +21,7 @@ pub mod keyring;
 mod ledger;
 pub mod lifecycle;
 pub mod logs;
+pub mod membership;
 mod opaque;
 mod peers;
 mod placement;
@@ -28,7 +29,6 @@ pub mod ports;
 pub mod power_button;
 pub mod refusals;
 pub mod registry;
-pub mod retire;
 pub mod roles;
 mod run;
 pub mod secrets;

@@ -1,6 +1,6 @@
 //! Which nodes are workers, and which secrets each node may hold. A node has the role of its admission until the owner's
 //! `roles` statement gives it another. What runs where follows from that in `settings::placement`, and
-//! `retire` takes a node out of what it no longer runs.
+//! `membership` takes a node out of what it no longer runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -13,14 +13,13 @@ use actix::{
 use orama_protocol::agent::{LastRestart, ServiceState};
 use tokio::sync::oneshot;
 
-pub use crate::compat::service::{log, output, retire};
+pub use crate::compat::service::{departures, log, output, retire};
 use crate::facts::Facts;
 use crate::ports::{Child, Console};
 pub use crate::run::Run;
 use crate::run::collect_leftover;
 use crate::supervise::Outlet;
 
-pub mod departures;
 pub(crate) mod group;
 pub mod launch;
 pub mod machine;

@@ -12,13 +12,12 @@ use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings};
 use orama_actors::held::HeldShares;
 use orama_actors::lifecycle::Load;
 use orama_actors::logs::Logs;
+use orama_actors::membership::{self, CommonServices};
 use orama_actors::ports::{Console, Launcher, Mesh, Power};
 use orama_actors::registry::Registry;
-use orama_actors::retire::Retirement;
 use orama_actors::seed::Ownership;
-use orama_actors::service::departures::{self, CommonServices};
 use orama_actors::service::launch::LaunchThread;
-use orama_actors::services::{RestartServiceBecause, Roster, ServicesActor, supervise_services};
+use orama_actors::services::{Roster, ServicesActor, supervise_services};
 use orama_actors::socket::AgentSocket;
 use orama_actors::supervise::{GaveUp, INTENSITY, Link, Outlet, supervise};
 use orama_actors::unlock::{UnlockActor, UnlockSettings};
@@ -94,29 +93,11 @@ impl Actors {
         timings: Timings,
     ) -> std::io::Result<CommonServices> {
         let registry = &self.registry;
-        let services = registry.services.clone();
-        let restart = async move |name: &str| {
-            let (name, why) = (name.to_owned(), "its Raft membership changed".into());
-            if let Ok(Err(error)) = services.ask(RestartServiceBecause { name, why }).await {
-                tracing::error!("{error}");
-            }
-        };
         let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into())
             .with_custody(registry.custody.clone());
-        let (tasks, followed) = (registry.facts.tasks(), common.clone());
-        tasks.until_done("replicas", async move || {
-            departures::follow(followed.clone(), Some(timings.quorum_wait), &restart).await;
-        });
-        let retirement = Retirement {
-            facts: registry.facts.clone(),
-            policies: policies.to_vec(),
-            volume_root: self.volume.root().into(),
-            services: registry.services.clone(),
-            patience: timings.quorum_wait,
-        };
-        tasks.until_done("retirement", move || retirement.clone().follow());
+        membership::start(&registry.restarts, common.clone(), timings.quorum_wait, registry.services.clone());
         let launch = LaunchThread::start_with(launcher, logs)?;
-        tasks.add(launch.task());
+        registry.facts.tasks().add(launch.task());
         registry.facts.refusals().open(policies, launch.logs().clone());
         let links = supervise_services(
             &registry.restarts,

@@ -301,7 +301,7 @@ async fn actors_that_follow_statements_keep_failing_without_a_reboot() {
     let test = async {
         let tasks = machine.tasks().await;
         let facts = &machine.registry.get().unwrap().facts;
-        for name in ["trials", "statements", "settings", "secrets"] {
+        for name in ["trials", "statements", "settings", "secrets", "membership"] {
             let task = tasks.iter().find(|task| task.name() == name).unwrap();
             for _ in 0..7 {
                 machine.panic(task).await;

@@ -16,6 +16,15 @@ const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
 /// The members of a service's group, by node id.
 pub(crate) type Counted = BTreeMap<String, Ipv4Addr>;
 
+/// Why a service did not list its members.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ListError {
+    #[error("{0} answered 401 Unauthorized")]
+    Unauthorized(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Authenticates as the user `agent`, with the service's password.
 pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
     let held = crate::keyring::credentials(volume_root)
@@ -24,16 +33,19 @@ pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> a
     crate::peers::client(patience, password.as_deref().map(String::as_str))
 }
 
-pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, String> {
+pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, ListError> {
+    let failed = |error: &dyn std::fmt::Display| ListError::Failed(format!("{url}: {error}"));
     // The client's own limit ends with the headers.
-    let mut answer =
-        client.get(url).send().await.map_err(|error| format!("{url}: {error}"))?.timeout(PATIENCE);
-    if !answer.status().is_success() {
-        return Err(format!("{url} answered {}", answer.status()));
+    let mut answer = client.get(url).send().await.map_err(|error| failed(&error))?.timeout(PATIENCE);
+    if answer.status() == 401 {
+        return Err(ListError::Unauthorized(url.to_owned()));
     }
-    let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| format!("{url}: {error}"))?;
-    let json =
-        serde_json::from_slice(&body).map_err(|error| format!("{url} returned invalid JSON: {error}"))?;
+    if !answer.status().is_success() {
+        return Err(ListError::Failed(format!("{url} answered {}", answer.status())));
+    }
+    let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| failed(&error))?;
+    let json = serde_json::from_slice(&body)
+        .map_err(|error| ListError::Failed(format!("{url} returned invalid JSON: {error}")))?;
     let mut counted = Counted::new();
     note_nodes(&json, &mut counted);
     Ok(counted)

@@ -1,265 +1,196 @@
-//! Looks after this node's replica of each Raft service that answers `GET /replica`: follows recoveries, starts one when removed
-//! nodes have made quorum impossible, has the replicas compared, and rebuilds one. Every change is first written to the
-//! [`Record`], from which each start of the service is derived, so it resumes after a power cut.
-//! Removing and promoting members is in `departures`.
+//! What the volume remembers of a replica's recoveries and rebuilds, and what follows from it for each start of the service: its
+//! Raft certificate, and a directive that the service carries out once. The agent never touches the service's data.
 
-mod epoch;
-mod owner;
-mod poll;
-mod record;
+use std::io::{self, ErrorKind};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use orama_policy::{Common, Policy};
+use orama_protocol::replicas::Epoch;
+use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use orama_policy::{JoinAs, Policy};
-use orama_protocol::replicas::{Replica, Verdict};
+use crate::state_file::{self, damaged, read_if_present};
 
-pub(super) use self::owner::{Decisions, now};
-pub(super) use self::poll::{Peers, accepts};
-use self::poll::{Poll, Report};
-pub use self::record::{Record, RecordError};
-use super::seat::Seat;
-use crate::describe;
-use crate::facts::Facts;
+/// In the service's data directory.
+const DIRECTIVE: &str = "replica.json";
+/// An epoch of 250 nodes takes 5 KiB.
+const LIMIT_BYTES: usize = 64 * 1024;
 
-/// Between two looks at this node's replica, with a leader and without.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(5);
-pub(super) const LOOK_EVERY_LEADERLESS: Duration = Duration::from_secs(1);
-/// Between two polls of the voters, with a leader and without.
-const POLL_EVERY: Duration = Duration::from_secs(15);
-const POLL_EVERY_LEADERLESS: Duration = Duration::from_secs(2);
-/// Other nodes that such a poll includes, in turn: after a recovery they may be the only ones left.
-const POLLED_OTHERS: usize = 4;
-/// Age of the latest comparison at which the next is due. The leader postpones it until it costs under 5 % of the time.
-const COMPARE_EVERY: Duration = Duration::from_secs(15 * 60);
-const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
-/// Before a service that still runs with a former record is restarted again.
-const RESTART_AGAIN: Duration = Duration::from_secs(60);
-/// How long the alarm about a recovery or a refused statement stands.
-pub(super) const EVENT_ALARM: Duration = Duration::from_secs(3600);
-
-/// Restarts the service with this name.
-pub(super) trait Restart: AsyncFn(&str) {}
-impl<T: AsyncFn(&str)> Restart for T {}
-
-/// This node's replica of one service.
-pub(super) struct OwnReplica {
-    peers: Peers,
-    facts: Facts,
-    policy: Arc<Policy>,
-    volume_root: PathBuf,
-    /// How long the group may lack a leader before removed voters are a reason to recover it.
-    patience: Duration,
-    /// The latest answer of this node's service.
-    report: Option<Report>,
-    /// It, or a survivor's, cannot be recovered through an epoch.
-    unsupported: bool,
-    leaderless: Option<Instant>,
-    polled: Option<Instant>,
-    polls: usize,
-    asked_to_compare: Option<Instant>,
-    restarted: Option<Instant>,
-    /// Its voters or its data have changed since this was last taken.
-    changed: bool,
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    #[error("cannot write {}", path.display())]
+    Directive { path: PathBuf, source: io::Error },
+    #[error("the cluster was recovered without this node; enroll it again")]
+    Removed,
 }
 
-fn is_due(last: Option<Instant>, pause: Duration) -> bool {
-    last.is_none_or(|last| orama_runtime::elapsed(last) >= pause)
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    #[serde(skip)]
+    service: String,
+    pub(crate) epoch: Option<Epoch>,
+    /// A recovery left this node out, so whatever its service acknowledged would be lost.
+    pub(crate) removed: bool,
+    /// Sequence of the statement by which the data was last replaced in this epoch.
+    pub(crate) rebuilt: u64,
+    pub(crate) rebuilding: Option<Rebuilding>,
 }
 
-impl OwnReplica {
-    /// `None` for a service without Raft.
-    pub fn new(
-        policy: &Arc<Policy>,
-        facts: &Facts,
-        volume_root: PathBuf,
-        patience: Duration,
-    ) -> Option<Self> {
-        Some(Self {
-            peers: Peers::new(policy, facts, &volume_root)?,
-            facts: facts.clone(),
-            policy: Arc::clone(policy),
-            volume_root,
-            patience,
-            report: None,
-            unsupported: false,
-            leaderless: None,
-            polled: None,
-            polls: 0,
-            asked_to_compare: None,
-            restarted: None,
-            changed: false,
+/// The node is leaving its group, and still has its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Rebuilding {
+    pub sequence: u64,
+    pub trust_leader: bool,
+}
+
+fn path(service: &str, volume_root: &Path) -> PathBuf {
+    state_file::path(volume_root, &format!("replica-{service}.json"))
+}
+
+pub(crate) fn address(node_id: &str) -> Option<Ipv4Addr> {
+    node_id.strip_prefix("node-")?.parse().ok()
+}
+
+/// The last part of [`Record::directive_id`].
+pub(crate) fn rebuilt_by(directive_id: &str) -> Option<u64> {
+    directive_id.rsplit(' ').next()?.parse().ok()
+}
+
+/// The default if the file does not exist, as for the guardian, which starts before the volume is open.
+fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
+    let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
+    serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))
+}
+
+impl Record {
+    /// The default for a service that was never recovered or rebuilt.
+    pub fn load(service: &str, volume_root: &Path) -> Result<Self, RecordError> {
+        Ok(Self { service: service.to_owned(), ..read(&path(service, volume_root))? })
+    }
+
+    /// The record with which the service last ran, from its directive. The service must be stopped: it owns that file.
+    pub(crate) fn last_handed_over(policy: &Policy) -> Result<Self, RecordError> {
+        #[derive(Default, Deserialize)]
+        struct Directive {
+            id: String,
+            recovery: Option<Epoch>,
+        }
+        // Opening a FIFO would block.
+        let path = policy.data_dir().map(|data| data.join(DIRECTIVE)).filter(|path| path.is_file());
+        let Directive { id, recovery } = path.map_or(Ok(Directive::default()), |path| read(&path))?;
+        let rebuilt = rebuilt_by(&id).unwrap_or_default();
+        Ok(Self { service: policy.name.clone(), epoch: recovery, rebuilt, ..Self::default() })
+    }
+
+    /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the
+    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again.
+    pub fn bars_rollback(volume_root: &Path) -> Option<String> {
+        if crate::finalize::has_finalized_any(volume_root) {
+            return None;
+        }
+        std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
+            let name = entry.ok()?.file_name();
+            let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
+            let epoch = Self::load(service, volume_root).ok()?.epoch;
+            epoch.map(|_| {
+                format!(
+                    "{service} was recovered from quorum loss, and the previous release could not rejoin it"
+                )
+            })
         })
     }
 
-    pub fn name(&self) -> &str {
-        &self.policy.name
+    pub(crate) fn entering(service: &str, epoch: Epoch, removed: bool) -> Self {
+        Self { service: service.to_owned(), epoch: Some(epoch), removed, ..Self::default() }
     }
 
-    pub fn is_leaderless(&self) -> bool {
-        self.leaderless.is_some() && !self.unsupported
+    pub(crate) fn store(&self, volume_root: &Path) -> Result<(), VaultError> {
+        write_atomically(&path(&self.service, volume_root), json!(self).to_string().as_bytes(), 0o600)
     }
 
-    /// Whether only the peers file can recover the group.
-    pub fn needs_peers_file(&self) -> bool {
-        self.unsupported && self.record().is_ok_and(|record| record.epoch.is_none())
-    }
-
-    pub fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.changed)
-    }
-
-    /// Its membership must be left alone meanwhile.
-    pub fn is_rebuilding(&self) -> bool {
-        self.record().is_ok_and(|record| record.rebuilding.is_some())
-    }
-
-    fn record(&self) -> Result<Record, String> {
-        Record::load(self.name(), &self.volume_root).map_err(|error| describe(&error))
-    }
-
-    fn seat(&self) -> Seat {
-        Seat::of(self.name(), &self.volume_root)
-    }
-
-    /// From its next start on, the service joins its group without a vote. `departures` promotes it when it is ready.
-    fn rejoin(&self) -> Result<(), String> {
-        let part = if self.policy.cluster.replica.is_empty() { JoinAs::Voter } else { JoinAs::Replica };
-        self.seat().join_as(part).map_err(|error| describe(&error))
-    }
-
-    fn alarm(&self, kind: &str, text: Option<String>) {
-        self.facts.report_alarm(&format!("{kind}-{}", self.name()), text);
-    }
-
-    /// One round.
-    pub async fn tend(&mut self, restart: &impl Restart) {
-        let outcome = self.look(restart).await;
-        let name = self.name();
-        self.alarm("record", outcome.err().map(|why| format!("cannot recover or rebuild {name}: {why}")));
-    }
-
-    /// The service does not run on this node, so nothing of it is wrong here.
-    pub fn rest(&mut self) {
-        if self.polled.is_some() || self.report.is_some() || self.leaderless.is_some() {
-            (self.report, self.leaderless, self.polled) = (None, None, None);
-            ["record", "space", "quorum", "epoch", "replica"]
-                .into_iter()
-                .for_each(|kind| self.alarm(kind, None));
+    /// With the service's data: its directive would otherwise be carried out again on none.
+    pub(crate) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
+        match std::fs::remove_file(path(service, volume_root)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => std::fs::File::open(volume_root.join(AGENT_DIRECTORY))?.sync_all(),
         }
     }
 
-    async fn look(&mut self, restart: &impl Restart) -> Result<(), String> {
-        self.undo_unsigned_removal(restart).await?;
-        let report = match self.peers.own().await {
-            Err(Replica::Unsupported) => {
-                self.unsupported = true;
-                return Ok(());
-            }
-            answer => answer.ok(),
-        };
-        self.note(report);
-        let record = self.record()?;
-        let is_stale = |report: &Report| report.directive != record.directive_id();
-        if self.report.as_ref().is_some_and(is_stale) && is_due(self.restarted, RESTART_AGAIN) {
-            self.restart(restart).await;
-        }
-        if let Some(rebuilding) = record.rebuilding {
-            return self.continue_rebuild(rebuilding, restart).await;
-        }
-        self.ask_to_compare().await;
+    fn epoch_name(&self) -> Option<String> {
+        self.epoch.as_ref().map(|epoch| format!("{} {}", epoch.number, epoch.source))
+    }
 
-        if !is_due(self.polled, if self.leaderless.is_some() { POLL_EVERY_LEADERLESS } else { POLL_EVERY }) {
+    /// `None` if there is nothing to carry out.
+    pub(crate) fn directive_id(&self) -> Option<String> {
+        let epoch = self.epoch_name();
+        (epoch.is_some() || self.rebuilt > 0)
+            .then(|| format!("epoch {}, rebuild {}", epoch.as_deref().unwrap_or("0"), self.rebuilt))
+    }
+
+    /// With the certificate of its epoch.
+    pub fn certify(&self, common: Common) -> Common {
+        match self.epoch_name() {
+            Some(epoch) => common.in_epoch(&self.service, &epoch),
+            None => common,
+        }
+    }
+
+    /// Before each start, once the data directory exists. After an error the service must not start.
+    pub fn hand_over(&self, policy: &Policy, node_id: &str) -> Result<(), RecordError> {
+        if self.removed {
+            return Err(RecordError::Removed);
+        }
+        let raft = policy.cluster.membership.as_ref().and_then(|membership| membership.raft.as_ref());
+        let (Some(id), Some(raft), Some(data)) = (self.directive_id(), raft, policy.data_dir()) else {
             return Ok(());
-        }
-        let is_lost = self.has_lost_quorum(&record);
-        let poll = match self.polled.is_none() || is_lost {
-            true => self.peers.all().await,
-            false => self.peers.voters_and(POLLED_OTHERS, self.polls).await,
         };
-        (self.polled, self.polls) = (Some(orama_runtime::now()), self.polls.wrapping_add(1));
-        if self.follow(&poll, restart).await? {
-            return Ok(());
-        }
-        self.judge(&poll);
-        if is_lost {
-            self.recover_from_removals(&poll, restart).await?;
-        }
-        Ok(())
-    }
-
-    /// For longer than an election takes.
-    fn has_lost_leader(&self) -> bool {
-        self.leaderless.is_some_and(|since| orama_runtime::elapsed(since) >= self.patience)
-    }
-
-    fn note(&mut self, report: Option<Report>) {
-        let name = &self.policy.name;
-        if let Some(state) = report.as_ref().and_then(Report::state) {
-            if !state.voters.is_empty() {
-                self.facts.set_voters(name, state.voters.iter().cloned().collect());
-            }
-            let before = self.report.as_ref().and_then(Report::state);
-            self.changed |= before.is_some_and(|before| before.voters != state.voters);
-            let full = format!(
-                "{name} has no room on this node, and accepts only DELETE, DROP and VACUUM unless most voters have; \
-                 delete data or raise its quota"
-            );
-            self.alarm("space", state.low_space.then_some(full));
-        }
-        if report.as_ref().and_then(Report::leader).is_some() {
-            (self.leaderless, self.unsupported) = (None, false);
-            self.alarm("quorum", None);
-        } else {
-            self.leaderless.get_or_insert_with(orama_runtime::now);
-        }
-        self.report = report;
-    }
-
-    async fn restart(&mut self, restart: &impl Restart) {
-        restart(self.name()).await;
-        (self.restarted, self.leaderless, self.changed) =
-            (Some(orama_runtime::now()), Some(orama_runtime::now()), true);
-    }
-
-    /// Commits the record, and restarts the service with it.
-    async fn switch_to(&mut self, record: &Record, restart: &impl Restart) -> Result<(), String> {
-        record.store(&self.volume_root).map_err(|error| describe(&error))?;
-        // Every start does this again, and reports why it fails.
-        let _ = record.hand_over(&self.policy, &self.peers.node_id());
-        self.restart(restart).await;
-        Ok(())
-    }
-
-    /// A replica that has just started has no comparison, so what it read from its snapshot is compared soon.
-    async fn ask_to_compare(&mut self) {
-        let Some(state) = self.report.as_ref().and_then(Report::state) else { return };
-        let is_recent = state.checks.last().is_some_and(|check| check.age_seconds < COMPARE_EVERY.as_secs());
-        let Some(leader) = state.leader.as_ref().filter(|_| state.synced && !is_recent) else { return };
-        if is_due(self.asked_to_compare, ASK_TO_COMPARE_EVERY) {
-            self.asked_to_compare = Some(orama_runtime::now());
-            if let Err(why) = self.peers.compare(leader, true).await {
-                tracing::debug!("cannot compare the replicas of {}: {why}", self.policy.name);
+        let mut directive = json!({ "id": id });
+        if let Some(epoch) = &self.epoch {
+            (directive["epoch"], directive["recovery"]) = (epoch.number.into(), json!(epoch));
+            if epoch.source == node_id && self.rebuilt == 0 {
+                directive["peers"] = peers(epoch, raft.port);
             }
         }
+        let path = data.join(DIRECTIVE);
+        orama_sandbox::write_private(&path, (policy.uid, policy.gid), directive.to_string().as_bytes())
+            .map_err(|source| RecordError::Directive { path, source })
     }
+}
 
-    /// Without a verdict the alarm stays as it is.
-    fn judge(&self, poll: &Poll) {
-        let (name, own) = (self.name(), self.peers.node_id());
-        let rebuild = format!("run `orama cluster rebuild {own} --service {name}`");
-        let problem = match poll.group.verdict(&own) {
-            None => return,
-            Some(Verdict::Good) => None,
-            Some(Verdict::Damaged(damage)) => {
-                Some(format!("is damaged ({}); {rebuild}", orama_keyshare::printable(&damage)))
-            }
-            Some(Verdict::Diverged) => Some(format!("differs from the majority; {rebuild}")),
-            Some(Verdict::Disputed) => Some(
-                "differs from another, and neither has a majority; see `orama cluster compare`".to_owned(),
-            ),
-        };
-        self.alarm("replica", problem.map(|problem| format!("this node's replica of {name} {problem}")));
+/// In the format of HashiCorp's Raft. With all voters in it, the source acknowledges nothing until a majority has its data.
+fn peers(epoch: &Epoch, port: u16) -> Value {
+    let peer = |node_id: &String| {
+        let address = format!("{}:{port}", address(node_id)?);
+        Some(json!({ "id": node_id, "address": address, "non_voter": !epoch.voters.contains(node_id) }))
+    };
+    epoch.voters.union(&epoch.replicas).filter_map(peer).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_bars_a_rollback_until_a_release_that_knows_epochs_is_finalized() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = volume.path();
+        std::fs::create_dir(root.join(AGENT_DIRECTORY)).unwrap();
+        Record { rebuilt: 1, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
+        assert_eq!(Record::bars_rollback(root), None, "a rebuild keeps the certificate");
+
+        let source = "node-10.0.0.1".to_owned();
+        let epoch = Epoch { number: 1, voters: [source.clone()].into(), source, replicas: [].into() };
+        Record::entering("registry", epoch, false).store(root).unwrap();
+        assert!(Record::bars_rollback(root).unwrap().starts_with("registry was recovered"));
+
+        let progress = r#"{"version":"3","finalized":"2"}"#;
+        std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
+        assert_eq!(Record::bars_rollback(root), None);
     }
 }

@@ -1,6 +1,6 @@
 //! On which nodes each service runs: on the control plane unless the settings turn it off, on a worker only if they
 //! assign it. A service that no longer runs here is stopped at once and keeps its data, but a member of a Raft group
-//! runs on until `retire` has taken it out.
+//! runs on until `membership` has taken it out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,0 +1,34 @@
+//! Demotions as a plain loop, without the membership actor.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use orama_policy::Policy;
+
+use crate::facts::Facts;
+use crate::membership::{CommonServices, Reconciler};
+use crate::services::ServicesActor;
+use crate::supervise::Link;
+
+#[derive(Clone)]
+pub struct Retirement {
+    pub facts: Facts,
+    pub policies: Vec<Arc<Policy>>,
+    pub volume_root: PathBuf,
+    pub services: Link<ServicesActor>,
+    /// How long a worker has to leave its groups.
+    pub patience: Duration,
+}
+
+impl Retirement {
+    /// Runs for as long as the agent lives.
+    pub async fn follow(self) {
+        let common = CommonServices::new(self.facts, &self.policies, self.volume_root);
+        let mut reconciler = Reconciler::new(common, self.patience, self.services);
+        loop {
+            reconciler.wait().await;
+            reconciler.reconcile_roles().await;
+        }
+    }
+}

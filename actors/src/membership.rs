@@ -1,0 +1,98 @@
+//! MembershipActor: keeps the Raft group of each replicated service in step with the cluster. It removes
+//! departed nodes, promotes non-voters, takes a demoted node out, recovers a group that has lost quorum,
+//! and rebuilds a replica. Every node does so for its own services, without a coordinator.
+//!
+//! `machine` makes the decisions, and `reconciler` carries them out. Queries go through [`CommonServices`],
+//! since they must be answered while the actor waits for an unreachable peer.
+
+mod client;
+mod machine;
+mod poll;
+mod queries;
+mod reconciler;
+mod wipe;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{Actor, ActorFutureExt as _, AsyncContext as _, Context, WrapFuture as _};
+use orama_policy::Policy;
+
+use self::client::GroupClient;
+pub(crate) use self::reconciler::Reconciler;
+use crate::custody::CustodyActor;
+use crate::facts::Facts;
+use crate::services::{RestartServiceBecause, ServicesActor};
+use crate::supervise::{Link, RestartBook, supervise_forever};
+
+/// The base of the actor's timeouts. It is much longer than an election or the restart of a service.
+pub const AGREE_LIMIT: Duration = Duration::from_secs(150);
+
+/// A handle to the replicated services of this node.
+#[derive(Clone, Default)]
+pub struct CommonServices {
+    facts: Facts,
+    policies: Vec<Arc<Policy>>,
+    volume_root: PathBuf,
+    custody: Option<Link<CustodyActor>>,
+}
+
+impl CommonServices {
+    pub fn new(facts: Facts, policies: &[Arc<Policy>], volume_root: PathBuf) -> Self {
+        Self { facts, policies: policies.to_vec(), volume_root, custody: None }
+    }
+
+    /// Lets a recovery also remove the lost nodes from the mesh.
+    pub fn with_custody(self, custody: Link<CustodyActor>) -> Self {
+        Self { custody: Some(custody), ..self }
+    }
+
+    fn clients(&self) -> impl Iterator<Item = GroupClient> {
+        self.policies.iter().filter_map(|policy| GroupClient::new(policy, &self.facts, &self.volume_root))
+    }
+}
+
+/// Starts the actor. `timeout` is [`AGREE_LIMIT`], except in tests.
+pub fn start(book: &RestartBook, common: CommonServices, timeout: Duration, services: Link<ServicesActor>) {
+    let actor = MembershipActor { common, timeout, services };
+    supervise_forever("membership", &Link::default(), book, move || actor.clone());
+}
+
+/// After a panic the actor starts from the volume again, as it does after a power cut.
+#[derive(Clone)]
+struct MembershipActor {
+    common: CommonServices,
+    timeout: Duration,
+    services: Link<ServicesActor>,
+}
+
+impl Actor for MembershipActor {
+    type Context = Context<Self>;
+
+    fn started(&mut self, context: &mut Context<Self>) {
+        self.next_round(Reconciler::new(self.common.clone(), self.timeout, self.services.clone()), context);
+    }
+}
+
+impl MembershipActor {
+    /// Each round owns the reconciler and hands it to the next, so no two changes overlap.
+    fn next_round(&self, mut reconciler: Reconciler, context: &mut Context<Self>) {
+        let services = self.services.clone();
+        let restart = async move |name: &str| {
+            let (name, why) = (name.to_owned(), "its Raft membership changed".into());
+            if let Ok(Err(error)) = services.ask(RestartServiceBecause { name, why }).await {
+                tracing::error!("{error}");
+            }
+        };
+        let round = async move {
+            reconciler.wait().await;
+            reconciler.reconcile_roles().await;
+            reconciler.reconcile_groups(&restart).await;
+            reconciler
+        };
+        context.spawn(
+            round.into_actor(self).map(|reconciler, actor, context| actor.next_round(reconciler, context)),
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Takes a worker out of the groups of services that it no longer runs. The worker leaves while it still
+//! has a vote, and the members remove one that does not. It deletes the registry only while a quorum of
+//! other nodes serves it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use orama_protocol::peers::VOTERS;
+use orama_protocol::quorum::Quorum;
+
+use super::{Action, Halt, State, Step, obstacle};
+use crate::service::group::ListError;
+
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+const NOBODY: &str = "no other node runs it";
+
+/// The members that should have left the group.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Workers {
+    first_seen: BTreeMap<String, Instant>,
+    /// The service did not list its members.
+    is_unknown: bool,
+}
+
+/// Schedules the duties of this module, which are due only from a change of placement until they are done.
+pub(in crate::membership) struct RoleSchedule {
+    timeout: Duration,
+    has_changed: bool,
+    retry_at: Option<Instant>,
+    failing_since: Option<Instant>,
+}
+
+impl RoleSchedule {
+    pub fn new(timeout: Duration) -> Self {
+        Self { timeout, has_changed: true, retry_at: None, failing_since: None }
+    }
+
+    pub fn placement_changed(&mut self) {
+        self.has_changed = true;
+    }
+
+    pub fn is_retrying(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.has_changed || self.retry_at.is_some_and(|time| time <= now)
+    }
+
+    /// Takes the outcome of the duties, and returns the text of the alarm if they have failed for too long.
+    pub fn finish<'a>(
+        &mut self,
+        outcome: Result<(), String>,
+        mut groups: impl Iterator<Item = &'a State>,
+        now: Instant,
+    ) -> Option<String> {
+        let is_open = groups.any(|group| group.workers.is_unknown || !group.workers.first_seen.is_empty());
+        self.has_changed = false;
+        self.retry_at = (is_open || outcome.is_err()).then(|| now + RETRY_EVERY);
+        self.failing_since = outcome.is_err().then(|| self.failing_since.unwrap_or(now));
+        let is_late = now >= self.failing_since? + self.timeout;
+        outcome.err().filter(|_| is_late).map(|why| format!("{why}; bring back the nodes that run it"))
+    }
+}
+
+impl Step<'_> {
+    /// Waits one timeout for each worker. By then a node that was off knows whether that worker has been
+    /// promoted meanwhile.
+    pub(super) fn remove_workers(&mut self) -> Result<(), Halt> {
+        let (view, before) = (self.view, std::mem::take(&mut self.state.workers));
+        if view.workers.is_empty() || view.unassigned.contains(&view.own) {
+            return Ok(());
+        }
+        let (name, members) =
+            (&view.service, self.replies.members_at(&view.own)?.clone().unwrap_or_default());
+        self.state.workers.is_unknown = members.is_empty();
+        for node_id in members.into_keys().filter(|node_id| view.unassigned.contains(node_id)) {
+            let first_seen = before.first_seen.get(&node_id).copied().unwrap_or(view.now);
+            if view.has_passed(first_seen, view.timeout) {
+                self.log(match self.replies.remove(&node_id, &view.own)? {
+                    Ok(()) => format!("removed the worker {node_id} from the members of {name}"),
+                    Err(why) => format!("cannot remove a worker from {name}: {why}"),
+                });
+            }
+            self.state.workers.first_seen.insert(node_id, first_seen);
+        }
+        Ok(())
+    }
+
+    /// Asks the other nodes, since a removed member may never hear of its removal.
+    pub(super) fn leave_as_worker(&mut self) -> Result<(), Halt> {
+        let (view, own, name) = (self.view, &self.view.own, &self.view.service);
+        let has_asked = !self.replies.removals.is_empty();
+        let must_leave =
+            view.workers.contains(own) && view.unassigned.contains(own) && view.seat.may_be_member;
+        // A node that is promoted during its request must still note that it has left.
+        if !must_leave && !has_asked {
+            return Ok(());
+        }
+        let mut problem = NOBODY.to_owned();
+        for other in self.replies.trusted()? {
+            let left = match self.replies.members_at(other)? {
+                Ok(members) if members.is_empty() => Err(format!("{other} names no members")),
+                Ok(members) if !members.contains_key(own) => Ok(()),
+                Ok(_) => self.replies.remove(own, other)?,
+                // After a rotation the group runs without this node.
+                Err(ListError::Unauthorized(_)) => {
+                    self.replies.ready(std::slice::from_ref(other))?[0].clone()
+                }
+                Err(ListError::Failed(why)) => Err(why.clone()),
+            };
+            let Err(why) = left else {
+                self.actions.push(Action::MarkLeft(view.rejoins_as));
+                self.log(format!("left the members of {name}"));
+                return Ok(());
+            };
+            problem = why;
+        }
+        Err(obstacle(format!("cannot leave {name}, which keeps running here: {problem}")))
+    }
+
+    /// Needs as many answers as a quorum takes, so that one false answer deletes no needed copy.
+    pub(super) fn delete_registry(&mut self) -> Result<(), Halt> {
+        if !self.view.has_unused_registry || !self.view.workers.contains(&self.view.own) {
+            return Ok(());
+        }
+        let answers = self.replies.ready(self.replies.trusted()?)?;
+        if answers.iter().filter(|answer| answer.is_ok()).count()
+            < Quorum::majority_of(answers.len().min(VOTERS))
+        {
+            let why = answers.iter().find_map(|answer| answer.as_ref().err()).map_or(NOBODY, String::as_str);
+            return Err(obstacle(format!("cannot delete this node's registry: {why}")));
+        }
+        self.actions.push(Action::DeleteRegistry);
+        Ok(())
+    }
+}

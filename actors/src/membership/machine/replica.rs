@@ -1,0 +1,152 @@
+//! Watches this node's replica: whether it has a leader, whether it runs with its latest record, and whether
+//! its content equals that of the others.
+
+use std::time::{Duration, Instant};
+
+use orama_protocol::replicas::{Replica, ReplicaState, Verdict};
+
+use super::{Action, Halt, Step};
+use crate::membership::poll::{Poll, Report};
+
+/// The pause between two polls of the voters, with a leader and without.
+const POLL_EVERY: Duration = Duration::from_secs(15);
+pub(super) const POLL_EVERY_LEADERLESS: Duration = Duration::from_secs(2);
+/// The next comparison is due when the last has this age. The leader postpones it if it costs too much.
+const COMPARE_EVERY: Duration = Duration::from_secs(15 * 60);
+const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
+/// A service that still runs with a former record is restarted at most this often.
+const RESTART_EVERY: Duration = Duration::from_secs(60);
+/// The leader counts as lost after this fraction of the timeout, which is longer than an election.
+const LEADER_TIMEOUT_DIVISOR: u32 = 5;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Observed {
+    /// The last report of this node's service, if it was running.
+    pub own: Option<ReplicaState>,
+    /// This node's service does not support `GET /replica`.
+    is_unsupported: bool,
+    /// This node's service, or a survivor's, cannot be recovered through an epoch.
+    pub lacks_epochs: bool,
+    is_rebuilding: bool,
+    pub leaderless_since: Option<Instant>,
+    pub restarted_at: Option<Instant>,
+    polled_at: Option<Instant>,
+    polls: usize,
+    asked_to_compare_at: Option<Instant>,
+}
+
+impl Observed {
+    pub fn is_urgent(&self) -> bool {
+        self.leaderless_since.is_some() && !self.lacks_epochs || self.is_rebuilding
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn has_lost_leader(&self) -> bool {
+        let wait = self.view.timeout / LEADER_TIMEOUT_DIVISOR;
+        self.state.replica.leaderless_since.is_some_and(|since| self.view.has_passed(since, wait))
+    }
+
+    pub(super) fn inspect(&mut self) -> Result<(), Halt> {
+        let view = self.view;
+        if !view.has_replica() {
+            self.state.replica = Observed::default();
+            ["space", "quorum", "epoch", "replica"].into_iter().for_each(|kind| self.alarm(kind, None));
+            return Ok(());
+        }
+        let (answer, observed) = (self.replies.own_report()?, &mut self.state.replica);
+        observed.is_rebuilding = view.is_rebuilding();
+        observed.is_unsupported = matches!(answer, Err(Replica::Unsupported));
+        if observed.is_unsupported {
+            observed.lacks_epochs = true;
+            return Ok(());
+        }
+        self.note(answer.as_ref().ok());
+        let directive = self.record()?.directive_id();
+        let is_stale = answer.as_ref().is_ok_and(|report| report.directive != directive);
+        if is_stale && view.is_due(self.state.replica.restarted_at, RESTART_EVERY) {
+            self.apply_record();
+        }
+        if !view.is_rebuilding() {
+            self.ask_to_compare();
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, report: Option<&Report>) {
+        let state = report.and_then(Report::state);
+        if let Some(state) = state {
+            if !state.voters.is_empty() {
+                self.actions.push(Action::PublishVoters(state.voters.iter().cloned().collect()));
+            }
+            if self.state.replica.own.as_ref().is_some_and(|before| before.voters != state.voters) {
+                self.state.review_configuration();
+            }
+            let full = format!(
+                "{} has no room on this node, and accepts only DELETE, DROP and VACUUM unless most voters \
+                 have; delete data or raise its quota",
+                self.view.service
+            );
+            self.alarm("space", state.low_space.then_some(full));
+        }
+        let observed = &mut self.state.replica;
+        observed.own = state.cloned();
+        if report.and_then(Report::leader).is_some() {
+            (observed.leaderless_since, observed.lacks_epochs) = (None, false);
+            self.alarm("quorum", None);
+        } else {
+            observed.leaderless_since.get_or_insert(self.view.now);
+        }
+    }
+
+    /// A replica that has just started has no comparison, so what it read from its snapshot is compared soon.
+    fn ask_to_compare(&mut self) {
+        let observed = &mut self.state.replica;
+        let Some(state) = &observed.own else { return };
+        let is_recent = state.checks.last().is_some_and(|check| check.age_seconds < COMPARE_EVERY.as_secs());
+        let Some(leader) = state.leader.clone().filter(|_| state.synced && !is_recent) else { return };
+        if self.view.is_due(observed.asked_to_compare_at, ASK_TO_COMPARE_EVERY) {
+            observed.asked_to_compare_at = Some(self.view.now);
+            self.actions.push(Action::Compare { leader });
+        }
+    }
+
+    pub(super) fn poll(&mut self) -> Result<(), Halt> {
+        let (view, observed) = (self.view, &self.state.replica);
+        let every = if observed.leaderless_since.is_some() { POLL_EVERY_LEADERLESS } else { POLL_EVERY };
+        let is_excused = !view.has_replica() || observed.is_unsupported || observed.is_rebuilding;
+        if is_excused || !view.is_due(observed.polled_at, every) {
+            return Ok(());
+        }
+        let is_lost = self.has_lost_quorum()?;
+        let poll = match observed.polled_at.is_none() || is_lost {
+            true => self.replies.poll_all()?,
+            false => self.replies.poll_sample(observed.polls)?,
+        };
+        let observed = &mut self.state.replica;
+        (observed.polled_at, observed.polls) = (Some(view.now), observed.polls.wrapping_add(1));
+        if self.follow_epoch(poll)?.is_some() {
+            return Ok(());
+        }
+        self.judge(poll);
+        if is_lost { self.recover_from_removals(poll) } else { Ok(()) }
+    }
+
+    /// Without a verdict the alarm stays as it is.
+    fn judge(&mut self, poll: &Poll) {
+        let (name, own) = (&self.view.service, &self.view.own);
+        let rebuild = format!("run `orama cluster rebuild {own} --service {name}`");
+        let problem = match poll.group.verdict(own) {
+            None => return,
+            Some(Verdict::Good) => None,
+            Some(Verdict::Damaged(damage)) => {
+                Some(format!("is damaged ({}); {rebuild}", orama_keyshare::printable(&damage)))
+            }
+            Some(Verdict::Diverged) => Some(format!("differs from the majority; {rebuild}")),
+            Some(Verdict::Disputed) => Some(
+                "differs from another, and neither has a majority; see `orama cluster compare`".to_owned(),
+            ),
+        };
+        self.alarm("replica", problem.map(|problem| format!("this node's replica of {name} {problem}")));
+    }
+}

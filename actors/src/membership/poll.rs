@@ -1,0 +1,105 @@
+//! What the replicas of one service report about themselves. The reports are unsigned, so what this node
+//! knows itself takes precedence. This module does no I/O.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use orama_protocol::quorum::Quorum;
+use orama_protocol::replicas::{Epoch, Group, Replica, ReplicaState};
+use serde::Deserialize;
+
+/// The answer to `GET /replica`.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(super) struct Report {
+    /// This is false while the service starts.
+    pub open: bool,
+    pub directive: Option<String>,
+    pub recovery: Option<Epoch>,
+    #[serde(default)]
+    pub members: BTreeSet<String>,
+    #[serde(flatten)]
+    pub state: ReplicaState,
+}
+
+impl Report {
+    pub fn state(&self) -> Option<&ReplicaState> {
+        self.open.then_some(&self.state)
+    }
+
+    pub fn leader(&self) -> Option<&String> {
+        self.state()?.leader.as_ref()
+    }
+}
+
+pub(super) struct Poll {
+    /// The group, in the epoch of this node's record.
+    pub group: Group,
+    reports: BTreeMap<String, Report>,
+}
+
+impl Poll {
+    pub fn new(service: &str, epoch: Option<Epoch>) -> Self {
+        Self {
+            group: Group { service: service.to_owned(), epoch, ..Group::default() },
+            reports: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a node's answer. The answer of this node, `own`, must come first.
+    pub fn note(&mut self, node_id: &str, answer: Result<Report, Replica>, own: &str, unix_seconds: u64) {
+        let replica = match answer {
+            Ok(report) if !self.group.is_plausible(report.state.epoch, unix_seconds) => Replica::Down,
+            Ok(mut report) => {
+                let other = &mut report.state;
+                if let Some(own) = self.group.state(own).filter(|own| own.synced && own.epoch == other.epoch)
+                {
+                    other.leader = other.leader.take().and(own.leader.clone());
+                    if !other.voters.is_empty() {
+                        other.voters.clone_from(&own.voters);
+                    }
+                }
+                let replica = report.state().cloned().map_or(Replica::Down, Replica::Running);
+                self.reports.insert(node_id.to_owned(), report);
+                replica
+            }
+            Err(replica) => replica,
+        };
+        self.group.replicas.insert(node_id.to_owned(), replica);
+    }
+
+    /// The epochs after this node's that replicas report, the latest first.
+    pub fn later_epochs(&self) -> Vec<(&String, &Epoch)> {
+        let reported = self.reports.iter().filter_map(|(node_id, it)| Some((node_id, it.recovery.as_ref()?)));
+        let own = self.group.epoch.as_ref().map(Epoch::key);
+        let mut later: Vec<_> = reported.filter(|(_, epoch)| Some(epoch.key()) > own).collect();
+        later.sort_by_key(|&(_, epoch)| Reverse(epoch.key()));
+        later
+    }
+
+    /// Finds a member that has not been removed and does not answer. The logs of these two nodes name the
+    /// members, or else the epoch does.
+    pub fn absent_member(&self, logs: [&String; 2]) -> Option<&String> {
+        let members = logs.into_iter().filter_map(|node_id| self.reports.get(node_id));
+        let members: BTreeSet<&String> = members.flat_map(|report| &report.members).collect();
+        let is_member = |node_id: &String| match &self.group.epoch {
+            Some(epoch) if members.is_empty() => epoch.has(node_id),
+            _ => members.contains(node_id),
+        };
+        let is_absent = |replica: &Replica| !matches!(replica, Replica::Running(_) | Replica::Removed);
+        let mut replicas = self.group.replicas.iter();
+        replicas
+            .find(|(node_id, replica)| is_member(node_id) && is_absent(replica))
+            .map(|(node_id, _)| node_id)
+    }
+
+    /// Whether most of `others` are in this epoch. Nodes without data have no say. If the owner has signed the
+    /// epoch, neither have nodes that are down.
+    pub fn agrees_on(&self, epoch: &Epoch, others: &[String], is_signed: bool) -> bool {
+        let is_in =
+            |node_id: &str| self.reports.get(node_id).is_some_and(|it| it.recovery.as_ref() == Some(epoch));
+        let counts = |node_id: &&String| {
+            is_in(node_id) || self.group.state(node_id).map_or(!is_signed, |state| !state.voters.is_empty())
+        };
+        Quorum::new(others.iter().filter(counts), is_in).has_quorum()
+    }
+}
