@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use orama_protocol::update::Release;
+use orama_protocol::update::{Release, too_young};
 use orama_release::version::compare;
 use orama_release::{JudgeError, Manifest, Trust, judge};
 
@@ -127,10 +127,7 @@ fn why_not(
     let old_enough = manifest.published.saturating_add(here.minimum_age.as_secs());
     // Without a minimum the clock has no say: it may stand in 1970.
     if !here.minimum_age.is_zero() && now < old_enough && !by_order {
-        let hours = here.minimum_age.as_secs() / 3600;
-        return Some(format!(
-            "{version} is not {hours} hours old yet by this node's clock ([update] minimum_age_hours)"
-        ));
+        return Some(too_young(version, here.minimum_age.as_secs() / 3600));
     }
     if let Err(error) = manifest.fits(here.arch, here.slot_bytes) {
         return Some(error.to_string());

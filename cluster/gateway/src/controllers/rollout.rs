@@ -1,6 +1,7 @@
 //! Reboots nodes into the releases they have staged. Each node that is down has a lease in the registry,
 //! which other gateways respect. `machine` and the disruption budget decide which node may go, and when.
 
+mod behind;
 mod commands;
 mod health;
 #[cfg(test)]
@@ -36,6 +37,7 @@ use crate::clients::status;
 use crate::clock::now;
 use crate::config::{ControlPlane, Rules};
 use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
+use behind::Backlog;
 pub use commands::Obstacle;
 use machine::{Plan, Sights, View};
 use spread::{FEW, Pins, Spread};
@@ -49,6 +51,8 @@ const PLAN_SECONDS: i64 = 30;
 /// How long an updated node may take to report its health.
 const LOOK_LIMIT: Duration = Duration::from_secs(3);
 const SERVER_ALARM: &str = "update-server";
+const BEHIND_ALARM: &str = "update-behind";
+const BACKLOG_RECORD: &str = "update-backlog";
 /// Why a release is stopped that no node failed on. That is no alarm.
 const ORDERED: &str = "an operator ordered it";
 
@@ -247,6 +251,10 @@ impl Rollouts {
         let candidates = decided.plan.candidates.iter();
         let mut waiting = decided.plan.waiting.clone();
         waiting.extend(candidates.filter_map(|(node_id, _)| seen.waiting.remove_entry(node_id)));
+        match behind::alarm(&decided.overdue, &sights.shown, &waiting) {
+            Some(text) => self.alarms.set(BEHIND_ALARM, &text),
+            None => self.alarms.clear(BEHIND_ALARM),
+        }
         (seen.waiting, seen.report) = (waiting, decided.report);
         Ok((decided.plan, decided.revision))
     }
@@ -347,6 +355,7 @@ struct Decided {
     plan: Plan,
     report: RolloutReport,
     server_alarm: Option<String>,
+    overdue: Backlog,
     /// Of the leases that the plan was made by.
     revision: i64,
 }
@@ -403,7 +412,19 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
     }
     let view = View { now, nodes: &nodes, sights, rollout: &rollout, rules };
     let (report, server_alarm) = (view.report(), view.server_alarm());
-    Ok(Decided { plan: view.plan(), report, server_alarm, revision: rollout.revision })
+    let overdue = view.overdue(update_backlog(registry, &view)?);
+    Ok(Decided { plan: view.plan(), report, server_alarm, overdue, revision: rollout.revision })
+}
+
+/// A damaged record only starts the waits again.
+fn update_backlog(registry: &Registry, view: &View<'_>) -> Result<Backlog, SqlError> {
+    let stored = registry.record_text(BACKLOG_RECORD)?;
+    let before = stored.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let backlog = view.backlog(&before);
+    if backlog != before {
+        registry.set_record(BACKLOG_RECORD, &backlog)?;
+    }
+    Ok(backlog)
 }
 
 /// Enrolled nodes that nobody asked to leave.

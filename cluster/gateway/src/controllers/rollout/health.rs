@@ -156,6 +156,11 @@ impl Health {
             && (same.contains(&Serving::Down) || is_cluster_wide(&others, same.len() + 1))
     }
 
+    /// The version that the node reported last.
+    pub fn version(&self, node_id: &str) -> Option<&str> {
+        self.0.get(node_id)?.version.as_deref()
+    }
+
     pub fn keep_only(&mut self, known: &BTreeSet<&str>) {
         self.0.retain(|node_id, _| known.contains(node_id.as_str()));
     }

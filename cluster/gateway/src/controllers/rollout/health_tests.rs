@@ -9,6 +9,8 @@ use super::*;
 use crate::clients::sql::sqlite::Sqlite;
 use crate::config::UpdatesForm;
 
+mod stalls;
+
 /// Six nodes that run release 1 and have release 2 ready.
 struct Cluster {
     registry: Registry,
@@ -16,6 +18,8 @@ struct Cluster {
     nodes: Vec<Value>,
     sights: Sights,
     now: i64,
+    /// Further lines of `[updates]`.
+    rules: &'static str,
 }
 
 fn release(version: &str) -> Release {
@@ -52,12 +56,23 @@ impl Cluster {
                 Ipv4Addr::new(10, 0, 0, number + 2),
             );
         }
-        Self { registry, nodes: vec![status("1", ready("2")); 6], sights: Sights::default(), now: START }
+        Self {
+            registry,
+            nodes: vec![status("1", ready("2")); 6],
+            sights: Sights::default(),
+            now: START,
+            rules: "",
+        }
+    }
+
+    fn rules(&self) -> Rules {
+        let text = format!("wave_pause_minutes = 0\n{}", self.rules);
+        toml::from_str::<UpdatesForm>(&text).unwrap().check().unwrap()
     }
 
     /// Polls every 15 s, and returns the last decision.
     fn pass(&mut self, seconds: i64) -> Decided {
-        let rules = toml::from_str::<UpdatesForm>("wave_pause_minutes = 0").unwrap().check().unwrap();
+        let rules = self.rules();
         let polls = (0..seconds / 15).map(|_| {
             self.now += 15;
             for (number, node) in self.nodes.iter().enumerate() {

@@ -105,7 +105,7 @@ impl Sight {
         self.update.target.as_ref().filter(|_| self.update.state == UpdateState::Ready)
     }
 
-    fn named(&self) -> impl Iterator<Item = &Release> {
+    pub fn named(&self) -> impl Iterator<Item = &Release> {
         self.update.target.iter().chain(&self.update.newest)
     }
 }
@@ -246,7 +246,7 @@ impl View<'_> {
         self.rollout.leases.iter().filter(move |lease| lease.release == release)
     }
 
-    fn down(&self) -> impl Iterator<Item = &Lease> {
+    pub fn down(&self) -> impl Iterator<Item = &Lease> {
         self.rollout.leases.iter().filter(|lease| lease.ended_at.is_none())
     }
 
@@ -346,7 +346,7 @@ impl View<'_> {
             (sight.healthy, !begins, lease.map(|lease| lease.taken_at), *node)
         });
         for (node, sight, release, lease) in ready {
-            if let Some(why) = self.obstacle(node, sight, release, lease) {
+            if let Some(why) = self.obstacle(sight, release, lease) {
                 plan.waiting.insert(node.clone(), why);
                 continue;
             }
@@ -367,20 +367,16 @@ impl View<'_> {
     }
 
     /// Why the node does not get its release now, however many others do.
-    fn obstacle(
-        &self,
-        node: &str,
-        sight: &Sight,
-        release: &Release,
-        lease: Option<&Lease>,
-    ) -> Option<String> {
-        let version = &release.version;
+    fn obstacle(&self, sight: &Sight, release: &Release, lease: Option<&Lease>) -> Option<String> {
+        // A backtick would make the node's text look like a suggested command.
+        let version = release.version.replace('`', "'");
         match &sight.custody {
             None => return Some("the node does not report its guardians".into()),
             Some((keeper, _)) if *keeper != Keeper::Guardians => {
-                return Some(format!(
-                    "its owner must unlock it after the reboot: `orama node update {node} --now`"
-                ));
+                return Some(
+                    "its owner must unlock it after the reboot: `orama node update --all --now --unlock`"
+                        .into(),
+                );
             }
             Some(_) => {}
         }
@@ -409,6 +405,7 @@ impl View<'_> {
         if let Some(window) = &sight.update.window
             && !window.parse().is_ok_and(|window: Window| window.is_open(self.now))
         {
+            let window = window.replace('`', "'");
             return Some(format!(
                 "its image lets it reboot at {window} UTC only; `--now` does not wait for it"
             ));

@@ -1,0 +1,14 @@
+//! The reason that a node gives for a release that is too young. No field of its status has the minimum age,
+//! so gateways read it from this sentence, which every release words alike.
+
+const BEFORE: &str = " is not ";
+const AFTER: &str = " hours old yet by this node's clock ([update] minimum_age_hours)";
+
+pub fn too_young(version: &str, hours: u64) -> String {
+    format!("{version}{BEFORE}{hours}{AFTER}")
+}
+
+/// The hours in a reason that ends with [`too_young`].
+pub fn minimum_age_hours(why: &str) -> Option<u16> {
+    why.strip_suffix(AFTER)?.rsplit_once(BEFORE)?.1.parse().ok()
+}
