@@ -196,6 +196,11 @@ impl StandbySlot for Writing {
         self.standby.seal(&self.root).map_err(failure)
     }
 
+    fn lacks(&self, path: &str) -> bool {
+        orama_slots::previous::read_root_file(&|buffer, offset| self.read_exact_at(buffer, offset), path)
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
     fn install(&mut self) -> Result<(), SlotFailure> {
         let uki = &self.manifest.uki;
         let bytes = u32::try_from(uki.bytes).map_err(failure)?;

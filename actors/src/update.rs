@@ -28,6 +28,7 @@ use crate::wg::WgActor;
 mod actor_tests;
 mod check;
 mod chunks;
+mod dropped;
 mod install;
 mod machine;
 #[cfg(test)]
@@ -44,6 +45,7 @@ mod status;
 mod store;
 mod swarm;
 
+use dropped::Dropped;
 use install::Job;
 pub use machine::Excused;
 use machine::{Action, Denied, Event, Look, Machine, Running};
@@ -130,9 +132,17 @@ struct Open {
     chosen: Option<Chosen>,
     /// Complete, and without a boot entry.
     ready: Option<Box<dyn StandbySlot>>,
+    dropped: Dropped,
     job: Option<SpawnHandle>,
     /// The settings' update server and channel: a change is checked at once.
     source: (Option<String>, String),
+}
+
+impl Open {
+    /// Says which services the release in the standby slot would remove.
+    fn loss(&self, facts: &Facts) -> Option<String> {
+        self.dropped.describe(&self.machine.target()?.version, facts)
+    }
 }
 
 /// An operator's or the gateway's word.
@@ -283,6 +293,7 @@ impl UpdateActor {
             fetching_since: orama_runtime::now(),
             chosen: None,
             ready: None,
+            dropped: Dropped::default(),
             job: None,
             source: source_of(&self.links.facts),
         });
@@ -355,16 +366,19 @@ impl UpdateActor {
         let Some(open) = &mut self.open else { return };
         let Some(chosen) = open.chosen.take() else { return };
         // Closed before it is opened anew: the kernel gives the slot to one at a time.
-        open.ready = None;
+        (open.ready, open.dropped) = (None, Dropped::default());
         open.progress = Rc::default();
         open.fetching_since = orama_runtime::now();
         let (store, progress, actor) = (open.store.clone(), Rc::clone(&open.progress), context.address());
         let written = move || drop(actor.try_send(Happened(Event::Written)));
-        let installed = async move { job.install(chosen, &store, &progress, written).await };
+        let installed = async move {
+            let (standby, facts) = (job.install(chosen, &store, &progress, written).await?, job.links.facts);
+            blocking(move || Ok((Dropped::find(&*standby, &facts), standby))).await
+        };
         open.job = Some(context.spawn(wrap_future::<_, Self>(installed).map(|outcome, actor, context| {
-            let outcome = outcome.map(|standby| {
+            let outcome = outcome.map(|(dropped, standby)| {
                 if let Some(open) = &mut actor.open {
-                    open.ready = Some(standby);
+                    (open.ready, open.dropped) = (Some(standby), dropped);
                 }
             });
             drop(actor.happened(Event::Sealed(outcome), context));
@@ -443,15 +457,23 @@ impl Handler<Order> for UpdateActor {
         if order == UpdateOrder::Apply && is_resharing(&self.links.facts) {
             return Err(OrderRefused::NotNow("the volume key is being reshared".into()));
         }
+        if order == UpdateOrder::Apply
+            && !open.dropped.is_accepted
+            && let Some(loss) = open.loss(&self.links.facts)
+        {
+            return Err(OrderRefused::NotNow(loss));
+        }
+        let is_named = open.machine.target().is_some_and(|it| Some(&it.version) == version.as_ref());
         let actions = open.machine.order(order, version).map_err(OrderRefused::Denied)?;
+        open.dropped.is_accepted |= order == UpdateOrder::Check && is_named;
         if actions.contains(&Action::Arm)
             && let Some(installed) = &mut open.machine.memory.installed
         {
             let mut sick = self.links.facts.services();
-            // What an operator stopped starts again with the new release, and must be well in it.
-            sick.retain(|_, service| is_failing(service));
+            // A stopped service starts again after the reboot, but may have been stopped because it crashes.
+            sick.retain(|_, service| !service.healthy);
             installed.sick = sick.keys().cloned().collect();
-            sick.retain(|_, service| ran_steadily(service) || has_not_failed(service));
+            sick.retain(|_, it| is_failing(it) && (ran_steadily(it) || has_not_failed(it)));
             installed.unready = sick.into_keys().collect();
         }
         let done = self.carry_out(actions, context);

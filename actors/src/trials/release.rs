@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use orama_protocol::agent::ServiceState;
 use orama_protocol::update::Serving;
 
 pub use self::machine::RELEASE_CHECK;
@@ -81,7 +82,7 @@ impl ReleaseTrial {
     }
 
     async fn gather(&self, facts: &Facts) -> Evidence {
-        let (node, services) = (facts.node(), readiness::of(facts));
+        let (node, services) = (facts.node(), judged_services(facts));
         let excused = self.update.ask(GetExcused).await.unwrap_or_default();
         let peers = self.wg.ask(GetWireguard).await.ok().and_then(Result::ok).map(|mesh| mesh.peers);
         let network = network(node.network_up, &peers.unwrap_or_default(), || self.entry.has_link());
@@ -142,6 +143,12 @@ impl ReleaseTrial {
         let entry = Arc::clone(&self.entry);
         orama_runtime::blocking(move || work(&*entry)).await.map_err(|error| describe(&error))?
     }
+}
+
+/// Only a command stops a service, so a stopped one says nothing about the release.
+fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
+    let services = facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Stopped);
+    services.map(|(name, service)| (name, Serving::of(&service))).collect()
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use crate::lifecycle::machine::Phase;
 use crate::ports::{Console, Mesh, MeshFailure, SlotFailure, StandbySlot};
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 
+mod dropped;
 mod rollback;
 mod sources;
 
@@ -249,6 +250,10 @@ impl StandbySlot for Writing {
         let root = self.bytes.lock().unwrap()[..self.manifest.layout().root_bytes as usize].to_vec();
         let whole = Content::new(root, b"").has_root(&self.manifest.root);
         whole.then_some(()).ok_or(SlotFailure("another root hash".into()))
+    }
+
+    fn lacks(&self, path: &str) -> bool {
+        path == "/etc/orama/policies/added.toml"
     }
 
     fn install(&mut self) -> Result<(), SlotFailure> {
@@ -513,7 +518,7 @@ async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let node = Node::start(next, vec![], &root(b"another line"), None);
     memory.store(node.volume.path()).unwrap();
     node.wait(|status| status.why.is_none()).await;
-    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["gateway", "olric"]);
+    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["gateway", "ipfs", "olric"]);
     let must_run = node.link.ask(GetExcused).await.unwrap().unready;
     assert_eq!(must_run, ["gateway"], "a restart on request excuses no crash");
 }

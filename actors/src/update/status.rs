@@ -30,14 +30,17 @@ impl UpdateActor {
             };
         };
         let machine = &open.machine;
-        let state = machine.state();
+        let loss = open.loss(&self.links.facts).filter(|_| machine.state() == UpdateState::Ready);
+        // A gateway reboots the nodes that are ready.
+        let state =
+            if loss.is_some() && !open.dropped.is_accepted { UpdateState::Idle } else { machine.state() };
         let fetching = state == UpdateState::Fetching;
         let (progress, now) = (open.progress.borrow(), orama_runtime::elapsed(self.started));
         let active = fetching || matches!(state, UpdateState::Verifying | UpdateState::Ready);
         UpdateStatus {
             state,
             window,
-            why: why(machine),
+            why: loss.or_else(|| why(machine)),
             target: machine.target().cloned(),
             newest: machine.newest().cloned(),
             progress: (active && progress.chunks > 0).then(|| Progress {

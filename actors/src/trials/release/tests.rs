@@ -149,3 +149,13 @@ async fn a_verdict_that_a_panic_interrupts_is_repeated() {
     assert_eq!(*lock(&entry.0), ["AsTry", "AsTry", "image next is on trial and unhealthy: phase starting: "]);
     assert_eq!(node.panics.read()["trials"].count, 1);
 }
+
+#[test]
+fn a_service_that_an_operator_stops_during_the_trial_is_not_judged() {
+    let facts = crate::facts::Facts::default();
+    for state in ["stopped", "failed"] {
+        let status = serde_json::json!({ "state": state, "healthy": false, "restarts": 0, "reason": "", "seccomp": "" });
+        facts.set_service(state, serde_json::from_value(status).unwrap());
+    }
+    assert_eq!(Vec::from_iter(super::judged_services(&facts).into_keys()), ["failed"]);
+}

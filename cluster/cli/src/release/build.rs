@@ -131,7 +131,14 @@ fn check_destination(to: &Path) -> Result<(), Failure> {
 
 /// Reports the settings that differ from the newest published release that a node could load, and refuses dangerous ones.
 fn compare(folder: &Folder, new: &Settings, allow_changes: bool, output: &Output) -> Result<(), Failure> {
-    let Some((version, changes)) = changes::since_published(folder, new, output)? else { return Ok(()) };
+    let Some((version, changes)) = changes::since_published(folder, new, output)? else {
+        let services = Vec::from_iter(new.keys().filter_map(|key| key.strip_prefix("service.")));
+        output.progress(&format!(
+            "no earlier release to compare with; check that your nodes run only these services: {}",
+            if services.is_empty() { "none".into() } else { services.join(", ") }
+        ));
+        return Ok(());
+    };
     changes.iter().for_each(|change| output.progress(&format!("changed since {version}: {change}")));
     let dangerous: Vec<String> =
         changes.iter().filter(|change| change.is_dangerous()).map(ToString::to_string).collect();

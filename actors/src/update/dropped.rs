@@ -1,0 +1,39 @@
+//! Holds back a release that lacks a service of this node: it would pass its trial, which judges only the
+//! services that it has. The hold ends when the service is turned off here, or an operator names the release.
+
+use std::collections::BTreeSet;
+
+use crate::facts::Facts;
+use crate::ports::StandbySlot;
+
+/// The image builder names each profile here after its service.
+const PROFILES: &str = "/etc/orama/policies";
+
+/// The services of the running release that the one in the standby slot lacks.
+#[derive(Default)]
+pub struct Dropped {
+    services: BTreeSet<String>,
+    pub is_accepted: bool,
+}
+
+impl Dropped {
+    /// Blocks. Only profiles matter here, as a service without its program fails the trial.
+    pub fn find(standby: &dyn StandbySlot, facts: &Facts) -> Self {
+        let names = facts.services().into_keys().chain(facts.profiles_in_use().into_keys());
+        let services = names.filter(|name| standby.lacks(&format!("{PROFILES}/{name}.toml"))).collect();
+        Self { services, is_accepted: false }
+    }
+
+    /// Says what the release would remove from this node now, and how to go on.
+    pub fn describe(&self, version: &str, facts: &Facts) -> Option<String> {
+        let running = self.services.iter().filter(|name| facts.runs_here(name)).cloned();
+        let names = running.reduce(|all, next| format!("{all}, {next}"))?;
+        Some(match self.is_accepted {
+            true => format!("it removes {names}"),
+            false => format!(
+                "{version} lacks {names}, which this node runs; publish a complete release, or accept the loss \
+                 with `orama node update --all --to {version}`"
+            ),
+        })
+    }
+}
