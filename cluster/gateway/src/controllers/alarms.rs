@@ -253,6 +253,7 @@ impl Alarms {
             lists.get(&node.node_id).is_some_and(|list| {
                 list.holds.iter().any(|hold| hold.owner == owner && hold.state == HoldState::Held)
                     || list.owners.iter().any(|entry| entry.owner == owner) && address.is_some()
+                    || board::has_old_header(list, &owner)
             })
         };
         let asked: Vec<_> = known.guardians().into_iter().filter(|(node, _)| holding(node)).collect();

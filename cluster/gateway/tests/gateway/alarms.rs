@@ -405,3 +405,21 @@ async fn the_heartbeat_stops_for_an_outage_and_for_a_problem_that_nobody_has_hea
     }
     assert!(gateway.get(HEARTBEAT_PATH).await.1["host"].is_null());
 }
+
+#[actix_web::test]
+async fn an_old_header_is_approved_without_approving_its_address() {
+    let (mut gateway, guardians) = cluster().await;
+    let (mut list, owner, wg_ip) = (says(&gateway, true), "a".repeat(64), gateway.overlay(4));
+    list["holds"] = json!([]);
+    guardians[1].answers(200, list.to_string());
+    list["old_headers"] = json!([{ "owner": owner, "wg_ip": wg_ip, "address": "198.51.100.7", "asked": 1,
+        "newest": 2, "at": "2026-01-01T00:00:00Z", "requests": 1 }]);
+    guardians[0].answers(200, list.to_string());
+    let (status, body) =
+        gateway.post("/v1/node/approve", json!({ "node_id": format!("node-{wg_ip}") })).await;
+    assert_eq!(status, 200, "{body}");
+    let (_, decision) = decisions(&guardians[0]).remove(0);
+    assert!(decision["decision"] == "approve" && decision["address"].is_null(), "{decision}");
+    assert_eq!(decisions(&guardians[1]), []);
+    gateway.stop().await;
+}

@@ -20,6 +20,8 @@ pub const REVOKED_MAX: usize = 200;
 pub const RELEASED_FOR: Duration = Duration::from_secs(15 * 60);
 /// Different old generations that are remembered for the report.
 const OLD_HEADERS_MAX: usize = 32;
+/// A request for an old generation is reported for at least this long, so that the gateway sees it.
+const OLD_HEADER_STANDS: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
@@ -110,6 +112,8 @@ pub struct OldAsked {
     pub newest: u64,
     pub at: Duration,
     pub requests: u64,
+    /// The first request came from the owner's usual place, as after its disk was restored from a snapshot.
+    was_at_usual: bool,
 }
 
 pub struct Machine {
@@ -272,6 +276,11 @@ impl Machine {
         }
         owner.pass_time(&rules, now);
         self.dirty |= owner.durable() != before;
+        // The node runs again and has stopped asking. Only an operator answers a request from elsewhere.
+        self.old_headers.retain(|old| {
+            let is_over = old.was_at_usual && old.place == place && now >= old.at + OLD_HEADER_STANDS;
+            !(is_over && old.owner == identity.digest())
+        });
     }
 
     /// Marks who became absent, and forgets holds that are long over.
@@ -294,7 +303,13 @@ impl Machine {
         if self.old_headers.len() >= OLD_HEADERS_MAX {
             self.old_headers.remove(0);
         }
-        self.old_headers.push(OldAsked { owner, place, asked, newest, at: now, requests: 1 });
+        let was_at_usual = self.owners.get(identity).is_some_and(|owner| owner.is_at_usual(place));
+        self.old_headers.push(OldAsked { owner, place, asked, newest, at: now, requests: 1, was_at_usual });
+    }
+
+    /// Returns whether this owner had asked for an old generation.
+    fn forget_old_headers(&mut self, digest: &str) -> bool {
+        self.old_headers.extract_if(.., |old| old.owner == digest).count() > 0
     }
 
     pub fn old_headers(&self) -> &[OldAsked] {
@@ -303,6 +318,7 @@ impl Machine {
 
     /// Its last key is gone: there is nothing to watch over any more.
     pub fn forget(&mut self, identity: &Identity) {
+        self.forget_old_headers(&identity.digest());
         self.dirty |= self.owners.remove(identity).is_some();
     }
 
@@ -315,6 +331,18 @@ impl Machine {
 
     /// An operator knows that it is the owner who asks. `address` is a public one.
     pub fn approve(
+        &mut self,
+        digest: &str,
+        address: Option<IpAddr>,
+        now: Duration,
+    ) -> Result<(), ApproveError> {
+        match (self.forget_old_headers(digest), self.approve_hold(digest, address, now)) {
+            (true, Err(ApproveError::NothingHeld | ApproveError::NoOwner)) => Ok(()),
+            (_, approved) => approved,
+        }
+    }
+
+    fn approve_hold(
         &mut self,
         digest: &str,
         address: Option<IpAddr>,

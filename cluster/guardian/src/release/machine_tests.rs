@@ -447,3 +447,26 @@ fn others_begin_anew(waits: &mut [Option<u64>; 8], usual: u8, now: u64) {
         }
     }
 }
+
+#[test]
+fn an_old_header_is_reported_until_the_node_runs_again_at_its_usual_place() {
+    for (asks, runs, stays) in [(4, 4, false), (4, 9, true), (9, 4, true), (9, 9, true)] {
+        let mut life = Life::new(RULES);
+        life.machine.old_header(&life.owner, place(asks), 1, 2, at(10));
+        life.show(runs, Sign::Alive, 20);
+        assert_eq!(life.machine.old_headers().len(), 1, "the gateway may not have seen it");
+        (1..20).for_each(|step| life.show(runs, Sign::Alive, step * 130));
+        assert_eq!(life.machine.old_headers().len(), usize::from(stays), "{asks} {runs}");
+        life.machine.forget(&life.owner);
+        assert_eq!(life.machine.old_headers(), []);
+    }
+}
+
+#[test]
+fn approving_an_old_header_ends_its_report_and_releases_no_share() {
+    let mut life = Life::new(RULES);
+    life.machine.old_header(&life.owner, place(9), 1, 2, at(10));
+    assert_eq!(life.approve(None, 20), Ok(()));
+    assert_eq!(life.machine.old_headers(), []);
+    assert_eq!(life.ask(9, 30), held(30 + HOLD, Why::OtherAddress));
+}

@@ -116,6 +116,7 @@ pub fn address_to_approve(
         }
     }
     match asking.len() {
+        0 if lists.values().any(|list| has_old_header(list, owner)) => Ok(None),
         0 => Err(OwnerProblem::NothingHeld),
         1 => Ok(asking.into_values().next().flatten().map(str::to_owned)),
         _ => {
@@ -134,6 +135,10 @@ pub fn address_at(lists: &Lists, guardian: &str, owner: &str, approved: Option<&
     };
     let is_usual = approved.is_some() && lists.values().any(|list| usual(list).as_deref() == approved);
     lists.get(guardian).filter(|_| is_usual).and_then(usual).or(approved.map(str::to_owned))
+}
+
+pub fn has_old_header(list: &HoldList, owner: &str) -> bool {
+    list.old_headers.iter().any(|old| old.owner == owner)
 }
 
 fn held<'a>(list: &'a HoldList, owner: &str) -> impl Iterator<Item = &'a Hold> {
@@ -311,8 +316,8 @@ fn sentence(alarm: &Alarm, also: &[String]) -> String {
              this was not you: orama node revoke {node_id}"
         ),
         _ => format!(
-            "{node_id}: {at} were asked from {from} for an obsolete key, perhaps with a copy of an old header. \
-             If this was not you: orama node revoke {node_id}"
+            "{node_id}: {at} were asked from {from} for an obsolete key, from a restored disk or a copy of an \
+             old header: {answer}"
         ),
     }
 }
