@@ -18,6 +18,7 @@ const PREFIX: &str = "statement:";
 /// Followed by the sequence number.
 const REVISION: &str = "revision:";
 const FINALIZATION: &str = "finalization";
+const FORMERLY_FINALIZED: &str = "formerly-finalized";
 
 impl Registry {
     /// By kind. Leaves out those of another cluster, which a restored backup can bring.
@@ -119,7 +120,18 @@ impl Registry {
     }
 
     pub fn set_finalization(&self, finalization: &Finalization) -> Result<(), SqlError> {
+        if let Some(Finalization { version: Some(version), finalized: true, .. }) = self.finalization()? {
+            self.set_record(FORMERLY_FINALIZED, &version)?;
+        }
         self.set_record(FINALIZATION, finalization)
+    }
+
+    /// The version that was finalized last, also while a newer release rolls out or soaks.
+    pub(crate) fn finalized_version(&self) -> Result<Option<String>, SqlError> {
+        match self.finalization()? {
+            Some(Finalization { version, finalized: true, .. }) => Ok(version),
+            Some(_) | None => self.record(FORMERLY_FINALIZED),
+        }
     }
 }
 

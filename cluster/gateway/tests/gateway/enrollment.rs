@@ -8,6 +8,7 @@ use orama_gateway::registry::NodeKey;
 use orama_gateway::token;
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{GatewayMessage, NodeMessage};
+use orama_protocol::finalize::Finalization;
 use orama_protocol::mesh_control::MeshPeer;
 use serde_json::{Value, json};
 
@@ -597,4 +598,24 @@ fn assert_usable(gateway: &Gateway, invite: &str) {
 fn seconds_now() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     i64::try_from(since.as_secs()).unwrap()
+}
+
+#[actix_web::test]
+async fn a_machine_older_than_the_finalized_release_is_refused_and_keeps_its_invite() {
+    let gateway = Gateway::start().await;
+    let record = |version: &str, finalized| {
+        let finalization = Finalization { version: Some(version.into()), finalized, waiting: None };
+        gateway.registry().set_finalization(&finalization).unwrap();
+    };
+    let mut node = FakeNode::waiting(&gateway, CODE, 1).await;
+    let invite = gateway.invite().await;
+    for (version, finalized) in [("1.1.0", true), ("1.2.0", false), ("1.3.0", false)] {
+        record(version, finalized);
+        let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
+        assert!(status == 409 && body.to_string().contains("flash it with 1.1.0 or newer"), "{body}");
+    }
+    record("1.0.0", true);
+    record("1.1.0", false);
+    let (answer, ()) = join(gateway.enroll(CODE, &invite, "203.0.113.7"), node.accept()).await;
+    assert_eq!(answer.0, 200, "{}", answer.1);
 }

@@ -10,6 +10,7 @@ use orama_protocol::Redacted;
 use orama_protocol::enroll::{Admission, NodeConfig};
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryRequest;
+use orama_release::version::compare;
 use orama_wallet::invite::InviteSignature;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -76,6 +77,11 @@ impl Enrollment {
             || claim.credential != hold.holder.credential
         {
             return Err(AttemptError::OtherKey);
+        }
+        let runs = &claim.introduction.version;
+        let finalized = self.store(|this| this.registry.finalized_version()).await?;
+        if let Some(finalized) = finalized.filter(|finalized| compare(runs, finalized).is_lt()) {
+            return Err(AttemptError::OldRelease { runs: runs.clone(), finalized });
         }
         let wanted = request.has_recovery();
         let offer = self.prepare(&claim, &request, hold.resumed.clone()).await?;
