@@ -1,11 +1,13 @@
 //! The oracle. It judges from disks, meshes, processes and the Raft model, and never from what a node says of itself.
 //! A log line only tells it when to look. `world` reads the state; the other modules are pure.
 
+mod alarms;
 mod budget;
 mod healed;
 mod history;
 mod keys;
 mod programs;
+mod report;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -15,9 +17,13 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use orama_protocol::gateway::FleetReport;
+
+use self::alarms::Alarms;
 use self::budget::{Budget, Order};
 use self::history::History;
-pub(crate) use self::world::CALM;
+use self::report::Timeline;
+pub(crate) use self::world::{CALM, GATEWAY, GUARDIAN};
 use self::world::{Node, World};
 use crate::cluster::Cluster;
 use crate::coverage::Kind;
@@ -29,7 +35,9 @@ pub const SETTLE_LIMIT: Duration = Duration::from_secs(3600);
 /// How often processes, links and Raft groups are sampled.
 const TICK: Duration = Duration::from_secs(1);
 const SETTLE_PAUSE: Duration = Duration::from_secs(5);
-/// The report is also read while the cluster is unsettled, so that the operator can act on it.
+/// A gateway reviews its alarms this often.
+const ALARM_PAUSE: Duration = Duration::from_secs(20);
+/// The report is also read while the cluster is unsettled, as it says whether a rollout is stopped.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +91,8 @@ struct State {
     world: World,
     history: History,
     budget: Budget,
+    timeline: Timeline,
+    alarms: Alarms,
     first: Option<Violation>,
     /// Log lines since the last tick that concern a check: time, host, program and line.
     lines: Vec<(Duration, String, String, String)>,
@@ -93,7 +103,10 @@ impl Checks {
     pub fn start(cluster: &Cluster, ledger: &Ledger) -> Self {
         let checks = Self { cluster: cluster.clone(), ledger: ledger.clone(), state: Rc::default() };
         let (sim, trace) = (cluster.sim(), cluster.trace());
-        trace.coverage().declare(Kind::Recovery, history::PATHS.into_iter().chain(budget::JUDGED));
+        trace.coverage().declare(
+            Kind::Recovery,
+            history::PATHS.into_iter().chain(budget::JUDGED).chain([report::JUDGED]),
+        );
 
         let (state, clock) = (checks.state.clone(), sim.clone());
         trace.on_log(move |host, program, line| {
@@ -158,11 +171,24 @@ impl Checks {
         }
     }
 
+    /// Judges a report that the operator requested at `asked`, and has just received.
+    pub fn observe(&self, report: &FleetReport, asked: Duration) {
+        self.judge(|state| {
+            let judged = state.timeline.check(&state.world, report, asked)?;
+            judged.into_iter().for_each(|name| self.cluster.trace().coverage().reach(Kind::Recovery, name));
+            for change in state.alarms.check(&state.world, report, asked)? {
+                self.cluster.trace().step(format_args!("  {change}"));
+            }
+            Ok(())
+        });
+    }
+
     /// Waits until the cluster has recovered, and returns how long that took. Call it when all faults have healed.
-    /// `report` runs `orama monitor report --json`.
+    /// `report` runs `orama monitor report --json`, and `answer` does what a true report asks for.
     pub async fn settle(
         &self,
         report: impl AsyncFn() -> Option<serde_json::Value>,
+        answer: impl AsyncFn(&FleetReport),
     ) -> Result<Duration, Violation> {
         let sim = self.cluster.sim();
         let (began, mut asked, mut last) = (sim.now(), sim.now(), None);
@@ -170,11 +196,17 @@ impl Checks {
         loop {
             let mut verdict = self.is_healed(last.as_ref());
             if verdict.is_ok() || sim.now() >= asked + REPORT_EVERY {
-                last = report().await.and_then(|json| serde_json::from_value(json).ok());
                 asked = sim.now();
+                last = report().await.and_then(|json| serde_json::from_value(json).ok());
                 verdict = self.is_healed(last.as_ref());
                 verdict =
                     verdict.and_then(|()| healed::check_report(&self.state.borrow().world, last.as_ref()));
+                if let Some(report) = last.as_ref().filter(|_| verdict.is_ok()) {
+                    self.observe(report, asked);
+                    verdict = alarms::check_settled(&self.state.borrow().world, report);
+                    answer(report).await;
+                    sim.sleep(if verdict.is_ok() { Duration::ZERO } else { ALARM_PAUSE }).await;
+                }
             }
             self.judge(|state| self.tick(state));
             self.first().map_or(Ok(()), Err)?;
@@ -191,7 +223,7 @@ impl Checks {
         }
     }
 
-    fn is_healed(&self, report: Option<&orama_protocol::gateway::FleetReport>) -> Verdict {
+    fn is_healed(&self, report: Option<&FleetReport>) -> Verdict {
         self.judge(|state| self.read_all(state));
         let state = &mut *self.state.borrow_mut();
         state.world.sample(&self.cluster);
@@ -266,6 +298,8 @@ impl Checks {
             self.disk_changed(state, &machine)?;
         }
         state.budget.sample(&state.world);
+        state.timeline.sample(&state.world);
+        state.alarms.sample(&state.world);
         let led = self.cluster.raft().groups(world::REGISTRY).iter().filter(|it| it.leader.is_some()).count();
         require!(led <= 1, "raft", [], "the registry is split into {led} groups with a leader");
         let lost = self.cluster.raft().overwrites();

@@ -155,6 +155,14 @@ impl Cluster {
         self.run(&self.0.update_server, &["publish", version, &is_healthy.to_string()]).await;
     }
 
+    /// Publishes a good release that expired a week before the run began.
+    pub async fn publish_expired(&self, version: &str) {
+        let age_seconds = (crate::image::VALID_SECONDS + self.0.sim.now().as_secs() + 7 * 86_400) as i64;
+        self.0.update_server.step_clock(-age_seconds);
+        self.publish(version, true).await;
+        self.0.update_server.step_clock(age_seconds);
+    }
+
     async fn run(&self, host: &Host, arguments: &[&str]) {
         let exit = host.exec(self.0.programs.guest(arguments)).wait().await;
         assert!(matches!(exit, Exit::Code(0)), "{arguments:?} failed:\n{}", self.0.trace.last_lines(&[]));

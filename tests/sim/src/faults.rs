@@ -206,14 +206,14 @@ impl Faults {
         self.switch_on(machines);
     }
 
-    fn switch_off(&self, machines: &[Machine]) {
+    pub(crate) fn switch_off(&self, machines: &[Machine]) {
         for machine in machines {
             self.enter(machine, State::Off);
             machine.power_cut();
         }
     }
 
-    fn switch_on(&self, machines: &[Machine]) {
+    pub(crate) fn switch_on(&self, machines: &[Machine]) {
         for machine in machines {
             if self.leave(machine, State::Off) && !self.world.is_discarded(machine) {
                 machine.power_on();

@@ -12,8 +12,10 @@ use sha2::{Digest as _, Sha256};
 
 use crate::cluster::{OWNER, UPDATE_SERVER, wallet};
 
-/// What every machine is flashed with.
+/// What every machine is first flashed with.
 pub const FIRST_VERSION: &str = "1.0.0";
+/// How long a release is valid: longer than any clock step or outage.
+pub const VALID_SECONDS: u64 = 10 * 365 * 86_400;
 /// The line in `os-release` of a release whose gateway exits at once.
 pub const BROKEN: &str = "ORAMA_SIM_BROKEN=1";
 /// The data partition: the folder of a `DirectoryVolume`.
@@ -71,12 +73,12 @@ pub fn boot_disk() -> BootDisk {
     BootDisk { disk: "/disk".into(), esp: ESP.into(), rootfs_a, rootfs_b, data: DATA.into() }
 }
 
-/// Replaces the host's disk with the first release and a blank data partition.
-pub(crate) fn flash(host: &Host) {
-    let release = Release::new(FIRST_VERSION, true);
+/// Replaces the host's disk with a release and a blank data partition.
+pub(crate) fn flash(host: &Host, version: &str) {
+    let release = Release::new(version, true);
     host.remove("/disk");
     let esp = Memory(RefCell::new(empty_esp()));
-    let entry = format!("oramaos-{FIRST_VERSION}.efi");
+    let entry = format!("oramaos-{version}.efi");
     orama_slots::kept::replace_file(&esp, &entry, &release.uki).expect("the boot partition has room");
     host.write(ESP, esp.0.take());
     host.write(SLOTS[0], [&release.root[..], &orama_slots::standby::superblock(&release.verity)].concat());

@@ -20,7 +20,7 @@ pub enum Request {
     Revoke {
         machine: usize,
     },
-    /// Reboot, power off, stop or restart.
+    /// Reboot, power off, stop, start or restart.
     Disrupt {
         machine: usize,
     },
@@ -78,8 +78,10 @@ pub enum Harm {
     /// A program is killed, or one of its loops made to panic.
     Crash,
     FullDisk,
-    /// The machine or its disk is gone permanently.
+    /// The machine or its disk is gone permanently. The fault ends when the node is removed.
     Loss,
+    /// The disk is restored from a snapshot. The fault ends when the node is unlocked.
+    Rewind,
     /// Nothing is expected of this machine any more, and its shares do not count.
     Lying,
     Other,
@@ -151,6 +153,11 @@ impl Ledger {
 
     pub fn entries(&self) -> Vec<Entry> {
         self.entries.borrow().clone()
+    }
+
+    /// Whether a fault was in effect at that time or later.
+    pub fn has_fault_since(&self, time: Duration) -> bool {
+        self.faults.borrow().iter().any(|fault| fault.ended.is_none_or(|ended| ended >= time))
     }
 
     pub fn faults(&self) -> Vec<Injected> {

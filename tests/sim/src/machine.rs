@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use orama_sim_kernel::{Call, Exit, Host, Limit, Process, Sim};
 
-pub use self::disk::{Header, HeaderWrites};
+pub use self::disk::{Header, HeaderWrites, Snapshot};
 use crate::cluster::Programs;
 use crate::image::{self, FIRST_VERSION};
 use crate::trace::Trace;
@@ -87,7 +87,7 @@ impl Machine {
         trace: &Trace,
         listeners: &Listeners,
     ) -> Self {
-        image::flash(&host);
+        image::flash(&host, FIRST_VERSION);
         Self(Rc::new(Inner {
             sim: sim.clone(),
             host,
@@ -135,11 +135,11 @@ impl Machine {
     }
 
     /// Cuts the power, and replaces the disk with a freshly flashed one.
-    pub fn reflash(&self) {
+    pub fn reflash(&self, version: &str) {
         self.power_cut();
         self.unmount();
         self.0.os_release.take();
-        image::flash(&self.0.host);
+        image::flash(&self.0.host, version);
     }
 
     /// While it runs.

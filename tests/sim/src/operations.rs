@@ -3,19 +3,25 @@
 
 mod disruptions;
 mod members;
+mod mishaps;
 mod quorum;
 mod releases;
+mod rollout;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use orama_protocol::gateway::FleetReport;
+
+use crate::checks::SETTLE_LIMIT;
 use crate::cluster::{HOME, OTHER_KEYSTORE, PASSWORD_FILE};
 use crate::coverage::Kind;
+use crate::faults::Faults;
 use crate::image::ECHO_PROFILE;
 use crate::ledger::Request;
-use crate::operator::{CALM_ATTEMPTS, Command, Ended, Operator, Resolve};
+use crate::operator::{Command, Ended, Operator, advice};
 use crate::schedule::Dice;
 use crate::world::World;
 
@@ -42,6 +48,16 @@ actions! {
     Checkpoint = "checkpoint", 2;
     Restore = "registry restore", 3;
     Recover = "recovery from quorum loss", 1;
+    Resize = "resize", 1;
+    DeadNode = "dead node", 2;
+    RecentSnapshot = "recent snapshot", 1;
+    OldSnapshot = "old snapshot", 1;
+    SnapshotInOutage = "snapshot in an outage", 1;
+    Move = "new addresses", 2;
+    LostLaptop = "lost laptop", 1;
+    UnattendedUpdate = "unattended update", 1;
+    ForgottenPause = "forgotten pause", 1;
+    ExpiredRelease = "expired release", 1;
 }
 
 /// What only one operation at a time deals with.
@@ -55,6 +71,7 @@ enum Subject {
     Release,
     Rotation,
     Owner,
+    Laptop,
 }
 
 struct Claim(Rc<RefCell<BTreeSet<Subject>>>, Subject);
@@ -69,6 +86,9 @@ impl Drop for Claim {
 pub struct Operations {
     operator: Operator,
     world: World,
+    pub faults: Faults,
+    /// The number of operations that are under way.
+    active: Rc<Cell<usize>>,
     /// The size of the cluster at the start.
     nodes: usize,
     claimed: Rc<RefCell<BTreeSet<Subject>>>,
@@ -81,27 +101,40 @@ impl Operations {
     pub fn new(operator: &Operator, nodes: usize) -> Self {
         let world = operator.world.clone();
         world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
-        world.trace().coverage().declare(
-            Kind::Recovery,
-            members::PATHS.into_iter().chain(quorum::PATHS).chain(releases::PATHS).chain([WITHDRAWAL]),
-        );
+        world
+            .trace()
+            .coverage()
+            .declare(Kind::Recovery, members::PATHS.into_iter().chain(rollout::PATHS).chain([WITHDRAWAL]));
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
-        let (claimed, workers, counter) = Default::default();
-        Self { operator: operator.clone(), world, nodes, claimed, workers, counter }
+        let (active, claimed, workers, counter) = Default::default();
+        Self {
+            operator: operator.clone(),
+            faults: Faults::new(&world),
+            world,
+            active,
+            nodes,
+            claimed,
+            workers,
+            counter,
+        }
     }
 
     /// Returns when the operator has nothing more to do about it.
     pub async fn perform(&self, operation: Operation, mut dice: Dice) {
         let dice = &mut dice;
-        // None: there was no occasion for it, or it was refused.
+        self.active.set(self.active.get() + 1);
+        // None means that there was no occasion for it.
         let _done = match operation {
             Operation::Enroll => self.grow(dice).await,
-            Operation::Leave | Operation::Revoke => self.remove(operation, dice).await,
+            Operation::Leave | Operation::Revoke | Operation::DeadNode => self.remove(operation, dice).await,
             Operation::Reboot => self.reboot_several(dice).await,
             Operation::Stop => self.stop(dice).await,
-            Operation::Update | Operation::Rollback | Operation::Finalize => {
-                self.release(operation, dice).await
-            }
+            Operation::Update
+            | Operation::Rollback
+            | Operation::Finalize
+            | Operation::UnattendedUpdate
+            | Operation::ForgottenPause
+            | Operation::ExpiredRelease => self.release(operation, dice).await,
             Operation::Settings => self.settings(dice).await,
             Operation::ProfileTrial => self.profile_trial(dice).await,
             Operation::Promote | Operation::Demote => self.change_role(operation, dice).await,
@@ -110,7 +143,33 @@ impl Operations {
             Operation::Checkpoint => self.checkpoint(dice).await,
             Operation::Restore => self.restore(dice).await,
             Operation::Recover => self.lose_quorum(dice).await,
+            Operation::Resize => self.resize(dice).await,
+            Operation::RecentSnapshot | Operation::OldSnapshot | Operation::SnapshotInOutage => {
+                self.restore_snapshot(operation, dice).await
+            }
+            Operation::Move => self.change_addresses(dice).await,
+            Operation::LostLaptop => self.lose_laptop(dice).await,
         };
+        self.active.set(self.active.get() - 1);
+    }
+
+    /// Runs the commands that the report's alarms and warnings ask for. Those about updates belong to `rollout`.
+    pub async fn answer_alarms(&self, report: &FleetReport, dice: &mut Dice) {
+        let alarms = report.cluster_alarms.iter().chain(report.nodes.iter().flat_map(|node| &node.alarms));
+        let alarms = alarms.filter(|alarm| !alarm.name.starts_with("update-")).map(|alarm| &alarm.text);
+        let warnings = report.nodes.iter().flat_map(|node| &node.custody).flat_map(|key| &key.warnings);
+        let steps = alarms.chain(warnings).filter_map(|text| advice::commands(text).next());
+        for words in BTreeSet::from_iter(steps) {
+            if words.starts_with("cluster rotate") {
+                self.rotate(dice).await;
+            } else {
+                self.operator.complete(&Command::new(words), dice).await;
+            }
+        }
+    }
+
+    fn reach(&self, operation: Operation) {
+        self.world.trace().coverage().reach(Kind::Operation, operation.name());
     }
 
     fn is_free(&self, subject: Subject) -> bool {
@@ -145,11 +204,11 @@ impl Operations {
 
     /// Counts the operation if its command has succeeded.
     fn count(&self, operation: Operation, ended: &Ended) -> Option<()> {
-        ended.is_ok().then(|| self.world.trace().coverage().reach(Kind::Operation, operation.name()))
+        ended.is_ok().then(|| self.reach(operation))
     }
 
     async fn finish(&self, request: Request, words: String, dice: &mut Dice) -> Ended {
-        self.operator.request(request, &Command::new(words), Resolve::Finish, dice).await
+        self.operator.request(request, &Command::new(words), dice).await
     }
 
     /// The file replaces all settings, so it also ends a service's audit mode.
@@ -161,8 +220,7 @@ impl Operations {
             "[finalize]\n{marker}\n[guardian]\nhold_down = \"{hold_down}\"\ncommittee = {committee}\n"
         );
         let command = Command { input, ..Command::new("config apply - --yes") };
-        let ended =
-            self.operator.request(Request::Settings { marker }, &command, Resolve::Finish, dice).await;
+        let ended = self.operator.request(Request::Settings { marker }, &command, dice).await;
         self.count(Operation::Settings, &ended)
     }
 
@@ -183,12 +241,12 @@ impl Operations {
         }
         self.world.cluster.laptop().write(&file, profile.as_bytes());
         let command = Command::new(format!("service apply {file} --approve --yes"));
-        let resolve = if is_bad { Resolve::Once } else { Resolve::Finish };
-        let ended = self.operator.request(Request::Settings { marker }, &command, resolve, dice).await;
+        let command = command.unless(move |_| is_bad);
+        let ended = self.operator.request(Request::Settings { marker }, &command, dice).await;
         if is_bad {
             let (request, reset) =
                 (Request::Settings { marker: String::new() }, Command::new("service reset echo --yes"));
-            self.operator.request(request, &reset, Resolve::Insist, dice).await;
+            self.operator.request(request, &reset, dice).await;
             return ended
                 .error
                 .contains("reverted")
@@ -232,13 +290,14 @@ impl Operations {
         self.world.sim().sleep(dice.span(0, 60)).await;
         let ended =
             self.finish(Request::Restore, format!("cluster restore {file} --replace --yes"), dice).await;
-        let mut calm = 0;
+        let sim = self.world.sim();
+        let end = sim.now() + self.world.until_healing(Duration::MAX) + SETTLE_LIMIT;
         // The hold ends by itself once all nodes have answered and agree with the registry.
-        while calm < CALM_ATTEMPTS
+        while sim.now() < end
+            && !self.operator.is_quiet()
             && self.operator.report().await.is_none_or(|report| report.restored.is_some())
         {
-            calm += usize::from(self.world.is_healed());
-            self.operator.pause(dice).await;
+            sim.sleep(dice.span(5, 30)).await;
         }
         if let Some(why) = self.operator.report().await.and_then(|report| report.restored) {
             self.operator.fail(

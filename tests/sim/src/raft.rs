@@ -69,6 +69,9 @@ impl Group {
     }
 }
 
+/// The terms and logs on one host's disk, which the model keeps outside its files.
+pub struct Logs(Vec<(usize, folder::Stored)>);
+
 #[derive(Clone)]
 pub struct Raft {
     sim: Sim,
@@ -187,6 +190,26 @@ impl Raft {
     /// Each time that a leader replaced committed entries without a recovery. Real replicas would diverge or crash.
     pub fn overwrites(&self) -> Vec<String> {
         self.state.borrow().overwrites.clone()
+    }
+
+    pub fn snapshot(&self, host: &Host) -> Logs {
+        let state = self.state.borrow();
+        Logs(
+            state
+                .stored
+                .iter()
+                .copied()
+                .enumerate()
+                .filter(|(at, _)| state.stored_on[*at] == *host)
+                .collect(),
+        )
+    }
+
+    /// The host must be off.
+    pub fn restore(&self, logs: Logs) {
+        for (at, stored) in logs.0 {
+            self.state.borrow_mut().stored[at] = stored;
+        }
     }
 
     fn start(&self, host: &Host, options: Options) -> Key {

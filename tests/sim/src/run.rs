@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::checks::{CALM, Checks, Violation};
 use crate::cluster::{Cluster, Programs};
 use crate::coverage::Counts;
-use crate::faults::Faults;
 use crate::operations::{Operation, Operations};
 use crate::operator::Operator;
 use crate::raft::REGISTRY;
@@ -18,6 +17,7 @@ use crate::world::World;
 
 /// From the last step until all faults have healed.
 const AFTERMATH: Duration = Duration::from_secs(45);
+const REPORT_EVERY: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +87,18 @@ fn simulate<F: Future<Output = Result<(), Violation>> + 'static>(
     }))
 }
 
+/// Never returns. Shows the checks a report from time to time, also during the faults.
+async fn monitor(operator: Operator, checks: Checks) {
+    let sim = operator.world.sim();
+    loop {
+        sim.sleep(REPORT_EVERY).await;
+        let asked = sim.now();
+        if let Some(report) = operator.report().await {
+            checks.observe(&report, asked);
+        }
+    }
+}
+
 async fn play(
     operator: Operator,
     checks: Checks,
@@ -95,11 +107,13 @@ async fn play(
     schedule: Schedule,
 ) -> Result<(), Violation> {
     let (world, sim) = (&operator.world, operator.world.sim());
-    let (faults, operations) = (Faults::new(world), Operations::new(&operator, nodes));
+    let operations = Operations::new(&operator, nodes);
+    let faults = operations.faults.clone();
     let (attendant, approves) = (operator.clone(), dice.one_in(2));
     let _attendant = sim.spawn(async move { attendant.attend(approves).await });
     operations.set_up(schedule.workers, &mut dice).await;
 
+    let _monitor = sim.spawn(monitor(operator.clone(), checks.clone()));
     schedule.is_busy.then(|| sim.keep_hosts_busy());
     let start = sim.now();
     world.trace().step("the cluster is set up");
@@ -121,13 +135,16 @@ async fn play(
     for task in tasks {
         task.await;
     }
-    operations.renew_lost_shares(&mut dice).await;
     world.trace().step("the operator has finished");
-    let settle = async || checks.settle(async || operator.read("monitor report").await.ok()).await.map(drop);
+    let answer =
+        async |report: &_| operations.answer_alarms(report, &mut Dice::new(sim.random(u64::MAX))).await;
+    let settle = async || {
+        operations.update_latecomers().await;
+        checks.settle(async || operator.read("monitor report").await.ok(), &answer).await.map(drop)
+    };
     let Some(epilogue) = schedule.epilogue else { return settle().await };
     settle().await?;
     sim.sleep(CALM).await;
-    let mut last_dice = Dice::new(dice.seed());
     match epilogue {
         Epilogue::Operation(operation) => operations.perform(operation, dice).await,
         Epilogue::Absence => faults.keep_away(dice).await,
@@ -136,8 +153,11 @@ async fn play(
             operations.perform(Operation::Finalize, dice).await;
             spoiler.await;
         }
-        Epilogue::SmallUpdate => operations.update_a_small_cluster(dice).await,
+        Epilogue::ResizedUpdate => {
+            for operation in [Operation::Resize, Operation::Reboot, Operation::Finalize, Operation::Resize] {
+                operations.perform(operation, Dice::new(dice.seed())).await;
+            }
+        }
     }
-    operations.renew_lost_shares(&mut last_dice).await;
     settle().await
 }

@@ -34,7 +34,8 @@ pub(crate) async fn play(
 ) -> Result<(), Violation> {
     let (world, sim) = (&operator.world, operator.world.sim());
     let operations = Operations::new(&operator, 1);
-    let settle = async || checks.settle(async || operator.read("monitor report").await.ok()).await;
+    let settle =
+        async || checks.settle(async || operator.read("monitor report").await.ok(), async |_| ()).await;
     operations.set_up(0, &mut dice).await;
     let mut smaller: Vec<(usize, Costs)> = Vec::new();
     let mut join = async |count: usize| {

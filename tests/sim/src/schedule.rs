@@ -12,6 +12,8 @@ use crate::operations::Operation;
 
 /// About as many take effect in a run; a fault that finds no target is not counted.
 const FAULTS: usize = 49;
+/// The largest size that a seed chooses for its cluster.
+pub const NODES_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -81,8 +83,8 @@ pub enum Epilogue {
     Absence,
     /// A good release, whose first trial loses power at every try.
     SpoiltTrial,
-    /// An update of a cluster so small that the wallet keeps a key.
-    SmallUpdate,
+    /// The cluster shrinks or grows, reboots and updates at that size, and changes its size again.
+    ResizedUpdate,
 }
 
 impl Schedule {
@@ -118,7 +120,7 @@ impl Schedule {
         let step = |(number, (at, action))| Step { number, at, action, seed: dice.seed() };
         let steps = timed.into_iter().enumerate().map(step).collect();
         let workers = dice.below(4);
-        let removals = [Operation::Leave, Operation::Revoke].map(Action::Operation);
+        let removals = [Operation::Leave, Operation::Revoke, Operation::DeadNode].map(Action::Operation);
         let epilogue = match (only.iter().find(|action| removals.contains(action)), dice.below(40)) {
             (Some(Action::Operation(removal)), _) => Some(Epilogue::Operation(*removal)),
             _ if !only.is_empty() => None,
@@ -127,7 +129,7 @@ impl Schedule {
             (_, 7..9) => Some(Epilogue::Operation(Operation::Revoke)),
             (_, 9..11) => Some(Epilogue::Operation(Operation::Recover)),
             (_, 11) => Some(Epilogue::SpoiltTrial),
-            (_, 12) => Some(Epilogue::SmallUpdate),
+            (_, 12 | 17..20) => Some(Epilogue::ResizedUpdate),
             (_, 13..17) => Some(Epilogue::Operation(Operation::ProfileTrial)),
             _ => None,
         };

@@ -1,4 +1,4 @@
-//! Fixed runs of the simulation, under three minutes in all. `cargo xtask test` builds the programs that they need.
+//! Fixed runs of the simulation, about four processor minutes in all. `cargo xtask test` builds the programs that they need.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,11 @@ fn run(arguments: &str) -> Summary {
 
 /// Six control-plane nodes must pass these steps.
 fn play(steps: &[&str]) -> Summary {
-    let summary = run(&format!("--seed 1 --play {}", steps.join(",")));
+    play_on(6, steps)
+}
+
+fn play_on(nodes: usize, steps: &[&str]) -> Summary {
+    let summary = run(&format!("--seed 1 --nodes {nodes} --play {}", steps.join(",")));
     assert_eq!(summary.failure, None, "{}", summary.story);
     summary
 }
@@ -77,6 +81,40 @@ fn each_kind_of_disruption_is_judged() {
     );
 }
 
+fn assert_alarm_clears(Summary { story, .. }: &Summary, name: &str) {
+    let is_it = |line: &str| line.contains(&format!("alarm {name} of")) && line.ends_with("has cleared");
+    assert!(story.lines().any(is_it), "{name}\n{story}");
+}
+
+#[test]
+fn six_nodes_shrink_to_one_that_still_updates() {
+    let summary = play(&["30:leave:1,40:leave:2,50:leave:3,60:leave:4,70:leave:5,100:finalize:0"]);
+    assert_reached(&summary, &["key moved from guardians to the wallet", "finalize"]);
+    assert_eq!(summary.story.matches("is erased").count(), 5, "{}", summary.story);
+}
+
+#[test]
+fn a_stalled_update_raises_an_alarm_whose_next_step_works() {
+    for cause in ["unattended-update", "forgotten-pause", "expired-release"] {
+        assert_alarm_clears(&play_on(1, &[&format!("0:{cause}:0")]), "update-behind");
+    }
+}
+
+#[test]
+fn the_alarm_about_an_old_snapshot_clears_once_the_node_is_unlocked() {
+    assert_alarm_clears(&play(&["30:old-snapshot:0"]), "old-header");
+}
+
+#[test]
+fn a_new_laptop_unlocks_a_small_cluster_that_has_moved() {
+    assert_reached(&play_on(2, &["0:new-addresses:0,1:lost-laptop:0"]), &["new addresses", "lost laptop"]);
+}
+
+#[test]
+fn a_dead_node_is_reported_until_it_is_removed() {
+    assert_reached(&play_on(3, &["10:dead-node:0"]), &["report judged while a node is down", "dead node"]);
+}
+
 #[test]
 fn every_mutant_still_applies() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -84,7 +122,10 @@ fn every_mutant_still_applies() {
         std::fs::read_dir(package.join("mutants")).unwrap().map(|entry| entry.unwrap().path()),
     );
     assert!(patches.len() >= 8, "{patches:?}");
+    let manual = std::fs::read_to_string(package.join("../../docs/reference/testing.md")).unwrap();
     for patch in patches {
+        let name = format!("`{}`", patch.file_stem().unwrap().display());
+        assert!(manual.contains(&name), "the manual does not say what catches {name}");
         let mut git = Command::new("git");
         git.current_dir(package.join("../.."))
             .args(["-c", "safe.directory=*", "apply", "--check"])

@@ -68,7 +68,7 @@ impl Content {
 
 pub type Node = Rc<RefCell<Inode>>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Inode {
     pub number: u64,
     pub device: u64,
@@ -149,6 +149,12 @@ impl Disk {
             disk.provide(name, libc::S_IFDIR | 0o777).borrow_mut().is_volatile = true;
         }
         disk
+    }
+
+    /// An independent disk with everything that was written, synced or not, except the volatile files.
+    pub fn copy(&self) -> Self {
+        let root = copy(&self.root, &mut BTreeMap::new());
+        Self { root, last_number: self.last_number, journal: Vec::new(), full: None }
     }
 
     /// `path` is absolute. `follow` says whether a link at its end is followed.
@@ -275,6 +281,17 @@ impl Disk {
             }
         }
     }
+}
+
+/// `copies` has the inodes that were copied already, so that hard links stay linked.
+fn copy(node: &Node, copies: &mut BTreeMap<u64, Node>) -> Node {
+    let mut inode = node.borrow().clone();
+    (inode.synced, inode.is_truncated, inode.holder) = (inode.content.clone(), false, None);
+    if inode.is_volatile {
+        inode.entries.clear();
+    }
+    inode.entries.values_mut().for_each(|entry| *entry = copy(entry, copies));
+    copies.entry(inode.number).or_insert_with(|| Rc::new(RefCell::new(inode))).clone()
 }
 
 /// `root` and everything in it.

@@ -27,7 +27,7 @@ pub use memory::Program;
 pub use network::{Limit, Link, Mesh, Peer};
 pub use process::{Exec, Exit, Output, Pid};
 pub use rng::Rng;
-pub use sim::{Call, Host, Process, Sim};
+pub use sim::{Call, Host, Process, Sim, Snapshot};
 
 /// Sends a request to the driver and waits. Returns the length of the reply.
 const SYS_CALL: i64 = 0x5100;

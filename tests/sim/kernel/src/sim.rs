@@ -220,6 +220,9 @@ impl Call {
     }
 }
 
+/// A copy of a host's disk.
+pub struct Snapshot(Disk);
+
 #[derive(Clone)]
 pub struct Host {
     sim: Sim,
@@ -261,6 +264,16 @@ impl Host {
     /// Cuts the power before the `n`-th change or sync of its disk from now on. 0 disarms, as a power cut does.
     pub fn cut_power_at_write(&self, n: u64) {
         self.machine().writes_left = n;
+    }
+
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot(self.machine().disk.copy())
+    }
+
+    /// Cuts the power, and replaces the disk.
+    pub fn restore(&self, snapshot: Snapshot) {
+        self.power_cut();
+        self.machine().disk = snapshot.0;
     }
 
     pub fn is_on(&self) -> bool {

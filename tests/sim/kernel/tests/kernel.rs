@@ -256,3 +256,17 @@ fn computing_takes_no_time_and_a_clock_step_moves_only_the_wall_clock() {
     host.step_clock(60);
     finish(&sim, &guest);
 }
+
+#[test]
+fn a_snapshot_brings_back_the_disk_without_its_volatile_files() {
+    let (_sim, host, _) = hosts(1);
+    host.write("/data/kept", "old");
+    host.write("/run/volatile", "old");
+    let snapshot = host.snapshot();
+    host.write_at("/data/kept", 0, "new");
+    host.write("/data/later", "new");
+    host.restore(snapshot);
+    assert!(!host.is_on());
+    assert_eq!(host.read_synced("/data/kept").unwrap(), b"old");
+    assert_eq!((host.read("/data/later"), host.read("/run/volatile")), (None, None));
+}

@@ -13,13 +13,8 @@ use super::world::{Disk, GATEWAY, GUARDIAN, Node, REGISTRY, World};
 use super::{Verdict, Violation, keys, list, require};
 use crate::ledger::{Entry, Harm, Outcome, Request};
 
-fn members(world: &World) -> Vec<&Node> {
+pub fn members(world: &World) -> Vec<&Node> {
     world.enrolled().filter(|node| !world.is_removed(node) && !world.suffers(node, Harm::Loss)).collect()
-}
-
-/// A rollout passes over a node whose key the wallet keeps, and the budget stops it if no guardian can be spared.
-fn can_reboot(node: &Node) -> bool {
-    node.shares.as_ref().is_some_and(|split| split.n() > split.k())
 }
 
 fn can_reshare(members: &[&Node], node: &Node) -> bool {
@@ -62,9 +57,8 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
         agree(&members, &format!("{kind} statement"), |node| node.statements.get(kind))?;
     }
     let rollout = report.and_then(|report| report.rollout.as_ref());
-    if !rollout.is_some_and(|it| it.paused || it.releases.iter().any(|release| release.stopped.is_some())) {
-        let updated: Vec<_> = members.iter().copied().filter(|node| can_reboot(node)).collect();
-        agree(&updated, "release", |node| &node.live.version)?;
+    if !rollout.is_some_and(|it| it.releases.iter().any(|release| release.stopped.is_some())) {
+        agree(&members, "release", |node| &node.live.version)?;
     }
     has_its_registry(world, &members)?;
     members.iter().try_for_each(|node| rests(world, &members, node))
@@ -128,7 +122,7 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
             })
         }
         Request::Update { version, is_good: true } if stands(&is_release) => {
-            lacking(&|node| node.live.version == *version || !can_reboot(node))
+            lacking(&|node| node.live.version == *version)
         }
         Request::Update { version, is_good: false } => lacking(&|node| node.live.version != *version),
         Request::Rollback { .. } => {
@@ -228,6 +222,16 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     let settings = node.statements.get("settings").into_iter().flat_map(|(_, body)| body.lines());
     let size = settings.into_iter().find_map(|line| line.strip_prefix("committee = ")?.parse().ok());
     let wanted = (members.len() - 1).min(size.unwrap_or(COMMITTEE_SIZE));
+    if let Some(split) = &node.shares {
+        // Otherwise the budget allows no reboot, and one failure locks the node out.
+        let (k, others) = (usize::from(split.k()), members.len() - 1);
+        require!(
+            others > k,
+            "custody",
+            [node],
+            "{node} needs {k} guardians, and only {others} other nodes are left"
+        );
+    }
     if !can_reshare(members, node) {
         return Ok(());
     }

@@ -10,6 +10,7 @@ use crate::ledger::{Entry, Harm, Outcome, Request};
 
 const RESHARE: &str = "reshare";
 const HANDED_OVER: &str = "key moved from the wallet to guardians";
+const HANDED_BACK: &str = "key moved from guardians to the wallet";
 const UNLOCK: &str = "unlock";
 const ROLLBACK: &str = "boot of the previous release";
 const RESUMED_ROTATION: &str = "rotation resumed after a boot";
@@ -17,8 +18,18 @@ const LATE_EPOCH: &str = "unlock with an old secret epoch";
 const LATE_DISMISSAL: &str = "unlock with a removed peer";
 const LEFT: &str = "leave judged";
 const EXPELLED: &str = "expulsion judged";
-pub const PATHS: [&str; 9] =
-    [RESHARE, HANDED_OVER, UNLOCK, ROLLBACK, RESUMED_ROTATION, LATE_EPOCH, LATE_DISMISSAL, LEFT, EXPELLED];
+pub const PATHS: [&str; 10] = [
+    RESHARE,
+    HANDED_OVER,
+    HANDED_BACK,
+    UNLOCK,
+    ROLLBACK,
+    RESUMED_ROTATION,
+    LATE_EPOCH,
+    LATE_DISMISSAL,
+    LEFT,
+    EXPELLED,
+];
 
 pub struct Event {
     pub path: Option<&'static str>,
@@ -42,6 +53,10 @@ pub struct History(BTreeMap<[u8; 16], Seen>);
 #[derive(Default)]
 struct Seen {
     disk: Disk,
+    /// How often the disk was restored from a snapshot.
+    rewinds: usize,
+    is_split: bool,
+    /// The highest so far. A key that returns to the wallet has none.
     generation: u64,
     secrets: Secrets,
     successions: Vec<String>,
@@ -64,6 +79,11 @@ impl History {
             events.push(story(None, "is enrolled".into()));
             Seen { generation: node.generation(), secrets: node.secrets, ..Seen::default() }
         });
+        let rewinds =
+            world.faults.iter().filter(|it| it.harm == Harm::Rewind && it.machines == [node.machine]).count();
+        if rewinds > seen.rewinds {
+            *seen = Seen { rewinds, generation: node.generation(), secrets: node.secrets, ..Seen::default() };
+        }
         if node.disk != std::mem::replace(&mut seen.disk, node.disk.clone()) {
             let is_expected = world.suffers(node, Harm::Loss) || world.removals(node).next().is_some();
             let text = match &node.disk {
@@ -84,10 +104,14 @@ impl History {
             let path = if seen.generation == 0 { HANDED_OVER } else { RESHARE };
             events.push(detail(path, format!("has committed generation {generation}")));
         }
+        if std::mem::replace(&mut seen.is_split, node.shares.is_some()) && node.shares.is_none() {
+            events.push(story(Some(HANDED_BACK), "returns its key to the wallet".into()));
+        }
         if epoch > seen.secrets.epoch {
             events.push(story(None, format!("is in secret epoch {epoch}")));
         }
-        (seen.generation, seen.secrets, seen.finalized) = (generation, node.secrets, node.finalized.clone());
+        (seen.generation, seen.secrets, seen.finalized) =
+            (generation.max(seen.generation), node.secrets, node.finalized.clone());
         (seen.successions, seen.statements) = (node.successions.clone(), node.statements.clone());
         Ok(events)
     }
@@ -128,7 +152,11 @@ impl History {
 impl Seen {
     fn goes_forward(&self, node: &Node) -> Result<(), Violation> {
         let counters = [
-            ("key generation", self.generation, node.generation()),
+            (
+                "key generation",
+                self.generation,
+                node.shares.as_ref().map_or(self.generation, |it| it.generation()),
+            ),
             ("secret epoch", self.secrets.epoch, node.secrets.epoch),
         ];
         for (what, before, now) in counters {

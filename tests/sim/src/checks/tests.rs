@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use orama_keyshare::{Digest, Envelope, Holder, ShareSeal, ShareSet, Threshold, VolumeKey};
 use orama_mesh::PublicKey;
+use orama_protocol::alarms::NamedAlarm;
+use orama_protocol::gateway::FleetReport;
 use orama_sim_kernel::{Exit, Pid};
 use orama_volume::{Held, PeerState};
 use serde_json::json;
 
+use super::alarms::{self, Alarms, CLEARS};
 use super::budget::{Budget, NOTICE, Order};
 use super::history::History;
+use super::report::{self, Timeline};
 use super::world::{Disk, GATEWAY, GUARDIAN, Group, Live, Node, REGISTRY, SERVICES, Secrets, World};
 use super::{Verdict, healed, history, keys, programs};
 use crate::ledger::{Entry, Harm, Injected, Outcome, Request};
@@ -151,7 +155,15 @@ fn a_key_needs_k_shares_that_its_owner_can_reach() {
 
 #[test]
 fn a_node_never_goes_back_and_a_removed_one_stays_out() {
-    let cases: [Case; 10] = [
+    let cases: [Case; 12] = [
+        (|it| it.nodes[0].shares = None, ""),
+        (
+            |it| {
+                inject(it, Harm::Rewind, 0);
+                it.nodes[0].statements.clear();
+            },
+            "",
+        ),
         (|it| it.nodes[0].secrets.epoch = 2, ""),
         (|it| it.nodes[0].secrets.epoch = 0, "from secret epoch 1 to 0"),
         (|it| deal(it, 0, 1), "from key generation 2 to 1"),
@@ -284,16 +296,19 @@ fn a_healed_cluster_is_whole_and_agrees() {
     cases.into_iter().for_each(|(change, expected)| expect(healed::check(&changed(change), None), expected));
 }
 
-#[test]
-fn the_report_must_be_true() {
+fn sound_report() -> FleetReport {
     let node = |index| {
         json!({ "node_id": format!("n{index}"), "wg_ip": "", "public_ip": "", "role": "agent", "reachable": true,
             "healthy": true, "phase": "running", "version": "1", "unhealthy_services": [], "detail": "",
             "custody": { "keeper": "guardians", "generation": 2, "k": 3, "n": 4, "reachable": 4, "state": "settled",
                 "warnings": [] } })
     };
-    let report =
-        serde_json::from_value(json!({ "at": "", "nodes": Vec::from_iter((0..NODES).map(node)) })).unwrap();
+    serde_json::from_value(json!({ "at": "", "nodes": Vec::from_iter((0..NODES).map(node)) })).unwrap()
+}
+
+#[test]
+fn the_report_must_be_true() {
+    let report = sound_report();
     let cases: [Case; 4] = [
         (|_| (), ""),
         (|it| inject(it, Harm::Loss, 4), "the report lists"),
@@ -302,5 +317,47 @@ fn the_report_must_be_true() {
     ];
     for (change, expected) in cases {
         expect(healed::check_report(&changed(change), Some(&report)), expected);
+    }
+}
+
+#[test]
+fn a_report_may_lag_behind_a_fault_only_for_a_while() {
+    let cases: [Case; 5] = [
+        (|_| (), ""),
+        (|it| it.nodes[0].live.is_on = false, "is off, and is reported as up"),
+        (|it| it.nodes[1].live.is_on = false, "4 guardians of m0 (n0) are reported, and 3 are on"),
+        (|it| it.nodes[1].live.is_unlocked = false, "is locked, and is reported as healthy"),
+        (|it| it.nodes[1].live.version = "2".into(), "with another release"),
+    ];
+    for (change, expected) in cases {
+        let (mut world, mut timeline) = (changed(change), Timeline::default());
+        inject(&mut world, Harm::Other, 0);
+        timeline.sample(&world);
+        expect(timeline.check(&world, &sound_report(), report::NOTICE / 2).map(drop), "");
+        expect(timeline.check(&world, &sound_report(), report::NOTICE).map(drop), expected);
+    }
+}
+
+#[test]
+fn an_alarm_needs_a_cause() {
+    let cases: [(&str, Case); 8] = [
+        ("old-header", (|_| (), "has had no cause")),
+        ("old-header", (|it| it.nodes[0].live.is_unlocked = false, "")),
+        ("old-header", (|it| it.nodes[1].live.is_unlocked = false, "has had no cause")),
+        ("rotation", (|_| (), "has had no cause")),
+        ("rotation", (|it| accept(it, Request::Leave { machine: 4 }, false), "")),
+        ("restarts-gateway", (|_| (), "")),
+        ("unheard-of", (|_| (), "has had no cause")),
+        ("unheard-of", (|it| inject(it, Harm::Other, 1), "")),
+    ];
+    for (name, (change, expected)) in cases {
+        let (mut world, mut report, mut seen) = (changed(change), sound_report(), Alarms::default());
+        report.nodes[0].alarms.push(NamedAlarm::new(name, "text"));
+        for (now, expected) in [(Duration::ZERO, ""), (CLEARS, ""), (2 * CLEARS, expected)] {
+            world.now = now;
+            seen.sample(&world);
+            expect(seen.check(&world, &report, now).map(drop), expected);
+        }
+        assert_eq!(alarms::check_settled(&world, &report).is_ok(), name == "restarts-gateway");
     }
 }

@@ -234,6 +234,7 @@ impl World {
     /// A fault or `--force` may have taken it away, with the shares that it held.
     pub fn is_given_up(&self, node: &Node) -> bool {
         self.suffers(node, Harm::Loss)
+            || self.suffers(node, Harm::Rewind)
             || self.suffers(node, Harm::Lying)
             || self.removals(node).any(|it| it.1)
     }
@@ -248,14 +249,23 @@ impl World {
     /// Whether nothing but this request has happened since `CALM` before that time, apart from faults of one machine.
     pub fn is_calm(&self, entry: &Entry, since: Duration, apart_from: Option<usize>) -> bool {
         let is_recent = |ended: Option<Duration>| ended.is_none_or(|ended| ended + CALM > since);
-        let end = |fault: &Injected| fault.ended.or((fault.harm == Harm::Loss).then_some(fault.began));
         let counts = |fault: &&Injected| apart_from.is_none_or(|machine| fault.machines != [machine]);
         let disturbs = |it: &&Entry| {
             it.request != entry.request
                 && !matches!(it.request, Request::Succession | Request::Checkpoint | Request::Finalize { .. })
         };
-        !self.faults.iter().filter(counts).any(|fault| is_recent(end(fault)))
+        !self.faults.iter().filter(counts).any(|fault| is_recent(fault.ended))
             && !self.entries.iter().filter(disturbs).any(|it| is_recent(it.ended))
+    }
+
+    /// Whether a fault was in effect at that time or later.
+    pub fn has_fault_since(&self, time: Duration) -> bool {
+        self.faults.iter().any(|fault| fault.ended.is_none_or(|ended| ended >= time))
+    }
+
+    /// The same for faults and requests.
+    pub fn is_disturbed_since(&self, time: Duration) -> bool {
+        self.has_fault_since(time) || self.entries.iter().any(|it| it.ended.is_none_or(|ended| ended >= time))
     }
 
     pub fn read_ledger(&mut self, ledger: &Ledger, now: Duration) {

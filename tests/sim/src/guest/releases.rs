@@ -6,13 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use orama_release::Trust;
 use orama_release::make::{Effort, Folder, Plan, build};
 use orama_sim::cluster::{OWNER, wallet};
-use orama_sim::image::Release;
+use orama_sim::image::{Release, VALID_SECONDS};
 
 use crate::Failure;
 
 const FOLDER: &str = "/srv/releases";
-/// Longer than any clock step or outage.
-const VALID_SECONDS: u64 = 10 * 365 * 86_400;
 
 pub fn serve() -> Result<(), Failure> {
     crate::web::serve("0.0.0.0:80", |path| std::fs::read(format!("{FOLDER}{path}")).ok())

@@ -5,6 +5,7 @@ use orama_volume::{DataVolume as _, DirectoryVolume, EarlyState, Held, Probe};
 
 use super::{Machine, VOLUME};
 use crate::image::{DATA, SEALED};
+use crate::raft::{Logs, Raft};
 
 pub enum Header {
     Blank,
@@ -21,7 +22,26 @@ pub struct HeaderWrites {
     pub bytes: u64,
 }
 
+/// A provider's copy of the whole disk.
+pub struct Snapshot {
+    files: orama_sim_kernel::Snapshot,
+    logs: Logs,
+    is_mounted: bool,
+}
+
 impl Machine {
+    pub fn snapshot(&self, raft: &Raft) -> Snapshot {
+        let host = &self.0.host;
+        Snapshot { files: host.snapshot(), logs: raft.snapshot(host), is_mounted: self.0.is_mounted.get() }
+    }
+
+    /// Leaves the machine off.
+    pub fn restore(&self, snapshot: Snapshot, raft: &Raft) {
+        self.0.host.restore(snapshot.files);
+        raft.restore(snapshot.logs);
+        self.0.is_mounted.set(snapshot.is_mounted);
+    }
+
     pub fn header(&self) -> Header {
         self.probe(false)
     }

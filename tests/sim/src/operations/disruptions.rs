@@ -1,9 +1,12 @@
 //! A careless operator takes nodes and services down, several at once, and relies on the disruption budget.
 
+use orama_protocol::gateway::OVER_BUDGET;
+
 use super::{Operation, Operations, WAIT};
 use crate::ledger::Request;
 use crate::machine::Machine;
-use crate::operator::{CALM_ATTEMPTS, Command, Ended, Resolve, node_id};
+use crate::operator::{Command, Ended, node_id};
+use crate::raft::REGISTRY;
 use crate::schedule::Dice;
 
 impl Operations {
@@ -20,13 +23,20 @@ impl Operations {
     }
 
     async fn reboot(&self, machine: &Machine, dice: &mut Dice) -> Option<()> {
-        let (id, force) = (node_id(machine)?, if dice.one_in(8) { "--force" } else { "" });
+        let id = node_id(machine)?;
         let words = match dice.below(4) {
             0 => format!("node restart {id} --service {}", any_service(machine, dice)?),
             1 => format!("node command reboot {id} --yes"),
             _ => format!("node reboot {id} {WAIT}"),
         };
-        self.count(Operation::Reboot, &self.disrupt(machine, format!("{words} {force}"), dice).await)
+        let mut ended = self.disrupt(machine, words, dice).await;
+        // The budget may delay a reboot, but not prevent it.
+        if ended.error.contains(OVER_BUDGET) {
+            let request = Request::Disrupt { machine: machine.index() };
+            let command = self.while_member(machine, format!("node command reboot {id} --yes"));
+            ended = self.operator.request(request, &command, dice).await;
+        }
+        self.count(Operation::Reboot, &ended)
     }
 
     /// Stops one service on as many nodes as the budget allows, and starts it again.
@@ -40,28 +50,39 @@ impl Operations {
                 .disrupt(&machine, format!("node command stop {id} --service {service} --yes"), dice)
                 .await;
             self.count(Operation::Stop, &ended);
-            stopped.push((machine, format!("node command start {id} --service {service}")));
+            stopped.push(machine);
         }
         self.world.sim().sleep(dice.span(1, 30)).await;
-        // The final checks report a service that stays stopped.
-        let mut calm = 0;
-        while !stopped.is_empty() && calm < CALM_ATTEMPTS {
-            calm += usize::from(self.world.is_healed());
-            for (machine, start) in std::mem::take(&mut stopped) {
-                if !self.world.is_discarded(&machine)
-                    && !self.operator.run(&Command::new(&start)).await.is_ok()
-                {
-                    stopped.push((machine, start));
-                }
-            }
-            self.operator.pause(dice).await;
+        let tasks = stopped.into_iter().map(|machine| {
+            let (this, service, mut dice) = (self.clone(), service.clone(), Dice::new(dice.seed()));
+            self.world.sim().spawn(async move { this.start(machine, service, &mut dice).await })
+        });
+        for task in Vec::from_iter(tasks) {
+            task.await;
         }
         Some(())
     }
 
+    async fn start(&self, machine: Machine, service: String, dice: &mut Dice) -> Option<Ended> {
+        let command = Command::new(format!("node command start {} --service {service}", node_id(&machine)?));
+        let (this, request) = (self.clone(), Request::Disrupt { machine: machine.index() });
+        let is_needless = move |ended: &Ended| {
+            let is_demoted =
+                service == REGISTRY && this.is_worker(&machine) && matches!(ended.code, Some(1 | 5));
+            is_demoted || this.world.is_discarded(&machine) || machine.services().contains_key(&service)
+        };
+        Some(self.operator.request(request, &command.unless(is_needless), dice).await)
+    }
+
+    /// A command that is no longer needed once the machine's removal has begun.
+    fn while_member(&self, machine: &Machine, words: String) -> Command {
+        let (operator, machine) = (self.operator.clone(), machine.clone());
+        Command::new(words).unless(move |_| !operator.is_member(&machine))
+    }
+
     async fn disrupt(&self, machine: &Machine, words: String, dice: &mut Dice) -> Ended {
         let request = Request::Disrupt { machine: machine.index() };
-        self.operator.request(request, &Command::new(words), Resolve::Once, dice).await
+        self.operator.request(request, &Command::new(words).once(), dice).await
     }
 }
 

@@ -2,20 +2,25 @@
 
 use std::time::Duration;
 
+use orama_protocol::peers::VOTERS;
+
 use super::{Claim, Operation, Operations, Subject, WAIT};
+use crate::checks::SETTLE_LIMIT;
 use crate::coverage::Kind;
-use crate::ledger::{Entry, Harm, Outcome, Request};
+use crate::ledger::{Entry, FaultId, Harm, Outcome, Request};
 use crate::liar::{self, LYING};
 use crate::machine::Machine;
-use crate::operator::{CALM_ATTEMPTS, Command, ENVIRONMENT, Resolve, node_id};
-use crate::schedule::Dice;
+use crate::operator::{Attempts, Command, ENVIRONMENT, node_id};
+use crate::raft::REGISTRY;
+use crate::schedule::{Dice, NODES_MAX};
 use crate::world::names;
 
 const NEW_INVITE: &str = "operator enrolls again with a new invite";
 const STALE_ENTRY: &str = "operator removes the entry of a broken enrollment";
-pub(super) const PATHS: [&str; 2] = [NEW_INVITE, STALE_ENTRY];
+const NEW_IMAGE: &str = "operator flashes the finalized release";
+pub(super) const PATHS: [&str; 3] = [NEW_IMAGE, NEW_INVITE, STALE_ENTRY];
 
-/// The cluster stays within so many nodes of its first size, unless it loses quorum.
+/// A cluster that starts large may still grow by so many nodes.
 const SPREAD: usize = 2;
 const ERASE_LIMIT: Duration = Duration::from_secs(900);
 const BOOT_LIMIT: Duration = Duration::from_secs(120);
@@ -31,7 +36,7 @@ impl Operations {
         );
         let request = Request::Enroll { machine: first.index(), is_worker: false };
         let command = Command { direct: Some(first.clone()), ..Command::new(words) };
-        let ended = self.operator.request(request, &command, Resolve::Once, dice).await;
+        let ended = self.operator.request(request, &command.once(), dice).await;
         if !ended.is_ok() {
             return self.operator.fail("a command does not finish", format!("genesis: {}", ended.error));
         }
@@ -52,11 +57,13 @@ impl Operations {
 
     pub(super) async fn grow(&self, dice: &mut Dice) -> Option<()> {
         let next = || Subject::Machine(self.world.cluster.machines().len());
-        self.while_faults_last(|| self.is_free(next()) && self.world.in_use().len() < self.nodes + SPREAD)
-            .await?;
+        self.while_faults_last(|| {
+            self.is_free(next()) && self.world.in_use().len() < NODES_MAX.max(self.nodes + SPREAD)
+        })
+        .await?;
         let _claim = self.claim_now(next())?;
         self.enroll(&self.world.add_machine(), dice.one_in(3), dice).await?;
-        self.world.trace().coverage().reach(Kind::Operation, Operation::Enroll.name());
+        self.reach(Operation::Enroll);
         Some(())
     }
 
@@ -71,48 +78,47 @@ impl Operations {
         };
         let words =
             format!("node enroll --node-ip {} --token-file - {role} {WAIT}", machine.host().address());
-        let (mut command, mut calm, mut is_repeated) = (Command::new(words), 0, false);
-        let began = self.world.sim().now();
+        let (mut command, mut is_repeated) = (Command::new(words), false);
+        let mut attempts = Attempts::new(&self.operator);
+        let mut invited_at = self.world.sim().now();
         self.until_enrolling(machine).await;
         loop {
-            calm += usize::from(self.world.is_healed());
-            let mut ended = None;
             if command.input.is_empty() {
-                let invited = self.operator.run(&Command::new(format!("node invite {invite}"))).await;
-                command.input = invited.json["token"].as_str().unwrap_or_default().to_owned();
-                ended = Some(invited).filter(|invited| !invited.is_ok());
+                let invited =
+                    self.operator.complete(&Command::new(format!("node invite {invite}")), dice).await;
+                (command.input, invited_at) = (invited.json["token"].as_str()?.to_owned(), invited.began);
             }
-            let ended = match ended {
-                Some(refused) => refused,
-                None => self.operator.attempt(&command, dice).await,
-            };
+            let ended = self.operator.attempt(&command, dice).await;
             if ended.is_ok() {
                 break;
-            }
-            if calm == CALM_ATTEMPTS {
-                self.world.ledger.end(id, Outcome::Unknown);
-                self.operator
-                    .fail("a command does not finish", format!("enroll {}: {}", machine.name(), ended.error));
-                return None;
             }
             is_repeated = true;
             if ended.error.contains("reboot this one") && machine.is_on() {
                 machine.power_cut();
                 machine.power_on();
             }
-            // A command that was killed is at times run again at once, while the node is still being enrolled.
-            if ended.code.is_some() || dice.one_in(3) {
-                self.operator.pause(dice).await;
+            if let Some(version) =
+                ended.error.split("flash it with ").nth(1).and_then(|it| it.split(' ').next())
+            {
+                self.world.trace().step(format_args!("{} is flashed with {version}", machine.name()));
+                self.world.trace().coverage().reach(Kind::Recovery, NEW_IMAGE);
+                self.faults.switch_off(std::slice::from_ref(machine));
+                machine.reflash(version);
+                self.faults.switch_on(std::slice::from_ref(machine));
+            }
+            if !attempts.prepare_next(&command, &ended, dice).await {
+                self.world.ledger.end(id, Outcome::Unknown);
+                return None;
             }
             // A rotation withdraws the invite, which does not show while its first gateway is off.
             let rotates = |it: &Entry| {
                 matches!(it.request, Request::Rotate | Request::Role { is_worker: true, .. })
-                    && it.ended.is_none_or(|ended| ended >= began)
+                    && it.ended.is_none_or(|ended| ended >= invited_at)
             };
             let is_withdrawn = !matches!(ended.code, None | Some(3 | 6))
                 || ended.error.contains("certificate")
-                || (calm == CALM_ATTEMPTS - 2 && self.world.ledger.entries().iter().any(rotates));
-            if !command.input.is_empty() && is_withdrawn {
+                || (self.world.is_healed() && self.world.ledger.entries().iter().any(rotates));
+            if is_withdrawn {
                 command.input.clear();
                 self.world.trace().coverage().reach(Kind::Recovery, NEW_INVITE);
                 self.remove_stale_entries(machine).await;
@@ -121,9 +127,15 @@ impl Operations {
         self.world.ledger.end(id, Outcome::Accepted);
         self.operator.members.borrow_mut().insert(machine.index());
         self.workers.borrow_mut().extend(is_worker.then_some(machine.index()));
-        while is_repeated && calm < 2 * CALM_ATTEMPTS && !self.remove_stale_entries(machine).await {
-            calm += usize::from(self.world.is_healed());
-            self.operator.pause(dice).await;
+        let sim = self.world.sim();
+        let end = sim.now() + self.world.until_healing(Duration::MAX) + SETTLE_LIMIT;
+        // The final checks report an entry that stays.
+        while is_repeated
+            && !self.remove_stale_entries(machine).await
+            && !self.operator.is_quiet()
+            && sim.now() < end
+        {
+            sim.sleep(dice.span(5, 60)).await;
         }
         Some(())
     }
@@ -170,58 +182,81 @@ impl Operations {
         Some((machine, claim))
     }
 
-    fn is_worker(&self, machine: &Machine) -> bool {
+    pub(super) fn is_worker(&self, machine: &Machine) -> bool {
         self.workers.borrow().contains(&machine.index())
     }
 
-    /// The manual asks for three control-plane nodes. With two, one failure stops the registry, but nothing is lost.
+    /// Whether a control-plane node would remain without this machine.
     fn can_spare(&self, machine: &Machine) -> bool {
-        self.is_worker(machine) || self.operator.members().iter().filter(|it| !self.is_worker(it)).count() > 2
+        self.operator.members().iter().any(|it| !self.is_worker(it) && it.index() != machine.index())
+    }
+
+    /// Whether the registry keeps its quorum if the machine fails now. Nodes on their way out do not count.
+    pub(super) fn can_lose(&self, machine: &Machine) -> bool {
+        let Some(group) = self.world.cluster.raft().groups(REGISTRY).into_iter().next() else { return false };
+        let mut others = self.operator.members();
+        others.retain(|it| !self.is_worker(it) && it.index() != machine.index());
+        let staying = others.iter().filter_map(node_id).filter(|id| group.voters.contains(id)).count();
+        // A replica may be about to become a voter.
+        staying > group.members.len().min(VOTERS).max(group.voters.len()) / 2
+    }
+
+    /// Nodes leave or join one at a time, until the cluster has a size that the dice choose.
+    pub(super) async fn resize(&self, dice: &mut Dice) -> Option<()> {
+        let (size, wanted) = (self.operator.members().len(), 1 + dice.below(NODES_MAX));
+        self.world.trace().step(format_args!("from {size} to {wanted} nodes"));
+        for _ in wanted..size {
+            self.remove(Operation::Leave, dice).await?;
+        }
+        for _ in size..wanted {
+            self.grow(dice).await?;
+        }
+        (size != wanted).then(|| self.reach(Operation::Resize))
     }
 
     pub(super) async fn remove(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
-        let is_wanted =
-            |it: &Machine| self.can_spare(it) && self.operator.members().len() + SPREAD > self.nodes;
+        let is_orderly = operation == Operation::Leave;
+        let is_wanted = |it: &Machine| if is_orderly { self.can_spare(it) } else { self.can_lose(it) };
         let (machine, claim) = self.claim_member(is_wanted, dice).await?;
         let (id, index) = (node_id(&machine)?, machine.index());
         // From now on it does not count as control plane.
-        let was_control_plane = self.workers.borrow_mut().insert(index);
+        self.workers.borrow_mut().insert(index);
         if operation == Operation::Revoke && !dice.one_in(3) && !self.world.is_healed() {
             self.let_lie(&machine, dice).await;
         }
-        let is_dead = operation == Operation::Leave && dice.one_in(4);
-        let (request, words, resolve) = match operation {
+        self.operator.members.borrow_mut().remove(&index);
+        let leave = Request::Leave { machine: index };
+        let ended = match operation {
             Operation::Revoke => {
-                (Request::Revoke { machine: index }, format!("node revoke {id} --yes"), Resolve::Insist)
+                self.finish(Request::Revoke { machine: index }, format!("node revoke {id} --yes"), dice).await
             }
-            _ if is_dead => {
-                (Request::Leave { machine: index }, format!("node leave {id} --yes --force"), Resolve::Insist)
+            // docs/runbooks/node-unreachable.md, which the operator may follow at once or much later.
+            Operation::DeadNode => {
+                let loss = self.lose(std::slice::from_ref(&machine));
+                if !dice.one_in(3) {
+                    self.world.sim().sleep(dice.span(90, 1200)).await;
+                }
+                let ended = self.finish(leave, format!("node leave {id} --yes --force"), dice).await;
+                self.world.ledger.heal(loss);
+                ended
             }
             _ => {
-                (Request::Leave { machine: index }, format!("node leave {id} --yes {WAIT}"), Resolve::Finish)
+                let command = Command::new(format!("node leave {id} --yes {WAIT}"));
+                let first = command.clone().unless(|ended| ended.error.contains("waiting for a new node"));
+                let mut ended = self.operator.request(leave.clone(), &first, dice).await;
+                if !ended.is_ok() {
+                    self.grow(dice).await;
+                    ended = self.operator.request(leave, &command, dice).await;
+                }
+                ended
             }
         };
-        if is_dead {
-            self.lose(std::slice::from_ref(&machine));
-        }
-        self.operator.members.borrow_mut().remove(&index);
-        let command = Command::new(words);
-        let mut ended = self.operator.request(request.clone(), &command, resolve, dice).await;
-        if ended.error.contains("waiting for a new node") {
-            let _claim = self.claim_now(Subject::Machine(self.world.cluster.machines().len()));
-            self.enroll(&self.world.add_machine(), false, dice).await;
-            ended = self.operator.request(request, &command, resolve, dice).await;
-        }
-        if self.count(operation, &ended).is_none() {
-            self.operator.members.borrow_mut().insert(index);
-            self.workers.borrow_mut().retain(|it| *it != index || !was_control_plane);
-            return None;
-        }
+        self.count(operation, &ended)?;
         drop(claim);
         if operation == Operation::Revoke {
             self.rotate(dice).await;
         }
-        if resolve == Resolve::Finish {
+        if is_orderly {
             let limit = self.world.until_healing(Duration::MAX) + ERASE_LIMIT;
             self.world
                 .wait(limit, Duration::from_secs(5), || self.world.phase(&machine).starts_with("enrolling"))
@@ -255,10 +290,11 @@ impl Operations {
         self.world.sim().sleep(length.min(dice.span(30, 240))).await;
     }
 
-    pub(super) fn lose(&self, machines: &[Machine]) {
+    pub(super) fn lose(&self, machines: &[Machine]) -> FaultId {
         self.world.trace().step(format_args!("lost permanently: {}", names(machines)));
-        self.world.ledger.inject(Harm::Loss, &Vec::from_iter(machines.iter().map(Machine::index)));
+        let id = self.world.ledger.inject(Harm::Loss, &Vec::from_iter(machines.iter().map(Machine::index)));
         machines.iter().for_each(|machine| self.world.discard(machine));
+        id
     }
 
     /// A checkpoint lists removed machines, so one leaves first if none has.

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use super::{Command, Operator, node_id};
 use crate::coverage::Kind;
-use crate::ledger::Outcome;
 use crate::ledger::Request::{Leave, Revoke};
+use crate::ledger::{Harm, Outcome};
 use crate::machine::{Header, Machine};
 
 const WALLET: &str = "operator unlocks a node whose key the wallet keeps";
 const RECOVERY_FILE: &str = "operator unlocks a node whose guardians are gone";
 const APPROVAL: &str = "operator approves a held node";
-pub(super) const PATHS: [&str; 3] = [WALLET, RECOVERY_FILE, APPROVAL];
+const OLD_DISK: &str = "operator unlocks a node whose guardians have no share";
+pub(super) const PATHS: [&str; 4] = [WALLET, RECOVERY_FILE, OLD_DISK, APPROVAL];
 
 const LOOK_EVERY: Duration = Duration::from_secs(15);
 
@@ -30,6 +31,8 @@ impl Operator {
                     self.unlock(&machine, WALLET).await;
                 } else if is_waiting && self.has_lost_guardians(&machine) {
                     self.unlock(&machine, RECOVERY_FILE).await;
+                } else if is_waiting && phase.contains("has no share") && self.has_restored_a_disk() {
+                    self.unlock(&machine, OLD_DISK).await;
                 } else if let Some(id) =
                     node_id(&machine).filter(|_| is_waiting && approves && phase.contains("withholds"))
                 {
@@ -37,6 +40,10 @@ impl Operator {
                 }
             }
         }
+    }
+
+    fn has_restored_a_disk(&self) -> bool {
+        self.world.ledger.faults().iter().any(|fault| fault.harm == Harm::Rewind)
     }
 
     /// Whether so many of its guardians were removed or lost that the others cannot unlock it.

@@ -11,7 +11,7 @@ use orama_mesh::{PrivateKey, PublicKey};
 use orama_sim_kernel::{Host, Mesh, Peer, Task};
 use serde::Deserialize;
 
-use super::{Operator, folder};
+use super::Operator;
 use crate::machine::{Header, Machine};
 
 /// The nodes use 51820.
@@ -69,12 +69,13 @@ impl Operator {
             })
         };
         let paths = ["recovery", "nodes"].into_iter().flat_map(|name| {
-            let folder = format!("{}/{name}", folder());
+            let folder = format!("{}/{name}", self.folder());
             laptop.list(&folder).into_iter().map(move |file| format!("{folder}/{file}"))
         });
         paths.filter(|path| path.ends_with(".toml")).find_map(|path| {
             let file: NodeFile = toml::from_slice(&laptop.read(&path)?).ok()?;
-            let is_its = file.node_ip == machine.host().address() && fits(&file);
+            // The file of a machine that has moved may have its former address.
+            let is_its = (mesh.is_some() || file.node_ip == machine.host().address()) && fits(&file);
             is_its.then_some((path, file))
         })
     }
@@ -91,7 +92,7 @@ impl Operator {
     }
 
     fn bring_up(&self, machine: &Machine) -> bool {
-        let found = self.find_file(machine).and_then(|(_, file)| interface(&file));
+        let found = self.find_file(machine).and_then(|(_, file)| interface(&file, machine.host().address()));
         let is_up = found.is_some();
         self.world.cluster.laptop().mesh(|mesh| *mesh = found);
         is_up
@@ -102,9 +103,8 @@ fn public_key(private_key: &str) -> Option<PublicKey> {
     Some(PrivateKey::from_base64(private_key).ok()?.public())
 }
 
-fn interface(file: &NodeFile) -> Option<Mesh> {
-    let peer =
-        Peer::new(Some(SocketAddrV4::new(file.node_ip, file.wireguard_port)), vec![(file.wg_ip, 32)], 0);
+fn interface(file: &NodeFile, address: Ipv4Addr) -> Option<Mesh> {
+    let peer = Peer::new(Some(SocketAddrV4::new(address, file.wireguard_port)), vec![(file.wg_ip, 32)], 0);
     Some(Mesh {
         key: *public_key(&file.operator.wireguard_private_key)?.as_bytes(),
         addresses: vec![file.operator.address.split('/').next()?.parse().ok()?],

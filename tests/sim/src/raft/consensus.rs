@@ -66,6 +66,8 @@ pub struct State {
     trace: Trace,
     pub log: Log,
     pub stored: Vec<Stored>,
+    /// The host of each of `stored`.
+    pub stored_on: Vec<Host>,
     pub replicas: BTreeMap<Key, Replica>,
     /// By host name and Raft port.
     listeners: BTreeMap<(String, u16), Key>,
@@ -93,6 +95,7 @@ impl State {
             trace,
             log: Log::new(),
             stored: Vec::new(),
+            stored_on: Vec::new(),
             replicas: BTreeMap::new(),
             listeners: BTreeMap::new(),
             started: 0,

@@ -156,6 +156,7 @@ impl State {
         self.reset(key, &directive)?;
         let stored = folder.read(LOG)?.unwrap_or_else(|| {
             self.stored.push(Stored::default());
+            self.stored_on.push(folder.0.clone());
             folder.write(LOG, &json!(self.stored.len() - 1));
             self.stored.len() - 1
         });

@@ -7,16 +7,18 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 use orama_sim::run::Summary;
+use orama_sim::schedule::NODES_MAX;
 
 use crate::Arguments;
 
-/// Processor time for each node of the cluster.
+/// Processor time for each node that the cluster may come to have.
 const LIMIT_PER_NODE: Duration = Duration::from_secs(150);
 
 /// The command that repeats a run, up to its seed. Other programs take other system calls, and so another course.
 pub fn replay(arguments: &Arguments) -> String {
     let optimised = if cfg!(debug_assertions) { "" } else { " --optimised" };
-    format!("cargo xtask sim{optimised} {} --seed", choices(arguments).join(" "))
+    let choices = String::from_iter(choices(arguments).iter().map(|choice| format!(" {choice}")));
+    format!("cargo xtask sim{optimised}{choices} --seed")
 }
 
 /// What decides a run beside its seed.
@@ -26,7 +28,7 @@ fn choices(arguments: &Arguments) -> Vec<String> {
     let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
     given
         .map(|(flag, list)| format!("{flag}={list}"))
-        .chain([format!("--nodes={}", arguments.nodes)])
+        .chain(arguments.nodes.map(|nodes| format!("--nodes={nodes}")))
         .collect()
 }
 
@@ -51,8 +53,10 @@ pub fn run(arguments: &Arguments, seed: u64, steps: Option<&[usize]>) -> Result<
         let _running = running;
         std::io::read_to_string(stdout)
     });
-    let (limit, clock) =
-        (LIMIT_PER_NODE * u32::from(arguments.nodes), clock_getcpuclockid(Pid::from_raw(child.id() as i32)));
+    let (limit, clock) = (
+        LIMIT_PER_NODE * arguments.nodes(seed).max(NODES_MAX) as u32,
+        clock_getcpuclockid(Pid::from_raw(child.id() as i32)),
+    );
     let used = || clock.and_then(ClockId::now).map_or(Duration::ZERO, Duration::from);
     let is_late = loop {
         match ended.recv_timeout(Duration::from_secs(1)) {

@@ -15,7 +15,7 @@ use clap::Parser;
 use orama_sim::cluster::Programs;
 use orama_sim::coverage::Kind;
 use orama_sim::run::{self, Summary};
-use orama_sim::schedule::{Action, Schedule, Step};
+use orama_sim::schedule::{Action, NODES_MAX, Schedule, Step};
 
 /// Runs a whole cluster on virtual time, under faults and operations that a seed decides.
 #[derive(Parser)]
@@ -30,9 +30,9 @@ struct Arguments {
     /// Grow a cluster to N nodes, update it and cut its power; fail if the cost of a join grows faster than N.
     #[arg(long, value_name = "N", group = "what", value_parser = clap::value_parser!(u8).range(7..=250))]
     scale: Option<u8>,
-    /// Size of the cluster at the start.
-    #[arg(long, value_name = "N", default_value_t = 6, value_parser = clap::value_parser!(u8).range(1..=250))]
-    nodes: u8,
+    /// Size of the cluster at the start [default: 1 + the seed modulo 8; with --play, 6].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=250))]
+    nodes: Option<u8>,
     /// Schedule only these faults and operations, such as `reboot,update`. If it names no fault, all faults occur.
     #[arg(long, value_name = "A,B,C", conflicts_with = "scale", value_delimiter = ',')]
     only: Vec<Action>,
@@ -71,6 +71,11 @@ fn range(text: &str) -> Result<Range<u64>, &'static str> {
 }
 
 impl Arguments {
+    fn nodes(&self, seed: u64) -> usize {
+        let default = if self.play.is_empty() { 1 + seed as usize % NODES_MAX } else { 6 };
+        self.nodes.map_or(default, usize::from)
+    }
+
     fn programs(&self) -> io::Result<PathBuf> {
         self.programs.clone().map_or_else(|| Ok(std::env::current_exe()?.with_file_name("")), Ok)
     }
@@ -113,7 +118,7 @@ fn one(arguments: &Arguments, seed: u64) -> io::Result<bool> {
         print!("{schedule}");
     }
     let programs = Programs::open(&arguments.programs()?)?;
-    let summary = run::run(programs, seed, arguments.nodes.into(), schedule, arguments.verbose)?;
+    let summary = run::run(programs, seed, arguments.nodes(seed), schedule, arguments.verbose)?;
     if arguments.json {
         println!("{}", serde_json::to_string(&summary)?);
         return Ok(summary.failure.is_none());

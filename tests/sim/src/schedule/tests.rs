@@ -9,11 +9,11 @@ fn a_schedule_depends_only_on_its_seed() {
 
 #[test]
 fn every_action_is_in_some_schedules_and_missing_from_others() {
-    let schedules = Vec::from_iter((0..50).map(|seed| Schedule::new(seed, &[])));
+    let schedules = Vec::from_iter((0..200).map(|seed| Schedule::new(seed, &[])));
     let faults = Fault::ALL.iter().copied().map(Action::Fault);
     for action in faults.chain(Operation::ALL.iter().copied().map(Action::Operation)) {
         let with = schedules.iter().filter(|it| it.steps.iter().any(|step| step.action == action)).count();
-        assert!((3..48).contains(&with), "{action:?} is in {with} of 50");
+        assert!((8..192).contains(&with), "{action:?} is in {with} of 200");
     }
 }
 

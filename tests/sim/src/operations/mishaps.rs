@@ -1,0 +1,139 @@
+//! What happens to machines in an ordinary year: a disk is restored from a snapshot, public addresses change,
+//! and the operator's laptop is lost. `operator/attend.rs` unlocks the nodes afterwards.
+
+use std::net::Ipv4Addr;
+use std::slice::from_ref;
+use std::time::Duration;
+
+use super::{Operation, Operations, Subject, WAIT};
+use crate::checks::{CALM, SETTLE_LIMIT};
+use crate::ledger::Harm;
+use crate::machine::Machine;
+use crate::operator::{Command, ENVIRONMENT, node_id};
+use crate::schedule::Dice;
+use crate::world::names;
+
+/// After a boot, longer than a reshare and the two minutes until the old shares are deleted.
+const SHARES_DELETED: Duration = Duration::from_secs(150);
+const OUTAGE: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The first three bytes of the address of a machine that has moved.
+const NEW_NETWORK: [u8; 3] = [198, 51, 100];
+
+impl Operations {
+    /// The shares of a recent snapshot still exist, and those of an old one are deleted. The restored node is
+    /// one that the cluster could also lose, so every acknowledged write has another copy.
+    pub(super) async fn restore_snapshot(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
+        // A new owner replaces the recovery file, which then opens no earlier snapshot.
+        let _owner = self.claim(Subject::Owner).await?;
+        let _members = self.claim(Subject::Membership).await?;
+        let mut members = dice.several(self.operator.members(), usize::MAX);
+        let machine = members.remove(members.iter().position(|it| self.can_lose(it))?);
+        let (sim, raft) = (self.world.sim(), self.world.cluster.raft());
+        self.world.trace().step(format_args!("snapshot of {}", machine.name()));
+        let snapshot = machine.snapshot(raft);
+        if operation == Operation::OldSnapshot {
+            self.outage(from_ref(&machine), OUTAGE).await;
+            self.until_unlocked(from_ref(&machine)).await;
+            sim.sleep(SHARES_DELETED).await;
+        }
+        // In an outage, a minority misses some writes, and then returns with the snapshot before the witnesses.
+        members.retain(|it| operation == Operation::SnapshotInOutage && !self.is_worker(it));
+        let (behind, witnesses) = members.split_at(members.len() / 2);
+        self.outage(behind, dice.span(20, 60)).await;
+        let rewind = self.world.ledger.inject(Harm::Rewind, &[machine.index()]);
+        self.world.trace().step(format_args!("{} is restored from its snapshot", machine.name()));
+        self.faults.switch_off(from_ref(&machine));
+        machine.restore(snapshot, raft);
+        self.faults.switch_on(from_ref(&machine));
+        if !witnesses.is_empty() {
+            self.outage(witnesses, dice.span(60, 120)).await;
+        }
+        self.until_unlocked(from_ref(&machine)).await;
+        self.world.ledger.heal(rewind);
+        self.reach(operation);
+        Some(())
+    }
+
+    /// docs/operate/nodes.md, "New public addresses": one machine or all boot with a new address.
+    pub(super) async fn change_addresses(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim(Subject::Membership).await?;
+        let count = if dice.one_in(2) { 1 } else { usize::MAX };
+        let moved = dice.several(self.operator.members(), count);
+        let fault = self.world.ledger.inject(Harm::Other, &Vec::from_iter(moved.iter().map(Machine::index)));
+        self.world.trace().step(format_args!("new addresses: {}", names(&moved)));
+        let mut words = format!("cluster reconnect --tunnel never {WAIT}");
+        for machine in &moved {
+            let [a, b, c] = NEW_NETWORK;
+            let is_free = |address: &Ipv4Addr| {
+                self.world.cluster.machines().iter().all(|it| it.host().address() != *address)
+            };
+            let address = (1..u8::MAX).map(|last| Ipv4Addr::new(a, b, c, last)).rfind(is_free)?;
+            machine.host().set_address(address);
+            words += &format!(" {}={address}", node_id(machine)?);
+        }
+        self.outage(&moved, OUTAGE).await;
+        // The nodes find each other if one has kept its address, but the CLI needs that to be a gateway.
+        let is_known =
+            |it: &Machine| !self.is_worker(it) && !it.host().address().octets().starts_with(&NEW_NETWORK);
+        if !self.operator.members().iter().any(is_known) {
+            let direct = self.operator.members().into_iter().find(|it| self.operator.file_of(it).is_some());
+            self.operator.complete(&Command { direct, ..Command::new(words) }, dice).await;
+        }
+        self.until_unlocked(&moved).await;
+        self.world.ledger.heal(fault);
+        self.reach(Operation::Move);
+        Some(())
+    }
+
+    /// The operator signs in on a new laptop that has only the wallet, and then the cluster loses power. The
+    /// other operations end first, as the manual wants an interrupted command repeated on the same machine.
+    pub(super) async fn lose_laptop(&self, dice: &mut Dice) -> Option<()> {
+        let _claim = self.claim_now(Subject::Laptop)?;
+        self.world.wait(Duration::MAX, LOOK_EVERY, || self.world.is_healed() && self.active.get() == 1).await;
+        let members = self.operator.members();
+        self.until_unlocked(&members).await;
+        self.world.sim().sleep(CALM).await;
+        self.answer_alarms(&self.operator.report().await?, dice).await;
+
+        let home = format!("/home/laptop-{}", self.next_number());
+        self.world.trace().step("the laptop is lost");
+        self.world.cluster.laptop().make_directory(&home);
+        let gateway = members.iter().find(|it| !self.is_worker(it))?.host().address();
+        let login = Command::new(format!("login --env {ENVIRONMENT} --gateway {gateway}"));
+        self.operator.complete(&Command { home: Some(home.clone()), ..login }, dice).await;
+        self.operator.home.replace(home);
+        self.answer_alarms(&self.operator.report().await?, dice).await;
+        if let Some(machine) = members.iter().find(|it| self.operator.file_of(it).is_none()) {
+            let text = format!("a new laptop gets no file that unlocks {}", machine.name());
+            self.operator.fail("the wallet is not enough", text);
+        }
+        self.outage(&members, OUTAGE).await;
+        self.until_unlocked(&members).await;
+        self.reach(Operation::LostLaptop);
+        Some(())
+    }
+
+    /// Unlike a fault of the schedule, this power cut also lasts when the others have healed.
+    async fn outage(&self, machines: &[Machine], length: Duration) {
+        let fault =
+            self.world.ledger.inject(Harm::Other, &Vec::from_iter(machines.iter().map(Machine::index)));
+        if !machines.is_empty() {
+            self.world.trace().step(format_args!("off: {} for {length:.1?}", names(machines)));
+        }
+        self.faults.switch_off(machines);
+        self.world.sim().sleep(length).await;
+        self.faults.switch_on(machines);
+        self.world.ledger.heal(fault);
+    }
+
+    async fn until_unlocked(&self, machines: &[Machine]) {
+        let locked = || machines.iter().find(|machine| !machine.is_unlocked());
+        let limit = self.world.until_healing(Duration::MAX) + SETTLE_LIMIT;
+        self.world.wait(limit, LOOK_EVERY, || locked().is_none()).await;
+        if let Some(machine) = locked() {
+            self.operator
+                .fail("unlock", format!("{} stays in {}", machine.name(), self.world.phase(machine)));
+        }
+    }
+}
