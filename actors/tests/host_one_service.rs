@@ -33,6 +33,8 @@ mod program;
 mod recovery;
 #[path = "host_one_service/replicas.rs"]
 mod replicas;
+#[path = "host_one_service/restored_disk.rs"]
+mod restored_disk;
 #[path = "host_one_service/rotation.rs"]
 mod rotation;
 #[path = "host_one_service/rqlite.rs"]

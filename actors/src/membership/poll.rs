@@ -17,6 +17,12 @@ pub(super) struct Report {
     pub recovery: Option<Epoch>,
     #[serde(default)]
     pub members: BTreeSet<String>,
+    /// The replica started with fewer committed entries than a peer had seen it save.
+    #[serde(default)]
+    pub rewound: bool,
+    /// The replica has no leader, because its committed entries conflict with a peer's.
+    #[serde(default)]
+    pub forked: bool,
     #[serde(flatten)]
     pub state: ReplicaState,
 }
@@ -65,6 +71,14 @@ impl Poll {
             Err(replica) => replica,
         };
         self.group.replicas.insert(node_id.to_owned(), replica);
+    }
+
+    pub fn has_fork(&self) -> bool {
+        self.reports.values().any(|report| report.forked && report.state.epoch == self.group.epoch_number())
+    }
+
+    pub fn is_forked(&self, node_id: &str) -> bool {
+        self.reports.get(node_id).is_some_and(|report| report.forked)
     }
 
     /// The epochs after this node's that replicas report, the latest first.

@@ -1,18 +1,19 @@
 //! A damaged ext4 on a loop device of the test's own: noticed while it is mounted, and checked before the next mount.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::mount::{MntFlags, umount2};
-use orama_volume::{Condition, condition, mount_checked};
+use orama_volume::{Condition, condition, mount_checked, scrub_superblock};
 
 use super::cluster::TEMPORARY;
 
 struct Volume {
     device: PathBuf,
     root: PathBuf,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 fn run(program: &str, arguments: &[&str], path: &Path) -> String {
@@ -29,15 +30,24 @@ impl Volume {
         let (image, root) = (folder.path().join("image"), folder.path().join("root"));
         fs::create_dir_all(root.join("folder")).unwrap();
         ["kept", "folder/inner"].iter().for_each(|name| fs::write(root.join(name), "data").unwrap());
-        fs::File::create(&image).unwrap().set_len(32 << 20).unwrap();
+        fs::File::create(&image).unwrap().set_len(160 << 20).unwrap();
         run("mkfs.ext4", &["-q", "-b", "4096", "-d", root.to_str().unwrap()], &image);
         fs::remove_dir_all(&root).and_then(|()| fs::create_dir(&root)).unwrap();
         let device = run("losetup", &["--find", "--show"], &image).trim().into();
-        Self { device, root, _folder: folder }
+        Self { device, root, folder }
     }
 
     fn edit(&self, request: &str) {
         run("debugfs", &["-w", "-R", request], &self.device);
+    }
+
+    fn image(&self) -> PathBuf {
+        self.folder.path().join("image")
+    }
+
+    /// Writes below the loop device, so that the kernel's copy stays intact.
+    fn zero_superblock(&self) {
+        fs::File::options().write(true).open(self.image()).unwrap().write_all_at(&[0; 4096], 0).unwrap();
     }
 
     fn mount(&self) -> Condition {
@@ -76,4 +86,31 @@ fn damage_that_needs_a_decision_is_mounted_read_only() {
     volume.edit("set_super_value state 3");
     assert_eq!(volume.mount(), Condition::ReadOnly);
     assert_eq!(fs::read_dir(volume.root.join("lost+found")).unwrap().count(), 0);
+}
+
+#[test]
+fn a_superblock_is_rewritten_while_it_is_mounted() {
+    let volume = Volume::new();
+    volume.mount();
+    assert_eq!(scrub_superblock(&volume.device, &volume.root).unwrap(), None);
+    volume.zero_superblock();
+    assert!(scrub_superblock(&volume.device, &volume.root).unwrap().is_some());
+    run("dumpe2fs", &["-h"], &volume.image());
+    fs::write(volume.root.join("new"), "writable").unwrap();
+}
+
+#[test]
+fn a_full_volume_that_loses_its_superblock_and_its_power_keeps_what_was_synced() {
+    let (running, after) = (Volume::new(), Volume::new());
+    running.mount();
+    fs::write(running.root.join("new"), "synced").unwrap();
+    let filler = fs::File::create(running.root.join("filler")).unwrap();
+    assert_eq!(nix::fcntl::posix_fallocate(&filler, 0, 1 << 30), Err(nix::errno::Errno::ENOSPC));
+    filler.sync_all().unwrap();
+    fs::File::open(running.root.join("new")).unwrap().sync_all().unwrap();
+    // The copy has only what reached the disk, with a journal that was not replayed.
+    fs::copy(running.image(), after.image()).unwrap();
+    after.zero_superblock();
+    assert_eq!(after.mount(), Condition::Sound);
+    assert_eq!(fs::read(after.root.join("new")).unwrap(), b"synced");
 }

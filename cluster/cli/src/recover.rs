@@ -2,6 +2,7 @@
 //! owner signs the plan, and the agents carry it out by themselves. The last step removes the lost nodes from the registry.
 
 mod entry;
+mod fork;
 mod plan;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::gateway::{DismissalText, LeaveRequest};
 use orama_protocol::quorum::Quorum;
-use orama_protocol::replicas::{Group, Recovery, Replica, Survey};
+use orama_protocol::replicas::{Epoch, Group, Recovery, Replica, Survey};
 use orama_wallet::statement::Dismissal;
 use serde_json::json;
 
@@ -42,6 +43,12 @@ pub struct RecoverArgs {
     /// Remove this node although it answers, for example if its disk is broken. Repeatable.
     #[arg(long, value_name = "NODE", value_parser = parse_node)]
     lost: Vec<String>,
+    /// After a `fork` alarm: replace every other replica with this node's copy. No node is removed.
+    #[arg(long, value_name = "NODE", value_parser = parse_node, conflicts_with_all = ["keep", "lost"], requires = "service")]
+    from: Option<String>,
+    /// With --from: a service that has forked, such as rqlite or registry. Repeatable.
+    #[arg(long, value_name = "NAME", requires = "from")]
+    service: Vec<String>,
     /// Show the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -65,6 +72,9 @@ fn parse_node(text: &str) -> Result<String, String> {
 pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let entry = Entry::find(&args.at, &args.lost, connection, output)?;
     let survey = entry.survey()?;
+    if let Some(source) = &args.from {
+        return fork::run(args, source, &entry, &survey, output);
+    }
     let begun = match entry.latest_recovery() {
         Ok(latest) => latest.filter(|recovery| has_begun(recovery, &survey)),
         // Only a group that was recovered before can have an unfinished recovery.
@@ -237,19 +247,21 @@ fn awaited(recovery: &Recovery, entry: &Entry) -> Result<Option<String>, Failure
         )
         .next(format!("see `{}`", suggest::command(&["status"]))));
     }
-    Ok(groups().find_map(|(group, epoch)| {
-        let is_synced = |node_id: &str| {
-            group.state(node_id).is_some_and(|state| state.synced && state.epoch == group.epoch_number())
-        };
-        let step = match group.epoch_number() < epoch.number && group.leader().is_none() {
-            true => format!("waiting for the voters of {} to accept the plan", group.service),
-            false => format!("copying {} from {}", group.service, epoch.source),
-        };
-        let stopped = epoch.voters.iter().find(|node_id| group.state(node_id).is_none());
-        let stopped = stopped.map(|node_id| format!("; it is not running on {node_id}")).unwrap_or_default();
-        let is_done = Quorum::new(group.voters(), is_synced).has_quorum();
-        (!is_done).then(|| text::printable(&format!("{step}{stopped}"), 200))
-    }))
+    Ok(groups().find_map(|(group, epoch)| awaited_by(group, epoch)))
+}
+
+fn awaited_by(group: &Group, epoch: &Epoch) -> Option<String> {
+    let is_synced = |node_id: &str| {
+        group.state(node_id).is_some_and(|state| state.synced && state.epoch == group.epoch_number())
+    };
+    let step = match group.epoch_number() < epoch.number && group.leader().is_none() {
+        true => format!("waiting for the voters of {} to accept the plan", group.service),
+        false => format!("copying {} from {}", group.service, epoch.source),
+    };
+    let stopped = epoch.voters.iter().find(|node_id| group.state(node_id).is_none());
+    let stopped = stopped.map(|node_id| format!("; it is not running on {node_id}")).unwrap_or_default();
+    let is_done = Quorum::new(group.voters(), is_synced).has_quorum();
+    (!is_done).then(|| text::printable(&format!("{step}{stopped}"), 200))
 }
 
 /// What the owner must sign to remove this machine, if anything. `None` if the registry does not list it: another machine may have

@@ -1,6 +1,6 @@
 //! A self-hosted cluster of processes under a seeded schedule of faults, while a client on every node writes to rqlite.
 //! After each round the faults heal and the cluster is checked. The seed fixes the schedule, not the timing.
-//! `cargo xtask chaos` sets the variables below; without them the rounds of [`GATE`] run.
+//! `cargo xtask chaos` sets the variables below; without them the rounds of [`GATE`] run, and a restore.
 
 mod checks;
 pub mod clients;
@@ -32,6 +32,7 @@ fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
         for (seed, rounds) in GATE {
             cluster.endure(seed, Schedule::new(seed, NODES).take(rounds));
         }
+        cluster.endure(GATE[1].0, [Round::Restore(1)].into_iter());
         return cluster.summarize();
     };
     let nodes = number("NODES").map_or(NODES, |nodes| nodes as usize);
@@ -56,6 +57,7 @@ impl Cluster {
                     self.rotate_through_power_cut(&cut, Duration::from_millis(after_ms));
                 }
                 Round::Succeed => self.succeed(),
+                Round::Restore(node) => self.restore_snapshot(node),
             }
             self.check();
             if let Some(before) = must_not_restart {

@@ -42,7 +42,9 @@ impl Step<'_> {
     /// Enters the latest epoch that others report and that this node can verify. Returns the new record.
     pub(super) fn follow_epoch(&mut self, poll: &Poll) -> Result<Option<Record>, Halt> {
         let (view, reported) = (self.view, poll.later_epochs());
-        for (_, epoch) in &reported {
+        // Only the owner may discard one side of a fork.
+        let is_allowed = |epoch: &&Epoch| !poll.is_forked(&view.own) || view.signed(epoch).is_some();
+        for epoch in reported.iter().map(|(_, epoch)| *epoch).filter(is_allowed) {
             let is_agreed = view.seat.is_joining
                 && self.replies.poll_all()?.agrees_on(epoch, &view.others, view.signed(epoch).is_some());
             if is_agreed || self.may_follow(poll, epoch) {
@@ -107,6 +109,9 @@ impl Step<'_> {
             self.alarm("quorum", None);
             return Ok(());
         };
+        if poll.has_fork() {
+            return Ok(());
+        }
         let doubts =
             |(_, state): &(_, &ReplicaState)| !state.voters.is_empty() && !view.is_stranded(state, None);
         let doubter = poll.group.running().find(doubts).map(|(node_id, _)| node_id);

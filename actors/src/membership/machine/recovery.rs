@@ -79,12 +79,22 @@ impl Step<'_> {
         }
         let (group, is_voter) = (&poll.group, epoch.voters.contains(&view.own));
         let position = |node_id: &str| group.state(node_id).map(|state| state.position);
+        let has_data = position(&view.own).is_some_and(|position| position.index > 0);
         let sees_leader = group.state(&view.own).is_some_and(|state| state.leader.is_some());
         let (why, is_final) = match group.recovery(lost, 0) {
             // A survivor that returns late follows the others once it has waited for a leader.
             _ if view.is_expired(epoch) => ("the statement has expired".to_owned(), sees_leader),
             _ if !group.is_plausible(epoch.number, view.unix_seconds) => {
                 ("its number is far too high".to_owned(), true)
+            }
+            // A statement that removes nobody chooses one side of a fork, even against a leader. Its source
+            // goes first, and the others wait while it restarts.
+            _ if lost.is_empty() && poll.has_fork() && epoch.source == view.own && has_data => {
+                let record = self.enter(epoch)?;
+                return Ok(self.outcome(&record, epoch, lost));
+            }
+            _ if lost.is_empty() && (poll.has_fork() || position(&epoch.source).is_none()) => {
+                return Ok(Outcome::Waiting);
             }
             Err(why) => (why.to_string(), sees_leader && matches!(why, NoRecovery::HasLeader(_))),
             Ok(best) if position(&best.source) != position(&epoch.source) => {

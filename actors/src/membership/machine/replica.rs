@@ -18,6 +18,7 @@ const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
 const RESTART_EVERY: Duration = Duration::from_secs(60);
 /// The leader counts as lost after this fraction of the timeout, which is longer than an election.
 const LEADER_TIMEOUT_DIVISOR: u32 = 5;
+const RUNBOOK: &str = "docs/runbooks/restored-disk.md";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observed {
@@ -28,6 +29,8 @@ pub(super) struct Observed {
     /// This node's service, or a survivor's, cannot be recovered through an epoch.
     pub lacks_epochs: bool,
     is_rebuilding: bool,
+    is_rewound: bool,
+    pub is_forked: bool,
     pub leaderless_since: Option<Instant>,
     pub restarted_at: Option<Instant>,
     polled_at: Option<Instant>,
@@ -51,7 +54,9 @@ impl Step<'_> {
         let view = self.view;
         if !view.has_replica() {
             self.state.replica = Observed::default();
-            ["space", "quorum", "epoch", "replica"].into_iter().for_each(|kind| self.alarm(kind, None));
+            ["space", "quorum", "epoch", "replica", "fork"]
+                .into_iter()
+                .for_each(|kind| self.alarm(kind, None));
             return Ok(());
         }
         let (answer, observed) = (self.replies.own_report()?, &mut self.state.replica);
@@ -62,6 +67,9 @@ impl Step<'_> {
             return Ok(());
         }
         self.note(answer.as_ref().ok());
+        if let Some(report) = answer.as_ref().ok().filter(|report| report.open) {
+            self.note_lost_entries(report);
+        }
         let directive = self.record()?.directive_id();
         let is_stale = answer.as_ref().is_ok_and(|report| report.directive != directive);
         if is_stale && view.is_due(self.state.replica.restarted_at, RESTART_EVERY) {
@@ -97,6 +105,26 @@ impl Step<'_> {
         } else {
             observed.leaderless_since.get_or_insert(self.view.now);
         }
+    }
+
+    /// The service itself protects the data in both cases. The agent only tells the operator.
+    fn note_lost_entries(&mut self, report: &Report) {
+        let name = &self.view.service;
+        if !std::mem::replace(&mut self.state.replica.is_rewound, report.rewound) && report.rewound {
+            let text = format!(
+                "this node's replica of {name} went back in time, as after restoring a disk snapshot; \
+                 see {RUNBOOK}"
+            );
+            self.actions.push(Action::Event("rewound", text));
+        }
+        // A conflict is also reported during the election that the other side of a fork wins.
+        self.state.replica.is_forked =
+            report.forked && (self.state.replica.is_forked || self.has_lost_leader());
+        let text = format!(
+            "this node's replica of {name} has committed writes that conflict with those of other nodes; \
+             both copies are kept until you choose one: see {RUNBOOK}"
+        );
+        self.alarm("fork", self.state.replica.is_forked.then_some(text));
     }
 
     /// A replica that has just started has no comparison, so what it read from its snapshot is compared soon.

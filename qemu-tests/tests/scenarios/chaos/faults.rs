@@ -61,6 +61,21 @@ impl Cluster {
         }
     }
 
+    /// The snapshot has the node's current key shares, so the node unlocks by itself.
+    pub fn restore_snapshot(&mut self, node: usize) {
+        let (machine, id) = (self.members[node].machine, self.members[node].id.clone());
+        let snapshot = self.owned.fleet.machine(machine).snapshot().or_fail();
+        self.check();
+        let machine = self.owned.fleet.machine(machine);
+        machine.power_cut().or_fail();
+        machine.reflash(snapshot.path()).or_fail();
+        machine.power_on().or_fail();
+        self.owned.wait(&format!("an alarm that {id} went back in time"), || {
+            let alarms = self.owned.status(&id).map_err(|error| vec![error.to_string()])?.alarms;
+            alarms.iter().any(|alarm| alarm.contains("went back in time")).then_some(()).ok_or(alarms)
+        });
+    }
+
     fn machines(&self, nodes: &[usize]) -> Vec<usize> {
         nodes.iter().map(|node| self.members[*node].machine).collect()
     }

@@ -13,6 +13,8 @@ pub enum Round {
     Rotate { cut: Vec<usize>, after_ms: u64 },
     /// The owner changes.
     Succeed,
+    /// This node returns from a snapshot of its disk, which lacks writes that it has acknowledged since.
+    Restore(usize),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +63,7 @@ enum Kind {
     Update,
     Rotate,
     Succeed,
+    Restore,
 }
 
 /// Faults that may last while another begins.
@@ -116,7 +119,7 @@ impl Schedule {
             Kind::FullDisk => Fault::FullDisk(free.remove(0)),
             Kind::Pause => Fault::Pause(free.remove(0)),
             Kind::Starve => Fault::Starve(free.remove(0)),
-            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed => {
+            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed | Kind::Restore => {
                 unreachable!("{kind:?} is a round by itself")
             }
         }
@@ -128,7 +131,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         if self.deck.is_empty() {
-            let mut deck = [LASTING, OTHERS].concat();
+            let mut deck = [&LASTING[..], &OTHERS, &[Kind::Restore]].concat();
             if !self.decks.is_multiple_of(REPLACING_DECKS) {
                 deck.retain(|kind| !matches!(kind, Kind::Leave | Kind::Dismiss));
             }
@@ -142,6 +145,7 @@ impl Iterator for Schedule {
         match first {
             Kind::Update => return Some(Round::Update),
             Kind::Succeed => return Some(Round::Succeed),
+            Kind::Restore => return Some(Round::Restore(free[0])),
             Kind::Rotate => {
                 free.truncate(1 + self.below(self.nodes));
                 return Some(Round::Rotate { cut: free, after_ms: self.below(ROTATION_MS) as u64 });
@@ -187,6 +191,7 @@ mod tests {
             Round::Update => vec!["update"],
             Round::Rotate { .. } => vec!["rotate"],
             Round::Succeed => vec!["succeed"],
+            Round::Restore(_) => vec!["restore"],
         }
     }
 
@@ -203,7 +208,7 @@ mod tests {
             let found: Vec<_> = Schedule::new(seed, NODES).take(40).flat_map(kinds).collect();
             assert_eq!(BTreeSet::from_iter(&found[..11]).len(), 11, "seed {seed}: {found:?}");
             assert_eq!(found.iter().filter(|kind| **kind == "update").count(), 1, "seed {seed}");
-            assert!(found.contains(&"rotate") && found.contains(&"succeed"), "seed {seed}");
+            assert!(["rotate", "succeed", "restore"].iter().all(|kind| found.contains(kind)), "seed {seed}");
         }
     }
 }

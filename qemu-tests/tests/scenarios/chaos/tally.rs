@@ -27,6 +27,7 @@ impl Tally {
                 self.power_cuts += faults.iter().filter(|fault| matches!(fault, Fault::PowerCut(_))).count();
             }
             Round::Replace { .. } => self.replacements += 1,
+            Round::Restore(_) => self.faults += 1,
             Round::Update => self.updates += 1,
             Round::Rotate { .. } => self.rotations += 1,
             Round::Succeed => self.successions += 1,

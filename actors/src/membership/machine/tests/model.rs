@@ -50,6 +50,7 @@ pub struct Node {
     pub seat: SeatMarks,
     pub is_up: bool,
     pub has_data: bool,
+    pub is_forked: bool,
     /// What the volume says that the service joins as, and what its process was started with.
     marked: Option<JoinAs>,
     joins: Option<JoinAs>,
@@ -114,7 +115,10 @@ impl Cluster {
     }
 
     fn is_ready(&self, own: &str) -> bool {
-        self.nodes[own].is_up && self.members.contains_key(own) && self.leader().is_some()
+        self.nodes[own].is_up
+            && !self.nodes[own].is_forked
+            && self.members.contains_key(own)
+            && self.leader().is_some()
     }
 
     fn runs_here(&self, own: &str) -> bool {
@@ -239,7 +243,15 @@ impl Cluster {
             ..ReplicaState::default()
         };
         let members = self.members.keys().cloned().collect();
-        Ok(Report { open: true, directive: node.directive.clone(), recovery, members, state })
+        Ok(Report {
+            open: true,
+            directive: node.directive.clone(),
+            recovery,
+            members,
+            rewound: false,
+            forked: node.is_forked,
+            state,
+        })
     }
 
     fn poll(&self, own: &str) -> Option<Poll> {

@@ -191,3 +191,21 @@ fn a_replica_leaves_its_group_before_it_is_rebuilt() {
     check(&cases, |it| it.order_rebuild(&id(2), 7, u64::MAX));
     check(&[("V V V", 2, 0, refused)], |it| it.order_rebuild(&id(2), 7, UNIX_SECONDS));
 }
+
+#[test]
+fn only_the_owner_discards_one_side_of_a_fork() {
+    let fork = |it: &mut Cluster| it.node(&id(1)).is_forked = true;
+    let cases =
+        [("V V V", 1, 300, "alarm fork"), ("V V vg vg", 1, 300, "alarm fork"), ("V V vg vg", 2, 300, "")];
+    check(&cases, fork);
+    check(&[("V V vg vg", 1, 300, "alarm epoch, alarm fork")], |it| {
+        fork(it);
+        it.node(&id(2)).claims = Some(epoch(1, &[2, 1]));
+    });
+    let choose = |it: &mut Cluster| sign(it, epoch(UNIX_SECONDS, &[1, 2, 3]));
+    check(&[("V V V", 1, 0, "store epoch, Restart, alarm recovered"), ("V V V", 2, 300, "")], |it| {
+        fork(it);
+        choose(it);
+    });
+    check(&[("V V V", 1, 0, "alarm recovery"), ("v V V", 2, 300, "")], choose);
+}
