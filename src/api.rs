@@ -48,7 +48,9 @@ use orama_protocol::backup::{AGENT_FILES_PATH, FILES_PIECE_BYTES};
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
-use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH};
+use orama_protocol::keys::{
+    AGENT_KEY_CHECK_PATH, AGENT_RECOVERY_COPY_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH,
+};
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::{DELTA_QUERY, DISMISSAL_PATH};
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
@@ -199,6 +201,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource(AGENT_KEY_CHECK_PATH, Method::POST, keys::check))
         .service(resource(AGENT_SHARE_CHECK_PATH, Method::POST, keys::shares))
         .service(resource(AGENT_RENEWAL_PATH, Method::POST, keys::renew))
+        .service(resource(AGENT_RECOVERY_COPY_PATH, Method::POST, keys::prove_wallet))
         .service(resource(RECOVERY_KEY_PATH, Method::GET, genesis::recovery_key))
         .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key));
 }

@@ -14,7 +14,7 @@ use orama_protocol::agent::ClusterSecret;
 use orama_protocol::guardian::PRESENCE_SECONDS;
 use orama_protocol::peers::{CustodyHolder, CustodyStatus, Dismissal, Peer, PeerList};
 use orama_protocol::states::Keeper;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
 
 use crate::describe;
 use crate::facts::{CustodyFact, Facts};
@@ -41,6 +41,7 @@ mod renewal;
 mod set_peers;
 mod signs;
 mod verify;
+mod wallet;
 mod withdraw;
 mod witness;
 
@@ -57,6 +58,7 @@ pub use renewal::{RenewRecovery, RenewalProblem};
 pub use signs::AnnounceReboot;
 use signs::Signs;
 pub use verify::VerifyShares;
+pub use wallet::{ProofProblem, ProveWallet};
 use withdraw::Withdrawal;
 pub(crate) use withdraw::{MAY_BE_LEFT, OPEN_LIMIT, UntilOpen, WITHDRAW_LIMIT, WithdrawShares};
 pub use witness::{Witness, WitnessProblem};
@@ -144,6 +146,10 @@ struct Open {
     rekey: Arc<Mutex<rekey::Progress>>,
     /// Of the key that last proved to open the volume.
     fingerprint: Option<String>,
+    /// Set once the owner has proven, since this boot, that their wallet unlocks the node.
+    wallet: Option<wallet::Proof>,
+    /// Signals that the key has returned to the wallet.
+    returned: watch::Sender<()>,
 }
 
 /// Takes the cluster as the gateway knows it; answered with the revision.
@@ -300,6 +306,8 @@ impl CustodyActor {
                         withdrawal: None,
                         rekey: Arc::default(),
                         fingerprint: None,
+                        wallet: None,
+                        returned: watch::Sender::default(),
                     });
                     actor.opened.notify_waiters();
                     actor.await_volume(false, context);
@@ -361,8 +369,15 @@ impl CustodyActor {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let Some(lifecycle) = self.open.as_mut().and_then(|open| open.lifecycle.take()) else { return };
+            let was_shared = lifecycle.custody().shares().is_some();
             let (lifecycle, actions) = lifecycle.step(event, now);
             if let Some(open) = self.open.as_mut() {
+                if was_shared && lifecycle.custody().shares().is_none() {
+                    open.why = None;
+                    open.returned.send_replace(());
+                    self.console.line(wallet::RETURNED);
+                    tracing::info!("custody: {}", wallet::RETURNED);
+                }
                 open.lifecycle = Some(lifecycle);
             }
             events.extend(actions.into_iter().filter_map(|action| self.carry_out(action, context)));
@@ -399,10 +414,14 @@ impl CustodyActor {
                     let got = key.is_some();
                     open.fingerprint = key.as_ref().map(check::fingerprint).or(open.fingerprint.take());
                     (open.hand.key, open.gathering) = (key, None);
+                    open.drop_outdated_proof();
                     actor.feed(Event::Gathered(got), context);
                 });
                 let handle = context.spawn(done);
                 self.open.as_mut()?.gathering = Some(handle);
+            }
+            Action::WriteRecord(custody) if custody.shares().is_none() && open.is_shared() => {
+                return self.write_return(custody, context);
             }
             Action::WriteRecord(custody) => {
                 let record = open.record.clone();

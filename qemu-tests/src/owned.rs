@@ -105,6 +105,29 @@ impl OwnedCluster {
         self.with_wallet_of("owner", arguments)
     }
 
+    /// Runs a command of a manual page with the owner's wallet and these further flags. The page must show the command
+    /// in one code block, and in the next one only lines that it prints; `…` stands for any text.
+    #[track_caller]
+    pub fn follow_page(&self, page: &str, command: &str, flags: &[&str]) {
+        let mut blocks = page.split("```").skip(1).step_by(2);
+        assert!(blocks.any(|block| block.trim() == command), "the page does not show `{command}`");
+        let words = Vec::from_iter(command.split(' ').skip(1));
+        let mut orama = self.command(&words);
+        let ran = orama
+            .args(flags)
+            .args(self.wallet_flags("owner"))
+            .current_dir(self.fleet.folder())
+            .output()
+            .or_fail();
+        let printed = String::from_utf8_lossy(&ran.stderr) + String::from_utf8_lossy(&ran.stdout);
+        println!("$ {command}\n{printed}");
+        assert!(ran.status.success(), "`{command}` failed");
+        for shown in blocks.next().expect("the command's output").lines().skip(1).map(str::trim) {
+            let is_shown = |line: &str| shown.split('…').all(|part| line.contains(part));
+            assert!(printed.lines().any(is_shown), "`{command}` did not print: {shown}");
+        }
+    }
+
     /// `owner` or `other`.
     pub fn with_wallet_of(&self, whose: &str, arguments: &[&str]) -> Result<Value, OperatorError> {
         let wallet = self.wallet_flags(whose);

@@ -1,8 +1,8 @@
-//! `POST /v1/agent/key-check`, `/v1/agent/share-check` and `/v1/agent/recovery/renewed`. All need the open volume.
+//! `POST /v1/agent/key-check`, `/v1/agent/share-check` and `/v1/agent/recovery/*`. All need the open volume.
 
 use actix_web::{HttpResponse, web};
-use orama_actors::custody::{CheckKey, RenewRecovery, VerifyShares};
-use orama_protocol::keys::RenewalRequest;
+use orama_actors::custody::{CheckKey, ProveWallet, RenewRecovery, VerifyShares};
+use orama_protocol::keys::{RecoveryCopy, RenewalRequest};
 
 use super::{Node, refuse, reply, unavailable};
 
@@ -24,4 +24,9 @@ pub async fn shares(node: web::Data<Node>) -> HttpResponse {
 
 pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> HttpResponse {
     reply(node.registry.custody.ask(RenewRecovery(body.into_inner())).await, |it| it, |it| it.status())
+}
+
+pub async fn prove_wallet(node: web::Data<Node>, body: web::Json<RecoveryCopy>) -> HttpResponse {
+    let answer = node.registry.custody.ask(ProveWallet(body.into_inner())).await;
+    reply(answer, |()| serde_json::json!({ "status": "verified" }), |problem| problem.status())
 }

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use actix::{ActorFutureExt, Handler, Message, ResponseActFuture, WrapFuture, fut};
+use orama_keyshare::lifecycle::Lifecycle;
 use orama_keyshare::{ShareSet, VolumeKey};
 use orama_protocol::diagnosis::CheckResult;
 use orama_protocol::keys::KeyCheck;
@@ -25,7 +26,8 @@ pub(super) struct KeySource {
     pub asker: Asker,
     pub owner: Rc<Owner>,
     set: Option<ShareSet>,
-    has_losses: bool,
+    /// Whether to try the spare shares before the guardians, of which too few may be left.
+    prefers_spare: bool,
 }
 
 impl Open {
@@ -35,7 +37,7 @@ impl Open {
             asker: self.asker.clone(),
             owner: Rc::clone(&self.owner),
             set: self.lifecycle.as_ref().and_then(|lifecycle| lifecycle.custody().shares().cloned()),
-            has_losses: self.lifecycle.as_ref().is_some_and(|lifecycle| !lifecycle.lost().is_empty()),
+            prefers_spare: self.lifecycle.as_ref().is_some_and(Lifecycle::is_returning),
         }
     }
 }
@@ -45,13 +47,25 @@ pub(super) fn fingerprint(key: &VolumeKey) -> String {
 }
 
 impl KeySource {
+    pub fn preferring_spare(self) -> Self {
+        Self { prefers_spare: true, ..self }
+    }
+
     /// The key, tested against the volume: from the holders of the current split, or from inside the volume.
     pub async fn current(&self) -> Option<VolumeKey> {
         let Some(set) = self.set.clone() else { return self.record.kept_key().await };
         // After a recovery there may be nobody to gather from.
-        match self.record.recovered_key(set.generation()).await {
-            Some(key) => Some(key),
-            None => self.record.tested(self.asker.gather(self.owner.collector(set)).await?).await,
+        if let Some(key) = self.record.recovered_key(set.generation()).await {
+            return Some(key);
+        }
+        if self.prefers_spare
+            && let Some(key) = self.spare().await
+        {
+            return Some(key);
+        }
+        match self.asker.gather(self.owner.collector(set)).await {
+            Some(key) => self.record.tested(key).await,
+            None => self.spare().await,
         }
     }
 
@@ -59,10 +73,7 @@ impl KeySource {
     pub async fn for_reshare(self) -> Option<VolumeKey> {
         match self.record.next_key().await {
             Ok(Some(key)) => Some(key),
-            Ok(None) => match self.current().await {
-                None if self.has_losses => self.spare().await,
-                key => key,
-            },
+            Ok(None) => self.current().await,
             Err(error) => {
                 tracing::error!("cannot tell which key to reshare: {}", describe(&error));
                 None

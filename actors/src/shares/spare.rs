@@ -1,5 +1,5 @@
 //! The node's own copy of K sealed shares, inside its volume. The key is not in memory while the node runs, so only this
-//! lets it reshare when its guardians have lost more shares than they can spare. It is unreadable while the node is locked.
+//! lets it reshare when too few of its guardians or their shares are left. It is unreadable while the node is locked.
 
 use std::path::Path;
 

@@ -1,5 +1,7 @@
 //! After a succession a node replaces its volume key, wherever the power goes; and the check of its shares.
 
+mod shrink;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -91,7 +93,8 @@ async fn boot(base: &Path, guardians: &Guardians) -> (Node, Arc<DirectoryVolume>
         let (kind, id) = (UnlockKind::Genesis, given.node_id.parse().unwrap());
         let statement = Unlock { kind, node: id, volume: given.volume.parse().unwrap(), challenge };
         let key = VolumeKey::from_slice(&opened(&sealed, 2).or(opened(&sealed, FOUNDER)).unwrap()).unwrap();
-        let answer = Some((challenge, wallet(2).sign(&statement.to_string())));
+        let signer = if given.successions.is_some() { 2 } else { FOUNDER };
+        let answer = Some((challenge, wallet(signer).sign(&statement.to_string())));
         node.registry.unlock.ask(OwnerUnlock { key, kind, answer }).await.unwrap().unwrap();
     }
     node.wait_for(Phase::Running, SOON).await;

@@ -6,6 +6,7 @@ mod create;
 mod key;
 mod lineage;
 mod read;
+mod recovery;
 mod restore;
 mod source;
 
@@ -87,13 +88,8 @@ pub fn back_up(args: &BackupArgs, connection: &Connection, output: &Output) -> R
         Err(failure) if failure.exit == Exit::Unauthorized => {}
         other => other?,
     }
-    if let Some(wallet) = wallet.as_ref().filter(|_| gateway.is_of_nodes()) {
-        match export::all(gateway, target.environment.as_ref(), &|| Ok(wallet), output) {
-            // The role `operate`, or an older gateway.
-            Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => {}
-            Err(failure) => output.warning(failure.what()),
-            Ok(_) => {}
-        }
+    if let Some(wallet) = &wallet {
+        export::all_or_warn(gateway, target.environment.as_ref(), wallet, output);
     }
     let answer = gateway.post(BACKUP_PATH, &BackupRequest { before_update: args.before_update });
     let answer = answer.and_then(|body| gateway::decode(BACKUP_PATH, &body));

@@ -274,6 +274,9 @@ impl Environment {
         let mut saved: Option<Settings> = read_toml(&self.folder.join(SETTINGS_FILE))?;
         for path in saved.iter_mut().flat_map(Settings::paths) {
             *path = self.folder.join(&*path);
+            if let Some(copied) = copied(path) {
+                *path = copied;
+            }
         }
         Ok(saved)
     }
@@ -293,6 +296,16 @@ impl Environment {
         }
         write_toml(&self.folder.join(SETTINGS_FILE), &settings)
     }
+}
+
+/// Finds a missing file of another machine's configuration folder in this one, which may be a copy of it.
+fn copied(path: &Path) -> Option<PathBuf> {
+    let own = config_folder().ok().filter(|_| matches!(path.try_exists(), Ok(false) | Err(_)))?;
+    let former = path
+        .ancestors()
+        .skip(1)
+        .filter(|folder| folder.file_name() == own.file_name() && !folder.starts_with(&own));
+    former.filter_map(|folder| Some(own.join(path.strip_prefix(folder).ok()?))).find(|path| path.is_file())
 }
 
 /// Every folder that may hold node files, with its name; also those of removed environments.

@@ -6,7 +6,8 @@ use orama_protocol::gateway::{FleetReport, Need};
 use orama_protocol::states::NodePhase;
 use orama_protocol::troubles::{self, Kind, Troubles};
 
-use crate::gateway::{self, CallError, Gateway};
+use crate::connection::Connection;
+use crate::gateway::{self, CallError, Gateway, url};
 use crate::output::on_this_cluster;
 use crate::text::printable;
 
@@ -17,6 +18,30 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
     let body = gateway.get(REPORT_PATH)?;
     let report = gateway::decode(REPORT_PATH, &body)?;
     Ok((body, report))
+}
+
+/// Adds the nodes to the selected environment of a self-hosted cluster, so that it survives the loss of the one that
+/// it was created with. Its pin keeps the credential from any other host.
+pub fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
+    let selected = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+    let Some(environment) = selected
+        .filter(|found| !found.is_profile && found.folder.join(crate::environment::SETTINGS_FILE).exists())
+    else {
+        return;
+    };
+    let pin = environment.pin().and_then(|pem| gateway::pin(&pem));
+    let is_same = pin.is_some_and(|pin| orama_protocol::hex(&pin) == gateway.cluster_name());
+    let Some(known) = environment.settings.gateway.as_ref().filter(|_| is_same) else { return };
+    let mut urls = known.clone();
+    for node in
+        nodes(report).filter(|node| node.reachable && !node.leaving).take(orama_protocol::peers::PEERS_MAX)
+    {
+        node.public_ip.parse().into_iter().for_each(|ip| url::add_node(&mut urls, ip));
+    }
+    if urls != *known {
+        // A read-only configuration folder is no reason to fail or to warn on every run.
+        let _best_effort = environment.save(|saved| saved.gateway = saved.gateway.as_ref().map(|_| urls));
+    }
 }
 
 /// The ages of the running releases, from a report as received; none from older gateways.
@@ -81,9 +106,10 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
     if nodes(report).any(|node| node.reachable && node.phase == NodePhase::WaitingForOwner) {
         return Some("run `orama node unlock --all` for those that wait for the owner's wallet".into());
     }
-    let id = &nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?.node_id;
+    let node = nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?;
+    let (id, ip) = (&node.node_id, &node.public_ip);
     Some(format!(
-        "check at its provider that {id} is on; if it is permanently lost, run `orama node leave {id} --force`; see \
+        "check at its provider that {id} is on, at {ip}; if it is permanently lost, run `orama node leave {id} --force`; see \
          docs/runbooks/node-unreachable.md"
     ))
 }

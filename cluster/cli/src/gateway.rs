@@ -245,7 +245,11 @@ impl Client {
 
     fn body(&self, path: &str, mut response: Response<Body>) -> Result<Vec<u8>, CallError> {
         // A backup is a dump in hex, and a few files.
-        let limit = if path == BACKUP_PATH { 3 * DUMP_LIMIT_BYTES } else { BODY_LIMIT_BYTES as u64 };
+        let limit = match path {
+            BACKUP_PATH => 3 * DUMP_LIMIT_BYTES,
+            orama_protocol::keys::RECOVERY_COPIES_PATH => DUMP_LIMIT_BYTES,
+            _ => BODY_LIMIT_BYTES as u64,
+        };
         let body = response.body_mut().with_config().limit(limit).read_to_vec();
         body.map_err(|error| CallError::of(self.url(path), error))
     }

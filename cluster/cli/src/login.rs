@@ -20,6 +20,7 @@ use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway, Trust, url};
 use crate::local::read_ca;
+use crate::node::export;
 use crate::output::Output;
 use crate::rotate::access;
 use crate::wallet::{Wallet, WalletArgs};
@@ -72,6 +73,9 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
     let environment = known.map_or_else(|| Environment::unused(&hint, Some(&session.certificate)), Ok)?;
     store(&session, &environment)?;
     wallet.remember(&environment, &owner)?;
+    if owner.has(&operator) {
+        export::all_or_warn(&session.open(&session.gateway)?, Some(&environment), wallet, output);
+    }
     let (name, status) = (&environment.name, suggest::local_command(&["status", "--env", &environment.name]));
     let json = serde_json::json!({
         "status": "signed in", "owner": owner.founder().to_string(), "wallet": operator.to_string(),

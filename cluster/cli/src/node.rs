@@ -21,6 +21,7 @@ mod admission;
 mod adopt;
 mod adoption;
 mod claim;
+pub mod copies;
 mod decide;
 pub mod dismissal;
 pub mod doctor;
@@ -42,6 +43,7 @@ mod reboot;
 pub mod reconnect;
 mod recovery;
 mod refusals;
+mod removed;
 pub mod renewed;
 mod role;
 pub mod several;
@@ -67,7 +69,7 @@ pub enum NodeCommand {
     ///
     /// The owner needs no invite. If the command is interrupted or a node fails, run it again: it resumes.
     Enroll(Box<EnrollArgs>),
-    /// Fetches the recovery files of invited nodes, and those that nodes renew after the owner has changed; needs one of the owner's wallets.
+    /// Fetches the recovery files that this machine lacks, and stores encrypted copies of its own in the cluster; needs one of the owner's wallets.
     ExportRecovery(WalletArgs),
     /// Unlocks data volumes with the owner's wallet: all that wait for it after an outage, the genesis node's, or that of a recovery file.
     Unlock(genesis::UnlockArgs),

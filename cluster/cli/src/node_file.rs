@@ -1,6 +1,8 @@
 //! Node files: how to reach a node without a gateway, and with which keys. Genesis writes `nodes/<node id>.toml` in
 //! the environment's folder; a recovery file is the same with the sealed volume key. Both have mode 0600.
 
+mod copy;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -267,7 +269,7 @@ fn taken(path: &Path) -> Failure {
 mod tests {
     use super::*;
 
-    fn file() -> NodeFile {
+    pub(super) fn file() -> NodeFile {
         let operator = PrivateKey::generate();
         let node = PrivateKey::generate().public();
         NodeFile::new(

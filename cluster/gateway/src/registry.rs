@@ -25,6 +25,7 @@ mod nodes;
 mod operators;
 mod owner;
 mod records;
+mod recovery_copies;
 mod request;
 mod retrying;
 mod revocations;

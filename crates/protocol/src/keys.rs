@@ -20,6 +20,73 @@ pub const AGENT_RENEWAL_PATH: &str = "/v1/agent/recovery/renewed";
 /// What [`RenewedRecovery::file`] is encrypted for; the node's raw WireGuard public key follows it.
 pub const RENEWED_FILE_INFO: &[u8] = b"orama renewed recovery v1";
 
+/// `GET` returns [`RecoveryCopies`]; `POST` stores a [`RecoveryCopy`].
+pub const RECOVERY_COPIES_PATH: &str = "/v1/node/recovery/copies";
+/// `POST` takes the node's own [`RecoveryCopy`]; 409 if that file would not unlock the node.
+pub const AGENT_RECOVERY_COPY_PATH: &str = "/v1/agent/recovery/copy";
+/// Starts the name of a [`RecoveryCopy`] in the registry's `settings`; the node's WireGuard key follows it.
+pub const RECOVERY_COPY_RECORD: &str = "recovery-copy:";
+/// Longest [`RecoveryCopy::file`], in hex digits; a real one has about 1,200.
+const COPY_LIMIT_CHARS: usize = 4096;
+/// The length of a WireGuard key in base64.
+const WIREGUARD_KEY_CHARS: usize = 44;
+
+/// A recovery file as the cluster keeps it for the owner. Making or reading one takes the node's volume key, so it
+/// also proves to the node that the owner has opened `sealed_key`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecoveryCopy {
+    /// The node's WireGuard key.
+    pub public_key: String,
+    /// The public half of the WireGuard key with which the file reaches the node.
+    pub operator_key: String,
+    /// The volume key, sealed to the owner; hex.
+    pub sealed_key: String,
+    /// The rest of the file, encrypted under a key derived from the volume key; hex.
+    pub file: String,
+}
+
+impl RecoveryCopy {
+    /// The context of the file's encryption, which authenticates the other fields.
+    pub fn info(&self) -> Vec<u8> {
+        let Self { public_key, operator_key, sealed_key, .. } = self;
+        format!("orama recovery copy v1\n{public_key}\n{operator_key}\n{sealed_key}").into_bytes()
+    }
+
+    pub fn is_well_formed(&self) -> bool {
+        let is_key = |text: &str| {
+            text.len() == WIREGUARD_KEY_CHARS && text.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        let is_hex = |text: &str, limit: usize| {
+            (1..=limit).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        };
+        is_key(&self.public_key)
+            && is_key(&self.operator_key)
+            && is_hex(&self.sealed_key, crate::invite::SEALED_KEY_LIMIT_CHARS)
+            && is_hex(&self.file, COPY_LIMIT_CHARS)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecoveryCopies {
+    /// Every enrolled node.
+    pub nodes: Vec<NodeCopy>,
+    /// False at an external gateway, and without quorum.
+    pub writable: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct NodeCopy {
+    pub node_id: String,
+    /// The node's WireGuard key.
+    pub public_key: String,
+    /// The node's current public address, which may differ from the one in its file.
+    pub public_ip: String,
+    pub copy: Option<RecoveryCopy>,
+}
+
 /// Which shares of a node's key exist, as its guardians have just answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareCheck {

@@ -9,7 +9,9 @@ use crate::backup::AGENT_FILES_PATH;
 use crate::diagnosis::AGENT_DIAGNOSIS_PATH;
 use crate::finalize::AGENT_FINALIZE_PATH;
 use crate::genesis::{GENESIS_KEY_PATH, UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
-use crate::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH};
+use crate::keys::{
+    AGENT_KEY_CHECK_PATH, AGENT_RECOVERY_COPY_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH,
+};
 use crate::logs::AGENT_SEARCH_PATH;
 use crate::peers::{DISMISSAL_PATH, ENDPOINTS_PATH, HEARD_PATH};
 use crate::profiles::AGENT_PROFILE_PATH;
@@ -209,6 +211,9 @@ pub const ALL: &[Route] = {
         agent("POST", AGENT_GRANT_PATH, Gateway).proof("the owner's rotation").changes("stages new secrets"),
         agent("POST", AGENT_COMMIT_PATH, Gateway).proof("the owner's rotation").changes("switches to them"),
         agent("POST", AGENT_RENEWAL_PATH, Gateway).proof(OWNER).changes("removes old key slots"),
+        agent("POST", AGENT_RECOVERY_COPY_PATH, Gateway)
+            .proof("encryption under the volume key")
+            .changes("returns the key to the wallet, if too few guardians stay"),
         agent("POST", AGENT_FILES_PATH, Gateway).changes("reads or replaces a service's data folder"),
         agent("POST", WITNESS_PATH, Gateway).changes("extends the audit log's recorded head"),
         agent("POST", AGENT_KEY_CHECK_PATH, Gateway).changes("starts a check"),

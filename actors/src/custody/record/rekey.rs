@@ -5,15 +5,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use orama_keyshare::lifecycle::Custody;
 use orama_keyshare::{KEY_BYTES, KeyError, VolumeKey};
 use orama_volume::vault::{AGENT_DIRECTORY, Vault, VaultError, read_bounded, write_atomically};
-use orama_volume::{KeySlotError, OpenError, PeerState};
+use orama_volume::{DataVolume, KeySlotError, OpenError, PeerState};
 use orama_wallet::SealError;
 use orama_wallet::owner::Owner;
 use orama_wallet::sealing::seal_to_owner;
 use zeroize::Zeroizing;
 
-use super::{PeersChange, Record, RecordProblem, change, take};
+use super::{Kept, PeersChange, Record, RecordProblem, change, take};
 
 const FILE: &str = "rekey";
 const NUMBER_BYTES: usize = 8;
@@ -138,6 +139,39 @@ impl Record {
             change(volume, kept, |state| (state.sealed_key, state.state_key) = (sealed_key, Some(state_key)))
         });
         Ok(written.await?)
+    }
+
+    /// Returns the key to the wallet. The header is the commit: until it is written the shares unlock the node, and
+    /// the next read of it removes the key from the volume again.
+    ///
+    /// Returns false and writes nothing if a succession is replacing this key. The replacement reseals the header only
+    /// once, so it would later remove the slot of the key that is sealed there.
+    pub(in crate::custody) async fn write_returned(
+        &self,
+        custody: Custody,
+        key: VolumeKey,
+        sealed_key: String,
+    ) -> Result<bool, RekeyProblem> {
+        let wallet = self.owner;
+        let write = move |volume: &dyn DataVolume, kept: &mut Option<Kept>| -> Result<bool, RekeyProblem> {
+            let now = take(volume, kept)?;
+            let owner = crate::admission::owner_of(wallet, &now.state).map(|owner| owner.number());
+            *kept = Some(now);
+            let note = read(volume.root())?;
+            if owner != Some(note.owner) || note.key.is_some_and(|next| !next.matches(&key)) {
+                return Ok(false);
+            }
+            volume.test_key(&key).map_err(KeySlotError::Test)?;
+            let vault = Vault::at(volume.root());
+            vault.write_volume_key(&key)?;
+            let generation = custody.generation();
+            change(volume, kept, |state| (state.custody, state.sealed_key) = (custody, Some(sealed_key)))?;
+            if let Err(error) = vault.remove_recovered_key_unless_of(generation) {
+                tracing::warn!("cannot remove a recovered key: {}", crate::describe(&error));
+            }
+            Ok(true)
+        };
+        self.blocking(move |volume, kept| Ok(write(volume, kept))).await?
     }
 
     /// Makes this the only peer of a node or recovery file.

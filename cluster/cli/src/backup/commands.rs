@@ -4,7 +4,7 @@ use clap::Subcommand;
 use orama_protocol::backup::{BackupStatus, RESTORE_CANCEL_PATH};
 use serde_json::json;
 
-use super::{create, key, read, restore};
+use super::{create, key, read, recovery, restore, source};
 use crate::backup_client::{contents, refused, status};
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -34,6 +34,8 @@ pub enum BackupCommand {
     Restore(restore::RestoreArgs),
     /// Writes the age identity that decrypts a backup.
     Identity(read::IdentityArgs),
+    /// Saves the nodes' recovery files from a backup or a registry backup, so that a new machine can unlock the cluster. Creates its environment if necessary.
+    ExportRecovery(source::ChoiceArgs),
     /// Deletes expired backups from the bucket, for nodes that may not.
     Prune(read::PruneArgs),
     /// Stops the running backup or restore, and removes staged data.
@@ -49,6 +51,7 @@ pub fn run(command: BackupCommand, connection: &Connection, output: &Output) -> 
         BackupCommand::Verify(args) => read::verify(&args, connection, output),
         BackupCommand::Restore(args) => restore::run(&args, connection, output),
         BackupCommand::Identity(args) => read::identity(&args, connection, output),
+        BackupCommand::ExportRecovery(args) => recovery::export(&args, connection, output),
         BackupCommand::Prune(args) => read::prune(&args, connection, output),
         BackupCommand::Cancel => {
             let answer = connection.with_key()?.post(RESTORE_CANCEL_PATH, &json!({}));

@@ -82,8 +82,15 @@ fn by_itself(
         keep_genesis_key(&recovery, (&agent, &sealing_key), &mut file, output)?;
     }
     let wait = Duration::from_secs(args.wait);
-    let begun =
-        genesis::begin((&file, &args.file), &agent, &environment, (&wallet, &sealing_key), wait, output)?;
+    let begun = genesis::begin(
+        (&file, &args.file),
+        None,
+        &agent,
+        &environment,
+        (&wallet, &sealing_key),
+        wait,
+        output,
+    )?;
     let access = begun.ok_or_else(|| {
         Failure::new(Exit::Usage, "no gateway is given, and the node has none")
             .next("give --gateway URL or set ORAMA_GATEWAY")

@@ -51,6 +51,7 @@ pub fn revoke(
     ))?;
     let doing = format!("cannot revoke {node} completely");
     let node_id = leave::id_or_former(node, gateway)?;
+    let removal = super::removed::Removal::of(&node_id, gateway);
     // Every guardian writes to its disk before it answers.
     let give = |dismissal| {
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
@@ -63,6 +64,7 @@ pub fn revoke(
         }
         answer => show(answer, &doing, output)?,
     }
+    removal.record(output);
     rotate::offer(&node_id, gateway, wallet, output)
 }
 

@@ -110,7 +110,11 @@ impl<'a> Cluster<'a> {
         if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
             environment.add_gateway(machine.ip, output);
         }
-        await_running(args, &enrolled, recovery.as_deref(), gateway, output)
+        let running = await_running(args, &enrolled, recovery.as_deref(), gateway, output);
+        if let Some(path) = &recovery {
+            super::copies::sync_or_warn(gateway, environment, Some(path), &|| enrollment.wallet(), output);
+        }
+        running
     }
 
     /// Once all of the command's nodes have joined, there is nothing left to resume.

@@ -1,5 +1,5 @@
 //! `orama node export-recovery`: opens the recovery files that new nodes left at the gateway, and stores them in the
-//! environment. The gateway deletes its copy only after the file is on this machine's disk.
+//! environment. The gateway deletes those only after they are on this machine's disk; `copies` then stores lasting ones.
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -36,7 +36,10 @@ pub fn run(wallet: &WalletArgs, connection: &Connection, output: &Output) -> Res
     let invited = all(gateway, environment, &wallet, output);
     // The quorum may depend on the nodes that those files unlock, so it is not waited for.
     let brief = (!invited.as_ref().is_ok_and(Vec::is_empty)).then(|| gateway.for_diagnosis());
-    let renewed = super::renewed::export(brief.as_ref().unwrap_or(gateway), &wallet, output)?;
+    let renewed = super::renewed::export(brief.as_ref().unwrap_or(gateway), &wallet, output);
+    // Also after a failure: a locked node renews nothing, and its copy is what unlocks it.
+    let synced = super::copies::sync(brief.as_ref().unwrap_or(gateway), environment, None, &wallet, output);
+    let renewed = renewed?;
     let mut files = match invited {
         Err(failure) if failure.exit == Exit::Failed && !renewed.is_empty() => {
             all(gateway, environment, &wallet, output)?
@@ -45,7 +48,16 @@ pub fn run(wallet: &WalletArgs, connection: &Connection, output: &Output) -> Res
     };
     files.retain(|(node_id, _)| renewed.iter().all(|(other, _)| other != node_id));
     files.extend(renewed);
+    let synced = match synced {
+        Err(failure) if !files.is_empty() => {
+            output.warning(failure.what());
+            Default::default()
+        }
+        synced => synced?,
+    };
+    files.extend(synced.fetched);
     let said = match files.len() {
+        0 if synced.stored > 0 => format!("recovery files stored in the cluster: {}", synced.stored),
         0 => "the gateway has no recovery file to export".to_owned(),
         count => format!("recovery files exported: {count}"),
     };
@@ -53,6 +65,26 @@ pub fn run(wallet: &WalletArgs, connection: &Connection, output: &Output) -> Res
         files.iter().map(|(node_id, path)| json!({ "node_id": node_id, "file": path.display().to_string() }));
     output.answer(&json!({ "files": Vec::from_iter(files) }), &said);
     Ok(())
+}
+
+/// Exchanges recovery files with a self-hosted cluster, for a command that has other work to do.
+pub fn all_or_warn(gateway: &Gateway, environment: Option<&Environment>, wallet: &Wallet, output: &Output) {
+    if !gateway.is_of_nodes() {
+        return;
+    }
+    match all(gateway, environment, &|| Ok(wallet), output) {
+        // The role `operate`, or an older gateway.
+        Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => return,
+        Err(failure) => output.warning(failure.what()),
+        Ok(_) => {}
+    }
+    super::copies::sync_or_warn(gateway, environment, None, &|| Ok(wallet), output);
+}
+
+/// Stores a file that [`open`] has returned.
+pub fn keep(file: &NodeFile, environment: Option<&Environment>) -> Result<PathBuf, Failure> {
+    let path = own_path(environment, file.node_ip, &file.wireguard_public_key.to_string())?;
+    file.keep(&path).map(|()| path)
 }
 
 /// Returns each node id with its file. The wallet is opened only if there is one.
@@ -85,8 +117,7 @@ pub fn all<'a>(
                     continue;
                 }
             };
-            let path = own_path(environment, file.node_ip, &file.wireguard_public_key.to_string())?;
-            file.keep(&path)?;
+            let path = keep(&file, environment)?;
             output.progress(&format!(
                 "the recovery file of {node_id} is {}; store a copy offline",
                 path.display()

@@ -1,5 +1,7 @@
 //! `orama node leave`: requests a node's removal and waits until it is complete.
 
+mod preview;
+
 use std::time::Duration;
 
 use orama_protocol::gateway::{LeaveProgress, LeaveRequest, LeaveResponse};
@@ -27,10 +29,28 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         Some(address) if !args.at.is_empty() => orama_protocol::node_id(address),
         _ => id_or_former(&args.node, gateway)?,
     };
+    let removal = super::removed::Removal::of(&node_id, gateway);
+    remove(node_id, args, gateway, output)?;
+    // Otherwise the node may still be leaving, and need an unlock to finish.
+    if args.force || !args.no_wait {
+        removal.record(output);
+    }
+    Ok(())
+}
+
+fn remove(node_id: String, args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let failed = |error: CallError| {
         let forced = "a node named above may never unlock after its next reboot";
         refused(error, &format!("cannot remove {node_id}"), forced)
     };
+    if gateway.is_of_nodes() && args.at.is_empty() {
+        match fleet::fetch(&gateway.for_diagnosis()) {
+            Ok((_, report)) => {
+                preview::changes(&report.nodes, &node_id).iter().for_each(|line| output.progress(line))
+            }
+            Err(error) => output.warning(error.into_failure("cannot tell what the removal changes").what()),
+        }
+    }
     args.consent.ask_or_warn(&format!(
         "{node_id} will leave the cluster permanently: its services stop, and its data is erased"
     ))?;
@@ -156,11 +176,20 @@ fn follow(
         }
     }
     let waited = text::span(limit.as_secs());
-    let next = format!(
-        "the removal continues in the background; if it is waiting for a dead node, run `{}`",
-        forced_leave(node_id)
-    );
+    let next = format!("the removal continues in the background; {}", after_timeout(node_id, gateway));
     Err(Failure::new(Exit::Unfinished, format!("{node_id} had not left after {waited}: {last}")).next(next))
+}
+
+/// Only an unreachable node is suggested for `--force`. Forcing out a healthy one would cost each key a second guardian.
+fn after_timeout(node_id: &str, gateway: &Gateway) -> String {
+    let report = fleet::fetch(&gateway.for_diagnosis()).ok();
+    let down = report.iter().flat_map(|(_, report)| fleet::nodes(report)).filter(|node| !node.reachable);
+    match down.min_by_key(|node| node.node_id == node_id).map(|node| text::printable(&node.node_id, 64)) {
+        Some(down) => {
+            format!("bring {down} back, or if it is permanently lost, run `{}`", forced_leave(&down))
+        }
+        None => format!("`{}` follows it again", suggest::command(&["node", "leave", node_id])),
+    }
 }
 
 fn forced_leave(node_id: &str) -> String {

@@ -41,7 +41,7 @@ pub fn diagnose(mut failure: Failure, show: impl FnOnce(&[Probe])) -> Failure {
         }
         None if !is_untrusted && environment.pin().is_some() => failure.and_then(
             "after a reboot, fewer than six nodes have no gateway until the owner unlocks them, and this machine \
-             has no file to ask them with",
+             has no file to ask them with; `orama backup export-recovery --file BACKUP` fetches the files",
         ),
         Some(_) | None => failure,
     }

@@ -100,7 +100,10 @@ fn files(environment: &Environment) -> Vec<(PathBuf, NodeFile)> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
     for (path, file) in node_file::read_all(&environment.folder, ["recovery", "nodes"], warn) {
         let tunnel = (file.wireguard_public_key, file.operator_key().ok().map(|key| key.public()));
-        if file.agent_token.is_some() && seen.insert(tunnel) {
+        if file.agent_token.is_some()
+            && !super::removed::is_removed(environment, &file)
+            && seen.insert(tunnel)
+        {
             files.push((path, file));
         }
     }
@@ -167,7 +170,9 @@ impl Probe {
         match self.state {
             State::Locked => "run `orama node unlock --all`".into(),
             State::Healthy => "check the gateway's address and host, and that no firewall blocks it".into(),
-            State::Off => format!("check at its provider that {id} is on; {RUNBOOK}"),
+            State::Off => {
+                format!("check at its provider that {id} is on, at {}; {RUNBOOK}", self.file.node_ip)
+            }
             State::Unreachable => {
                 format!("check that {id} is reachable from here at UDP {endpoint}; {RUNBOOK}")
             }

@@ -91,7 +91,7 @@ pub fn find(
         .find(|path| parse(path).is_ok_and(|file| file.recovery.is_some() && is_wanted(&file)))
 }
 
-fn folder(environment: Option<&Environment>) -> Result<PathBuf, Failure> {
+pub fn folder(environment: Option<&Environment>) -> Result<PathBuf, Failure> {
     Ok(environment.map_or_else(config_folder, |found| Ok(found.folder.clone()))?.join("recovery"))
 }
 

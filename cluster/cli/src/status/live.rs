@@ -74,6 +74,7 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
         let report = fleet::fetch(gateway).map(|(body, report)| {
+            fleet::remember_gateways(&report, gateway);
             let _noticed_below = tells.send(News::Ages(fleet::age_lines(&fleet::ages(&body))));
             report
         });

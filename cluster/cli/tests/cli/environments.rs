@@ -274,6 +274,20 @@ fn a_saved_wallet_is_used_only_for_its_environment() {
 }
 
 #[test]
+fn a_copied_configuration_folder_keeps_its_wallet() {
+    let (orama, cluster) = (operator(), Cluster::start("a"));
+    let [old, new] = ["old", "new"].map(|name| orama.folder.path().join(name));
+    std::fs::create_dir_all(old.join("orama")).unwrap();
+    std::fs::rename(orama.folder.path().join("owner.json"), old.join("orama/owner.json")).unwrap();
+    let orama = orama.variable("XDG_CONFIG_HOME", old.display().to_string());
+    let wallet = WALLET.replace("owner.json", "old/orama/owner.json");
+    succeeds(&orama, &format!("login --env a --gateway {} {wallet}", cluster.url));
+    std::fs::rename(old, &new).unwrap();
+    let orama = orama.variable("XDG_CONFIG_HOME", new.display().to_string());
+    assert_eq!(succeeds(&orama, "wallet")["address"], owner().public_key().address().to_string());
+}
+
+#[test]
 fn login_records_a_wallet_of_any_kind() {
     let (orama, cluster) = (operator(), Cluster::start("a"));
     let address = owner().public_key().address().to_string();

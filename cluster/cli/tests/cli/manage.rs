@@ -343,8 +343,21 @@ fn a_leave_that_takes_time_is_followed_until_the_gateway_forgets_the_node() {
     assert_eq!((ran.code, gateway.requests().len()), (0, 1), "{ran:?}");
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4", "--wait", "3s", "--force"]);
     assert_eq!(ran.code, 6, "{ran:?}");
-    assert!(ran.err.contains("had not left after 3s") && ran.err.contains("--force"), "{ran:?}");
+    assert!(ran.err.contains("had not left after 3s") && !ran.err.contains("--force"), "{ran:?}");
     assert_eq!(gateway.requests()[1].body, r#"{"node_id":"node-10.0.0.4","force":true}"#);
+}
+
+#[test]
+fn a_leave_that_waits_for_a_dead_node_suggests_removing_that_one() {
+    let gateway = FakeGateway::start(|request, _| {
+        let dead = GOOD.replace("10.0.0.4", "10.0.0.5").replace("\"reachable\":true", "\"reachable\":false");
+        match request.line.as_str() {
+            "GET /v1/fleet/report" => report(&format!("{GOOD},{dead}")),
+            _ => ok(r#"{"status":"leaving","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","waiting_for":[]}"#),
+        }
+    });
+    let ran = Orama::new().at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4", "--wait", "1s"]);
+    assert!(ran.code == 6 && ran.err.contains("leave node-10.0.0.5 --force"), "{ran:?}");
 }
 
 #[test]

@@ -46,6 +46,7 @@ const READS: &[&str] = &[
     NODE_REPLICAS_PATH,
     // The locked node that needs one may be what the quorum lacks.
     RECOVERY_FILES_PATH,
+    orama_protocol::keys::RECOVERY_COPIES_PATH,
     CLUSTER_PATH,
     CLUSTER_NAME_PATH,
     orama_protocol::owner::OWNER_PATH,

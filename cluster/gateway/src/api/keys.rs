@@ -1,16 +1,21 @@
 //! Forwards the check of a node's key, and the export of its renewed recovery file, to its agent.
+//! Also serves the cluster's copies of the recovery files.
 
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_protocol::keys::{AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, RenewalRequest, RenewedRecovery};
+use orama_protocol::keys::{
+    AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, NodeCopy, RecoveryCopies, RecoveryCopy, RenewalRequest,
+    RenewedRecovery,
+};
 
 use super::node::{NodeQuery, pass};
 use super::{ApiError, lookup, request};
 use crate::clients::agents::{Agents, Ask};
-use crate::registry::Registry;
+use crate::controllers::membership::shrink::{self, Unproven};
+use crate::registry::{Blocking as _, Node, Registry, Role};
 
 /// The agent asks its guardians and runs cryptsetup meanwhile.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -46,5 +51,62 @@ pub async fn renew(
         let why = format!("{} sent a recovery file that is not its own", node.node_id);
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, why));
     }
+    // The node no longer admits its former file. The status warns until the CLI has stored the new one.
+    if renewal.receipt.is_some() && reply.as_ref().is_ok_and(|reply| reply.status.is_success()) {
+        registry.store(move |registry| registry.remove_recovery_copy(&node.public_key)).await?;
+    }
     pass(reply)
+}
+
+/// Until then the node may format its volume again, with another key.
+fn is_enrolled(node: &Node) -> bool {
+    node.role == Role::Agent && node.confirmed_at.is_some()
+}
+
+pub async fn copies(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
+    let read = |it: &Registry| Ok((it.nodes()?, it.recovery_copies()?, it.takes_recovery_copies()?));
+    let (nodes, mut copies, writable) = registry.store(read).await?;
+    let mut list = RecoveryCopies::default();
+    list.writable = writable;
+    for node in nodes.into_iter().filter(is_enrolled) {
+        let mut entry = NodeCopy::default();
+        entry.copy = copies.remove(&node.public_key);
+        entry.public_ip = node.public_ip.to_string();
+        (entry.node_id, entry.public_key) = (node.node_id, node.public_key);
+        list.nodes.push(entry);
+    }
+    Ok(HttpResponse::Ok().json(list))
+}
+
+/// A copy replaces another only if the node has verified it, so an outdated file never displaces the current one.
+pub async fn store_copy(
+    _: request::NoQuery,
+    registry: web::Data<Registry>,
+    agents: web::Data<Agents>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    let copy: RecoveryCopy = request::json(&request::body(payload).await?)?;
+    if !copy.is_well_formed() {
+        return Err(ApiError::bad_request("a field of the copy is empty, too long or not hex"));
+    }
+    let read = |it: &Registry| Ok((it.nodes()?, it.recovery_copies()?, it.takes_recovery_copies()?));
+    let (nodes, copies, writable) = registry.store(read).await?;
+    if !writable {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "only a self-hosted cluster keeps recovery files; use `orama cluster backup`",
+        ));
+    }
+    let node = nodes.iter().find(|node| is_enrolled(node) && node.public_key == copy.public_key);
+    let node =
+        node.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "no enrolled node has this WireGuard key"))?;
+    let replaces = copies.get(&copy.public_key).is_some_and(|stored| *stored != copy);
+    if let Err(why) = shrink::prove(&agents, node, &copy).await
+        && (replaces || why == Unproven::Refused)
+    {
+        return Err(ApiError::new(StatusCode::CONFLICT, format!("{} {why}", node.node_id)));
+    }
+    let response = HttpResponse::Ok().json(&copy);
+    registry.store(move |registry| registry.set_recovery_copy(&copy)).await?;
+    Ok(response)
 }

@@ -69,6 +69,12 @@ pub async fn order(
     }
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);
+    if wait
+        && !begun
+        && let Some(why) = membership.prepare_shrink(&agents, &node).await?
+    {
+        return Err(ApiError::new(StatusCode::CONFLICT, why));
+    }
     let lease = match !begun && node.role == Role::Agent {
         true => Some(budget.take(&agents, &node, Disruption::Leave, asked.force).await?),
         false => None,

@@ -16,7 +16,8 @@ use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, Pla
 use orama_protocol::gateway::*;
 use orama_protocol::invite::*;
 use orama_protocol::keys::{
-    KeyCheck, NODE_KEY_CHECK_PATH, NODE_RENEWAL_PATH, RenewalRequest, RenewedRecovery,
+    KeyCheck, NODE_KEY_CHECK_PATH, NODE_RENEWAL_PATH, RECOVERY_COPIES_PATH, RecoveryCopies, RecoveryCopy,
+    RenewalRequest, RenewedRecovery,
 };
 use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
@@ -103,6 +104,10 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET RECOVERY_FILES_PATH, OWN, invite::recoveries() -> [SealedRecoveries];
     /// Delete a recovery file that the owner has exported
     POST RECOVERY_EXPORTED_PATH, OWN, invite::exported(ExportedRecovery) -> [ExportedRecovery];
+    /// Get the cluster's copies of the recovery files, which only the owner can open
+    GET RECOVERY_COPIES_PATH, OWN, keys::copies() -> [RecoveryCopies];
+    /// Store the copy of a node's recovery file
+    POST RECOVERY_COPIES_PATH, OWN, keys::store_copy(RecoveryCopy) -> [RecoveryCopy];
     /// Get the recovery file of a node whose key was replaced after a succession, or confirm its export
     POST NODE_RENEWAL_PATH, OWN, keys::renew[NodeQuery](RenewalRequest) -> [RenewedRecovery];
     /// Have a running node fetch its key shares and test them against its volume

@@ -39,6 +39,7 @@ const NODE_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a node that is enrolling: its agent is not up yet, and the operator waits for its next step.
 const ENROLLING_LIMIT: Duration = Duration::from_secs(1);
 const NOT_EXPORTED: &str = "its recovery file is only in the cluster: run `orama node export-recovery`";
+const NO_COPY: &str = "the cluster has no copy of its recovery file: run `orama node export-recovery` on the machine that has it";
 const CONTROL_PLANE_ALARM: &str = "control-plane";
 
 pub struct Fleet {
@@ -124,6 +125,7 @@ impl Fleet {
             seen,
             finalization,
             unexported,
+            uncopied,
             workers,
         } = self.store(Read::all).await?;
 
@@ -182,10 +184,13 @@ impl Fleet {
             groups: &answer.groups,
         });
         let sites = sites::report(&members.collect::<Vec<_>>());
-        for (report, _) in
-            reports.iter_mut().zip(&nodes).filter(|(_, node)| unexported.contains(&node.public_key))
-        {
-            report.custody.iter_mut().for_each(|custody| custody.warnings.push(NOT_EXPORTED.into()));
+        for (report, node) in reports.iter_mut().zip(&nodes) {
+            let warning = match &node.public_key {
+                key if unexported.contains(key) => NOT_EXPORTED,
+                key if uncopied.contains(key) => NO_COPY,
+                _ => continue,
+            };
+            report.custody.iter_mut().for_each(|custody| custody.warnings.push(warning.into()));
         }
         match orama_protocol::fleet::too_few_control_plane(&reports) {
             Some(text) => self.named_alarms.set(CONTROL_PLANE_ALARM, &text),
@@ -307,6 +312,8 @@ struct Read {
     finalization: Option<Finalization>,
     /// WireGuard keys of the nodes whose recovery file the owner does not have yet.
     unexported: BTreeSet<String>,
+    /// WireGuard keys of the nodes whose recovery file only the owner has.
+    uncopied: BTreeSet<String>,
     workers: BTreeSet<String>,
 }
 
@@ -325,6 +332,7 @@ impl Read {
             restored: registry.restored()?,
             finalization: registry.finalization()?,
             unexported: registry.unexported_recoveries()?,
+            uncopied: registry.missing_recovery_copies()?,
             workers: registry.workers()?,
         })
     }

@@ -13,6 +13,7 @@ mod restored;
 pub mod revoke;
 pub mod room;
 mod seen;
+pub(crate) mod shrink;
 mod unknown;
 mod visit;
 mod whereabouts;
@@ -211,6 +212,7 @@ impl Membership {
             None => self.alarms.clear(unknown::ALARM),
         }
         self.follow_moves(&mut memory.witnesses, &cluster).await?;
+        self.return_keys(agents, &cluster, &due).await?;
         let misses = cluster.misses_guardians();
         if std::mem::replace(&mut memory.missed_guardians, misses) && !misses {
             // The nodes drop the last peers that are not in their lists when they get a new one.

@@ -89,6 +89,11 @@ impl Registry {
                       AND owner NOT IN (SELECT owner FROM revocations)",
                 values: listed(),
             },
+            Statement {
+                sql: "DELETE FROM settings WHERE name LIKE 'recovery-copy:%'
+                      AND name NOT IN (SELECT 'recovery-copy:' || public_key FROM wireguard_peers)",
+                values: vec![],
+            },
         ];
         if self.was_ever_finalized()? {
             let (checkpoint, all) = (self.checkpoint()?, self.all_dismissals()?);

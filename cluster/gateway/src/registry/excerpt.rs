@@ -32,6 +32,7 @@ macro_rules! tables {
     };
 }
 
+// Copies of recovery files would be most of a large cluster's excerpt, and its nodes unlock each other.
 // The peers come first, because deleting them fills `former_nodes`.
 tables! {
     wireguard_peers
@@ -48,7 +49,8 @@ tables! {
         "name IN ('admin_key_sha256', 'certificate_signature', 'cluster_id', 'cluster_name', 'common_data_begins', \
                   'owner_public_key', 'public_certificate', 'restored') OR name = 'statement:roles' \
          OR (name = 'statement:owner' AND instr(value, (SELECT value FROM settings WHERE name = 'cluster')) > 0) \
-         OR name LIKE 'key-nodes:%' OR name LIKE 'recovery:%'",
+         OR name LIKE 'key-nodes:%' OR name LIKE 'recovery:%' \
+         OR (name LIKE 'recovery-copy:%' AND (SELECT count(*) FROM wireguard_peers) <= 16)",
 }
 
 /// Each row with its table, as a JSON array. An external gateway's rows hold agent tokens in the clear.

@@ -28,7 +28,7 @@ fn machine(node_id: &str, wireguard: u8) -> Admission {
 }
 
 /// With one node, which is down.
-async fn cluster() -> Gateway {
+pub async fn cluster() -> Gateway {
     let gateway = unfinalized_cluster().await;
     gateway.registry().note_finalized().unwrap();
     gateway
@@ -49,7 +49,7 @@ async fn unfinalized_cluster() -> Gateway {
 }
 
 #[track_caller]
-fn refused((status, body): (StatusCode, Value), expected: u16, words: &str) {
+pub fn refused((status, body): (StatusCode, Value), expected: u16, words: &str) {
     assert!(status == expected && body.to_string().contains(words), "{words}: {status} {body}");
 }
 

@@ -22,6 +22,7 @@ mod openapi;
 mod operators;
 mod program;
 mod public_name;
+mod recovery_copies;
 mod renewal;
 mod replicas;
 mod requests;

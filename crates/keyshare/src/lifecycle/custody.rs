@@ -116,6 +116,12 @@ impl Custody {
         Self { begun: self.begun, shares: Some(shares), stale }.sound()
     }
 
+    /// The record that returns the key to the wallet. Every split becomes obsolete, and no generation is reused.
+    pub(super) fn returned(&self) -> Result<Self, CustodyError> {
+        let stale = self.stale.union(&self.guardians()).cloned().collect();
+        Self { begun: self.begun, shares: None, stale }.sound()
+    }
+
     /// The record after these guardians were found to have nothing but the current generation.
     pub fn swept(&self, guardians: &BTreeSet<Guardian>) -> Self {
         let stale = self.stale.difference(guardians).cloned().collect();

@@ -9,6 +9,7 @@
 //!    │  │ └──► Sweeping ─► Tidying                                     failed: pause, then │      Committing
 //!    │  └──────────┴──────────┘                                                   again    ▼           │
 //!    └──────────────────────────────────────────────────────────────────────────────────  Settled  ◄───┘
+//!   A key that returns to the wallet goes from Gathering straight to Committing.
 //!   A write of the record that failed may have reached the disk: Rereading asks the disk, and believes it.
 //! ```
 
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use super::committee::Committee;
 use super::custody::{Custody, Guardian};
-use super::members::{self, BOOT_PATIENCE, Blame, Members, Outdated};
+use super::members::{self, BOOT_PATIENCE, Blame, Members, Outdated, Presence, SPARE_GUARDIANS};
 use super::note::Note;
 use super::round::{Answer, Round};
 use crate::holders::ShareSet;
@@ -43,7 +44,8 @@ pub(super) fn attempt_pause(failures: u32) -> Duration {
 pub enum Action {
     /// Get the key: from the guardians of the current split or from whoever has it, and check it against the volume.
     Gather,
-    /// Make this record durable.
+    /// Make this record durable. If it has no shares and the current one has, the same write must store the
+    /// gathered key, sealed to the owner.
     WriteRecord(Custody),
     /// Say what the disk has.
     ReadRecord,
@@ -110,6 +112,9 @@ pub enum Event {
 pub struct Lifecycle {
     pub(super) custody: Custody,
     pub(super) members: Members,
+    /// Whether the members were reported at all. Until then, an empty list does not mean that they have left.
+    pub(super) knows_members: bool,
+    pub(super) has_wallet: bool,
     pub(super) committee: Committee,
     pub(super) outdated: Outdated,
     pub(super) phase: Phase,
@@ -176,6 +181,8 @@ impl Lifecycle {
             outdated: Outdated { through: custody.generation(), patience: now + BOOT_PATIENCE },
             custody,
             members: Members::new(),
+            knows_members: false,
+            has_wallet: false,
             committee: Committee::default(),
             phase: Phase::Settled,
             blamed: BTreeMap::new(),
@@ -208,6 +215,22 @@ impl Lifecycle {
     /// From the next step on, the key is split over those members that this rule chooses.
     pub fn with_committee(self, committee: Committee) -> Self {
         Self { committee, ..self }
+    }
+
+    /// Sets whether the owner has proven that their wallet unlocks this node. Only then can the key return to it.
+    #[must_use]
+    pub fn with_wallet(self, has_wallet: bool) -> Self {
+        Self { has_wallet, ..self }
+    }
+
+    /// Whether the key is due to return to the wallet, because too few guardians stay to lose one of them.
+    /// Unreachable guardians count as staying, so an outage never causes a return.
+    pub fn is_returning(&self) -> bool {
+        let staying = self.members.values().filter(|presence| **presence != Presence::Leaving);
+        self.has_wallet
+            && self.knows_members
+            && self.custody.shares().is_some()
+            && staying.count() < SPARE_GUARDIANS
     }
 
     /// A word for what is under way, as the agent's status has it. `settled` promises that no former split opens.

@@ -9,7 +9,7 @@ use super::machine::Lifecycle;
 /// Guardians that a wallet-kept key waits for before it is split (deployment guide, "Genesis Node").
 pub const GENESIS_GUARDIANS: usize = 5;
 /// Fewest guardians of a split that can lose one of them; smaller only when the cluster or the split before is.
-const SPARE_GUARDIANS: usize = 4;
+pub const SPARE_GUARDIANS: usize = 4;
 /// Fewest guardians of any split.
 const GUARDIANS_MIN: usize = 3;
 /// A member that was silent for so long is split around, until it is heard again. Longer than any reboot or update.
@@ -78,7 +78,11 @@ impl Outdated {
 }
 
 /// Guardians over which the key should be split now; `None` while the present custody is as good as can be had.
+/// The set is empty if the key should return to the wallet.
 pub(super) fn wanted(life: &Lifecycle, now: Duration) -> Option<BTreeSet<Guardian>> {
+    if life.is_returning() {
+        return Some(BTreeSet::new());
+    }
     let Lifecycle { custody, members, committee, outdated, lost: robbed, .. } = life;
     let staying = || members.iter().filter(|(_, presence)| **presence != Presence::Leaving);
     // Whoever cuts a node off from most of its cluster for an hour must not thereby choose its few guardians.

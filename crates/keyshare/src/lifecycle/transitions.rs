@@ -17,6 +17,7 @@ impl Lifecycle {
             self.joined = Some(now);
         }
         self.members = members;
+        self.knows_members = true;
         self.blamed.retain(|guardian, _| self.members.contains_key(guardian));
         self.losses.retain(|guardian, _| self.members.contains_key(guardian));
         let target = match &self.phase {
@@ -42,6 +43,9 @@ impl Lifecycle {
         if !got {
             return self.fail(Failure::NoKey, now, actions);
         }
+        if guardians.is_empty() {
+            return self.return_to_wallet(now, actions);
+        }
         match self.custody.begin(guardians) {
             Ok(writing) => {
                 let guardians = guardians.clone();
@@ -51,6 +55,21 @@ impl Lifecycle {
                 }));
                 actions.push(Action::WriteRecord(writing.clone()));
                 self.phase = Phase::Beginning { guardians, writing };
+            }
+            Err(_) => self.fail(Failure::Record, now, actions),
+        }
+    }
+
+    fn return_to_wallet(&mut self, now: Duration, actions: &mut Vec<Action>) {
+        if !self.is_returning() {
+            actions.push(Action::Forget);
+            self.phase = Phase::Settled;
+            return;
+        }
+        match self.custody.returned() {
+            Ok(writing) => {
+                actions.push(Action::WriteRecord(writing.clone()));
+                self.phase = Phase::Committing { writing };
             }
             Err(_) => self.fail(Failure::Record, now, actions),
         }
@@ -313,11 +332,11 @@ impl Lifecycle {
             actions.push(Action::Forget);
         }
         self.phase = Phase::Settled;
-        if self.custody.generation() != before.generation()
-            && let Some(set) = self.custody.shares()
-        {
-            let (generation, k, n) = (set.generation(), set.k(), set.n());
-            actions.push(Action::Tell(Note::Committed { generation, k, n }));
+        if self.custody.generation() != before.generation() {
+            if let Some(set) = self.custody.shares() {
+                let (generation, k, n) = (set.generation(), set.k(), set.n());
+                actions.push(Action::Tell(Note::Committed { generation, k, n }));
+            }
             self.blamed.clear();
             self.lost.clear();
             self.failures = 0;

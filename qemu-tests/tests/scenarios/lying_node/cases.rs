@@ -115,6 +115,7 @@ impl Forgeries {
             }
             ("POST", "/v1/agent/rotation") => request(json!({ "epoch": MAX })),
             ("POST", "/v1/agent/recovery/renewed") => request(json!({ "signature": signature })),
+            ("POST", "/v1/agent/recovery/copy") => request(json!({ "sealed_key": "00", "file": "00" })),
             ("POST", "/v1/agent/files") => request(json!({ "service": "registry" })),
             ("POST", "/v1/agent/audit") => request(json!({ "sequence": MAX, "hash": "00" })),
             ("POST", "/v1/agent/key-check" | "/v1/agent/share-check" | "/v1/agent/replicas/compare") => {

@@ -108,13 +108,20 @@ fn finish(
         let path = kept.insert(recovery::path((args, file.node_ip), Some(environment), node)?);
         keep_genesis_key(path, (&agent, &sealing_key), &mut file, output)?;
     }
-    if let Some(path) = kept {
+    if let Some(path) = &kept {
         json["recovery"] = path.display().to_string().into();
     }
     let mut said = format!("{} is running at {}; keep {}", file.node_id, file.wg_ip, path.display());
     if begins
-        && let Some(access) =
-            own::begin((&file, path), &agent, environment, (wallet, &sealing_key), wait, output)?
+        && let Some(access) = own::begin(
+            (&file, path),
+            kept.as_deref(),
+            &agent,
+            environment,
+            (wallet, &sealing_key),
+            wait,
+            output,
+        )?
     {
         access.tell(&mut json, &mut said);
     } else if let Some(access) = saved.filter(|_| !is_external) {

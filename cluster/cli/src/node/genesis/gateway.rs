@@ -10,6 +10,7 @@ use orama_protocol::gateway::{CERTIFICATE_PATH, CertificateSignature};
 use orama_protocol::roles::OPERATOR;
 
 use super::super::adoption::{self, Owner};
+use super::super::copies;
 use super::super::signed::Direct;
 use crate::agent::NodeAgent;
 use crate::environment::{Environment, active};
@@ -36,6 +37,7 @@ pub struct Access {
 /// None: the node has no such gateway.
 pub fn begin(
     (file, path): (&NodeFile, &Path),
+    recovery: Option<&Path>,
     agent: &NodeAgent,
     environment: &Environment,
     (wallet, sealing_key): (&Wallet, &SealingKey),
@@ -94,6 +96,7 @@ pub fn begin(
     if sealing_key.has_passphrase() {
         until_ready(&|| sealing_key.register(&gateway))?;
     }
+    copies::sync_or_warn(&gateway, Some(environment), recovery, &opened, output);
     active::set(&environment.name)?;
     if environment.has_distinct_name() {
         cluster_name::name_new(&gateway, &environment.name, output);

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::book::Outcome;
 use super::cluster::Cluster;
 use super::seen::Seen;
-use super::{AT_ONCE, ListError, Membership, visit};
+use super::{AT_ONCE, ListError, Membership, shrink, visit};
 use crate::clients::agents::{Agents, Ask, AskError};
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
@@ -137,7 +137,12 @@ impl Membership {
         let cluster = self.store(Self::cluster).await?;
         let mut waiting_for = waiting(node, &cluster, &self.visits.all());
         if let Some(lack) = lack_of_guardians(node, &cluster).filter(|_| !waiting_for.is_empty()) {
-            waiting_for.insert(0, lack);
+            // A key that can return to the wallet needs no new guardian.
+            let copies = self.store(|this| this.registry.recovery_copies()).await?;
+            let returning = shrink::returning(&cluster, Some(node));
+            if returning.is_empty() || returning.iter().any(|it| !copies.contains_key(&it.public_key)) {
+                waiting_for.insert(0, lack);
+            }
         }
         let why = self.held_back.lock().await.get(&node.public_key).cloned();
         waiting_for.extend(why.map(|why| LeaveWait { node_id: node.node_id.clone(), why }));

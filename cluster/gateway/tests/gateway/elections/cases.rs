@@ -89,6 +89,10 @@ cases! { |c, path|
         });
         c.post(path, adoption).await
     };
+    recovery_copy [orama_protocol::keys::RECOVERY_COPIES_PATH] {
+        let (node, operator) = (public_key(TARGET), public_key(NEW));
+        c.post(path, json!({ "public_key": node, "operator_key": operator, "sealed_key": "aa", "file": "bb" })).await
+    };
     renew_recovery [NODE_RENEWAL_PATH] pass_on(c, (path, AGENT_RENEWAL_PATH), json!({ "owner": 1 })).await;
     check_key [NODE_KEY_CHECK_PATH] pass_on(c, (path, AGENT_KEY_CHECK_PATH), json!({})).await;
     compare [NODE_COMPARE_PATH] pass_on(c, (path, AGENT_COMPARE_PATH), json!({})).await;

@@ -7,4 +7,5 @@ mod node;
 mod random;
 mod runs;
 mod scale;
+mod shrink;
 mod world;

@@ -87,7 +87,7 @@ impl World {
     fn opened(&mut self, id: Id, custody: Custody) {
         self.up_mut(id).gathering = None;
         let now = self.clock_of(id);
-        self.up_mut(id).machine = Some(Lifecycle::start(custody, now));
+        self.up_mut(id).machine = Some(Lifecycle::start(custody, now).with_wallet(self.has_wallet));
         self.learn(id);
         let boot = self.nodes[id].boots;
         self.later(VERIFY_EVERY, Happening::Verify { node: id, boot });
@@ -114,6 +114,7 @@ impl World {
 
     /// Gives an event to the machine and does what it asks for.
     pub fn feed(&mut self, id: Id, event: Event) {
+        self.burn_fuse(id);
         let now = self.clock_of(id);
         let Some(machine) = self.nodes[id].up.as_mut().and_then(|up| up.machine.take()) else { return };
         let (machine, actions) = machine.step(event, now);
@@ -125,10 +126,20 @@ impl World {
             self.later(wake.saturating_sub(now), Happening::Clock { node: id, boot });
         }
         for action in actions {
+            self.burn_fuse(id);
             if self.nodes[id].up.is_none() {
                 return;
             }
             self.carry_out(id, action);
+        }
+    }
+
+    fn burn_fuse(&mut self, id: Id) {
+        let Some((_, left)) = self.fuse.filter(|(node, _)| *node == id) else { return };
+        self.fuse = left.checked_sub(1).map(|left| (id, left));
+        if left == 0 {
+            self.power_off(id);
+            self.later(Duration::from_secs(30), Happening::Boot { node: id });
         }
     }
 
@@ -216,6 +227,8 @@ impl World {
     fn write(&mut self, id: Id, custody: Custody) {
         let (torn, reached) = (self.dice.percent(self.torn), self.dice.percent(50));
         if !torn || reached {
+            let begun = self.nodes[id].disk.as_ref().map_or(0, Custody::begun);
+            assert!(custody.begun() >= begun, "node {id} could use a generation twice");
             self.nodes[id].disk = Some(custody);
         }
         if torn && self.dice.percent(50) {

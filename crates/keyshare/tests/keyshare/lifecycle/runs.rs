@@ -170,7 +170,7 @@ impl Run {
     }
 
     /// Takes those who said that they leave off the registry as soon as nobody's key rests with them.
-    fn drop_left(&mut self) {
+    pub fn drop_left(&mut self) {
         let world = &mut self.world;
         let leaving: Vec<Id> = world.registry.iter().filter(|(_, l)| **l).map(|(id, _)| *id).collect();
         for id in leaving {

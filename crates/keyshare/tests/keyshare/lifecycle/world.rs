@@ -132,6 +132,10 @@ pub struct World {
     pub committee: usize,
     /// Nobody hears of changes.
     pub is_quiet: bool,
+    /// The owner has proven to every node that the wallet unlocks it.
+    pub has_wallet: bool,
+    /// The power of this node fails after so many more of its events and actions.
+    pub fuse: Option<(Id, u32)>,
 }
 
 impl World {
@@ -151,6 +155,8 @@ impl World {
             handled: 0,
             committee: orama_protocol::sites::COMMITTEE_SIZE,
             is_quiet: false,
+            has_wallet: false,
+            fuse: None,
         }
     }
 

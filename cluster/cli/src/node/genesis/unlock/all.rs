@@ -27,7 +27,7 @@ pub(super) fn run(args: &UnlockArgs, connection: &Connection, output: &Output) -
         let what =
             "cannot unlock the cluster: this machine has no environment with its node or recovery files";
         return Err(Failure::new(Exit::NotFound, what).next(
-            "select one with --env NAME, or unlock each node with `orama node unlock --recovery FILE --node-ip IP`",
+            "select one with --env NAME, fetch the files with `orama backup export-recovery --file BACKUP`, or unlock each node with `orama node unlock --recovery FILE --node-ip IP`",
         ));
     };
     let (locked, others): (Vec<&Probe>, Vec<&Probe>) =

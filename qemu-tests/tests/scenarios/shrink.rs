@@ -1,0 +1,91 @@
+//! Follows docs/operate/shrink.md: eight nodes become one and then eight again, with a reboot at every size.
+//! At last a dead node is forced out of five, and the others return to the wallet without it.
+
+use orama_protocol::gateway::{CustodyReport, KeyList};
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use qemu_tests::scenario::PROVISION_LIMIT;
+use serde_json::Value;
+
+const PAGE: &str = include_str!("../../../docs/operate/shrink.md");
+const FIRST: &str = "node-10.0.0.1";
+
+/// Waits until this many healthy nodes have their keys with all others, or with the wallet.
+fn settle(owned: &OwnedCluster, size: usize, is_split: bool) {
+    let guardians = if is_split { size - 1 } else { 0 };
+    let is_settled = |key: &CustodyReport| {
+        [key.n, key.reachable].map(usize::from) == [guardians; 2]
+            && matches!(key.state.as_str(), "settled" | "sweeping")
+    };
+    owned.wait_report(&format!("{size} nodes with {guardians} guardians each"), |report| {
+        report.degraded.is_none()
+            && report.nodes.len() == size
+            && report.nodes.iter().all(|node| node.healthy && node.custody.as_ref().is_some_and(is_settled))
+    });
+}
+
+/// Reboots the first node without `--force`, so the disruption budget must allow it.
+fn reboot(owned: &mut OwnedCluster, size: usize, is_split: bool) {
+    settle(owned, size, is_split);
+    owned.orama::<Value>(&["node", "command", "reboot", FIRST]).or_fail();
+    let machine = owned.fleet.machine(0);
+    machine.wait_for("orama: phase rebooting", PROVISION_LIMIT).or_fail();
+    if is_split {
+        machine.wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
+    } else {
+        machine.wait_for("orama: phase waiting-for-owner", PROVISION_LIMIT).or_fail();
+        owned.follow_page(PAGE, "orama node unlock --all", &["--yes"]);
+    }
+    settle(owned, size, is_split);
+    owned.told(&format!("rebooted one of {size}"));
+}
+
+fn leave(owned: &OwnedCluster, node_id: &str) {
+    owned.with_wallet(&["node", "leave", node_id, "--yes"]).or_fail();
+}
+
+#[test]
+fn eight_nodes_shrink_to_one_and_grow_back() {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "shrink", Image::Cluster, 8).or_fail();
+    owned.fleet.start_enrolling(0..8).or_fail();
+    owned.begins().or_fail();
+    let mut ids = vec![FIRST.to_owned()];
+    ids.extend((1..8).map(|machine| owned.joins(machine).or_fail()));
+    owned.orama::<Value>(&["operator", "key", "create", "kept", "--role", "read"]).or_fail();
+    settle(&owned, 8, true);
+
+    for size in (1..8).rev() {
+        match size {
+            4 => owned.follow_page(PAGE, "orama node leave node-10.0.0.5", &["--yes"]),
+            _ => leave(&owned, &ids[size]),
+        }
+        reboot(&mut owned, size, size >= 5);
+    }
+    ids.truncate(1);
+    for machine in 1..8 {
+        owned.fleet.machine(machine).wait_for("orama: registration code", PROVISION_LIMIT).or_fail();
+        ids.push(owned.joins(machine).or_fail());
+        reboot(&mut owned, ids.len(), ids.len() >= 6);
+    }
+
+    for size in (5..8).rev() {
+        leave(&owned, &ids[size]);
+        settle(&owned, size, true);
+    }
+    owned.fleet.machine(4).power_cut().or_fail();
+    owned.wait_report("a leader that misses one node", |report| {
+        report.degraded.is_none() && report.nodes.iter().filter(|node| node.healthy).count() == 4
+    });
+    let refused = owned.with_wallet(&["node", "leave", &ids[3], "--yes"]).expect_err("one is down");
+    assert!(refused.message().contains(&format!("leave {} --force", ids[4])), "{refused}");
+    owned.with_wallet(&["node", "leave", &ids[4], "--force", "--yes"]).or_fail();
+    reboot(&mut owned, 4, false);
+    owned.wait("three peers and the owner's", || {
+        let peers = owned.status(FIRST).ok().and_then(|status| status.wireguard).map(|mesh| mesh.peers);
+        if peers.as_ref().is_some_and(|peers| peers.len() == 4) { Ok(()) } else { Err(peers) }
+    });
+    let list: KeyList = owned.orama(&["operator", "key", "list"]).or_fail();
+    assert!(list.keys.iter().any(|key| key.name == "kept"), "the registry has lost a row");
+}
