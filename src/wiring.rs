@@ -113,6 +113,7 @@ pub async fn run_on(
         run: settings.run.clone(),
     };
     loops::watch_tasks(&actors, Arc::clone(&system.slots));
+    loops::scrub_volume(&actors);
     let statements = start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());

@@ -31,6 +31,7 @@ mod machine;
 mod owner;
 mod provision;
 mod recovery;
+mod scrub;
 
 #[cfg(feature = "loopback")]
 pub use crate::shares::CALLS_FROM;
@@ -39,6 +40,7 @@ pub(crate) use discovery::FindGuardians;
 pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;
+pub use scrub::scrub_periodically;
 
 /// Whom the actor speaks to.
 #[derive(Clone)]
@@ -269,8 +271,12 @@ impl Handler<Close> for UnlockActor {
     fn handle(&mut self, _: Close, _: &mut Self::Context) -> Self::Result {
         self.is_closed = true;
         self.links.facts.set_volume_ready(false);
-        let volume = Arc::clone(&self.volume);
-        let closed = orama_runtime::blocking(move || volume.unmount_and_close());
+        let (volume, facts) = (Arc::clone(&self.volume), self.links.facts.clone());
+        let closed = orama_runtime::blocking(move || {
+            // The copy of the key slots ends with this boot.
+            scrub::scrub(&*volume, &facts);
+            volume.unmount_and_close()
+        });
         Box::pin(closed.into_actor(self).map(|result, _, _| match result {
             Ok(result) => result.map_err(CloseProblem::Close),
             Err(_) => Err(CloseProblem::Panicked),

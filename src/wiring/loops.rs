@@ -38,6 +38,12 @@ pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
     });
 }
 
+pub fn scrub_volume(actors: &Actors) {
+    let (volume, facts) = (Arc::clone(&actors.volume), actors.registry.facts.clone());
+    let scrub = move || orama_actors::unlock::scrub_periodically(Arc::clone(&volume), facts.clone());
+    actors.registry.facts.tasks().forever("scrub", scrub);
+}
+
 pub fn start_api(actors: &Actors, node: Node, sources: Sources) {
     let policy = Policy { intensity: INTENSITY, gives_up: true, ..Policy::FOREVER };
     let (task, reboot) = (actors.registry.facts.tasks().add(Task::new("api", policy)), actors.escalate());

@@ -32,7 +32,7 @@ pub enum ClusterCommand {
     Resume(Consent),
     /// Continues without lost nodes when quorum cannot return; needs no gateway.
     ///
-    /// Shows a plan and asks for confirmation. Nodes that no survivor reaches are removed permanently, unless --keep names them. Each database restarts from its most advanced survivor, so writes that only the lost nodes had are lost. Refuses while quorum exists.
+    /// Shows a plan and asks for confirmation. Nodes that no survivor reaches are removed permanently, unless --keep names them. Each database restarts from its most advanced survivor, so writes that only the lost nodes had are lost. Refuses while quorum exists, unless --from chooses one side of a fork.
     Recover(recover::RecoverArgs),
     /// Reconnects nodes whose public addresses have changed, also while they are locked; needs no gateway.
     Reconnect(crate::node::reconnect::ReconnectArgs),

@@ -277,7 +277,7 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
             nodes
                 .each_result(&gateway, output, |node, output| manage::status(node, network, &gateway, output))
         }
-        NodeCommand::Update(args) => update::run(&args, &connection.with_key()?, output),
+        NodeCommand::Update(args) => update::run(&args, connection, output),
         NodeCommand::Rollback(args) => update::rollback::run(&args, &connection.with_key()?, output),
         NodeCommand::Logs(args) => logs::run(&args, &connection.with_key()?.for_diagnosis(), output)
             .map_err(|failure| outage::diagnose(failure, |_| {})),

@@ -53,6 +53,12 @@ pub trait DataVolume: Send + Sync {
     /// Mounts the open volume at [`DataVolume::root`]. When it is mounted there already, does nothing.
     fn mount(&self) -> Result<(), MountError>;
 
+    /// Checks on the disk what only the next boot would read: the header, its key slots and the superblock.
+    /// Returns the names of the parts that it repaired, and fails if one stays damaged.
+    fn scrub(&self) -> std::io::Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
     /// Undoes mount and open as far as they were done.
     fn unmount_and_close(&self) -> Result<(), CloseError>;
 

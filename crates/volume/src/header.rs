@@ -25,6 +25,8 @@ const MAGIC_SECOND: &[u8; 6] = b"SKUL\xba\xbe";
 const TOKEN_START: &[u8] = b"\"type\":\"orama-";
 /// Metadata size that we format with, in bytes; the second header copy begins there.
 pub(crate) const METADATA_BYTES: usize = 1 << 20;
+/// The bytes of the device that we format for key slots.
+pub(crate) const KEY_SLOTS: Range<u64> = 2 << 20..4 << 20;
 /// Where the second copy can begin, in bytes: one place for each metadata size that LUKS2 knows.
 const SECOND_COPY_OFFSETS: [u64; 9] =
     [0x4000, 0x8000, 0x1_0000, 0x2_0000, 0x4_0000, 0x8_0000, 0x10_0000, 0x20_0000, 0x40_0000];
@@ -114,6 +116,42 @@ pub(crate) fn tokens_of_unharmed(device: &File) -> io::Result<Option<Tokens>> {
     let tokens = Tokens { node: token(NODE_SLOT), held: token(HELD_SLOT) };
     let ours = usize::from(tokens.node.is_some()) + usize::from(tokens.held.is_some());
     Ok((metadata.tokens.len() == ours).then_some(tokens))
+}
+
+/// A key slot's description. Its salt tells it from an earlier slot in the same place.
+#[derive(PartialEq, Deserialize)]
+pub(crate) struct KeySlot {
+    area: Area,
+    kdf: serde_json::Value,
+}
+
+#[derive(PartialEq, Deserialize)]
+struct Area {
+    offset: String,
+    size: String,
+}
+
+impl KeySlot {
+    /// The bytes of the device that hold its key material.
+    pub fn area(&self) -> io::Result<Range<u64>> {
+        let numbers = self.area.offset.parse::<u64>().ok().zip(self.area.size.parse().ok());
+        numbers
+            .map(|(offset, size)| offset..offset.saturating_add(size))
+            .filter(|area| area.start >= KEY_SLOTS.start && area.end <= KEY_SLOTS.end)
+            .ok_or_else(|| io::Error::other("a key slot lies outside the key slot area"))
+    }
+}
+
+/// The key slots in the first copy of the metadata, by number. The caller has had that copy verified.
+pub(crate) fn key_slots(device: &File) -> io::Result<BTreeMap<String, KeySlot>> {
+    #[derive(Deserialize)]
+    struct Slots {
+        keyslots: BTreeMap<String, KeySlot>,
+    }
+    let mut area = Zeroizing::new(vec![0; METADATA_BYTES - BINARY_BYTES]);
+    read_up_to(device, BINARY_BYTES as u64, &mut area)?;
+    let json = area.split(|&byte| byte == 0).next().unwrap_or_default();
+    Ok(serde_json::from_slice::<Slots>(json)?.keyslots)
 }
 
 /// Whether both copies say the same. Their binary parts differ in magic, salt, place and checksum.

@@ -39,7 +39,7 @@ pub use held::{
 };
 pub use leaving::LeaveError;
 pub use luks::{DEFAULT_MAPPER_NAME, LuksVolume};
-pub use mounting::{Condition, condition, mount_checked};
+pub use mounting::{Condition, condition, mount_checked, scrub_superblock};
 pub use orama_formats::gpt::growth::TableError;
 pub use program::RunError;
 pub use seal::{MacKey, MacMismatch, RandomError, SealedRecord};

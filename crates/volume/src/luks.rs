@@ -25,6 +25,7 @@ use crate::{
 
 mod bound;
 mod growing;
+mod scrub;
 mod slots;
 mod tokens;
 
@@ -43,6 +44,7 @@ pub struct LuksVolume {
     partition_is_settled: OnceLock<bool>,
     /// Held by whoever writes the header: a write that is under way must not undo an erasure.
     writing: Mutex<()>,
+    slot_copies: Mutex<scrub::SlotCopies>,
     binding: Mutex<Binding>,
     /// Apart from it, as status must not wait for a slow TPM.
     tpm_use: Mutex<String>,
@@ -59,6 +61,7 @@ impl LuksVolume {
             grows: None,
             partition_is_settled: OnceLock::new(),
             writing: Mutex::new(()),
+            slot_copies: Mutex::default(),
             binding: Mutex::default(),
             tpm_use: Mutex::default(),
         }
@@ -150,6 +153,9 @@ impl LuksVolume {
         }
         finished.success(&self.programs.cryptsetup).map_err(run)?;
         self.binding().learn(key);
+        if let Err(error) = self.copy_slots() {
+            tracing::warn!(%error, "cannot copy the key slots, so damage to them would not be repaired");
+        }
         Ok(())
     }
 
@@ -314,6 +320,12 @@ impl DataVolume for LuksVolume {
         }
     }
 
+    fn scrub(&self) -> io::Result<Vec<String>> {
+        let (header, superblock) =
+            (self.scrub_header(), mounting::scrub_superblock(&self.mapper_path(), &self.root));
+        Ok(header?.into_iter().chain(superblock?).collect())
+    }
+
     fn unmount_and_close(&self) -> Result<(), CloseError> {
         let mapper = self.mapper_name.clone();
         let Some(mapping) = mapper::find(Path::new("/sys"), &self.mapper_name)
@@ -379,6 +391,7 @@ impl DataVolume for LuksVolume {
         if !self.is_leaving().map_err(write)? {
             return Err(LeaveError::NotMarked { device });
         }
+        self.slot_copies().clear();
         leaving::erase(&self.device).map_err(write)
     }
 

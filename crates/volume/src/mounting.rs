@@ -7,8 +7,10 @@ use std::path::Path;
 use nix::mount::{MntFlags, umount2};
 
 mod check;
+mod superblock;
 
 pub use check::{Condition, condition, mount_checked};
+pub use superblock::scrub_superblock;
 
 /// What is mounted on top at a path: the device number (`major:minor`) and the source.
 #[derive(Debug, PartialEq, Eq)]

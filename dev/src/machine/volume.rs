@@ -67,6 +67,12 @@ impl DataVolume for PlainVolume {
         })
     }
 
+    fn scrub(&self) -> io::Result<Vec<String>> {
+        let (header, superblock) =
+            (self.header.scrub_header(), orama_volume::scrub_superblock(&self.device, self.root()));
+        Ok(header?.into_iter().chain(superblock?).collect())
+    }
+
     fn unmount_and_close(&self) -> Result<(), CloseError> {
         if self.is_mounted().map_err(CloseError::MountTable)? {
             umount(self.root())

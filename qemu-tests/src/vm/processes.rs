@@ -38,6 +38,15 @@ impl Machine {
         Ok(command)
     }
 
+    /// Copies the disk of a running process node, as a provider does. [`Machine::reflash`] restores the copy.
+    pub fn snapshot(&self) -> Result<tempfile::NamedTempFile, MachineError> {
+        let snapshot = tempfile::NamedTempFile::new_in(&self.folder).map_err(MachineError::Inside)?;
+        self.inside().fsfreeze("--freeze")?;
+        let copied = super::copy(&self.disk(), snapshot.path());
+        self.inside().fsfreeze("--unfreeze")?;
+        copied.map(|()| snapshot)
+    }
+
     /// Only the process backend has an inside; on QEMU every use of it fails.
     pub fn inside(&self) -> Inside {
         Inside(self.folder.join("root"))
@@ -60,6 +69,15 @@ impl Inside {
         self.check()?;
         std::fs::write(self.0.join("sys/fs/cgroup/cgroup.freeze"), if frozen { "1" } else { "0" })
             .map_err(MachineError::Inside)
+    }
+
+    fn fsfreeze(&self, flag: &str) -> Result<(), MachineError> {
+        self.check()?;
+        let status = Command::new("/sbin/fsfreeze").arg(flag).arg(self.0.join(VOLUME)).status();
+        match status.map_err(MachineError::Inside)? {
+            status if status.success() => Ok(()),
+            status => Err(MachineError::Inside(std::io::Error::other(format!("fsfreeze failed ({status})")))),
+        }
     }
 
     /// Leaves services no room on the data volume. What ext4 reserves for root stays free.

@@ -48,7 +48,7 @@ fn a_rollback_ends_a_rollout() {
 #[test]
 fn commands_that_overlap_and_are_killed_finish_when_they_are_run_again() {
     let summary = play(&[
-        "30:enroll:0,30:rotate:1,30:succession:2,30:leave:3,30:demote:4",
+        "30:enroll:0,30:rotate:3,30:succession:2,30:leave:3,30:demote:4",
         "31:power-cut-at-a-write:31,45:power-cut-at-a-write:45,90:power-cut-at-a-write:90",
     ]);
     assert_reached(&summary, &["enroll", "rotate", "succession", "leave", "demote", "killed CLI"]);

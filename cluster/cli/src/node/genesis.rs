@@ -16,7 +16,7 @@ mod unlock;
 pub use enroll::run as enroll;
 pub use gateway::begin;
 pub use resume::mark_committed;
-pub use unlock::{UnlockArgs, run as unlock};
+pub use unlock::{UnlockArgs, Unlocker, run as unlock};
 
 /// What the help calls these flags.
 const HEADING: &str = "First node of a cluster";

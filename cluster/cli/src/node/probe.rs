@@ -19,7 +19,7 @@ use crate::output::warn;
 use crate::{suggest, text};
 
 /// Enough for one lost handshake, which WireGuard repeats after 5 s.
-const LIMIT: Duration = Duration::from_secs(6);
+pub const LIMIT: Duration = Duration::from_secs(6);
 
 /// The first state that some node is in decides the next step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,5 +1,7 @@
 //! Commands that need the owner's signature. The wallet is used only if the node asks for one, and signs what the operator typed.
 
+use std::cell::OnceCell;
+
 use orama_protocol::agent::{NEEDS_OWNER, Status};
 use orama_protocol::recovery::OWNER_PARAMETER;
 use orama_wallet::owner::OF_THE_WALLETS;
@@ -54,16 +56,20 @@ impl Direct<'_> {
 pub struct Signer<'a> {
     args: &'a WalletArgs,
     /// A password is asked for once.
-    opened: Option<Wallet>,
+    opened: OnceCell<Wallet>,
 }
 
 impl<'a> Signer<'a> {
     pub fn new(args: &'a WalletArgs) -> Self {
-        Self { args, opened: None }
+        Self { args, opened: OnceCell::new() }
+    }
+
+    pub fn wallet(&self) -> Result<&Wallet, Failure> {
+        Wallet::find_once(self.args, &self.opened)
     }
 
     pub fn order<T>(
-        &mut self,
+        &self,
         node: &Node,
         deed: Deed<'_>,
         gateway: &Gateway,
@@ -88,8 +94,7 @@ impl<'a> Signer<'a> {
             .next("use the id that `orama status` shows"));
         }
         output.progress(&format!("signing the command for {id}: {deed}"));
-        let wallet = self.opened.take().map_or_else(|| Wallet::find(self.args), Ok)?;
-        let (wallet, order) = (self.opened.insert(wallet), Order { node: &id, boot: &status.boot_id, deed });
+        let (wallet, order) = (self.wallet()?, Order { node: &id, boot: &status.boot_id, deed });
         Ok(give(Some(ownership::sign_under(
             ownership::successions_at(gateway)?.as_deref(),
             wallet,

@@ -7,13 +7,16 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use orama_protocol::agent::{CommandResponse, Status};
 use orama_protocol::gateway::{FleetReport, NodeReport, NodeUpdateRequest, RolloutReport};
-use orama_protocol::states::{NodePhase, NodeRole};
+use orama_protocol::states::{Keeper, NodePhase, NodeRole};
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 use serde_json::{Value, json};
 
+use super::copies;
+use super::genesis::Unlocker;
 use super::several::Nodes;
 use super::signed::Signer;
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -41,6 +44,10 @@ pub struct UpdateArgs {
     /// Reboot even if that exceeds the disruption budget, or the release is stopped or unhealthy on other nodes.
     #[arg(long, requires = "now")]
     force: bool,
+    /// With --now: use the owner's wallet to unlock each rebooted node that needs it, as in a small cluster.
+    #[arg(long, requires = "now")]
+    #[arg(conflicts_with_all = ["at", "check", "watch", "pause", "resume", "stop", "allow"])]
+    unlock: bool,
     /// When no gateway works: reboot the node of this node or recovery file into the release that it has ready. Needs --now
     /// and --force.
     #[arg(long, value_name = "FILE", requires = "force")]
@@ -84,7 +91,8 @@ fn version(text: &str) -> Result<String, String> {
     orama_release::check_version(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }
 
-pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+pub fn run(args: &UpdateArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let gateway = &connection.with_key()?;
     let Order { check, watch, pause, resume, ref stop, ref allow, now } = args.order;
     if let Some(path) = &args.at {
         return direct::apply(path, &args.wallet, output);
@@ -117,8 +125,10 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         [] => Fleet::look(&[], gateway)?.nodes.into_iter().map(|node| node.node_id).collect(),
         named => named.to_vec(),
     };
+    let signer = Signer::new(&args.wallet);
+    let unlocker = if args.unlock { unlocker(&names, &signer, connection, gateway)? } else { None };
     let since = Instant::now();
-    let failed = order.and_then(|order| give(order, &mut names, args, gateway, output));
+    let failed = order.and_then(|order| give(order, &mut names, args, &signer, gateway, output));
     let failed = failed.map_or(Ok(()), Err);
     if !(watch || now) || names.is_empty() {
         return failed;
@@ -128,7 +138,30 @@ pub fn run(args: &UpdateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
         output.failure(failure);
     }
     let follow = Follow::new(names, args.to.clone(), now.then_some(args.force), since);
-    follow.run(Duration::from_secs(args.wait), gateway, output).and(failed)
+    follow.run(Duration::from_secs(args.wait), unlocker.as_ref(), gateway, output).and(failed)?;
+    if args.unlock {
+        // The previous release may have kept no copies of the recovery files.
+        let environment = connection.target()?.environment;
+        copies::sync_or_warn(gateway, environment.as_ref(), None, &|| signer.wallet(), output);
+    }
+    Ok(())
+}
+
+/// Returns `None` if guardians unlock all of these nodes.
+fn unlocker<'a>(
+    names: &[String],
+    signer: &'a Signer<'_>,
+    connection: &Connection,
+    gateway: &Gateway,
+) -> Result<Option<Unlocker<'a>>, Failure> {
+    let needs_wallet =
+        |node: &NodeReport| node.custody.as_ref().is_none_or(|key| key.keeper == Keeper::Wallet);
+    let nodes = Fleet::look(names, gateway)?.nodes.into_iter().filter(needs_wallet);
+    let ids = Vec::from_iter(nodes.map(|node| node.node_id));
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    Unlocker::prepare(&ids, connection.target()?.environment.as_ref(), signer.wallet()?).map(Some)
 }
 
 /// Sends the command to every node, even after a failure, and keeps in `names` those that accepted it. Returns the last failure, not yet printed.
@@ -136,11 +169,12 @@ fn give(
     order: UpdateOrder,
     names: &mut Vec<String>,
     args: &UpdateArgs,
+    signer: &Signer<'_>,
     gateway: &Gateway,
     output: &Output,
 ) -> Option<Failure> {
-    let (mut last, mut signer, now) = (None, Signer::new(&args.wallet), args.order.now);
-    let mut told = |name: &str| {
+    let (mut last, now) = (None, args.order.now);
+    let told = |name: &str| {
         let give = |signature| {
             tell(name, UpdateRequest { order, version: args.to.clone(), signature }, false, gateway)
         };

@@ -79,6 +79,8 @@ fn orders_go_to_the_named_nodes_or_to_all_of_them() {
         &["--all", "n"],
         &["n", "--check", "--now"],
         &["n", "--force"],
+        &["n", "--unlock"],
+        &["n", "--check", "--unlock"],
         &["n", "--to", "1 2"],
         &["n", "--to", "1.1.0-rc1"],
         &["n", "--stop", "1.1.0"],

@@ -200,7 +200,8 @@ impl Fleet {
         for report in &mut reports {
             let ready = report.os_update.as_mut().filter(|update| update.state == UpdateState::Ready);
             if let (Some(update), Some(why)) = (ready, waiting.get(&report.node_id)) {
-                update.why = Some(why.clone());
+                update.why =
+                    Some(update.why.take().map_or_else(|| why.clone(), |own| format!("{own}; {why}")));
             }
         }
         // A failed enrollment is hidden while the next attempt has its id.

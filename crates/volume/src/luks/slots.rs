@@ -51,6 +51,7 @@ impl LuksVolume {
         }
         if others.len() > tolerated {
             for slot in &others {
+                self.slot_copies().remove(slot);
                 // cryptsetup refuses unless the key opens a slot that remains.
                 let kill = [&["luksKillSlot", "--batch-mode"][..], &KEY, &[&device, slot]].concat();
                 self.run(&kill, key.expose())?;

@@ -1,9 +1,8 @@
 //! Mounts an ext4, with e2fsck first if it has errors on record or does not mount, and says whether a mounted one is sound.
 //! Only repairs that need no decision are made (`-p`). What they cannot fix is mounted read-only, and so kept as it is.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{major, minor};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
+use super::superblock::{self, has_errors};
 use crate::program::Run;
 
 const E2FSCK: &str = "/usr/sbin/e2fsck";
@@ -21,9 +21,6 @@ const E2FSCK_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 const OUTPUT_LIMIT_BYTES: usize = 32 << 20;
 /// Bits of its exit code that mean "errors corrected" (e2fsck(8)).
 const CORRECTED: i32 = 1 | 2;
-/// Of `s_state` in the device, and its bit EXT4_ERROR_FS (fs/ext4/ext4.h).
-const STATE_OFFSET: u64 = 1024 + 0x3a;
-const HAS_ERRORS: u8 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
@@ -40,6 +37,7 @@ pub fn mount_checked(device: &Path, root: &Path, options: &str) -> io::Result<()
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOATIME | more;
         mount(Some(device), root, Some("ext4"), flags, Some(format!("errors=remount-ro,{options}").as_str()))
     };
+    superblock::restore(device)?;
     if !has_errors(device)? {
         match attempt(MsFlags::empty(), options) {
             // An error may have reached only the journal, which mounting has now replayed.
@@ -56,13 +54,7 @@ pub fn mount_checked(device: &Path, root: &Path, options: &str) -> io::Result<()
     mounted.map_err(|errno| io::Error::other(format!("{errno}; {damage}; replace the node")))
 }
 
-fn has_errors(device: &Path) -> io::Result<bool> {
-    let mut state = [0];
-    File::open(device)?.read_exact_at(&mut state, STATE_OFFSET)?;
-    Ok(state[0] & HAS_ERRORS != 0)
-}
-
-fn preen(device: &Path) -> Result<(), String> {
+pub(super) fn preen(device: &Path) -> Result<(), String> {
     let name = device.display().to_string();
     tracing::warn!("the file system on {name} is damaged; checking it, which can take a long time");
     let run = Run {

@@ -6,5 +6,6 @@ mod grow;
 mod held;
 mod luks;
 mod rekey;
+mod scrub;
 mod stand_in;
 mod vault;

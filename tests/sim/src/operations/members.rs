@@ -22,7 +22,7 @@ pub(super) const PATHS: [&str; 3] = [NEW_IMAGE, NEW_INVITE, STALE_ENTRY];
 
 /// A cluster that starts large may still grow by so many nodes.
 const SPREAD: usize = 2;
-const ERASE_LIMIT: Duration = Duration::from_secs(900);
+const ERASE_LIMIT: Duration = Duration::from_secs(60);
 const BOOT_LIMIT: Duration = Duration::from_secs(120);
 
 impl Operations {

@@ -2,6 +2,7 @@
 //! wallet decrypt it, and sends it through WireGuard with the owner's signature over a fresh challenge.
 
 mod all;
+mod rebooted;
 
 use std::cell::OnceCell;
 use std::net::Ipv4Addr;
@@ -19,6 +20,7 @@ use orama_protocol::recovery::UnlockChallenge;
 use orama_wallet::Keystore;
 use orama_wallet::statement::{Unlock, UnlockKind};
 
+pub use self::rebooted::Unlocker;
 use crate::agent::{NodeAgent, TunnelMode, failure};
 use crate::connection::Connection;
 use crate::consent::Consent;

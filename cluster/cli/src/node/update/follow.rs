@@ -12,6 +12,7 @@ use serde_json::json;
 use super::{Fleet, tell, words};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
+use crate::node::genesis::Unlocker;
 use crate::node::several::current_report;
 use crate::output::Output;
 use crate::wait::Wait;
@@ -43,6 +44,8 @@ struct Apply {
     force: bool,
     /// The node that is rebooting, and since when.
     rebooting: Option<(String, Instant)>,
+    /// The nodes that this run has rebooted and still follows. A release that fails boots several times.
+    rebooted: BTreeSet<String>,
     /// Nodes that must wait: when the reboot was refused, and why.
     refused: BTreeMap<String, (Instant, String)>,
 }
@@ -70,7 +73,12 @@ enum End {
 impl Follow {
     /// `now`: also reboot the nodes; its value is `--force`.
     pub fn new(names: Vec<String>, to: Option<String>, now: Option<bool>, since: Instant) -> Self {
-        let apply = now.map(|force| Apply { force, rebooting: None, refused: BTreeMap::new() });
+        let apply = now.map(|force| Apply {
+            force,
+            rebooting: None,
+            rebooted: BTreeSet::new(),
+            refused: BTreeMap::new(),
+        });
         let nodes = names.into_iter().collect();
         Self {
             nodes,
@@ -84,10 +92,20 @@ impl Follow {
         }
     }
 
-    pub fn run(mut self, wait: Duration, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    pub fn run(
+        mut self,
+        wait: Duration,
+        unlocker: Option<&Unlocker<'_>>,
+        gateway: &Gateway,
+        output: &Output,
+    ) -> Result<(), Failure> {
         let (waiting, all) = (Wait::up_to(wait).every(PAUSE), self.nodes.len());
         loop {
-            match current_report(gateway) {
+            let report = current_report(gateway);
+            if let (Some(apply), Some(unlocker)) = (&self.apply, unlocker) {
+                apply.unlock(report.as_ref().ok(), unlocker, output)?;
+            }
+            match report {
                 Ok(report) => self.step(report, gateway, output)?,
                 // The gateway may be restarting.
                 Err(error) if error.is_transient() => {
@@ -110,6 +128,7 @@ impl Follow {
                 let mut again =
                     vec!["node", "update", if self.apply.is_some() { "--now" } else { "--watch" }];
                 again.extend(self.to.iter().filter(|_| self.apply.is_some()).flat_map(|to| ["--to", to]));
+                again.extend(unlocker.map(|_| "--unlock"));
                 let open: Vec<String> = self.nodes.into_iter().collect();
                 let watch = suggest::command(
                     &[&again[..], &open.iter().map(String::as_str).collect::<Vec<_>>()].concat(),
@@ -149,6 +168,7 @@ impl Follow {
                     self.nodes.retain(|name| !node.is_called(name));
                     if let Some(apply) = &mut self.apply {
                         apply.rebooting.take_if(|(other, _)| *other == node.node_id);
+                        apply.rebooted.remove(&node.node_id);
                     }
                     is_bad |= matches!(end, End::RolledBack(_));
                     let (done, text) = match end {
@@ -184,6 +204,20 @@ impl Follow {
 }
 
 impl Apply {
+    /// A cluster of one or two nodes has no `report` while one of them is locked.
+    fn unlock(
+        &self,
+        report: Option<&FleetReport>,
+        unlocker: &Unlocker<'_>,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        let is_running = |id: &str| {
+            let mut nodes = report.iter().flat_map(|report| &report.nodes);
+            nodes.any(|node| node.node_id == id && node.reachable && node.phase == NodePhase::Running)
+        };
+        self.rebooted.iter().filter(|id| !is_running(id)).try_for_each(|id| unlocker.attend(id, output))
+    }
+
     /// Reboots the next node, unless one is rebooting. `to`: only into this release.
     fn next(&mut self, nodes: &[&NodeReport], to: Option<&String>, gateway: &Gateway) -> Result<(), Failure> {
         let is_healthy = |id: &String| nodes.iter().any(|node| node.node_id == *id && node.healthy);
@@ -217,6 +251,7 @@ impl Apply {
             | Err(CallError::Lost(_) | CallError::Timeout(_) | CallError::Status { status: 502 | 503, .. }) =>
             {
                 self.refused.remove(id);
+                self.rebooted.insert(id.clone());
                 self.rebooting = Some((id.clone(), Instant::now()));
             }
             Err(error) => return Err(error.into_failure(&format!("cannot reboot {id}"))),
@@ -285,7 +320,9 @@ fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
         }
         UpdateState::Idle if looked && (aim.told.is_some() || aim.wanted.is_none()) => {
             let why = update.why.as_ref().map(|why| format!(": {}", text::printable(why, 300)));
-            Some(End::Failed(format!("cannot find {wanted}{}", why.unwrap_or_default())))
+            let is_found = update.newest.as_ref().is_some_and(|it| Some(&*it.version) == aim.wanted);
+            let verb = if is_found { "install" } else { "find" };
+            Some(End::Failed(format!("cannot {verb} {wanted}{}", why.unwrap_or_default())))
         }
         UpdateState::Idle
         | UpdateState::Checking

@@ -1,0 +1,48 @@
+//! Has the open volume check and repair what only the next boot would read, and raises the alarms.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use orama_volume::DataVolume;
+
+use crate::describe;
+use crate::facts::Facts;
+
+/// A check reads 4 MiB. Damage to a key slot is final if the power fails before the next one.
+const SCRUB_EVERY: Duration = Duration::from_secs(60);
+const REPAIRED_ALARM: &str = "disk-repaired";
+const REPAIRED_ALARM_LASTS: Duration = Duration::from_secs(24 * 3600);
+const DAMAGED_ALARM: &str = "disk-damaged";
+
+/// Never returns.
+pub async fn scrub_periodically(volume: Arc<dyn DataVolume>, facts: Facts) {
+    loop {
+        tokio::time::sleep(SCRUB_EVERY).await;
+        let (volume, facts) = (Arc::clone(&volume), facts.clone());
+        if facts.node().volume_ready
+            && let Err(error) = orama_runtime::blocking(move || scrub(&*volume, &facts)).await
+        {
+            tracing::error!("cannot check the data volume: {}", describe(&error));
+        }
+    }
+}
+
+/// Blocks.
+pub(super) fn scrub(volume: &dyn DataVolume, facts: &Facts) {
+    let scrubbed = volume.scrub();
+    if let Some(parts) = scrubbed.as_ref().ok().filter(|parts| !parts.is_empty()) {
+        let text = format!(
+            "repaired {} of the data volume; check the disk, and replace the node if this happens again",
+            parts.join(" and ")
+        );
+        facts.set_alarm_for(REPAIRED_ALARM, &text, REPAIRED_ALARM_LASTS);
+    }
+    let problem = scrubbed.err().map(|error| {
+        format!(
+            "cannot check or repair the data volume: {}; it may not open after a reboot, so make a backup and \
+             replace the node",
+            describe(&error)
+        )
+    });
+    facts.report_alarm(DAMAGED_ALARM, problem);
+}

@@ -1,0 +1,84 @@
+//! Unlocks the nodes that this run of the CLI reboots. It asks for no confirmation, because each of them has
+//! answered as a running member before.
+
+use orama_protocol::states::NodePhase;
+use orama_wallet::statement::UnlockKind;
+
+use super::send_key;
+use crate::agent::{NodeAgent, TunnelMode};
+use crate::environment::Environment;
+use crate::failure::{Exit, Failure};
+use crate::node::probe::{self, Probe};
+use crate::node_file::NodeFile;
+use crate::output::Output;
+use crate::text;
+use crate::wallet::Wallet;
+
+pub struct Unlocker<'a> {
+    files: Vec<NodeFile>,
+    wallet: &'a Wallet,
+}
+
+impl<'a> Unlocker<'a> {
+    /// Fails unless this machine reaches each of these nodes directly, and the wallet opens their recovery keys.
+    pub fn prepare(
+        ids: &[String],
+        environment: Option<&Environment>,
+        wallet: &'a Wallet,
+    ) -> Result<Self, Failure> {
+        let mut probes = environment.map(|found| probe::all(found, TunnelMode::Auto)).unwrap_or_default();
+        let mut files = Vec::new();
+        for id in ids {
+            let doing = format!("cannot unlock {} after its reboot", text::printable(id, 64));
+            let Some(probe) = probes.extract_if(.., |probe| probe.file.node_id == *id).max_by_key(is_running)
+            else {
+                return Err(Failure::new(
+                    Exit::NotFound,
+                    format!("{doing}: this machine has no file for it"),
+                )
+                .next("run `orama node export-recovery`, then this command again"));
+            };
+            if !is_running(&probe) {
+                return Err(
+                    Failure::new(Exit::Failed, format!("{doing}: {}", probe.detail)).next(probe.next_step())
+                );
+            }
+            if probe.is_disputed {
+                return Err(Failure::new(
+                    Exit::Failed,
+                    format!("{doing}: another node does not have it as a peer"),
+                )
+                .next("if it is still a member, update it without --unlock, and unlock it yourself"));
+            }
+            if let Some(recovery) = &probe.file.recovery {
+                wallet.open_key_of(&probe.file.owner, &recovery.sealed_key)?;
+            }
+            files.push(probe.file);
+        }
+        Ok(Self { files, wallet })
+    }
+
+    /// Sends the node its key if it waits for it now. A node that does not answer is left for the next call.
+    pub fn attend(&self, id: &str, output: &Output) -> Result<(), Failure> {
+        let Some(file) = self.files.iter().find(|file| file.node_id == id) else { return Ok(()) };
+        // A reboot ends the WireGuard session, so each call opens a new tunnel.
+        let agent = NodeAgent::of(file, TunnelMode::Auto)?;
+        let waits =
+            || agent.status_within(probe::LIMIT).is_ok_and(|it| it.phase == NodePhase::WaitingForOwner);
+        if !waits() {
+            return Ok(());
+        }
+        let kind = if file.recovery.is_some() { UnlockKind::Recovery } else { UnlockKind::Genesis };
+        match send_key(kind, &agent, file, &|| Ok(self.wallet), output) {
+            Ok(()) => output.progress(&format!("{id}: unlocked")),
+            // Another operator may have unlocked it meanwhile.
+            Err(failure) if failure.exit == Exit::Unreachable || !waits() => {}
+            Err(failure) => return Err(failure),
+        }
+        Ok(())
+    }
+}
+
+fn is_running(probe: &Probe) -> bool {
+    probe.status.as_ref().is_some_and(|status| status.phase == NodePhase::Running)
+}
