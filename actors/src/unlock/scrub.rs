@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use orama_protocol::alarms::DISK_DAMAGED_ALARM;
 use orama_volume::DataVolume;
 
 use crate::describe;
 use crate::facts::Facts;
 
-/// A check reads 4 MiB. Damage to a key slot is final if the power fails before the next one.
+/// A check reads about 2 MiB. Damage to a key slot is final if the power fails before the next one.
 const SCRUB_EVERY: Duration = Duration::from_secs(60);
 const REPAIRED_ALARM: &str = "disk-repaired";
 const REPAIRED_ALARM_LASTS: Duration = Duration::from_secs(24 * 3600);
-const DAMAGED_ALARM: &str = "disk-damaged";
 
 /// Never returns.
 pub async fn scrub_periodically(volume: Arc<dyn DataVolume>, facts: Facts) {
@@ -44,5 +44,5 @@ pub(super) fn scrub(volume: &dyn DataVolume, facts: &Facts) {
             describe(&error)
         )
     });
-    facts.report_alarm(DAMAGED_ALARM, problem);
+    facts.report_alarm(DISK_DAMAGED_ALARM, problem);
 }

@@ -8,6 +8,9 @@ use crate::Redacted;
 /// `POST` sets the heartbeat URL, `GET` shows its state; `/remove` below it removes it.
 pub const HEARTBEAT_PATH: &str = "/v1/alarms/heartbeat";
 
+/// The alarm of a node whose data volume may not open after a reboot.
+pub const DISK_DAMAGED_ALARM: &str = "disk-damaged";
+
 /// Longest name of an alarm, characters.
 pub const NAME_LIMIT_CHARS: usize = 64;
 /// Longest text of an alarm, characters.

@@ -142,16 +142,20 @@ impl KeySlot {
     }
 }
 
-/// The key slots in the first copy of the metadata, by number. The caller has had that copy verified.
-pub(crate) fn key_slots(device: &File) -> io::Result<BTreeMap<String, KeySlot>> {
+/// The key slots by number, or `None` unless both copies of the metadata are intact and agree.
+pub(crate) fn key_slots(device: &File) -> io::Result<Option<BTreeMap<String, KeySlot>>> {
     #[derive(Deserialize)]
     struct Slots {
         keyslots: BTreeMap<String, KeySlot>,
     }
-    let mut area = Zeroizing::new(vec![0; METADATA_BYTES - BINARY_BYTES]);
-    read_up_to(device, BINARY_BYTES as u64, &mut area)?;
-    let json = area.split(|&byte| byte == 0).next().unwrap_or_default();
-    Ok(serde_json::from_slice::<Slots>(json)?.keyslots)
+    let mut both = Zeroizing::new(vec![0; 2 * METADATA_BYTES]);
+    read_up_to(device, 0, &mut both)?;
+    let (first, second) = both.split_at(METADATA_BYTES);
+    if !agree(first, second) || !checksum_is_right(first) || !checksum_is_right(second) {
+        return Ok(None);
+    }
+    let json = first[BINARY_BYTES..].split(|&byte| byte == 0).next().unwrap_or_default();
+    Ok(Some(serde_json::from_slice::<Slots>(json)?.keyslots))
 }
 
 /// Whether both copies say the same. Their binary parts differ in magic, salt, place and checksum.

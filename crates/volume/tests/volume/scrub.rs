@@ -43,6 +43,15 @@ fn a_zeroed_block_in_any_part_of_the_header_is_repaired() {
 }
 
 #[test]
+fn a_wrong_checksum_of_the_second_copy_is_repaired() {
+    let file = running();
+    let device = std::fs::File::options().write(true).open(file.device()).unwrap();
+    device.write_all_at(&[0; 8], SECOND_COPY + 448).unwrap();
+    assert_eq!(file.volume.scrub().unwrap(), ["a copy of the LUKS2 metadata"]);
+    assert_eq!(file.volume.scrub().unwrap(), NOTHING);
+}
+
+#[test]
 fn the_loss_of_both_copies_of_the_metadata_is_reported() {
     let file = running();
     [4096, SECOND_COPY + 4096].into_iter().for_each(|offset| zero_block(&file, offset));
