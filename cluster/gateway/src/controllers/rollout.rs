@@ -251,7 +251,7 @@ impl Rollouts {
         let candidates = decided.plan.candidates.iter();
         let mut waiting = decided.plan.waiting.clone();
         waiting.extend(candidates.filter_map(|(node_id, _)| seen.waiting.remove_entry(node_id)));
-        match behind::alarm(&decided.overdue, &sights.shown, &waiting) {
+        match behind::alarm(&decided.overdue, &sights, &waiting) {
             Some(text) => self.alarms.set(BEHIND_ALARM, &text),
             None => self.alarms.clear(BEHIND_ALARM),
         }

@@ -10,7 +10,7 @@ use orama_release::check_version;
 use orama_release::version::compare;
 use serde::{Deserialize, Serialize};
 
-use super::machine::{Sight, View};
+use super::machine::{Sight, Sights, View};
 
 /// Covers the hour between two checks, a download and a trial. Only time in the reboot windows counts.
 const PATIENCE_SECONDS: i64 = 2 * 3600;
@@ -131,15 +131,11 @@ fn is_up_to_date(sight: &Sight) -> bool {
 }
 
 /// The alarm's text. `waiting` says why the rollout does not reboot the nodes that have the release ready.
-pub fn alarm(
-    overdue: &Backlog,
-    shown: &BTreeMap<String, Sight>,
-    waiting: &BTreeMap<String, String>,
-) -> Option<String> {
+pub fn alarm(overdue: &Backlog, sights: &Sights, waiting: &BTreeMap<String, String>) -> Option<String> {
     // The nodes that the rollout holds back come last, as they often wait for the others.
     let mut groups: BTreeMap<(bool, String), Vec<&str>> = BTreeMap::new();
-    for node in overdue.keys() {
-        let why = waiting.get(node).cloned().unwrap_or_else(|| reason(node, shown.get(node)));
+    for (node, lag) in overdue {
+        let why = waiting.get(node).cloned().unwrap_or_else(|| reason(node, lag, sights));
         groups.entry((waiting.contains_key(node), why)).or_default().push(node);
     }
     let reasons = groups.iter().take(REASONS_MAX).map(|((_, why), nodes)| {
@@ -155,17 +151,27 @@ pub fn alarm(
     Some(format!("{what} not reach {count} node{plural}. {reasons}. `orama node update` shows every node"))
 }
 
-fn reason(node: &str, sight: Option<&Sight>) -> String {
-    let Some(Sight { update, phase, .. }) = sight else {
+fn reason(node: &str, lag: &Lag, sights: &Sights) -> String {
+    if sights.health.is_unreachable(node) {
         return format!(
             "it is unreachable; bring it back, or if it is dead run `orama node leave {node} --force`"
         );
+    }
+    // A new leader raises the alarm before it has polled every node.
+    let Some(sight @ Sight { update, phase, .. }) = sights.shown.get(node) else {
+        return "it has not reported its update yet".into();
     };
     if update.state == UpdateState::Paused {
         return format!("it is paused; run `orama node update {node} --resume`");
     }
-    let said =
-        if *phase == NodePhase::Running { update.to_string() } else { format!("it is in phase {phase}") };
+    let is_unknown = |wanted: &&String| {
+        update.state == UpdateState::Idle && sight.named().all(|it| compare(&it.version, wanted).is_lt())
+    };
+    let said = match lag.wanted.as_ref().filter(is_unknown) {
+        _ if *phase != NodePhase::Running => format!("it is in phase {phase}"),
+        Some(wanted) => format!("it finds no release {wanted}, so check that it is published ({update})"),
+        None => update.to_string(),
+    };
     // A backtick would make the node's text look like a suggested command.
     said.replace('`', "'")
 }

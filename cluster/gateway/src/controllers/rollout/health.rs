@@ -161,6 +161,11 @@ impl Health {
         self.0.get(node_id)?.version.as_deref()
     }
 
+    /// Whether the node was polled, and did not answer the last time.
+    pub fn is_unreachable(&self, node_id: &str) -> bool {
+        self.0.get(node_id).is_some_and(|node| node.is_unreachable)
+    }
+
     pub fn keep_only(&mut self, known: &BTreeSet<&str>) {
         self.0.retain(|node_id, _| known.contains(node_id.as_str()));
     }

@@ -15,7 +15,7 @@ impl Cluster {
         (self.now, self.sights) = (self.now + seconds, Sights::default());
         decide(&self.registry, &self.sights, &self.rules(), self.now).unwrap();
         let decided = self.pass(15);
-        behind::alarm(&decided.overdue, &self.sights.shown, &decided.plan.waiting)
+        behind::alarm(&decided.overdue, &self.sights, &decided.plan.waiting)
     }
 }
 
@@ -33,7 +33,10 @@ fn every_stall_raises_the_alarm_with_its_reason_until_the_nodes_are_updated() {
         (|it| *it = Cluster::all(&json!({ "state": "paused" })), "`orama node update n0 --resume`"),
         (|it| it.nodes[0]["custody"]["keeper"] = json!("wallet"), "--now --unlock`"),
         (|it| it.registry.pause_rollout().unwrap(), "`orama node update --all --resume`"),
-        (|it| it.nodes[3] = status("1", json!({ "state": "idle", "why": "no signer" })), "n3: no signer"),
+        (
+            |it| it.nodes[3] = status("1", json!({ "state": "idle", "why": "no signer" })),
+            "published (no signer)",
+        ),
         (
             |it| {
                 it.registry.take_lease("n5", &release("2"), None, START - HOUR).unwrap();
@@ -100,4 +103,23 @@ fn a_node_on_another_channel_leaves_no_node_behind() {
     let mut cluster = Cluster::all(&idle("1", ""));
     cluster.nodes[0] = status("2", idle("2", ""));
     assert_eq!(cluster.alarm_after(9 * HOUR), None);
+}
+
+#[test]
+fn a_new_leader_suggests_removing_no_node_that_it_has_not_polled() {
+    let mut cluster = Cluster::all(&idle("2", "2 has expired"));
+    assert!(cluster.alarm_after(2 * HOUR).is_some());
+    let sights = Sights::default();
+    let decided = decide(&cluster.registry, &sights, &cluster.rules(), cluster.now).unwrap();
+    let text = behind::alarm(&decided.overdue, &sights, &decided.plan.waiting).unwrap();
+    assert!(text.contains("has not reported") && !text.contains("leave"), "{text}");
+}
+
+#[test]
+fn a_node_that_was_flashed_with_an_unpublished_release_leaves_the_others_behind() {
+    let without_server = json!({ "state": "idle", "checked_seconds_ago": 5 });
+    let mut cluster = Cluster::all(&without_server);
+    cluster.nodes[0] = status("2", without_server);
+    let text = cluster.alarm_after(2 * HOUR).unwrap();
+    assert!(text.contains("n1, n2, n3 and 2 more: it finds no release 2, so check"), "{text}");
 }
