@@ -307,9 +307,8 @@ impl Machine {
         self.old_headers.push(OldAsked { owner, place, asked, newest, at: now, requests: 1, was_at_usual });
     }
 
-    /// Returns whether this owner had asked for an old generation.
-    fn forget_old_headers(&mut self, digest: &str) -> bool {
-        self.old_headers.extract_if(.., |old| old.owner == digest).count() > 0
+    fn forget_old_headers(&mut self, digest: &str) {
+        self.old_headers.retain(|old| old.owner != digest);
     }
 
     pub fn old_headers(&self) -> &[OldAsked] {
@@ -336,10 +335,13 @@ impl Machine {
         address: Option<IpAddr>,
         now: Duration,
     ) -> Result<(), ApproveError> {
-        match (self.forget_old_headers(digest), self.approve_hold(digest, address, now)) {
-            (true, Err(ApproveError::NothingHeld | ApproveError::NoOwner)) => Ok(()),
-            (_, approved) => approved,
+        let has_old_header = self.old_headers.iter().any(|old| old.owner == digest);
+        match self.approve_hold(digest, address, now) {
+            Err(ApproveError::NothingHeld | ApproveError::NoOwner) if has_old_header => {}
+            approved => approved?,
         }
+        self.forget_old_headers(digest);
+        Ok(())
     }
 
     fn approve_hold(

@@ -470,3 +470,14 @@ fn approving_an_old_header_ends_its_report_and_releases_no_share() {
     assert_eq!(life.machine.old_headers(), []);
     assert_eq!(life.ask(9, 30), held(30 + HOLD, Why::OtherAddress));
 }
+
+#[test]
+fn a_refused_approval_keeps_the_report_of_an_old_header() {
+    let mut life = Life::new(RULES);
+    life.machine.old_header(&life.owner, place(9), 1, 2, at(10));
+    for elsewhere in [8, 9] {
+        assert_ne!(life.ask(elsewhere, 11), Verdict::Release);
+    }
+    assert_eq!(life.approve(None, 20), Err(ApproveError::WhichAddress));
+    assert_eq!(life.machine.old_headers().len(), 1);
+}
