@@ -13,6 +13,7 @@ use orama_release::stream::{Layout, Part};
 use orama_release::{Manifest, ReadAt};
 use orama_slots::cmdline::{VERITY_BLOCK_BYTES, VerityRoot};
 use orama_slots::disk::{BOOT_RECORD_BYTES, BootDisk};
+use orama_slots::previous::{list_root_folder, read_root_file};
 use orama_slots::rollback::Rollback;
 use orama_slots::running::RunningUki;
 use orama_slots::standby::{Standby, uki_offset};
@@ -20,6 +21,7 @@ use orama_slots::{Device, Slot, bios, boot_count, damage, record, secure_boot, v
 
 /// Lines that are told of a boot that failed.
 const LAST_LINES: usize = 20;
+const PROFILES: &str = "/etc/orama/policies";
 
 pub struct DiskSlots {
     disk: BootDisk,
@@ -196,9 +198,15 @@ impl StandbySlot for Writing {
         self.standby.seal(&self.root).map_err(failure)
     }
 
-    fn lacks(&self, path: &str) -> bool {
-        orama_slots::previous::read_root_file(&|buffer, offset| self.read_exact_at(buffer, offset), path)
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    fn services(&self) -> Option<Vec<String>> {
+        let read = |buffer: &mut [u8], offset| self.read_exact_at(buffer, offset);
+        let service = |file: &String| {
+            let stem = file.strip_suffix(".toml")?;
+            let text = read_root_file(&read, &format!("{PROFILES}/{file}")).unwrap_or_default();
+            // An invalid profile is refused under its file's name, which fails the trial.
+            Some(orama_policy::declared_name(&String::from_utf8_lossy(&text)).unwrap_or_else(|| stem.into()))
+        };
+        Some(list_root_folder(&read, PROFILES).ok()?.iter().filter_map(service).collect())
     }
 
     fn install(&mut self) -> Result<(), SlotFailure> {

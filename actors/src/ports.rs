@@ -208,10 +208,10 @@ pub trait StandbySlot: ReadAt + Send {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> std::io::Result<()>;
     /// Reads the root back from the disk and compares all of it with the root hash.
     fn seal(&mut self) -> Result<(), SlotFailure>;
-    /// Whether the sealed root is known to lack this file. A root in a newer format lacks nothing, so that it
-    /// can still be installed.
-    fn lacks(&self, _path: &str) -> bool {
-        false
+    /// The services that the sealed root has profiles for. `None` means unknown, as for a root in a newer format,
+    /// which must still be installable.
+    fn services(&self) -> Option<Vec<String>> {
+        None
     }
     /// Gives it a boot entry with three tries, once it is sealed: from now on the next boot runs it.
     fn install(&mut self) -> Result<(), SlotFailure>;

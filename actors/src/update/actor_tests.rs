@@ -252,8 +252,8 @@ impl StandbySlot for Writing {
         whole.then_some(()).ok_or(SlotFailure("another root hash".into()))
     }
 
-    fn lacks(&self, path: &str) -> bool {
-        path == "/etc/orama/policies/added.toml"
+    fn services(&self) -> Option<Vec<String>> {
+        (self.manifest.version == dropped::SMALLER).then(|| vec!["kept".into()])
     }
 
     fn install(&mut self) -> Result<(), SlotFailure> {

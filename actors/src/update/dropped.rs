@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use orama_protocol::agent::ServiceState;
+
 use crate::facts::Facts;
 use crate::ports::StandbySlot;
-
-/// The image builder names each profile here after its service.
-const PROFILES: &str = "/etc/orama/policies";
 
 /// The services of the running release that the one in the standby slot lacks.
 #[derive(Default)]
@@ -19,8 +18,11 @@ pub struct Dropped {
 impl Dropped {
     /// Blocks. Only profiles matter here, as a service without its program fails the trial.
     pub fn find(standby: &dyn StandbySlot, facts: &Facts) -> Self {
-        let names = facts.services().into_keys().chain(facts.profiles_in_use().into_keys());
-        let services = names.filter(|name| standby.lacks(&format!("{PROFILES}/{name}.toml"))).collect();
+        let Some(kept) = standby.services() else { return Self::default() };
+        let loaded =
+            facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Refused);
+        let names = loaded.map(|(name, _)| name).chain(facts.profiles_in_use().into_keys());
+        let services = names.filter(|name| !kept.contains(name)).collect();
         Self { services, is_accepted: false }
     }
 

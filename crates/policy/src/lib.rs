@@ -43,7 +43,7 @@ pub use diff::{Change, Direction, diff};
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
 pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
-pub use load::{Loaded, Refused, load_dir, read_bounded, toml_files};
+pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
 pub use patch::{Observed, patch};
 pub use ports::Tls;

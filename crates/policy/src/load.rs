@@ -72,6 +72,12 @@ pub fn load_dir(dir: &Path) -> io::Result<Loaded> {
     Ok(loaded)
 }
 
+/// The service that a profile names, which need not be its file's name. The rest of the profile is not checked,
+/// as it may be for a newer release.
+pub fn declared_name(text: &str) -> Option<String> {
+    Some(text.parse::<toml::Table>().ok()?.get("name")?.as_str()?.to_owned())
+}
+
 fn stem(file: &Path) -> String {
     file.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default()
 }

@@ -6,7 +6,7 @@ mod squashfs;
 use std::fs::File;
 use std::io;
 
-pub use self::squashfs::read_file as read_root_file;
+pub use self::squashfs::{list_folder as list_root_folder, read_file as read_root_file};
 use crate::boot_count::parse_name;
 use crate::cmdline::{VERITY_BLOCK_BYTES, VerityRoot};
 use crate::device::Device;

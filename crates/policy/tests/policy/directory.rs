@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use orama_policy::{Sets, Variables, load_dir};
+use orama_policy::{Sets, Variables, declared_name, load_dir};
 use tempfile::TempDir;
 
 fn policy(name: &str, uid: u32, extra: &str) -> String {
@@ -168,4 +168,10 @@ fn every_set_we_ship_is_good_and_used_by_nobody_is_fine() {
         let rules = sets.get(name).expect("listed").unwrap_or_else(|reason| panic!("{reason}"));
         assert!(!rules.is_empty(), "{name}");
     }
+}
+
+#[test]
+fn the_name_of_a_profile_is_read_whatever_else_it_has() {
+    assert_eq!(declared_name(&policy("app", 2001, "from_a_newer_release = 1")).as_deref(), Some("app"));
+    assert_eq!(declared_name("name = = 'app'"), None);
 }

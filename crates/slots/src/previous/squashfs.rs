@@ -1,4 +1,4 @@
-//! Finds one file of a single block in a SquashFS 4.0 that is uncompressed and has no fragments, as our roots are.
+//! Lists a folder or reads a file of a single block in a SquashFS 4.0 that is uncompressed and has no fragments, as our roots are.
 //! Any other file or image is an error. Layout: Linux, fs/squashfs/squashfs_fs.h.
 
 use std::io;
@@ -16,33 +16,8 @@ const INODE_HEADER_BYTES: usize = 16;
 
 /// Verifies nothing itself.
 pub fn read_file(read: Read<'_>, path: &str) -> io::Result<Vec<u8>> {
-    let mut superblock = [0; 96];
-    read(&mut superblock, 0)?;
-    if !superblock.starts_with(b"hsqs") || number(&superblock, 28, 2) != 4 {
-        return Err(invalid("it is not SquashFS 4"));
-    }
-    let (inodes, directories) = (number(&superblock, 64, 8), number(&superblock, 72, 8));
-    let open = |reference: u64| -> io::Result<(u64, Metadata<'_>)> {
-        let mut inode = Metadata::at(read, inodes.saturating_add(reference >> 16), reference & 0xffff)?;
-        Ok((number(&inode.take(INODE_HEADER_BYTES)?, 0, 2), inode))
-    };
-    let mut reference = number(&superblock, 32, 8);
-    for name in path.split('/').filter(|name| !name.is_empty()) {
-        let (kind, mut inode) = open(reference)?;
-        let (block, offset, bytes) = match kind {
-            1 => inode.take(16).map(|it| (number(&it, 0, 4), number(&it, 10, 2), number(&it, 8, 2)))?,
-            8 => inode.take(24).map(|it| (number(&it, 8, 4), number(&it, 18, 2), number(&it, 4, 4)))?,
-            _ => return Err(io::ErrorKind::NotADirectory.into()),
-        };
-        if bytes > LIMIT_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        // The size counts 3 bytes for `.` and `..`, which are not stored.
-        let mut listing = Metadata::at(read, directories.saturating_add(block), offset)?;
-        reference =
-            find(&listing.take(bytes.saturating_sub(3) as usize)?, name).ok_or(io::ErrorKind::NotFound)?;
-    }
-    let (kind, mut inode) = open(reference)?;
+    let tables = Tables::of(read)?;
+    let (kind, mut inode) = tables.open(tables.find(path)?)?;
     let (start, bytes, fragment) = match kind {
         2 => inode.take(16).map(|it| (number(&it, 0, 4), number(&it, 12, 4), number(&it, 4, 4)))?,
         9 => inode.take(40).map(|it| (number(&it, 0, 8), number(&it, 8, 8), number(&it, 28, 4)))?,
@@ -59,17 +34,79 @@ pub fn read_file(read: Read<'_>, path: &str) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// The inode reference of `name`. A listing is runs of entries, each after a header that names their inode block.
-fn find(mut listing: &[u8], name: &str) -> Option<u64> {
-    loop {
+/// The names in a folder. Verifies nothing itself.
+pub fn list_folder(read: Read<'_>, path: &str) -> io::Result<Vec<String>> {
+    let tables = Tables::of(read)?;
+    let entries = tables.list(tables.find(path)?)?;
+    Ok(entries.iter().map(|(name, _)| String::from_utf8_lossy(name).into_owned()).collect())
+}
+
+/// The offsets of the inode and directory tables, and the root's inode reference.
+struct Tables<'a> {
+    read: Read<'a>,
+    inodes: u64,
+    directories: u64,
+    root: u64,
+}
+
+impl<'a> Tables<'a> {
+    fn of(read: Read<'a>) -> io::Result<Self> {
+        let mut superblock = [0; 96];
+        read(&mut superblock, 0)?;
+        if !superblock.starts_with(b"hsqs") || number(&superblock, 28, 2) != 4 {
+            return Err(invalid("it is not SquashFS 4"));
+        }
+        let [root, inodes, directories] = [32, 64, 72].map(|at| number(&superblock, at, 8));
+        Ok(Self { read, inodes, directories, root })
+    }
+
+    /// Returns the inode's type, and the position after its header.
+    fn open(&self, reference: u64) -> io::Result<(u64, Metadata<'a>)> {
+        let block = self.inodes.saturating_add(reference >> 16);
+        let mut inode = Metadata::at(self.read, block, reference & 0xffff)?;
+        Ok((number(&inode.take(INODE_HEADER_BYTES)?, 0, 2), inode))
+    }
+
+    /// Returns the inode reference of `path`.
+    fn find(&self, path: &str) -> io::Result<u64> {
+        path.split('/').filter(|name| !name.is_empty()).try_fold(self.root, |folder, name| {
+            let found = self.list(folder)?.into_iter().find(|(other, _)| other == name.as_bytes());
+            Ok(found.ok_or(io::ErrorKind::NotFound)?.1)
+        })
+    }
+
+    fn list(&self, folder: u64) -> io::Result<Vec<Entry>> {
+        let (kind, mut inode) = self.open(folder)?;
+        let (block, offset, bytes) = match kind {
+            1 => inode.take(16).map(|it| (number(&it, 0, 4), number(&it, 10, 2), number(&it, 8, 2)))?,
+            8 => inode.take(24).map(|it| (number(&it, 8, 4), number(&it, 18, 2), number(&it, 4, 4)))?,
+            _ => return Err(io::ErrorKind::NotADirectory.into()),
+        };
+        if bytes > LIMIT_BYTES {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        // The size counts 3 bytes for `.` and `..`, which are not stored.
+        let mut listing = Metadata::at(self.read, self.directories.saturating_add(block), offset)?;
+        entries(&listing.take(bytes.saturating_sub(3) as usize)?)
+            .ok_or_else(|| invalid("a listing is cut off"))
+    }
+}
+
+/// A name and its inode reference.
+type Entry = (Vec<u8>, u64);
+
+/// A listing is runs of entries, each after a header that names their inode block.
+fn entries(mut listing: &[u8]) -> Option<Vec<Entry>> {
+    let mut entries = Vec::new();
+    while !listing.is_empty() {
         let header = listing.split_off(..12)?;
         for _ in 0..=number(header, 0, 4) {
             let entry = listing.split_off(..8)?;
-            if listing.split_off(..=number(entry, 6, 2) as usize)? == name.as_bytes() {
-                return Some(number(header, 4, 4) << 16 | number(entry, 0, 2));
-            }
+            let name = listing.split_off(..=number(entry, 6, 2) as usize)?;
+            entries.push((name.to_vec(), number(header, 4, 4) << 16 | number(entry, 0, 2)));
         }
     }
+    Some(entries)
 }
 
 /// A position in a table: a stream of blocks, each after its length.

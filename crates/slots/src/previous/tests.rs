@@ -88,6 +88,17 @@ fn a_file_of_the_previous_release_is_read_and_a_changed_one_is_refused() {
 }
 
 #[test]
+fn a_folder_is_listed() {
+    let folder = tempfile::tempdir().unwrap();
+    image(folder.path(), &STORED);
+    let image = File::open(folder.path().join("root.squashfs")).unwrap();
+    let list = |path| list_root_folder(&|buffer, offset| image.read_exact_at(buffer, offset), path);
+    assert_eq!(list("/etc/orama").unwrap(), ["agent.toml"]);
+    assert_eq!(list("/etc").unwrap().len(), 601);
+    assert_eq!(list(PATH).unwrap_err().kind(), io::ErrorKind::NotADirectory);
+}
+
+#[test]
 fn a_release_that_never_passed_its_trial_is_not_read() {
     let folder = tempfile::tempdir().unwrap();
     let (disk, _) = disk(folder.path(), &image(folder.path(), &STORED), "oramaos-2+0-3.efi");
