@@ -13,7 +13,7 @@ use orama_protocol::agent::ServiceState;
 use orama_protocol::update::Serving;
 
 pub use self::machine::RELEASE_CHECK;
-use self::machine::{Evidence, Judge, Verdict, network};
+use self::machine::{Evidence, Health, Judge, Verdict, network};
 use crate::describe;
 use crate::facts::Facts;
 use crate::lifecycle::machine::Phase;
@@ -71,7 +71,10 @@ impl ReleaseTrial {
     pub(super) async fn run(&self, facts: &Facts) {
         while let Some(mut judge) = self.judge.get() {
             tokio::time::sleep(self.pause).await;
-            let (health, why) = self.gather(facts).await.judge();
+            let (health, why) = match is_all_stopped(facts) {
+                true => (Health::WaitsForOwner, "all services are stopped".into()),
+                false => self.gather(facts).await.judge(),
+            };
             let has_ended = match judge.step(health) {
                 Some(verdict) => self.execute(verdict, &why).await,
                 None => false,
@@ -149,6 +152,11 @@ impl ReleaseTrial {
 fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
     let services = facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Stopped);
     services.map(|(name, service)| (name, Serving::of(&service))).collect()
+}
+
+/// A release that runs no service has proven nothing.
+fn is_all_stopped(facts: &Facts) -> bool {
+    facts.node().phase == Phase::Running && !facts.services().is_empty() && judged_services(facts).is_empty()
 }
 
 #[cfg(test)]

@@ -159,3 +159,21 @@ fn a_service_that_an_operator_stops_during_the_trial_is_not_judged() {
     }
     assert_eq!(Vec::from_iter(super::judged_services(&facts).into_keys()), ["failed"]);
 }
+
+#[test]
+fn a_trial_waits_while_all_services_of_a_running_node_are_stopped() {
+    let facts = crate::facts::Facts::default();
+    let set = |name: &str, state: &str| {
+        let status = serde_json::json!({ "state": state, "healthy": false, "restarts": 0, "reason": "", "seccomp": "" });
+        facts.set_service(name, serde_json::from_value(status).unwrap());
+    };
+    facts.set_phase(Phase::Running, "");
+    assert!(!is_all_stopped(&facts), "an image may have no services");
+    set("one", "stopped");
+    assert!(is_all_stopped(&facts));
+    facts.set_phase(Phase::Rebooting, "");
+    assert!(!is_all_stopped(&facts));
+    facts.set_phase(Phase::Running, "");
+    set("other", "running");
+    assert!(!is_all_stopped(&facts));
+}
