@@ -17,6 +17,7 @@ use super::genesis::Unlocker;
 use super::several::Nodes;
 use super::signed::Signer;
 use crate::connection::Connection;
+use crate::environment::Environment;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -126,7 +127,16 @@ pub fn run(args: &UpdateArgs, connection: &Connection, output: &Output) -> Resul
         named => named.to_vec(),
     };
     let signer = Signer::new(&args.wallet);
-    let unlocker = if args.unlock { unlocker(&names, &signer, connection, gateway)? } else { None };
+    let environment = if args.unlock { connection.target()?.environment } else { None };
+    let sync_files =
+        || copies::sync_or_warn(gateway, environment.as_ref(), None, &|| signer.wallet(), output);
+    let unlocker = if args.unlock {
+        // Another machine may have enrolled a node or replaced a key since this one fetched its files.
+        sync_files();
+        unlocker(&names, &signer, environment.as_ref(), gateway)?
+    } else {
+        None
+    };
     let since = Instant::now();
     let failed = order.and_then(|order| give(order, &mut names, args, &signer, gateway, output));
     let failed = failed.map_or(Ok(()), Err);
@@ -141,8 +151,7 @@ pub fn run(args: &UpdateArgs, connection: &Connection, output: &Output) -> Resul
     follow.run(Duration::from_secs(args.wait), unlocker.as_ref(), gateway, output).and(failed)?;
     if args.unlock {
         // The previous release may have kept no copies of the recovery files.
-        let environment = connection.target()?.environment;
-        copies::sync_or_warn(gateway, environment.as_ref(), None, &|| signer.wallet(), output);
+        sync_files();
     }
     Ok(())
 }
@@ -151,7 +160,7 @@ pub fn run(args: &UpdateArgs, connection: &Connection, output: &Output) -> Resul
 fn unlocker<'a>(
     names: &[String],
     signer: &'a Signer<'_>,
-    connection: &Connection,
+    environment: Option<&Environment>,
     gateway: &Gateway,
 ) -> Result<Option<Unlocker<'a>>, Failure> {
     let needs_wallet =
@@ -161,7 +170,7 @@ fn unlocker<'a>(
     if ids.is_empty() {
         return Ok(None);
     }
-    Unlocker::prepare(&ids, connection.target()?.environment.as_ref(), signer.wallet()?).map(Some)
+    Unlocker::prepare(&ids, environment, signer.wallet()?).map(Some)
 }
 
 /// Sends the command to every node, even after a failure, and keeps in `names` those that accepted it. Returns the last failure, not yet printed.

@@ -44,7 +44,8 @@ struct Apply {
     force: bool,
     /// The node that is rebooting, and since when.
     rebooting: Option<(String, Instant)>,
-    /// The nodes that this run has rebooted and still follows. A release that fails boots several times.
+    /// The nodes that this run has rebooted or found on trial, and still follows. A release that fails boots
+    /// several times.
     rebooted: BTreeSet<String>,
     /// Nodes that must wait: when the reboot was refused, and why.
     refused: BTreeMap<String, (Instant, String)>,
@@ -99,11 +100,26 @@ impl Follow {
         gateway: &Gateway,
         output: &Output,
     ) -> Result<(), Failure> {
+        let followed = self.follow(wait, unlocker, gateway, output);
+        if let Some(apply) = self.apply.filter(|apply| unlocker.is_some() && !apply.rebooted.is_empty()) {
+            let ids = text::printable(&Vec::from_iter(apply.rebooted).join(", "), 300);
+            output.warning(&format!("{ids} may wait for the wallet: run `orama node unlock --all`"));
+        }
+        followed
+    }
+
+    fn follow(
+        &mut self,
+        wait: Duration,
+        unlocker: Option<&Unlocker<'_>>,
+        gateway: &Gateway,
+        output: &Output,
+    ) -> Result<(), Failure> {
         let (waiting, all) = (Wait::up_to(wait).every(PAUSE), self.nodes.len());
         loop {
             let report = current_report(gateway);
             if let (Some(apply), Some(unlocker)) = (&self.apply, unlocker) {
-                apply.unlock(report.as_ref().ok(), unlocker, output)?;
+                apply.down(report.as_ref().ok()).try_for_each(|id| unlocker.attend(id, output))?;
             }
             match report {
                 Ok(report) => self.step(report, gateway, output)?,
@@ -129,7 +145,7 @@ impl Follow {
                     vec!["node", "update", if self.apply.is_some() { "--now" } else { "--watch" }];
                 again.extend(self.to.iter().filter(|_| self.apply.is_some()).flat_map(|to| ["--to", to]));
                 again.extend(unlocker.map(|_| "--unlock"));
-                let open: Vec<String> = self.nodes.into_iter().collect();
+                let open: Vec<String> = self.nodes.iter().cloned().collect();
                 let watch = suggest::command(
                     &[&again[..], &open.iter().map(String::as_str).collect::<Vec<_>>()].concat(),
                 );
@@ -189,6 +205,8 @@ impl Follow {
                 self.failed.push("the remaining nodes were not rebooted".to_owned());
                 return Ok(());
             }
+            let on_trial = open.iter().filter(|node| is_on_trial(node));
+            apply.rebooted.extend(on_trial.map(|node| node.node_id.clone()));
             apply.next(&open, self.to.as_ref(), gateway)?;
             steps.extend(apply.refused.values().map(|(_, why)| why.clone()));
         }
@@ -204,18 +222,13 @@ impl Follow {
 }
 
 impl Apply {
-    /// A cluster of one or two nodes has no `report` while one of them is locked.
-    fn unlock(
-        &self,
-        report: Option<&FleetReport>,
-        unlocker: &Unlocker<'_>,
-        output: &Output,
-    ) -> Result<(), Failure> {
-        let is_running = |id: &str| {
-            let mut nodes = report.iter().flat_map(|report| &report.nodes);
-            nodes.any(|node| node.node_id == id && node.reachable && node.phase == NodePhase::Running)
-        };
-        self.rebooted.iter().filter(|id| !is_running(id)).try_for_each(|id| unlocker.attend(id, output))
+    /// The rebooted nodes that may be locked. A cluster of one or two nodes has no `report` meanwhile. A node
+    /// that the report lacks was removed or revoked, and must not get its key.
+    fn down<'a>(&'a self, report: Option<&'a FleetReport>) -> impl Iterator<Item = &'a String> {
+        let is_down = |node: &NodeReport| !node.reachable || node.phase != NodePhase::Running;
+        self.rebooted.iter().filter(move |id| {
+            report.is_none_or(|report| report.nodes.iter().any(|node| node.node_id == **id && is_down(node)))
+        })
     }
 
     /// Reboots the next node, unless one is rebooting. `to`: only into this release.
@@ -275,6 +288,12 @@ fn ready(node: &NodeReport) -> Option<&UpdateStatus> {
     node.os_update.as_ref().filter(|update| node.reachable && update.state == UpdateState::Ready)
 }
 
+fn is_on_trial(node: &NodeReport) -> bool {
+    node.reachable
+        && node.phase == NodePhase::Running
+        && node.os_update.as_ref().is_some_and(|update| update.state == UpdateState::Trial)
+}
+
 /// The node has a different release ready than `to`.
 fn another(node: &NodeReport, to: &str) -> Option<End> {
     let target = ready(node)?.target.as_ref().filter(|target| target.version != to)?;
@@ -306,6 +325,9 @@ fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
     let wanted = text::printable(aim.wanted.unwrap_or("a release"), 32);
     let gave_up = update.rolled_back.as_ref().map(|back| back.release.version.as_str());
     let looked = update.checked_seconds_ago.is_some_and(|ago| aim.told.is_none_or(|told| ago <= told));
+    // The node holds back a release that it has written. It makes no new check if it was fetching that when asked.
+    let is_held = update.why.is_some()
+        && update.target.as_ref().is_some_and(|it| aim.told.is_some() || Some(&*it.version) == aim.wanted);
     match update.state {
         UpdateState::Paused => Some(End::Failed("is paused".into())),
         // Its volume is still locked.
@@ -318,7 +340,7 @@ fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
         UpdateState::Idle if gave_up.is_some() && gave_up == aim.wanted => {
             Some(End::RolledBack(format!("rolled back from {wanted} to {version}")))
         }
-        UpdateState::Idle if looked && (aim.told.is_some() || aim.wanted.is_none()) => {
+        UpdateState::Idle if is_held || looked && (aim.told.is_some() || aim.wanted.is_none()) => {
             let why = update.why.as_ref().map(|why| format!(": {}", text::printable(why, 300)));
             let is_found = update.newest.as_ref().is_some_and(|it| Some(&*it.version) == aim.wanted);
             let verb = if is_found { "install" } else { "find" };
@@ -365,6 +387,34 @@ mod tests {
         assert_eq!(end(&node("1", back), aim), None, "that was another release");
         let looked = node("1", r#"{"state":"idle","checked_seconds_ago":1}"#);
         assert_eq!(end(&looked, Aim::default()), Some(End::Failed("cannot find a release".into())));
+    }
+
+    #[test]
+    fn a_release_that_the_node_holds_back_ends_the_wait_without_a_new_check() {
+        let release = json!({ "version": "2", "sequence": 2, "sha256": "a" });
+        let update = json!({ "state": "idle", "target": release, "newest": release, "why": "2 lacks app",
+            "checked_seconds_ago": 90 });
+        let held = node("1", &update.to_string());
+        for told in [Some(5), None] {
+            let aim = Aim { wanted: Some("2"), told, ..Aim::default() };
+            assert_eq!(end(&held, aim), Some(End::Failed("cannot install 2: 2 lacks app".into())));
+        }
+        assert_eq!(end(&held, Aim { wanted: Some("3"), ..Aim::default() }), None, "it will fetch the next");
+    }
+
+    #[test]
+    fn only_a_rebooted_member_that_is_not_running_is_unlocked() {
+        let mut apply = Follow::new(vec![], None, Some(false), Instant::now()).apply.unwrap();
+        let report = |nodes: &[NodeReport]| -> FleetReport {
+            serde_json::from_value(json!({ "at": "", "nodes": nodes })).unwrap()
+        };
+        let running = report(&[node("1", "null")]);
+        let locked = report(&[NodeReport { phase: NodePhase::WaitingForOwner, ..node("1", "null") }]);
+        assert_eq!(apply.down(Some(&locked)).count(), 0);
+        apply.rebooted.insert("n".into());
+        let revoked = report(&[]);
+        let reports = [Some(&locked), None, Some(&running), Some(&revoked)];
+        assert_eq!(reports.map(|report| apply.down(report).count()), [1, 1, 0, 0]);
     }
 
     #[test]

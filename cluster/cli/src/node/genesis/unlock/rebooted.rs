@@ -1,4 +1,4 @@
-//! Unlocks the nodes that this run of the CLI reboots. It asks for no confirmation, because each of them has
+//! Unlocks the nodes that reboot for an update. It asks for no confirmation, because each of them has
 //! answered as a running member before.
 
 use orama_protocol::states::NodePhase;
