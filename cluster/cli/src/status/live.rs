@@ -1,6 +1,8 @@
 //! The live view of `orama status`. It marks stale data, and opens a node's status, log or refusals on a key press.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::io;
+use std::mem::ManuallyDrop;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel};
 use std::time::{Duration, Instant};
 
 use orama_protocol::gateway::FleetReport;
@@ -62,12 +64,21 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
     let (wishes, asked) = channel();
     let (tells, news) = channel();
     let failed = |error| Failure::new(Exit::Failed, format!("cannot draw on this terminal: {error}"));
-    let mut terminal = ratatui::try_init().map_err(failed)?;
+    // Dropping it, like `ratatui::restore`, prints its errors, which panics once the terminal has closed.
+    let mut terminal = ManuallyDrop::new(ratatui::try_init().map_err(failed)?);
     // Ends with the process: nobody waits for an answer that no one will read.
     std::thread::spawn(move || fetch(&gateway, asked, tells));
-    let ended = show(&mut terminal, route, &wishes, &news);
-    ratatui::restore();
-    ended.map_err(failed)
+    let ended = show(&mut terminal, route, &wishes, &news, &read_events());
+    let restored = terminal.show_cursor().and(ratatui::try_restore());
+    ended.and(restored).map_err(failed)
+}
+
+/// crossterm's read never returns once the terminal has closed. With a thread of its own for that, the next draw
+/// fails and ends the program, also if SIGHUP is ignored.
+fn read_events() -> Receiver<io::Result<Event>> {
+    let (sender, events) = sync_channel(0);
+    std::thread::spawn(move || while sender.send(event::read()).is_ok() {});
+    events
 }
 
 /// Asks the gateway, which may take seconds, so that the terminal never waits.
@@ -124,17 +135,20 @@ fn show(
     route: String,
     wishes: &Sender<Wish>,
     news: &Receiver<News>,
-) -> std::io::Result<()> {
+    events: &Receiver<io::Result<Event>>,
+) -> io::Result<()> {
     let mut view = View { route, ..View::default() };
     loop {
         for told in news.try_iter() {
             view.hear(told);
         }
         terminal.draw(|frame| view.draw(frame))?;
-        if !event::poll(DRAW_EVERY)? {
-            continue;
-        }
-        let Event::Key(key) = event::read()? else { continue };
+        let event = match events.recv_timeout(DRAW_EVERY) {
+            Ok(event) => event?,
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return Err(io::Error::other("its input has ended")),
+        };
+        let Event::Key(key) = event else { continue };
         if key.kind != KeyEventKind::Press {
             continue;
         }

@@ -1,6 +1,7 @@
 //! What scripts rely on: failed writes, the shape of JSON, suggested commands, and the files that users write.
 
 use std::fs::File;
+use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use orama_wallet::keystore::Cost;
@@ -297,4 +298,44 @@ fn keystore_and_password_may_come_from_flags_or_variables_in_any_encoding() {
     }
     let ran = Orama::new().run(&words("wallet --password-file password"), "");
     assert!(ran.code == 2 && ran.err.contains("no keystore"), "{ran:?}");
+}
+
+/// The terminal is not the command's controlling one, so closing it sends no SIGHUP.
+#[test]
+fn the_live_status_ends_when_its_terminal_closes() {
+    struct Running(std::process::Child);
+    impl Drop for Running {
+        fn drop(&mut self) {
+            let _has_ended = self.0.kill().and_then(|()| self.0.wait());
+        }
+    }
+    let (orama, gateway) = (Orama::new(), FakeGateway::answering(report(&[node(4, 60, true)])));
+    let size = nix::pty::Winsize { ws_row: 24, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 };
+    // Unlike the original descriptors, their clones are not inherited.
+    let (mut screen, terminal) = {
+        let pty = nix::pty::openpty(Some(&size), None).unwrap();
+        (File::from(pty.master.try_clone().unwrap()), pty.slave.try_clone().unwrap())
+    };
+    let mut status = Running(
+        Command::new(ORAMA)
+            .args(["--gateway", &gateway.url(), "--api-key-file", "api.key", "status"])
+            .env_clear()
+            .env("HOME", orama.folder.path())
+            .current_dir(orama.folder.path())
+            .stdin(terminal.try_clone().unwrap())
+            .stdout(terminal.try_clone().unwrap())
+            .stderr(terminal)
+            .spawn()
+            .unwrap(),
+    );
+    // Each draw ends by hiding the cursor.
+    let mut drawn = Vec::new();
+    while !drawn.ends_with(b"\x1b[?25l") {
+        let mut byte = [0];
+        assert!(screen.read_exact(&mut byte).is_ok(), "{}", String::from_utf8_lossy(&drawn));
+        drawn.extend(byte);
+    }
+    drop(screen);
+    let ended = orama_testing::wait::blocking::until("the command to end", || status.0.try_wait().unwrap());
+    assert_eq!(ended.code(), Some(1));
 }
