@@ -89,7 +89,7 @@ pub fn back_up(args: &BackupArgs, connection: &Connection, output: &Output) -> R
         other => other?,
     }
     if let Some(wallet) = &wallet {
-        export::all_or_warn(gateway, target.environment.as_ref(), wallet, output);
+        export::all_or_warn(gateway, target.environment.as_ref(), &|| Ok(wallet), output);
     }
     let answer = gateway.post(BACKUP_PATH, &BackupRequest { before_update: args.before_update });
     let answer = answer.and_then(|body| gateway::decode(BACKUP_PATH, &body));

@@ -57,6 +57,11 @@ impl Connection {
         THIS_RUN.get()
     }
 
+    /// The environment of the cluster that this run's flags select.
+    pub fn selected_environment() -> Option<Environment> {
+        Self::of_this_run()?.target().ok()?.environment
+    }
+
     /// From now on suggested commands name this environment, as the active one may change before they are run.
     pub fn choose(&self, environment: &Environment) {
         self.chosen.get_or_init(|| environment.name.clone());

@@ -2,8 +2,9 @@
 
 use orama_protocol::age::ReleaseAge;
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
-use orama_protocol::gateway::{FleetReport, Need};
-use orama_protocol::states::NodePhase;
+use orama_protocol::gateway::{CustodyReport, FleetReport, Need};
+use orama_protocol::keys::RETURN_STEPS;
+use orama_protocol::states::{Keeper, NodePhase};
 use orama_protocol::troubles::{self, Kind, Troubles};
 
 use crate::connection::Connection;
@@ -12,6 +13,8 @@ use crate::output::on_this_cluster;
 use crate::text::printable;
 
 const REPORT_PATH: &str = "/v1/fleet/report";
+/// The fewest nodes that give each key a guardian to spare.
+pub const GUARDED_NODES_MIN: usize = 5;
 
 /// The report as received, and parsed. The gateway waits for each unreachable node to time out.
 pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
@@ -23,7 +26,7 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
 /// Adds the nodes to the selected environment of a self-hosted cluster, so that it survives the loss of the one that
 /// it was created with. Its pin keeps the credential from any other host.
 pub fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
-    let selected = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+    let selected = Connection::selected_environment();
     let Some(environment) = selected
         .filter(|found| !found.is_profile && found.folder.join(crate::environment::SETTINGS_FILE).exists())
     else {
@@ -92,13 +95,27 @@ pub fn needs(report: &FleetReport) -> Vec<Need> {
     let mut needs = Vec::new();
     for kind in Kind::ALL {
         let some: Troubles = all.iter().filter(|(of, _)| *of == kind).cloned().collect();
-        let step = (kind == Kind::Unwell).then(|| step_for_unhealthy(report)).flatten();
+        let step = match kind {
+            Kind::Unwell => step_for_unhealthy(report),
+            Kind::Scarce => step_for_too_few(report),
+            _ => None,
+        };
         needs.extend(troubles::needs_in(report, &some).iter().map(|need| Need {
             what: on_this_cluster(&printable(&need.what, 1000)),
             next: on_this_cluster(&printable(step.as_ref().unwrap_or(&need.next), 300)),
         }));
     }
     needs
+}
+
+/// For keys without a guardian to spare, if no guardian is missing: the cluster has shrunk too far.
+pub fn step_for_too_few(report: &FleetReport) -> Option<String> {
+    let all = nodes(report).count();
+    let is_scarce = |key: &CustodyReport| key.keeper == Keeper::Guardians && usize::from(key.n) + 1 == all;
+    let is_stuck = all < GUARDED_NODES_MIN
+        && nodes(report).all(|node| node.reachable)
+        && nodes(report).filter_map(|node| node.custody.as_ref()).any(is_scarce);
+    is_stuck.then(|| format!("add a node, or if the cluster is self-hosted, {RETURN_STEPS}"))
 }
 
 /// The status of a node that is locked or unreachable has nothing to add.
@@ -133,6 +150,18 @@ pub mod tests {
         };
         let nodes: Vec<_> = (0..all).map(node).collect();
         serde_json::from_value(json!({ "at": "2026-12-23T08:00:00Z", "nodes": nodes })).unwrap()
+    }
+
+    #[test]
+    fn a_cluster_that_has_shrunk_too_far_is_told_how_to_return_its_keys() {
+        for (all, down, guardians, is_told) in
+            [(4, 0, 3, true), (4, 1, 3, false), (5, 0, 4, false), (2, 0, 3, false)]
+        {
+            let mut report = report(all, down, 3);
+            report.nodes.iter_mut().flat_map(|node| &mut node.custody).for_each(|key| key.n = guardians);
+            let next = needs(&report).pop().unwrap().next;
+            assert_eq!(next.ends_with(RETURN_STEPS), is_told, "{all} nodes, {down} down: {next}");
+        }
     }
 
     #[test]

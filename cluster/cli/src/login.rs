@@ -74,7 +74,7 @@ pub fn run(args: &LoginArgs, connection: &Connection, output: &Output) -> Result
     store(&session, &environment)?;
     wallet.remember(&environment, &owner)?;
     if owner.has(&operator) {
-        export::all_or_warn(&session.open(&session.gateway)?, Some(&environment), wallet, output);
+        export::all_or_warn(&session.open(&session.gateway)?, Some(&environment), &|| Ok(wallet), output);
     }
     let (name, status) = (&environment.name, suggest::local_command(&["status", "--env", &environment.name]));
     let json = serde_json::json!({

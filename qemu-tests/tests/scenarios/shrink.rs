@@ -11,23 +11,30 @@ use serde_json::Value;
 const PAGE: &str = include_str!("../../../docs/operate/shrink.md");
 const FIRST: &str = "node-10.0.0.1";
 
-/// Waits until this many healthy nodes have their keys with all others, or with the wallet.
-fn settle(owned: &OwnedCluster, size: usize, is_split: bool) {
+/// Waits until this many healthy nodes have their keys with all others, or with the wallet. Returns their ids.
+fn settle(owned: &OwnedCluster, size: usize, is_split: bool) -> Vec<String> {
     let guardians = if is_split { size - 1 } else { 0 };
     let is_settled = |key: &CustodyReport| {
         [key.n, key.reachable].map(usize::from) == [guardians; 2]
             && matches!(key.state.as_str(), "settled" | "sweeping")
     };
-    owned.wait_report(&format!("{size} nodes with {guardians} guardians each"), |report| {
+    let report = owned.wait_report(&format!("{size} nodes with {guardians} guardians each"), |report| {
         report.degraded.is_none()
             && report.nodes.len() == size
             && report.nodes.iter().all(|node| node.healthy && node.custody.as_ref().is_some_and(is_settled))
     });
+    report.nodes.into_iter().map(|node| node.node_id).collect()
 }
 
 /// Reboots the first node without `--force`, so the disruption budget must allow it.
 fn reboot(owned: &mut OwnedCluster, size: usize, is_split: bool) {
-    settle(owned, size, is_split);
+    let members = settle(owned, size, is_split);
+    // The budget counts a former voter as down until an agent has seen it go.
+    owned.wait("no former voter", || {
+        let services = owned.status(FIRST).map_err(|error| vec![error.to_string()])?.services;
+        let voters = Vec::from_iter(services.into_values().flat_map(|service| service.voters));
+        if voters.iter().all(|voter| members.contains(voter)) { Ok(()) } else { Err(voters) }
+    });
     owned.orama::<Value>(&["node", "command", "reboot", FIRST]).or_fail();
     let machine = owned.fleet.machine(0);
     machine.wait_for("orama: phase rebooting", PROVISION_LIMIT).or_fail();
@@ -80,6 +87,8 @@ fn eight_nodes_shrink_to_one_and_grow_back() {
     });
     let refused = owned.with_wallet(&["node", "leave", &ids[3], "--yes"]).expect_err("one is down");
     assert!(refused.message().contains(&format!("leave {} --force", ids[4])), "{refused}");
+    // The removal must fetch the files, which the next unlock needs.
+    std::fs::remove_dir_all(owned.fleet.folder().join("orama/recovery")).or_fail();
     owned.with_wallet(&["node", "leave", &ids[4], "--force", "--yes"]).or_fail();
     reboot(&mut owned, 4, false);
     owned.wait("three peers and the owner's", || {

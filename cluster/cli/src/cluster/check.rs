@@ -196,7 +196,7 @@ pub fn follow_owner(gateway: &Gateway, wallet: &Wallet, output: &Output) {
         output
             .warning(&format!("{}; run `orama node export-recovery` with a current wallet", failure.what()));
     }
-    let environment = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+    let environment = Connection::selected_environment();
     crate::node::copies::sync_or_warn(gateway, environment.as_ref(), None, &|| Ok(wallet), output);
     if backup_client::status(gateway).is_ok_and(|status| status.key_outdated) {
         match backup::replace_key(gateway, wallet, output) {

@@ -1,11 +1,12 @@
 //! `orama node approve` and `orama node revoke`: the operator's responses to a guardian alarm.
 
+use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use orama_protocol::gateway::{Decision, DecisionRequest};
 use orama_protocol::peers::Revocation;
 
-use super::{dismissal, leave};
+use super::{dismissal, export, leave};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::Failure;
@@ -14,7 +15,7 @@ use crate::output::Output;
 use crate::rotate::{self, Cause};
 use crate::selection::Node;
 use crate::text::printable;
-use crate::wallet::WalletArgs;
+use crate::wallet::{Wallet, WalletArgs};
 
 pub fn approve(
     node: &Node,
@@ -57,7 +58,9 @@ pub fn revoke(
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
         gateway.post("/v1/node/revoke", &request)
     };
-    match dismissal::order((node, &node_id), None, wallet, gateway, output, give)? {
+    let opened = OnceCell::new();
+    let signer = || Wallet::find_once(wallet, &opened);
+    match dismissal::order((node, &node_id), None, &signer, gateway, output, give)? {
         Err(error @ CallError::Status { status: 409, .. }) => {
             let next = "fix that and run this command again; `orama cluster rotate` need not wait for it";
             return Err(error.into_failure(&doing).next(next));
@@ -65,6 +68,8 @@ pub fn revoke(
         answer => show(answer, &doing, output)?,
     }
     removal.record(output);
+    // Only now, as a revocation is urgent.
+    export::for_removal(gateway, &signer, output);
     rotate::offer(&node_id, gateway, wallet, output)
 }
 

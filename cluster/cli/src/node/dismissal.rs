@@ -14,14 +14,14 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::selection::Node;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::Wallet;
 use crate::{node_file, ownership};
 
 /// Sends a request that removes the node, with the `known` signature. If the gateway asks for one, signs and sends it again.
-pub fn order(
+pub fn order<'a>(
     (node, node_id): (&Node, &str),
     known: Option<String>,
-    wallet: &WalletArgs,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     gateway: &Gateway,
     output: &Output,
     give: impl Fn(Option<String>) -> Result<Vec<u8>, CallError>,
@@ -106,9 +106,9 @@ fn sign(
 }
 
 /// `None` if the gateway needs no signature, and refused for another reason.
-fn signed(
+fn signed<'a>(
     node_id: &str,
-    wallet: &WalletArgs,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     gateway: &Gateway,
     output: &Output,
 ) -> Result<Option<String>, Failure> {
@@ -132,5 +132,5 @@ fn signed(
         )
         .next("check that this is the gateway of your cluster"));
     };
-    Ok(Some(sign(&dismissal, ownership::successions_at(gateway)?, &Wallet::find(wallet)?, output)?))
+    Ok(Some(sign(&dismissal, ownership::successions_at(gateway)?, wallet()?, output)?))
 }

@@ -68,17 +68,30 @@ pub fn run(wallet: &WalletArgs, connection: &Connection, output: &Output) -> Res
 }
 
 /// Exchanges recovery files with a self-hosted cluster, for a command that has other work to do.
-pub fn all_or_warn(gateway: &Gateway, environment: Option<&Environment>, wallet: &Wallet, output: &Output) {
+pub fn all_or_warn<'a>(
+    gateway: &Gateway,
+    environment: Option<&Environment>,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) {
     if !gateway.is_of_nodes() {
         return;
     }
-    match all(gateway, environment, &|| Ok(wallet), output) {
+    match all(gateway, environment, wallet, output) {
         // The role `operate`, or an older gateway.
         Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => return,
         Err(failure) => output.warning(failure.what()),
         Ok(_) => {}
     }
-    super::copies::sync_or_warn(gateway, environment, None, &|| Ok(wallet), output);
+    super::copies::sync_or_warn(gateway, environment, None, wallet, output);
+}
+
+/// For a removal, which may return the other keys to the wallet. After a power outage the cluster's copies are then
+/// inside locked volumes, so this machine must have the files.
+pub fn for_removal<'a>(gateway: &Gateway, wallet: &dyn Fn() -> Result<&'a Wallet, Failure>, output: &Output) {
+    if let Some(environment) = Connection::selected_environment() {
+        all_or_warn(&gateway.for_diagnosis(), Some(&environment), wallet, output);
+    }
 }
 
 /// Stores a file that [`open`] has returned.

@@ -2,13 +2,15 @@
 
 mod preview;
 
+use std::cell::OnceCell;
 use std::time::Duration;
 
-use orama_protocol::gateway::{LeaveProgress, LeaveRequest, LeaveResponse};
-use orama_protocol::states::NodeRole;
+use orama_protocol::gateway::{FleetReport, LeaveProgress, LeaveRequest, LeaveResponse};
+use orama_protocol::states::{NodePhase, NodeRole};
 use serde_json::Value;
 
-use super::{LeaveArgs, dismissal};
+use super::removed::Removal;
+use super::{LeaveArgs, dismissal, export};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -29,38 +31,60 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         Some(address) if !args.at.is_empty() => orama_protocol::node_id(address),
         _ => id_or_former(&args.node, gateway)?,
     };
-    let removal = super::removed::Removal::of(&node_id, gateway);
-    remove(node_id, args, gateway, output)?;
-    // Otherwise the node may still be leaving, and need an unlock to finish.
-    if args.force || !args.no_wait {
-        removal.record(output);
-    }
-    Ok(())
-}
-
-fn remove(node_id: String, args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let failed = |error: CallError| {
-        let forced = "a node named above may never unlock after its next reboot";
-        refused(error, &format!("cannot remove {node_id}"), forced)
-    };
     if gateway.is_of_nodes() && args.at.is_empty() {
-        match fleet::fetch(&gateway.for_diagnosis()) {
-            Ok((_, report)) => {
-                preview::changes(&report.nodes, &node_id).iter().for_each(|line| output.progress(line))
-            }
-            Err(error) => output.warning(error.into_failure("cannot tell what the removal changes").what()),
-        }
+        preview::show(&node_id, gateway, output);
     }
     args.consent.ask_or_warn(&format!(
         "{node_id} will leave the cluster permanently: its services stop, and its data is erased"
     ))?;
+    let opened = OnceCell::new();
+    confirmed(node_id, args, &|| Wallet::find_once(&args.wallet, &opened), gateway, output)
+}
+
+/// Removes the node, and keeps this machine's files in step.
+fn confirmed<'a>(
+    node_id: String,
+    args: &LeaveArgs,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
+    let has_quorum = args.at.is_empty();
+    if has_quorum {
+        export::for_removal(gateway, wallet, output);
+    }
+    let removal = Removal::of(&node_id, gateway);
+    remove(node_id, args, wallet, gateway, output)?;
+    // Otherwise the node may still be leaving, and need an unlock to finish.
+    if args.force || !args.no_wait {
+        removal.record(output);
+    }
+    if !has_quorum && !args.no_wait {
+        export::for_removal(gateway, wallet, output);
+    }
+    Ok(())
+}
+
+fn remove<'a>(
+    node_id: String,
+    args: &LeaveArgs,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
+    let failed = |error: CallError| {
+        let forced = "a node named above may never unlock after its next reboot";
+        let report = error.is_over_budget().then(|| report(gateway)).flatten();
+        let step =
+            report.and_then(|it| step_for_dead(&it, &node_id).or_else(|| fleet::step_for_too_few(&it)));
+        step.into_iter().fold(refused(error, &format!("cannot remove {node_id}"), forced), Failure::next)
+    };
     let mut known = None;
     let limit = Duration::from_secs(args.wait);
     let mut wait = Wait::up_to(limit).every(PAUSE);
     if !args.at.is_empty() {
-        let wallet = Wallet::find(&args.wallet)?;
         for path in &args.at {
-            known = dismissal::tell(path, &node_id, &wallet, output)?.or(known);
+            known = dismissal::tell(path, &node_id, wallet()?, output)?.or(known);
         }
         if args.no_wait {
             let json = serde_json::json!({ "status": "leaving", "node_id": node_id });
@@ -82,7 +106,7 @@ fn remove(node_id: String, args: &LeaveArgs, gateway: &Gateway, output: &Output)
         gateway.post(PATH, &request)
     };
     let named = (&args.node, node_id.as_str());
-    let order = || dismissal::order(named, known.clone(), &args.wallet, gateway, output, give);
+    let order = || dismissal::order(named, known.clone(), wallet, gateway, output, give);
     let mut answer = order()?;
     // A leader that has just lost its quorum still answers reads, and a recovery takes longer than an election.
     while !args.at.is_empty()
@@ -176,20 +200,23 @@ fn follow(
         }
     }
     let waited = text::span(limit.as_secs());
-    let next = format!("the removal continues in the background; {}", after_timeout(node_id, gateway));
-    Err(Failure::new(Exit::Unfinished, format!("{node_id} had not left after {waited}: {last}")).next(next))
+    let step = report(gateway).and_then(|report| step_for_dead(&report, node_id));
+    let step = step
+        .unwrap_or_else(|| format!("`{}` follows it again", suggest::command(&["node", "leave", node_id])));
+    Err(Failure::new(Exit::Unfinished, format!("{node_id} had not left after {waited}: {last}"))
+        .next(format!("the removal continues in the background; {step}")))
 }
 
-/// Only an unreachable node is suggested for `--force`. Forcing out a healthy one would cost each key a second guardian.
-fn after_timeout(node_id: &str, gateway: &Gateway) -> String {
-    let report = fleet::fetch(&gateway.for_diagnosis()).ok();
-    let down = report.iter().flat_map(|(_, report)| fleet::nodes(report)).filter(|node| !node.reachable);
-    match down.min_by_key(|node| node.node_id == node_id).map(|node| text::printable(&node.node_id, 64)) {
-        Some(down) => {
-            format!("bring {down} back, or if it is permanently lost, run `{}`", forced_leave(&down))
-        }
-        None => format!("`{}` follows it again", suggest::command(&["node", "leave", node_id])),
-    }
+fn report(gateway: &Gateway) -> Option<FleetReport> {
+    fleet::fetch(&gateway.for_diagnosis()).ok().map(|(_, report)| report)
+}
+
+/// Only an unreachable node is suggested for `--force`, and the leaving one last. Forcing out a healthy one would cost
+/// each key a second guardian.
+fn step_for_dead(report: &FleetReport, leaver: &str) -> Option<String> {
+    let down = fleet::nodes(report).filter(|node| !node.reachable && node.phase != NodePhase::Enrolling);
+    let down = text::printable(&down.min_by_key(|node| node.node_id == leaver)?.node_id, 64);
+    Some(format!("bring {down} back, or if it is permanently lost, run `{}`", forced_leave(&down)))
 }
 
 fn forced_leave(node_id: &str) -> String {

@@ -10,6 +10,7 @@ use orama_protocol::agent::{Status, WireguardPeerStatus};
 use orama_protocol::peers::is_heard;
 use orama_protocol::states::NodePhase;
 
+use super::removed::is_removed;
 use crate::agent::{NodeAgent, TunnelMode};
 use crate::environment::Environment;
 use crate::failure::Failure;
@@ -76,6 +77,10 @@ pub fn all(environment: &Environment, tunnel: TunnelMode) -> Vec<Probe> {
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         asked.filter_map(|probe| probe.map_err(|failure| warn(failure.what())).ok()).collect()
     });
+    // A removed node stays a peer of those whose keys it still guards.
+    for mesh in probes.iter_mut().filter_map(|probe| probe.status.as_mut()?.wireguard.as_mut()) {
+        mesh.peers.retain(|peer| !peer.public_key.parse().is_ok_and(|key| is_removed(environment, key)));
+    }
     let seen: Vec<_> = probes.iter().map(|probe| probe.heard_by_others(&probes)).collect();
     probes.iter_mut().zip(seen).for_each(|(probe, seen)| probe.judge(&seen));
     // An earlier enrollment of a machine may have left a file with other keys.
@@ -101,7 +106,7 @@ fn files(environment: &Environment) -> Vec<(PathBuf, NodeFile)> {
     for (path, file) in node_file::read_all(&environment.folder, ["recovery", "nodes"], warn) {
         let tunnel = (file.wireguard_public_key, file.operator_key().ok().map(|key| key.public()));
         if file.agent_token.is_some()
-            && !super::removed::is_removed(environment, &file)
+            && !is_removed(environment, file.wireguard_public_key)
             && seen.insert(tunnel)
         {
             files.push((path, file));

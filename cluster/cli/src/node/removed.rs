@@ -3,11 +3,13 @@
 
 use std::path::PathBuf;
 
+use orama_mesh::PublicKey;
+
 use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::gateway::Gateway;
 use crate::local::write_private;
-use crate::node_file::{self, NodeFile};
+use crate::node_file;
 use crate::output::Output;
 
 /// The marks to write once a removal has succeeded.
@@ -17,14 +19,14 @@ impl Removal {
     /// Call it before the removal: afterwards a new machine may have the id. Only a self-hosted cluster never
     /// admits a removed machine again.
     pub fn of(node_id: &str, gateway: &Gateway) -> Self {
-        let selected = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+        let selected = Connection::selected_environment();
         let Some(environment) = selected.filter(|_| gateway.is_of_nodes()) else { return Self(Vec::new()) };
         let files = node_file::read_all(&environment.folder, ["recovery", "nodes"], |_| {});
         Self(
             files
                 .iter()
                 .filter(|(_, file)| file.node_id == node_id)
-                .map(|(_, file)| mark(&environment, file))
+                .map(|(_, file)| mark(&environment, file.wireguard_public_key))
                 .collect(),
         )
     }
@@ -36,10 +38,10 @@ impl Removal {
     }
 }
 
-pub fn is_removed(environment: &Environment, file: &NodeFile) -> bool {
-    mark(environment, file).exists()
+pub fn is_removed(environment: &Environment, node: PublicKey) -> bool {
+    mark(environment, node).exists()
 }
 
-fn mark(environment: &Environment, file: &NodeFile) -> PathBuf {
-    environment.folder.join("removed").join(orama_protocol::hex(file.wireguard_public_key.as_bytes()))
+fn mark(environment: &Environment, node: PublicKey) -> PathBuf {
+    environment.folder.join("removed").join(orama_protocol::hex(node.as_bytes()))
 }

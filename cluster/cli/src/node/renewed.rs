@@ -70,7 +70,7 @@ pub fn export<'a>(
         return Ok(Vec::new());
     };
     let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
-    let environment = Connection::of_this_run().and_then(|connection| connection.target().ok()?.environment);
+    let environment = Connection::selected_environment();
     let (mut exported, mut failed) = (Vec::new(), Vec::new());
     for node in fleet::nodes(&report).filter(|node| !node.leaving) {
         let node_id = text::printable(&node.node_id, 64);

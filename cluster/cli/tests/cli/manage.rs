@@ -361,6 +361,19 @@ fn a_leave_that_waits_for_a_dead_node_suggests_removing_that_one() {
 }
 
 #[test]
+fn a_leave_that_is_refused_beside_a_dead_node_suggests_removing_that_one() {
+    let gateway = FakeGateway::start(|request, _| {
+        let dead = GOOD.replace("10.0.0.4", "10.0.0.5").replace("\"reachable\":true", "\"reachable\":false");
+        match request.line.as_str() {
+            "GET /v1/fleet/report" => report(&format!("{GOOD},{dead}")),
+            _ => error(409, &format!("{}: rqlite would lose quorum", orama_protocol::gateway::OVER_BUDGET)),
+        }
+    });
+    let ran = Orama::new().at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
+    assert!(ran.code == 1 && ran.err.contains("leave node-10.0.0.5 --force"), "{ran:?}");
+}
+
+#[test]
 fn a_guarded_reboot_says_what_to_do_and_force_is_passed_on() {
     let reason =
         "without this node the key of node-10.0.0.5 would be left with 2 of the 3 guardians it needs";

@@ -148,6 +148,17 @@ fn a_node_that_does_not_answer_is_judged_by_the_others() {
 }
 
 #[test]
+fn a_removed_node_is_neither_asked_nor_missed_while_it_is_still_a_peer() {
+    let orama = operator();
+    let [member, removed] = [116, 117].map(|last| Node::enrolled(&orama, last));
+    let keys = member.start(LOCKED, VOLUME, &[], &[removed]);
+    orama.file(&format!(".config/orama/removed/{}", orama_protocol::hex(removed.key.as_bytes())), "");
+    let ran = unlock_all(&orama);
+    assert_eq!((ran.code, column(&ran, "status"), keys()), (0, vec!["unlocked".to_owned()], 1));
+    assert!(!ran.err.contains("has no file"), "{ran:?}");
+}
+
+#[test]
 fn all_locked_nodes_are_unlocked_with_one_password_whatever_happens_to_the_others() {
     let orama = operator();
     let nodes = [121, 122, 123, 124, 125, 126].map(|last| Node::enrolled(&orama, last));

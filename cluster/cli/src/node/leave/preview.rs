@@ -1,16 +1,36 @@
-//! Says what a removal changes for the rest of a self-hosted cluster. Pure.
+//! Says what a removal changes for the rest of a self-hosted cluster.
 
 use orama_protocol::fleet::is_node;
 use orama_protocol::gateway::NodeReport;
+use orama_protocol::keys::RECOVERY_COPIES_PATH;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::states::{Keeper, NodePhase};
 
-/// The fewest nodes that give each key a guardian to spare.
-const GUARDED_NODES_MIN: usize = 5;
+use crate::fleet::{self, GUARDED_NODES_MIN};
+use crate::gateway::{CallError, Gateway};
+use crate::output::Output;
 
-/// One line for each change; none if `node_id` is not a member.
-pub fn changes(nodes: &[NodeReport], node_id: &str) -> Vec<String> {
+const TO_WALLET: &str = "the nodes will stop unlocking each other: until there are six again, every reboot and update \
+                         needs the owner's wallet";
+const STUCK: &str = "the cluster's release cannot return keys to the wallet, so reboots and updates will be refused; \
+                     update the cluster first";
+
+pub fn show(node_id: &str, gateway: &Gateway, output: &Output) {
+    let gateway = gateway.for_diagnosis();
+    let can_return =
+        || !matches!(gateway.get(RECOVERY_COPIES_PATH), Err(CallError::Status { status: 404 | 405, .. }));
+    match fleet::fetch(&gateway) {
+        Ok((_, report)) => {
+            changes(&report.nodes, node_id, can_return).iter().for_each(|line| output.progress(line))
+        }
+        Err(error) => output.warning(error.into_failure("cannot tell what the removal changes").what()),
+    }
+}
+
+/// One line for each change; none if `node_id` is not a member. `can_return` says whether the cluster's release
+/// returns keys to the wallet.
+fn changes(nodes: &[NodeReport], node_id: &str, can_return: impl FnOnce() -> bool) -> Vec<String> {
     let members = || nodes.iter().filter(|node| is_node(node) && node.phase != NodePhase::Enrolling);
     let Some(leaver) = members().find(|node| node.node_id == node_id) else { return Vec::new() };
     let staying = Vec::from_iter(members().filter(|node| node.node_id != node_id && !node.leaving));
@@ -32,9 +52,36 @@ pub fn changes(nodes: &[NodeReport], node_id: &str) -> Vec<String> {
     let is_split =
         |node: &&NodeReport| node.custody.as_ref().is_some_and(|key| key.keeper == Keeper::Guardians);
     if staying.iter().any(is_split) && staying.len() < GUARDED_NODES_MIN {
-        lines.push("the nodes will stop unlocking each other: until there are six again, every reboot and update needs the owner's wallet".into());
+        lines.push(if can_return() { TO_WALLET } else { STUCK }.into());
     } else if staying.iter().any(is_split) && staying.len() == GUARDED_NODES_MIN {
         lines.push("each key will have one guardian to spare; after one more removal, reboots need the owner's wallet".into());
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fleet::tests::report;
+
+    fn said(nodes: usize, can_return: bool) -> String {
+        changes(&report(nodes, 0, 5).nodes, "node-10.0.0.0", || can_return).join("\n")
+    }
+
+    #[test]
+    fn each_size_is_told_what_it_loses() {
+        for (nodes, words, is_said) in [
+            (7, "wallet", false),
+            (6, "one guardian to spare", true),
+            (6, "databases", false),
+            (5, TO_WALLET, true),
+            (5, "failure of 1 control-plane node instead of 2", true),
+            (4, "databases", false),
+            (3, "the databases will stop", true),
+            (1, "the last node", true),
+        ] {
+            assert_eq!(said(nodes, true).contains(words), is_said, "{nodes} nodes: {words}");
+        }
+        assert!(said(5, false).contains(STUCK) && !said(6, false).contains(STUCK));
+    }
 }

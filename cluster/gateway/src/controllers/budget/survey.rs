@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use orama_config::settings::Settings;
+use orama_keyshare::lifecycle::SPARE_GUARDIANS;
 use orama_keyshare::lifecycle::guard::{Going, SplitKey, endangered};
 use orama_protocol::agent::{ServiceState, Status};
+use orama_protocol::alarms::DISK_DAMAGED_ALARM;
+use orama_protocol::keys::RETURN_STEPS;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::Keeper;
 
@@ -153,6 +156,15 @@ impl Survey {
             ));
         }
         let node_id = &member.node.node_id;
+        let mut alarms = member.status().into_iter().flat_map(|status| &status.named_alarms);
+        if matches!(disruption, Disruption::Reboot | Disruption::PowerOff)
+            && alarms.any(|alarm| alarm.name == DISK_DAMAGED_ALARM)
+        {
+            return Err(format!(
+                "the data volume of {node_id} is damaged and may not open again; make a backup and replace the \
+                 node, or force it"
+            ));
+        }
         if self.has_the_last_gateway(member, disruption) {
             return Err(format!(
                 "without {node_id}, no healthy gateway would be left to start a service again; start the gateway of \
@@ -162,7 +174,16 @@ impl Survey {
         let runs = |it: &Member, name: &str| may_run(&self.settings, &self.workers, &it.node.node_id, name);
         let quorum = voters::check(&self.members, runs, self.is_replicated, member, disruption).err();
         let keys = self.keys_at_risk(self.keys.values(), member, disruption);
+        if quorum.is_none() && !keys.is_empty() && self.has_too_few_nodes() {
+            return Err(format!("without {node_id}, too few guardians would be left; {RETURN_STEPS}"));
+        }
         refusal(node_id, quorum.into_iter().chain(keys).collect())
+    }
+
+    /// Whether waiting cannot help: every node is up, and they are too few to give a key a guardian to spare.
+    fn has_too_few_nodes(&self) -> bool {
+        let is_up = |it: &Member| it.gives_shares() && it.going(GUARDIAN).is_none();
+        self.is_self_hosted && self.members.len() <= SPARE_GUARDIANS && self.members.values().all(is_up)
     }
 
     /// Repeats the check of a lease that was just taken, against the shares that exist now: a status is up to a minute old.

@@ -381,3 +381,26 @@ async fn answers_that_expire_during_the_share_check_confirm_no_lease() {
     survey.polled -= lease::ANSWERS_EXPIRE;
     assert!(matches!(survey.confirm(&agents, &node, &Reboot).await, Err(BudgetError::Busy)));
 }
+
+#[test]
+fn a_node_whose_volume_may_not_open_again_stays_up_but_may_leave() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.status(4)["named_alarms"] = json!([{ "name": "disk-damaged", "text": "" }]);
+    cluster.status(3)["named_alarms"] = json!([{ "name": "disk-repaired", "text": "" }]);
+    cluster.refuses(4, Reboot, "may not open again");
+    cluster.refuses(4, PowerOff, "may not open again");
+    cluster.allows(4, Leave);
+    cluster.allows(3, Reboot);
+}
+
+#[test]
+fn a_cluster_that_is_too_small_for_its_shares_is_not_told_to_wait() {
+    let mut cluster = Cluster::self_hosted(4);
+    cluster.split(1, 3, &[2, 3, 4]);
+    cluster.refuses(2, Reboot, orama_protocol::keys::RETURN_STEPS);
+    cluster.is_self_hosted = false;
+    cluster.refuses(2, Reboot, "wait until the other nodes are back");
+    cluster.is_self_hosted = true;
+    cluster.statuses.remove(&4);
+    cluster.refuses(2, Reboot, "wait until the other nodes are back");
+}
