@@ -49,6 +49,7 @@ mod role;
 pub mod several;
 mod signed;
 mod status;
+mod trust_disk;
 #[cfg(target_os = "linux")]
 mod unseal;
 pub mod update;
@@ -190,6 +191,8 @@ pub enum NodeCommand {
     },
     /// Removes a node from the cluster, once other nodes have reshared the keys that it guards. It stops its services and erases its key, so its data cannot be recovered.
     Leave(LeaveArgs),
+    /// Signs that the disks of removed nodes are erased or trusted, so that the cluster asks for no rotation of its secret; needs the owner's wallet.
+    TrustDisk(trust_disk::TrustDiskArgs),
 }
 
 #[derive(Args)]
@@ -313,6 +316,7 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
             decide::revoke(&node, consent, &wallet, &connection.with_key()?, output)
         }
         NodeCommand::Leave(args) => leave::run(&args, &connection.with_key()?, output),
+        NodeCommand::TrustDisk(args) => trust_disk::run(&args, &connection.with_key()?, output),
     }
 }
 

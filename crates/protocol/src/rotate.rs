@@ -1,11 +1,13 @@
 //! `orama cluster rotate` between the CLI and the gateway. What nodes see of it is in [`crate::rotation`].
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::enroll::Admission;
 use crate::rotation::{Grant, GrantRequest};
-use crate::statement::OwnerStatement;
+use crate::statement::{Body, OwnerStatement};
 
 /// `GET` returns [`RotationState`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
 pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
@@ -63,4 +65,18 @@ pub struct RotationNode {
     pub absent: bool,
     /// Its answer to the challenge.
     pub key: Option<GrantRequest>,
+}
+
+/// The owner's statement that the disks of these removed nodes are erased or trusted, so that no rotation is due for
+/// them. Only the gateway acts on it, once, when it stores it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TrustedDisks {
+    /// The latest secret epoch that it covers.
+    pub epoch: u64,
+    pub nodes: BTreeSet<String>,
+}
+
+impl Body for TrustedDisks {
+    const KIND: &'static str = "trusted-disks";
 }

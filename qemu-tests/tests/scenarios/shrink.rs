@@ -1,7 +1,7 @@
 //! Follows docs/operate/shrink.md: eight nodes become one and then eight again, with a reboot at every size.
 //! At last a dead node is forced out of five, and the others return to the wallet without it.
 
-use orama_protocol::gateway::{CustodyReport, KeyList};
+use orama_protocol::gateway::{CustodyReport, FleetReport, KeyList};
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
@@ -9,6 +9,7 @@ use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
 const PAGE: &str = include_str!("../../../docs/operate/shrink.md");
+const ROTATION_PAGE: &str = include_str!("../../../docs/runbooks/rotate-secret.md");
 const FIRST: &str = "node-10.0.0.1";
 
 /// Waits until this many healthy nodes have their keys with all others, or with the wallet. Returns their ids.
@@ -52,6 +53,16 @@ fn leave(owned: &OwnedCluster, node_id: &str) {
     owned.with_wallet(&["node", "leave", node_id, "--yes"]).or_fail();
 }
 
+/// The first departure makes a rotation due, until the owner trusts that disk.
+fn trust_disk(owned: &OwnedCluster) {
+    let is_due = |report: &FleetReport| report.cluster_alarms.iter().any(|alarm| alarm.name == "rotation");
+    owned.wait_report("the alarm `rotation`", is_due);
+    let forged = owned.with_wallet_of("other", &["node", "trust-disk", "node-10.0.0.8", "--yes"]);
+    assert!(forged.expect_err("a stranger's wallet").message().contains("owner"));
+    owned.follow_page(ROTATION_PAGE, "orama node trust-disk node-10.0.0.8", &["--yes"]);
+    owned.wait_report("the end of the alarm", |report| report.degraded.is_none() && !is_due(report));
+}
+
 #[test]
 fn eight_nodes_shrink_to_one_and_grow_back() {
     let artifacts = Artifacts::from_environment().or_fail();
@@ -67,6 +78,9 @@ fn eight_nodes_shrink_to_one_and_grow_back() {
         match size {
             4 => owned.follow_page(PAGE, "orama node leave node-10.0.0.5", &["--yes"]),
             _ => leave(&owned, &ids[size]),
+        }
+        if size == 7 {
+            trust_disk(&owned);
         }
         reboot(&mut owned, size, size >= 5);
     }

@@ -30,5 +30,6 @@ mod sealing;
 mod service;
 mod support;
 mod tls;
+mod trust_disk;
 mod update;
 mod wallets;

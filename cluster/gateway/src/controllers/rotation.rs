@@ -252,7 +252,8 @@ impl Rotations {
             (None, None) if !exposed.is_empty() => {
                 let who = exposed.join(", ");
                 let text = format!(
-                    "run `orama cluster rotate`: removed or demoted nodes may still know the cluster's secrets: {who}"
+                    "run `orama cluster rotate`: removed or demoted nodes may still know the cluster's secrets: {who}; \
+                     for a removed node whose disk is erased or trusted, `orama node trust-disk NODE` is enough"
                 );
                 self.named_alarms.set(ALARM, &text);
             }

@@ -6,7 +6,7 @@ use orama_config::statement;
 use orama_policy::ClusterSecret;
 use orama_protocol::Redacted;
 use orama_protocol::roles::Roles;
-use orama_protocol::rotate::RotationRequest;
+use orama_protocol::rotate::{RotationRequest, TrustedDisks};
 use orama_protocol::rotation::Rotation;
 use orama_protocol::statement::{Body as _, OwnerStatement};
 use serde::{Deserialize, Serialize};
@@ -110,6 +110,17 @@ impl Registry {
             .iter()
             .filter(|(id, entry)| entry.role.is_worker() && old.nodes.get(*id) != Some(*entry));
         demoted.try_for_each(|(id, _)| self.note_exposure(id))
+    }
+
+    /// Before the statement is stored, as a repeated one is not stored again. A later revocation counts anew.
+    pub(super) fn note_trusted_disks(&self, signed: &OwnerStatement) -> Result<(), SqlError> {
+        let Ok(trusted) = statement::body::<TrustedDisks>(signed) else { return Ok(()) };
+        let without = |exposed: Option<BTreeMap<String, u64>>| {
+            let mut exposed = exposed.unwrap_or_default();
+            exposed.retain(|node_id, epoch| *epoch > trusted.epoch || !trusted.nodes.contains(node_id));
+            exposed
+        };
+        self.update_record(EXPOSED, without).map(drop)
     }
 
     /// The node has shown that its token is this one now.

@@ -8,6 +8,7 @@ use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::roles::Roles;
+use orama_protocol::rotate::TrustedDisks;
 use orama_protocol::statement::{Body, OwnerStatement, REVISIONS_MAX, Revision};
 
 use super::Registry;
@@ -101,6 +102,9 @@ impl Registry {
         }
         if statement.kind == Roles::KIND {
             self.note_demotions(statement)?;
+        }
+        if statement.kind == TrustedDisks::KIND {
+            self.note_trusted_disks(statement)?;
         }
         self.sql.execute(&[self.storing(statement)?]).map(drop)
     }

@@ -1,7 +1,7 @@
 //! Says what a removal changes for the rest of a self-hosted cluster.
 
 use orama_protocol::fleet::is_node;
-use orama_protocol::gateway::NodeReport;
+use orama_protocol::gateway::{FleetReport, NodeReport};
 use orama_protocol::keys::RECOVERY_COPIES_PATH;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
@@ -22,10 +22,22 @@ pub fn show(node_id: &str, gateway: &Gateway, output: &Output) {
         || !matches!(gateway.get(RECOVERY_COPIES_PATH), Err(CallError::Status { status: 404 | 405, .. }));
     match fleet::fetch(&gateway) {
         Ok((_, report)) => {
-            changes(&report.nodes, node_id, can_return).iter().for_each(|line| output.progress(line))
+            let lines = changes(&report.nodes, node_id, can_return).into_iter();
+            lines.chain(rotation(&report, node_id)).for_each(|line| output.progress(&line));
         }
         Err(error) => output.warning(error.into_failure("cannot tell what the removal changes").what()),
     }
+}
+
+/// A control-plane node has the cluster secret from the start of its enrollment.
+fn rotation(report: &FleetReport, node_id: &str) -> Option<String> {
+    let has_secret = fleet::nodes(report).any(|node| node.node_id == node_id && !node.worker);
+    (has_secret && fleet::nodes(report).count() > 1).then(|| {
+        format!(
+            "its disk has the cluster secret, so the status will ask for `orama cluster rotate`, which withdraws all API \
+             keys and changes passwords; if the disk is erased or trusted, `orama node trust-disk {node_id}` is enough"
+        )
+    })
 }
 
 /// One line for each change; none if `node_id` is not a member. `can_return` says whether the cluster's release
@@ -66,6 +78,15 @@ mod tests {
 
     fn said(nodes: usize, can_return: bool) -> String {
         changes(&report(nodes, 0, 5).nodes, "node-10.0.0.0", || can_return).join("\n")
+    }
+
+    #[test]
+    fn only_a_control_plane_node_that_leaves_others_behind_is_warned_of_a_rotation() {
+        let mut three = report(3, 0, 5);
+        three.nodes[1].worker = true;
+        let warned = [0, 1, 7].map(|last| rotation(&three, &format!("node-10.0.0.{last}")).is_some());
+        assert_eq!(warned, [true, false, false]);
+        assert_eq!(rotation(&report(1, 0, 5), "node-10.0.0.0"), None);
     }
 
     #[test]

@@ -440,6 +440,30 @@ fn a_control_plane_node_that_leaves_makes_a_rotation_due() {
 }
 
 #[test]
+fn a_trusted_disk_excuses_only_its_own_node_and_only_what_it_knew_then() {
+    let mut cluster = Cluster::new();
+    let (first, second) = ("node-10.0.0.8", "node-10.0.0.9");
+    let trust = |cluster: &Cluster, sequence: u64, epoch: u64| {
+        let mut trusted = orama_protocol::rotate::TrustedDisks::default();
+        (trusted.epoch, trusted.nodes) = (epoch, [first.to_owned()].into());
+        cluster.registry().put_statement(&decision(sequence, &trusted)).unwrap();
+        cluster.registry().exposed().unwrap()
+    };
+    for node_id in [first, second] {
+        cluster.registry().note_exposure(node_id).unwrap();
+    }
+    assert_eq!(trust(&cluster, 1, 0), [second]);
+    cluster.registry().note_exposure(first).unwrap();
+    assert_eq!(cluster.registry().exposed().unwrap(), [first, second], "it was revoked afterwards");
+
+    let new = cluster.begin(1);
+    cluster.finish(new);
+    cluster.registry().note_exposure(first).unwrap();
+    assert_eq!(trust(&cluster, 2, 0), [first], "it knows a later secret");
+    assert!(trust(&cluster, 3, 1).is_empty());
+}
+
+#[test]
 fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
     let nodes = [1, 2, 3].map(Node::example);
     let chosen = |outcomes: [&str; 3]| {
