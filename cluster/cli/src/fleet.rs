@@ -20,13 +20,14 @@ pub const GUARDED_NODES_MIN: usize = 5;
 pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
     let body = gateway.get(REPORT_PATH)?;
     let report = gateway::decode(REPORT_PATH, &body)?;
+    remember_gateways(&report, gateway);
     Ok((body, report))
 }
 
 /// Adds the nodes to the selected environment of a self-hosted cluster, so that it survives the loss of the one that
 /// it was created with. Its pin keeps the credential from any other host.
 pub fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
-    let selected = Connection::selected_environment();
+    let selected = gateway.is_of_nodes().then(Connection::selected_environment).flatten();
     let Some(environment) = selected
         .filter(|found| !found.is_profile && found.folder.join(crate::environment::SETTINGS_FILE).exists())
     else {
@@ -125,6 +126,12 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
     }
     let node = nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?;
     let (id, ip) = (&node.node_id, &node.public_ip);
+    if node.phase == NodePhase::Enrolling {
+        return Some(format!(
+            "{id} is being enrolled; if that was interrupted, repeat the command with the same flags: \
+             `orama node enroll --node-ip {ip}`; if the machine has rebooted since, see docs/operate/nodes.md"
+        ));
+    }
     Some(format!(
         "check at its provider that {id} is on, at {ip}; if it is permanently lost, run `orama node leave {id} --force`; see \
          docs/runbooks/node-unreachable.md"
@@ -162,6 +169,16 @@ pub mod tests {
             let next = needs(&report).pop().unwrap().next;
             assert_eq!(next.ends_with(RETURN_STEPS), is_told, "{all} nodes, {down} down: {next}");
         }
+    }
+
+    #[test]
+    fn a_dead_node_is_named_with_its_address_and_an_enrolling_one_is_not_forced_out() {
+        let mut report = report(3, 1, 5);
+        let next = step_for_unhealthy(&report).unwrap();
+        assert!(next.contains("192.0.2.0") && next.contains("--force"), "{next}");
+        report.nodes[0].phase = NodePhase::Enrolling;
+        let next = step_for_unhealthy(&report).unwrap();
+        assert!(next.contains("enroll --node-ip 192.0.2.0") && !next.contains("--force"), "{next}");
     }
 
     #[test]

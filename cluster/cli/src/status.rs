@@ -36,7 +36,6 @@ pub fn run(args: &StatusArgs, gateway: Gateway, output: &Output) -> Result<(), F
         };
     }
     let (body, report) = fleet::fetch(&gateway).map_err(|error| directly(failed(error)))?;
-    fleet::remember_gateways(&report, &gateway);
     let ages = fleet::ages(&body);
     let needs: Vec<_> = needs(&report)
         .iter()

@@ -41,6 +41,10 @@ fn a_worker_guards_shares_and_commands_no_other_node() {
             token,
         ]);
         assert_eq!(enrolled.or_fail()["node_id"], id(machine));
+        // Its address works as soon as the command has returned.
+        owned.lead_through([machine]);
+        owned.report().or_fail();
+        owned.lead_through([FIRST]);
     }
     has_workers(&owned, 1..NODES);
     runs_no_service(&owned, 1);

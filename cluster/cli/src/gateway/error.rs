@@ -123,7 +123,7 @@ fn after_status(status: u16, error: &str) -> (Exit, &'static str) {
         429 => (Exit::Failed, "wait a minute, then try again"),
         502 | 504 => (
             Exit::Unreachable,
-            "check at its provider that the node is on; see docs/runbooks/node-unreachable.md",
+            "check at its provider that the node is on, at the public address in `orama monitor report`; see docs/runbooks/node-unreachable.md",
         ),
         503 => (Exit::Failed, "see `orama status`, and try again"),
         500.. => (

@@ -110,7 +110,7 @@ impl<'a> Cluster<'a> {
         if let Some(environment) = environment.filter(|_| gateway.is_of_nodes()) {
             environment.add_gateway(machine.ip, output);
         }
-        let running = await_running(args, &enrolled, recovery.as_deref(), gateway, output);
+        let running = await_running((args, machine), &enrolled, recovery.as_deref(), gateway, output);
         if let Some(path) = &recovery {
             super::copies::sync_or_warn(gateway, environment, Some(path), &|| enrollment.wallet(), output);
         }
@@ -201,7 +201,7 @@ impl<'a> Enrollment<'a> {
 }
 
 fn await_running(
-    args: &EnrollArgs,
+    (args, machine): (&EnrollArgs, Machine),
     enrolled: &EnrollResponse,
     recovery: Option<&Path>,
     gateway: &Gateway,
@@ -223,6 +223,10 @@ fn await_running(
         return Ok(());
     }
     let running = follow::until_running(enrolled, Duration::from_secs(args.wait), gateway)?;
+    // Behind NAT, the address may lead to another machine.
+    if running.worker && machine.forwarded_port.is_none() {
+        follow::until_forwarding(machine.ip, output)?;
+    }
     let mut json = serde_json::json!({
         "status": enrolled.status, "node_id": enrolled.node_id, "wg_ip": enrolled.wg_ip,
         "phase": running.phase, "healthy": running.healthy,

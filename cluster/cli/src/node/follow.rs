@@ -1,14 +1,16 @@
 //! Polls the fleet report until a newly enrolled node is running, and prints each step once.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use orama_protocol::enroll::EnrollResponse;
-use orama_protocol::gateway::NodeReport;
+use orama_protocol::gateway::{CLUSTER_PATH, NodeReport};
 use orama_protocol::states::NodePhase;
 
 use crate::agent::Grace;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
+use crate::output::Output;
 use crate::text;
 use crate::wait::Wait;
 
@@ -16,6 +18,8 @@ use crate::wait::Wait;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Reports in a row without the node until it counts as gone.
 const ABSENCES_MAX: u32 = 2;
+/// A worker needs a few seconds. A firewall may keep its port closed for good.
+const FORWARDING_LIMIT: Duration = Duration::from_secs(15);
 
 /// What one look at the report says about the node.
 enum Sight {
@@ -67,6 +71,20 @@ pub fn until_running(
                 .next(format!("check again with `orama node status --node-id {node_id}`")));
         }
     }
+}
+
+/// A worker is healthy before it has found a control-plane node to forward to. The request carries no credential.
+pub fn until_forwarding(ip: Ipv4Addr, output: &Output) -> Result<(), Failure> {
+    let (worker, mut wait) = (Gateway::unknown(&format!("https://{ip}"))?, Wait::up_to(FORWARDING_LIMIT));
+    while !matches!(worker.poll(CLUSTER_PATH), Ok(_) | Err(CallError::Status { .. })) {
+        if !wait.again("waiting for the worker to forward connections") {
+            output.warning(&format!(
+                "TCP port 443 of {ip} does not answer from here; to use it as a gateway, open that port"
+            ));
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn look(

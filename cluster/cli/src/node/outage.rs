@@ -11,7 +11,7 @@ use crate::environment::Environment;
 use crate::failure::Failure;
 use crate::gateway::url;
 use crate::output::Output;
-use crate::text;
+use crate::{suggest, text};
 
 /// For the failure of any command. It does not ask the nodes: that takes seconds, and would displace the tunnel of a
 /// command that is working on them.
@@ -39,12 +39,22 @@ pub fn diagnose(mut failure: Failure, show: impl FnOnce(&[Probe])) -> Failure {
             let what = format!("{what}; nodes asked directly: {counts} ({id}: {})", first.detail);
             Failure::new(failure.exit, what).next(first.next_step())
         }
-        None if !is_untrusted && environment.pin().is_some() => failure.and_then(
+        None if !is_untrusted && environment.pin().is_some() => suggest_other_node(failure, &environment).and_then(
             "after a reboot, fewer than six nodes have no gateway until the owner unlocks them, and this machine \
              has no file to ask them with; `orama backup export-recovery --file BACKUP` fetches the files",
         ),
         Some(_) | None => failure,
     }
+}
+
+/// An environment learns the other nodes from its first report. Until then it depends on a single one.
+fn suggest_other_node(failure: Failure, environment: &Environment) -> Failure {
+    if environment.urls().is_none_or(|urls| url::each(urls).count() > 1) {
+        return failure;
+    }
+    let other = suggest::local_command(&["status", "--env", &environment.name, "--gateway", "IP"]);
+    failure
+        .next(format!("this environment knows only one node, which may be off: name another with `{other}`"))
 }
 
 /// The selected environment if it was its gateway that failed, and whether for its certificate.

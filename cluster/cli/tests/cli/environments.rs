@@ -274,6 +274,22 @@ fn a_saved_wallet_is_used_only_for_its_environment() {
 }
 
 #[test]
+fn an_environment_with_an_api_key_learns_the_other_nodes_from_any_report() {
+    let (orama, authority) = (operator(), Authority::named(vec![SELF_HOSTED.into()]));
+    let node = json!({
+        "node_id": "node-10.0.0.2", "wg_ip": "10.0.0.2", "public_ip": "127.0.0.2", "role": "agent", "reachable": true,
+        "healthy": true, "phase": "running", "version": "1", "uptime_seconds": 1, "unhealthy_services": [], "detail": "",
+    });
+    let report = json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node] }).to_string();
+    let (url, _) = authority.gateway_with(SELF_HOSTED, move |_, _| ok(&report));
+    orama.file("ca.pem", &authority.pem());
+    succeeds(&orama, &format!("env add a {url} --ca ca.pem --api-key-file api.key"));
+    succeeds(&orama, "monitor report");
+    let list = succeeds(&orama, "env list").to_string();
+    assert!(list.contains(&format!("{url},https://127.0.0.2")), "{list}");
+}
+
+#[test]
 fn a_copied_configuration_folder_keeps_its_wallet() {
     let (orama, cluster) = (operator(), Cluster::start("a"));
     let [old, new] = ["old", "new"].map(|name| orama.folder.path().join(name));

@@ -134,6 +134,13 @@ fn a_locked_cluster_is_called_locked_and_the_doctor_asks_the_node() {
 }
 
 #[test]
+fn an_environment_with_one_gateway_and_no_file_is_told_to_name_another_node() {
+    let ran = run(&operator(), "status");
+    assert!(ran.code == 3 && ran.err.contains("`orama status --env default --gateway IP`"), "{ran:?}");
+    assert!(!ran.err.contains("firewall"), "{ran:?}");
+}
+
+#[test]
 fn a_node_that_does_not_answer_is_judged_by_the_others() {
     let orama = operator();
     let [witness, off, unreachable, _removed] = [111, 112, 113, 114].map(|last| Node::enrolled(&orama, last));
