@@ -20,10 +20,10 @@ use actix::{Actor, ActorFutureExt as _, AsyncContext as _, Context, WrapFuture a
 use orama_policy::Policy;
 
 use self::client::GroupClient;
-pub(crate) use self::reconciler::Reconciler;
+pub(crate) use self::reconciler::{Reconciler, restart_through};
 use crate::custody::CustodyActor;
 use crate::facts::Facts;
-use crate::services::{RestartServiceBecause, ServicesActor};
+use crate::services::ServicesActor;
 use crate::supervise::{Link, RestartBook, supervise_forever};
 
 /// The base of the actor's timeouts. It is much longer than an election or the restart of a service.
@@ -78,16 +78,10 @@ impl Actor for MembershipActor {
 impl MembershipActor {
     /// Each round owns the reconciler and hands it to the next, so no two changes overlap.
     fn next_round(&self, mut reconciler: Reconciler, context: &mut Context<Self>) {
-        let services = self.services.clone();
-        let restart = async move |name: &str| {
-            let (name, why) = (name.to_owned(), "its Raft membership changed".into());
-            if let Ok(Err(error)) = services.ask(RestartServiceBecause { name, why }).await {
-                tracing::error!("{error}");
-            }
-        };
+        let restart = restart_through(self.services.clone());
         let round = async move {
             reconciler.wait().await;
-            reconciler.reconcile_roles().await;
+            reconciler.reconcile_roles(&restart).await;
             reconciler.reconcile_groups(&restart).await;
             reconciler
         };

@@ -6,7 +6,7 @@ use actix_web::{HttpResponse, web};
 use super::{Node, done, refuse};
 
 pub async fn survey(node: web::Data<Node>) -> HttpResponse {
-    HttpResponse::Ok().json(node.common.survey().await)
+    HttpResponse::Ok().json(node.common.replicas().await)
 }
 
 pub async fn compare(node: web::Data<Node>) -> HttpResponse {

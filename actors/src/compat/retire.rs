@@ -7,7 +7,7 @@ use std::time::Duration;
 use orama_policy::Policy;
 
 use crate::facts::Facts;
-use crate::membership::{CommonServices, Reconciler};
+use crate::membership::{CommonServices, Reconciler, restart_through};
 use crate::services::ServicesActor;
 use crate::supervise::Link;
 
@@ -25,10 +25,11 @@ impl Retirement {
     /// Runs for as long as the agent lives.
     pub async fn follow(self) {
         let common = CommonServices::new(self.facts, &self.policies, self.volume_root);
+        let restart = restart_through(self.services.clone());
         let mut reconciler = Reconciler::new(common, self.patience, self.services);
         loop {
             reconciler.wait().await;
-            reconciler.reconcile_roles().await;
+            reconciler.reconcile_roles(&restart).await;
         }
     }
 }

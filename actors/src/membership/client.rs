@@ -108,7 +108,7 @@ impl GroupClient {
     pub fn expand_at(&self, template: &Template, node_id: &str) -> Result<String, String> {
         let there = self.facts.variables().and_then(|own| match own.node_id == node_id {
             true => Some(own),
-            false => Some(Variables { wg_ip: address(node_id)?.into(), ..own }),
+            false => Some(Variables { node_id: node_id.to_owned(), wg_ip: address(node_id)?.into(), ..own }),
         });
         let there = there.filter(|_| may_ask(&self.facts, node_id, self.service()));
         Ok(self.policy.expand(template, &there.ok_or_else(|| format!("{node_id} is not a member"))?))

@@ -100,6 +100,10 @@ impl View {
     fn is_rebuilding(&self) -> bool {
         self.record.as_ref().is_ok_and(|record| record.rebuilding.is_some())
     }
+
+    fn is_forked(&self) -> bool {
+        self.record.as_ref().is_ok_and(|record| record.forked)
+    }
 }
 
 /// The timers and last observations of one group. This node's place in it changes as follows:
@@ -118,6 +122,8 @@ pub(super) struct State {
     configuration: configuration::Progress,
     recovery: Option<recovery::Attempt>,
     workers: demotion::Workers,
+    /// How often this node, as a worker, has failed to leave. Each attempt begins with another node.
+    failed_leaves: usize,
 }
 
 impl State {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::quorum::Quorum;
-use orama_protocol::replicas::{Epoch, Group, Replica, ReplicaState};
+use orama_protocol::replicas::{Epoch, Fork, Group, Replica, ReplicaState};
 use serde::Deserialize;
 
 /// The answer to `GET /replica`.
@@ -20,9 +20,9 @@ pub(super) struct Report {
     /// The replica started with fewer committed entries than a peer had seen it save.
     #[serde(default)]
     pub rewound: bool,
-    /// The replica has no leader, because its committed entries conflict with a peer's.
-    #[serde(default)]
-    pub forked: bool,
+    /// Whether the replica has no leader because its committed entries conflict with a peer's. Release 0.4
+    /// does not say.
+    pub forked: Option<bool>,
     #[serde(flatten)]
     pub state: ReplicaState,
 }
@@ -34,6 +34,10 @@ impl Report {
 
     pub fn leader(&self) -> Option<&String> {
         self.state()?.leader.as_ref()
+    }
+
+    pub fn is_forked(&self) -> bool {
+        self.forked == Some(true)
     }
 }
 
@@ -64,7 +68,8 @@ impl Poll {
                         other.voters.clone_from(&own.voters);
                     }
                 }
-                let replica = report.state().cloned().map_or(Replica::Down, Replica::Running);
+                let state = report.state().filter(|_| !report.is_forked());
+                let replica = state.cloned().map_or(Replica::Down, Replica::Running);
                 self.reports.insert(node_id.to_owned(), report);
                 replica
             }
@@ -73,12 +78,25 @@ impl Poll {
         self.group.replicas.insert(node_id.to_owned(), replica);
     }
 
-    pub fn has_fork(&self) -> bool {
-        self.reports.values().any(|report| report.forked && report.state.epoch == self.group.epoch_number())
+    pub fn fork(&self) -> Option<Fork> {
+        let mut fork = Fork::default();
+        for (node_id, report) in &self.reports {
+            let Some(state) = report.state().filter(|state| state.epoch == self.group.epoch_number()) else {
+                continue;
+            };
+            fork.replicas.extend(report.is_forked().then(|| (node_id.clone(), state.clone())));
+            fork.unaware.extend(report.forked.is_none().then(|| node_id.clone()));
+        }
+        (!fork.replicas.is_empty()).then_some(fork)
     }
 
     pub fn is_forked(&self, node_id: &str) -> bool {
-        self.reports.get(node_id).is_some_and(|report| report.forked)
+        self.reports.get(node_id).is_some_and(Report::is_forked)
+    }
+
+    /// Whether that replica is running with data, on either side of a fork.
+    pub fn has_data(&self, node_id: &str) -> bool {
+        self.reports.get(node_id).and_then(Report::state).is_some_and(|state| state.position.index > 0)
     }
 
     /// The epochs after this node's that replicas report, the latest first.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_protocol::peers::LEAVE_SERVICES_LIMIT;
-use orama_protocol::replicas::Survey;
+use orama_protocol::replicas::{ReplicaSurvey, Survey};
 
 use super::client::{GroupClient, unix_seconds};
 use super::machine::Duty;
@@ -24,15 +24,25 @@ impl CommonServices {
     }
 
     /// Asks every replica of every Raft service.
+    pub async fn replicas(&self) -> ReplicaSurvey {
+        let mut survey = ReplicaSurvey::default();
+        for poll in join_all(self.raft_groups().iter().map(GroupClient::poll_all)).await {
+            survey.forks.extend(poll.fork().map(|fork| (poll.group.service.clone(), fork)));
+            survey.groups.push(poll.group);
+        }
+        survey.node_id = self.facts.variables().map(|variables| variables.node_id).unwrap_or_default();
+        survey.now = unix_seconds();
+        survey
+    }
+
+    /// Returns [`Self::replicas`] in the form of release 0.4.
     pub async fn survey(&self) -> Survey {
-        let polls = join_all(self.raft_groups().iter().map(GroupClient::poll_all)).await;
-        let node_id = self.facts.variables().map(|variables| variables.node_id).unwrap_or_default();
-        Survey { node_id, now: unix_seconds(), groups: polls.into_iter().map(|poll| poll.group).collect() }
+        self.replicas().await.into()
     }
 
     /// Starts a comparison in every group that has a leader.
     pub async fn compare(&self) -> Result<(), String> {
-        for (client, group) in self.raft_groups().iter().zip(self.survey().await.groups) {
+        for (client, group) in self.raft_groups().iter().zip(self.replicas().await.groups) {
             let Some(leader) = group.leader() else { continue };
             let compared = client.compare(leader, false).await;
             compared.map_err(|why| format!("cannot compare the replicas of {}: {why}", group.service))?;
@@ -42,7 +52,7 @@ impl CommonServices {
 
     /// Why this node must not be cut off at once: a quorum that exists needs it.
     pub async fn would_lose_quorum(&self, node_id: &str) -> Option<String> {
-        let group = self.survey().await.groups.into_iter().find(|group| group.depends_on(node_id))?;
+        let group = self.replicas().await.groups.into_iter().find(|group| group.depends_on(node_id))?;
         Some(format!(
             "{} has quorum, and would lose it without {node_id}, which is running; remove it without --at",
             group.service

@@ -19,7 +19,7 @@ use crate::facts::{Departure, Identity, Member, NodeFacts, Profiles};
 use crate::roles::REGISTRY;
 use crate::service::replicas::Record;
 use crate::service::seat::Seat;
-use crate::services::ServicesActor;
+use crate::services::{RestartServiceBecause, ServicesActor};
 use crate::supervise::Link;
 
 /// How long the alarm about a recovery or a refused statement stands.
@@ -28,6 +28,16 @@ const EVENT_ALARM: Duration = Duration::from_secs(3600);
 /// Restarts the service with this name.
 pub(crate) trait Restart: AsyncFn(&str) {}
 impl<T: AsyncFn(&str)> Restart for T {}
+
+/// The [`Restart`] that goes through the services actor.
+pub(crate) fn restart_through(services: Link<ServicesActor>) -> impl Restart {
+    async move |name: &str| {
+        let (name, why) = (name.to_owned(), "its Raft membership changed".into());
+        if let Ok(Err(error)) = services.ask(RestartServiceBecause { name, why }).await {
+            tracing::error!("{error}");
+        }
+    }
+}
 
 /// The [`Restart`] for duties that restart nothing.
 pub(super) async fn never_restart(_service: &str) {}
@@ -80,7 +90,7 @@ impl Reconciler {
     }
 
     /// Takes workers, this node included, out of the groups of services that they no longer run.
-    pub async fn reconcile_roles(&mut self) {
+    pub async fn reconcile_roles(&mut self, restart: &impl Restart) {
         if !self.roles.is_due(orama_runtime::now()) {
             return;
         }
@@ -91,7 +101,7 @@ impl Reconciler {
         }
         for group in &mut self.groups {
             let duties = [Duty::RemoveWorkers, Duty::LeaveAsWorker, Duty::DeleteRegistry];
-            outcome = outcome.and(group.run(&duties, &never_restart).await);
+            outcome = outcome.and(group.run(&duties, restart).await);
         }
         let groups = self.groups.iter().map(|group| &group.state);
         facts.report_alarm("role", self.roles.finish(outcome, groups, orama_runtime::now()));

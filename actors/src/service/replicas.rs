@@ -40,6 +40,9 @@ pub struct Record {
     /// Sequence of the statement by which the data was last replaced in this epoch.
     pub(crate) rebuilt: u64,
     pub(crate) rebuilding: Option<Rebuilding>,
+    /// The replica has committed writes that conflict with those of other nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) forked: bool,
 }
 
 /// The node is leaving its group, and still has its data.
@@ -89,16 +92,20 @@ impl Record {
     }
 
     /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the
-    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again.
+    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again. One that knows no
+    /// forks would let the leader overwrite this node's side.
     pub fn bars_rollback(volume_root: &Path) -> Option<String> {
-        if crate::finalize::has_finalized_any(volume_root) {
-            return None;
-        }
+        let knows_epochs = crate::finalize::has_finalized_any(volume_root);
         std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
             let name = entry.ok()?.file_name();
             let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
-            let epoch = Self::load(service, volume_root).ok()?.epoch;
-            epoch.map(|_| {
+            let record = Self::load(service, volume_root).ok()?;
+            if record.forked {
+                return Some(format!(
+                    "{service} has forked, and the previous release may discard this node's copy"
+                ));
+            }
+            record.epoch.filter(|_| !knows_epochs).map(|_| {
                 format!(
                     "{service} was recovered from quorum loss, and the previous release could not rejoin it"
                 )
@@ -177,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recovery_bars_a_rollback_until_a_release_that_knows_epochs_is_finalized() {
+    fn a_fork_bars_a_rollback_and_so_does_a_recovery_until_a_release_is_finalized() {
         let volume = tempfile::tempdir().unwrap();
         let root = volume.path();
         std::fs::create_dir(root.join(AGENT_DIRECTORY)).unwrap();
@@ -192,5 +199,8 @@ mod tests {
         let progress = r#"{"version":"3","finalized":"2"}"#;
         std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
         assert_eq!(Record::bars_rollback(root), None);
+
+        Record { forked: true, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
+        assert!(Record::bars_rollback(root).unwrap().starts_with("rqlite has forked"));
     }
 }

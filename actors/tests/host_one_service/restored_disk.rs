@@ -157,6 +157,42 @@ async fn neither_side_of_a_fork_replaces_the_other_until_the_owner_rebuilds_one(
     agents[0].accept(1, &Rebuild { node, service: "rqlite".into(), trust_leader: false, begin_before }).await;
     rows(cluster, INTACT, 4).await;
     cluster.wait("no fork", async || (!agents[0].has_alarm(FORKED)).then_some(())).await;
+    // With its higher term, the discarded side would be the source of a later recovery.
+    let aside = cluster.volume(INTACT).join("rqlite/raft/aside");
+    cluster.wait("the deletion of the discarded side", async || (!aside.exists()).then_some(())).await;
+}
+
+#[actix_rt::test]
+async fn two_sides_without_a_leader_can_be_read_and_the_owner_chooses_one() {
+    let cluster = &Rc::new(rqlite::cluster(239));
+    let _disk = outage(cluster, 0).await;
+    boot(cluster, &[RESTORED, BEHIND]).await;
+    insert(cluster, BEHIND, 100..103).await;
+    rows(cluster, BEHIND, 3).await;
+    has_saved(cluster, BEHIND, "saved_commit_index").await;
+    [RESTORED, BEHIND].into_iter().for_each(|node| cluster.cut(node));
+    launch(cluster, BEHIND);
+    launch(cluster, INTACT);
+    let agents = [INTACT, BEHIND].map(|node| Agent::start(cluster, node, 3));
+    for agent in &agents {
+        agent.raises(FORKED).await;
+    }
+    rows(cluster, INTACT, 20).await;
+    rows(cluster, BEHIND, 3).await;
+    let survey = agents[0].common.replicas().await;
+    assert_eq!((survey.forks["rqlite"].replicas.len(), survey.groups[0].running().count()), (2, 0));
+
+    let voters = (1..=3).map(|node| cluster.id(node)).collect();
+    let epoch = Epoch { number: survey.now, source: cluster.id(BEHIND), voters, replicas: [].into() };
+    for agent in &agents {
+        agent.accept(1, &statement(cluster, &[], epoch.clone())).await;
+    }
+    rows(cluster, INTACT, 3).await;
+    launch(cluster, RESTORED);
+    let late = Agent::start(cluster, RESTORED, 3);
+    late.accept(1, &statement(cluster, &[], epoch)).await;
+    insert(cluster, BEHIND, 103..104).await;
+    rows(cluster, RESTORED, 4).await;
 }
 
 /// Both sides have held one election, so their logs usually have the same terms at the same indexes.

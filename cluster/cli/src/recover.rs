@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::gateway::{DismissalText, LeaveRequest};
 use orama_protocol::quorum::Quorum;
-use orama_protocol::replicas::{Epoch, Group, Recovery, Replica, Survey};
+use orama_protocol::replicas::{Epoch, Group, Recovery, Replica, ReplicaSurvey};
 use orama_wallet::statement::Dismissal;
 use serde_json::json;
 
@@ -112,7 +112,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
 }
 
 /// A worker without a replica is in no plan, so it is kept anyway. A mistyped id stays, for the plan to refuse.
-fn with_replica(keep: &[String], survey: &Survey, entry: &Entry) -> Vec<String> {
+fn with_replica(keep: &[String], survey: &ReplicaSurvey, entry: &Entry) -> Vec<String> {
     let is_worker = |node_id: &str| {
         !plan::is_known(survey, node_id) && entry.peer_keys().is_ok_and(|peers| peers.contains_key(node_id))
     };
@@ -140,26 +140,26 @@ pub fn after_dismissals(at: &[PathBuf], wallet: &WalletArgs, output: &Output) ->
     entry.submit(&plan.statement(&entry.peer_keys()?), wallet, output)
 }
 
-fn has_begun(recovery: &Recovery, survey: &Survey) -> bool {
+fn has_begun(recovery: &Recovery, survey: &ReplicaSurvey) -> bool {
     survey
         .groups
         .iter()
         .any(|group| group.epoch.is_some() && group.epoch.as_ref() == recovery.restart.get(&group.service))
 }
 
-fn is_member(survey: &Survey, node_id: &str) -> bool {
+fn is_member(survey: &ReplicaSurvey, node_id: &str) -> bool {
     let mut replicas = survey.groups.iter().filter_map(|group| group.replicas.get(node_id));
     replicas.any(|replica| *replica != Replica::Removed)
 }
 
 /// The number of an epoch is the time of its plan.
-fn is_recent(recovery: &Recovery, survey: &Survey) -> bool {
+fn is_recent(recovery: &Recovery, survey: &ReplicaSurvey) -> bool {
     recovery.restart.values().any(|epoch| survey.now.saturating_sub(epoch.number) < RECENT_SECONDS)
 }
 
 /// Without the ids that other machines have by now. A lost node is itself still a member until the survivor has dropped it, and
 /// again if an external gateway has listed it since.
-fn rest_of(mut recovery: Recovery, survey: &Survey, entry: &Entry) -> Result<Recovery, Failure> {
+fn rest_of(mut recovery: Recovery, survey: &ReplicaSurvey, entry: &Entry) -> Result<Recovery, Failure> {
     let keys = entry.peer_keys()?;
     recovery.remove.retain(|node_id, key| !is_member(survey, node_id) || keys.get(node_id) == Some(&*key));
     Ok(recovery)
@@ -168,7 +168,7 @@ fn rest_of(mut recovery: Recovery, survey: &Survey, entry: &Entry) -> Result<Rec
 /// The lost nodes of a recovery that has stalled. This survivor no longer lists them, but the others and the registry may.
 fn dropped_by(
     mut begun: Recovery,
-    survey: &Survey,
+    survey: &ReplicaSurvey,
     entry: &Entry,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let lags = |group: &Group| group.running().any(|(_, state)| state.epoch < group.epoch_number());
@@ -180,7 +180,7 @@ fn dropped_by(
     Ok(begun.remove)
 }
 
-fn is_unfinished(recovery: &Recovery, survey: &Survey, connection: &Connection) -> bool {
+fn is_unfinished(recovery: &Recovery, survey: &ReplicaSurvey, connection: &Connection) -> bool {
     let is_recent = is_recent(recovery, survey);
     if survey.groups.iter().any(|group| group.epoch.is_some() && group.leader().is_none()) {
         return is_recent;

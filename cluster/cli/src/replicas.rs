@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use orama_protocol::replicas::{
     Group, NODE_COMPARE_PATH, NODE_REPLICAS_PATH, NoRebuild, REBUILD_PATH, Rebuild, RebuildRequest, Replica,
-    Survey, Verdict,
+    ReplicaSurvey, Verdict,
 };
 use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement, STATEMENTS_PATH};
 use orama_protocol::states::NodeRole;
@@ -20,6 +20,7 @@ use crate::wait::Wait;
 use crate::wallet::WalletArgs;
 use crate::{fleet, statement, suggest, text};
 
+pub const FORK_RUNBOOK: &str = "docs/runbooks/restored-disk.md";
 /// Between two surveys.
 const PAUSE: Duration = Duration::from_secs(2);
 /// A rebuild that the node has not begun by then is dropped. It includes the time to sign.
@@ -54,7 +55,7 @@ pub struct RebuildArgs {
     wait: u64,
 }
 
-pub fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure> {
+pub fn survey(gateway: &Gateway, node_id: &str) -> Result<ReplicaSurvey, Failure> {
     gateway.read(
         &format!("{NODE_REPLICAS_PATH}?node_id={node_id}"),
         &format!("cannot ask {node_id} for the replicas"),
@@ -62,7 +63,7 @@ pub fn survey(gateway: &Gateway, node_id: &str) -> Result<Survey, Failure> {
 }
 
 /// The survey of the first control-plane node that gives one and is not one of `except`.
-pub fn any_survey(gateway: &Gateway, except: &[String]) -> Result<Survey, Failure> {
+pub fn any_survey(gateway: &Gateway, except: &[String]) -> Result<ReplicaSurvey, Failure> {
     let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
@@ -89,14 +90,14 @@ pub fn describe(replica: &Replica) -> &'static str {
 }
 
 /// The index of the last comparison that the leader had finished: while one is running, it starts no other.
-fn last_compared(before: &Survey, service: &str) -> Option<u64> {
+fn last_compared(before: &ReplicaSurvey, service: &str) -> Option<u64> {
     let was = before.groups.iter().find(|was| was.service == service)?;
     let leaders = was.running().filter(|(node_id, _)| was.leader().is_none_or(|leader| leader == *node_id));
     leaders.filter_map(|(_, state)| Some(state.checks.last()?.index)).max()
 }
 
 /// Whether all replicas that the leader reaches have finished a comparison since `before`.
-fn is_compared(group: &Group, before: &Survey) -> bool {
+fn is_compared(group: &Group, before: &ReplicaSurvey) -> bool {
     let reached =
         group.running().filter(|(_, state)| state.leader.is_some() && state.epoch == group.epoch_number());
     let mut latest = reached.map(|(_, state)| state.checks.last().map(|check| check.index));
@@ -106,7 +107,7 @@ fn is_compared(group: &Group, before: &Survey) -> bool {
 }
 
 /// An old digest says nothing about the data as it is now, whereas damage stays.
-fn without_old_digests(mut now: Survey, before: &Survey) -> Survey {
+fn without_old_digests(mut now: ReplicaSurvey, before: &ReplicaSurvey) -> ReplicaSurvey {
     for group in &mut now.groups {
         let start = last_compared(before, &group.service);
         for replica in group.replicas.values_mut() {
@@ -119,7 +120,11 @@ fn without_old_digests(mut now: Survey, before: &Survey) -> Survey {
 }
 
 /// Has the replicas compared now. False if some had not finished in time.
-fn compared(gateway: &Gateway, before: &Survey, wait: &mut Wait) -> Result<(Survey, bool), Failure> {
+fn compared(
+    gateway: &Gateway,
+    before: &ReplicaSurvey,
+    wait: &mut Wait,
+) -> Result<(ReplicaSurvey, bool), Failure> {
     let node_id = &before.node_id;
     let started = gateway.post(&format!("{NODE_COMPARE_PATH}?node_id={node_id}"), &json!({}));
     started.map_err(|error| error.into_failure("cannot compare the replicas"))?;
@@ -147,6 +152,7 @@ pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result
                 Some(Verdict::Damaged(_)) => "damaged",
                 Some(Verdict::Diverged) => "diverged",
                 Some(Verdict::Disputed) => "disputed",
+                None if is_forked(&survey, &group.service, node_id) => "forked",
                 None if replica.state().is_some() => "not compared",
                 None => describe(replica),
             };
@@ -173,6 +179,9 @@ pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result
     let Some(((is_bad, _), node_id, service, result)) = worst else { return Ok(()) };
     let what = text::printable(&format!("the replica of {service} on {node_id} is {result}"), 200);
     Err(match (is_bad, is_complete) {
+        _ if is_forked(&survey, service, node_id) => {
+            Failure::new(Exit::Failed, what).next(format!("see {FORK_RUNBOOK}"))
+        }
         (true, _) => Failure::new(Exit::Failed, what).next(format!(
             "run `{}`",
             suggest::command(&["cluster", "rebuild", node_id, "--service", service])
@@ -180,6 +189,10 @@ pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result
         (false, true) => Failure::new(Exit::Failed, what).next("see docs/operate/replicas.md"),
         (false, false) => Failure::new(Exit::Unfinished, what).next("try again with a longer --wait"),
     })
+}
+
+fn is_forked(survey: &ReplicaSurvey, service: &str, node_id: &str) -> bool {
+    survey.forks.get(service).is_some_and(|fork| fork.replicas.contains_key(node_id))
 }
 
 pub fn role(group: &Group, node_id: &String) -> &'static str {
@@ -190,7 +203,7 @@ pub fn role(group: &Group, node_id: &String) -> &'static str {
     }
 }
 
-fn group_of<'a>(survey: &'a Survey, service: &str) -> Result<&'a Group, Failure> {
+fn group_of<'a>(survey: &'a ReplicaSurvey, service: &str) -> Result<&'a Group, Failure> {
     survey.groups.iter().find(|group| group.service == service).ok_or_else(|| {
         let names: Vec<&str> = survey.groups.iter().map(|group| group.service.as_str()).collect();
         Failure::new(
@@ -205,7 +218,7 @@ pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
     let service = &args.service;
     let path = format!("{NODE_REPLICAS_PATH}?{}", args.node.query());
-    let before: Survey = gateway.read(&path, &format!("cannot ask {} for the replicas", args.node))?;
+    let before: ReplicaSurvey = gateway.read(&path, &format!("cannot ask {} for the replicas", args.node))?;
     group_of(&before, service)?;
     let (now, _) = compared(gateway, &before, &mut wait)?;
     let node_id = now.node_id.clone();
@@ -213,8 +226,10 @@ pub fn rebuild(args: &RebuildArgs, gateway: &Gateway, output: &Output) -> Result
     group_of(&without_old_digests(now.clone(), &before), service)?
         .may_rebuild(&node_id, args.trust_leader)
         .map_err(|why| refusal(&doing, &why, service))?;
-    args.consent
-        .ask(&format!("the data of {service} on {node_id} will be replaced with a copy of the leader's"))?;
+    let loss = if is_forked(&now, service, &node_id) { ", which lacks some of its writes" } else { "" };
+    args.consent.ask(&format!(
+        "the data of {service} on {node_id} will be replaced with a copy of the leader's{loss}"
+    ))?;
 
     let body = Rebuild {
         node: node_id.clone(),
@@ -282,7 +297,12 @@ enum Progress {
     Failed(&'static str),
 }
 
-fn progress(gateway: &Gateway, statement: &OwnerStatement, body: &Rebuild, before: &Survey) -> Progress {
+fn progress(
+    gateway: &Gateway,
+    statement: &OwnerStatement,
+    body: &Rebuild,
+    before: &ReplicaSurvey,
+) -> Progress {
     // A gateway on that node loses its registry for a moment.
     let waiting = Progress::At("waiting for the gateway");
     let Ok(held) = gateway.read::<ClusterStatements>(STATEMENTS_PATH, "cannot follow the rebuild") else {

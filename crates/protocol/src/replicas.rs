@@ -15,7 +15,7 @@ pub use self::comparison::{NoRebuild, Verdict};
 pub use self::recovery::NoRecovery;
 use crate::statement::{Body, OwnerStatement};
 
-/// `GET` returns a [`Survey`], for which the node asks all others.
+/// `GET` returns a [`ReplicaSurvey`], for which the node asks all others.
 pub const AGENT_REPLICAS_PATH: &str = "/v1/agent/replicas";
 /// `POST` starts a comparison in every group.
 pub const AGENT_COMPARE_PATH: &str = "/v1/agent/replicas/compare";
@@ -30,11 +30,40 @@ const EPOCH_STEP_MAX: u64 = 1 << 31;
 
 /// All replicated services, as one node sees them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Survey {
+#[non_exhaustive]
+pub struct ReplicaSurvey {
     pub node_id: String,
     /// The node's clock, in Unix seconds.
     pub now: u64,
     pub groups: Vec<Group>,
+    /// The groups that have forked, by service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub forks: BTreeMap<String, Fork>,
+}
+
+/// The part of a [`ReplicaSurvey`] that release 0.4 knows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Survey {
+    pub node_id: String,
+    pub now: u64,
+    pub groups: Vec<Group>,
+}
+
+impl From<ReplicaSurvey> for Survey {
+    fn from(ReplicaSurvey { node_id, now, groups, .. }: ReplicaSurvey) -> Self {
+        Self { node_id, now, groups }
+    }
+}
+
+/// Replicas of one service have committed writes that conflict.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Fork {
+    /// The replicas that have no leader for that reason, by node id. They neither vote nor take part in
+    /// comparisons, so their group lists them as down.
+    pub replicas: BTreeMap<String, ReplicaState>,
+    /// The running replicas whose release does not know forks.
+    pub unaware: BTreeSet<String>,
 }
 
 /// The replicas of one service.

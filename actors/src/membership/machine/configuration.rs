@@ -71,7 +71,7 @@ impl Step<'_> {
             Review::At(time) => time <= view.now,
             Review::OnChange => false,
         };
-        if !is_due || view.is_alone || view.is_rebuilding() || self.state.replica.is_forked {
+        if !is_due || view.is_alone || view.is_rebuilding() || view.is_forked() {
             return Ok(());
         }
         progress.review = Review::At(view.now + RETRY_EVERY);

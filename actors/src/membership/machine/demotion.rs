@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
+use orama_protocol::replicas::Replica;
 
 use super::{Action, Halt, State, Step, obstacle};
 use crate::service::group::ListError;
@@ -97,9 +98,20 @@ impl Step<'_> {
         if !must_leave && !has_asked {
             return Ok(());
         }
-        let mut problem = NOBODY.to_owned();
-        for other in self.replies.trusted()? {
-            let left = match self.replies.members_at(other)? {
+        if !has_asked && let Some(why) = self.may_hold_fork()? {
+            return Err(obstacle(format!("cannot leave {name}, which keeps running here: {why}")));
+        }
+        // All nodes are asked at once, and only one for the removal, since the other duties wait meanwhile.
+        let others = self.replies.trusted()?;
+        let mut listings = Vec::from_iter(others.iter().zip(self.replies.members_at_each(others)?));
+        listings.rotate_left(self.state.failed_leaves.checked_rem(others.len()).unwrap_or_default());
+        listings.sort_by_key(|(_, listing)| match listing {
+            Ok(members) => members.is_empty(),
+            Err(error) => matches!(error, ListError::Failed(_)),
+        });
+        let left = match listings.first() {
+            None => Err(NOBODY.to_owned()),
+            Some(&(other, listing)) => match listing {
                 Ok(members) if members.is_empty() => Err(format!("{other} names no members")),
                 Ok(members) if !members.contains_key(own) => Ok(()),
                 Ok(_) => self.replies.remove(own, other)?,
@@ -108,15 +120,34 @@ impl Step<'_> {
                     self.replies.ready(std::slice::from_ref(other))?[0].clone()
                 }
                 Err(ListError::Failed(why)) => Err(why.clone()),
-            };
-            let Err(why) = left else {
-                self.actions.push(Action::MarkLeft(view.rejoins_as));
-                self.log(format!("left the members of {name}"));
-                return Ok(());
-            };
-            problem = why;
+            },
+        };
+        if let Err(why) = left {
+            self.state.failed_leaves = self.state.failed_leaves.wrapping_add(1);
+            return Err(obstacle(format!("cannot leave {name}, which keeps running here: {why}")));
         }
-        Err(obstacle(format!("cannot leave {name}, which keeps running here: {problem}")))
+        self.actions.push(Action::MarkLeft(view.rejoins_as));
+        self.log(format!("left the members of {name}"));
+        if !view.unassigned.contains(own) {
+            // The service joins again when it starts.
+            self.actions.push(Action::Restart);
+        }
+        Ok(())
+    }
+
+    /// A replica that was off when its node was demoted may have writes that the others lack. It finds
+    /// that out only once it has met them.
+    fn may_hold_fork(&self) -> Result<Option<&'static str>, Halt> {
+        if !self.view.has_replica() || !self.view.seat.has_joined {
+            return Ok(None);
+        }
+        Ok(match self.replies.own_report()? {
+            _ if self.view.is_forked() => Some("it has forked"),
+            Ok(report) if report.is_forked() => Some("it has forked"),
+            Ok(report) if report.leader().is_some() => None,
+            Err(Replica::Unsupported) => None,
+            Ok(_) | Err(_) => (!self.has_lost_leader()).then_some("it has no leader yet"),
+        })
     }
 
     /// Needs as many answers as a quorum takes, so that one false answer deletes no needed copy.

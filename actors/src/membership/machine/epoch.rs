@@ -43,7 +43,8 @@ impl Step<'_> {
     pub(super) fn follow_epoch(&mut self, poll: &Poll) -> Result<Option<Record>, Halt> {
         let (view, reported) = (self.view, poll.later_epochs());
         // Only the owner may discard one side of a fork.
-        let is_allowed = |epoch: &&Epoch| !poll.is_forked(&view.own) || view.signed(epoch).is_some();
+        let is_forked = view.is_forked() || poll.is_forked(&view.own);
+        let is_allowed = |epoch: &&Epoch| !is_forked || view.signed(epoch).is_some();
         for epoch in reported.iter().map(|(_, epoch)| *epoch).filter(is_allowed) {
             let is_agreed = view.seat.is_joining
                 && self.replies.poll_all()?.agrees_on(epoch, &view.others, view.signed(epoch).is_some());
@@ -51,7 +52,9 @@ impl Step<'_> {
                 return self.enter(epoch).map(Some);
             }
         }
-        let doubt = reported.first().filter(|_| self.has_lost_leader()).map(|(node_id, _)| {
+        // A signed epoch that runs beside this node's leader means that the group has two.
+        let matters = |(_, epoch): &&(_, &Epoch)| self.has_lost_leader() || view.signed(epoch).is_some();
+        let doubt = reported.iter().find(matters).map(|(node_id, _)| {
             format!(
                 "cannot verify the recovery of {} that {node_id} reports; see docs/runbooks/quorum-lost.md",
                 view.service
@@ -109,7 +112,7 @@ impl Step<'_> {
             self.alarm("quorum", None);
             return Ok(());
         };
-        if poll.has_fork() {
+        if view.is_forked() || poll.fork().is_some() {
             return Ok(());
         }
         let doubts =

@@ -2,13 +2,16 @@
 //! so it is checked against the group as it is now.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use orama_protocol::replicas::{Epoch, NoRecovery};
 
 use super::replica::POLL_EVERY_LEADERLESS;
 use super::{Action, Halt, State, Step};
 use crate::service::replicas::Record;
+
+/// The choice of one side of a fork must begin within this time, since the other side may go on writing.
+const CHOICE_EXPIRES: Duration = Duration::from_secs(3600);
 
 /// The last attempt to carry out a statement in one group.
 #[derive(Clone, Debug)]
@@ -79,21 +82,25 @@ impl Step<'_> {
         }
         let (group, is_voter) = (&poll.group, epoch.voters.contains(&view.own));
         let position = |node_id: &str| group.state(node_id).map(|state| state.position);
-        let has_data = position(&view.own).is_some_and(|position| position.index > 0);
         let sees_leader = group.state(&view.own).is_some_and(|state| state.leader.is_some());
+        let (has_fork, age) = (poll.fork().is_some(), view.unix_seconds.saturating_sub(epoch.number));
         let (why, is_final) = match group.recovery(lost, 0) {
             // A survivor that returns late follows the others once it has waited for a leader.
             _ if view.is_expired(epoch) => ("the statement has expired".to_owned(), sees_leader),
             _ if !group.is_plausible(epoch.number, view.unix_seconds) => {
                 ("its number is far too high".to_owned(), true)
             }
+            _ if has_fork && !lost.is_empty() => ("its replicas have forked".to_owned(), sees_leader),
             // A statement that removes nobody chooses one side of a fork, even against a leader. Its source
             // goes first, and the others wait while it restarts.
-            _ if lost.is_empty() && poll.has_fork() && epoch.source == view.own && has_data => {
+            _ if has_fork && epoch.source == view.own && age > CHOICE_EXPIRES.as_secs() => {
+                ("the statement has expired".to_owned(), true)
+            }
+            _ if has_fork && epoch.source == view.own && poll.has_data(&view.own) => {
                 let record = self.enter(epoch)?;
                 return Ok(self.outcome(&record, epoch, lost));
             }
-            _ if lost.is_empty() && (poll.has_fork() || position(&epoch.source).is_none()) => {
+            _ if has_fork || lost.is_empty() && position(&epoch.source).is_none() => {
                 return Ok(Outcome::Waiting);
             }
             Err(why) => (why.to_string(), sees_leader && matches!(why, NoRecovery::HasLeader(_))),

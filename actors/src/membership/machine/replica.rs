@@ -30,7 +30,6 @@ pub(super) struct Observed {
     pub lacks_epochs: bool,
     is_rebuilding: bool,
     is_rewound: bool,
-    pub is_forked: bool,
     pub leaderless_since: Option<Instant>,
     pub restarted_at: Option<Instant>,
     polled_at: Option<Instant>,
@@ -68,7 +67,7 @@ impl Step<'_> {
         }
         self.note(answer.as_ref().ok());
         if let Some(report) = answer.as_ref().ok().filter(|report| report.open) {
-            self.note_lost_entries(report);
+            self.note_lost_entries(report)?;
         }
         let directive = self.record()?.directive_id();
         let is_stale = answer.as_ref().is_ok_and(|report| report.directive != directive);
@@ -107,8 +106,9 @@ impl Step<'_> {
         }
     }
 
-    /// The service itself protects the data in both cases. The agent only tells the operator.
-    fn note_lost_entries(&mut self, report: &Report) {
+    /// The service itself protects the data in both cases. The agent tells the operator, and records a fork
+    /// so that no rollback or demotion discards it.
+    fn note_lost_entries(&mut self, report: &Report) -> Result<(), Halt> {
         let name = &self.view.service;
         if !std::mem::replace(&mut self.state.replica.is_rewound, report.rewound) && report.rewound {
             let text = format!(
@@ -118,13 +118,20 @@ impl Step<'_> {
             self.actions.push(Action::Event("rewound", text));
         }
         // A conflict is also reported during the election that the other side of a fork wins.
-        self.state.replica.is_forked =
-            report.forked && (self.state.replica.is_forked || self.has_lost_leader());
+        let record = self.record()?;
+        let is_forked = report.is_forked() && (record.forked || self.has_lost_leader());
         let text = format!(
             "this node's replica of {name} has committed writes that conflict with those of other nodes; \
              both copies are kept until you choose one: see {RUNBOOK}"
         );
-        self.alarm("fork", self.state.replica.is_forked.then_some(text));
+        self.alarm("fork", is_forked.then_some(text));
+        // A conflict that no leader has confirmed is noticed again only a moment after a restart.
+        if is_forked != record.forked && (is_forked || report.leader().is_some() || self.has_lost_leader()) {
+            let mut record = record.clone();
+            record.forked = is_forked;
+            self.actions.push(Action::Store(record));
+        }
+        Ok(())
     }
 
     /// A replica that has just started has no comparison, so what it read from its snapshot is compared soon.

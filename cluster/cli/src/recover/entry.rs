@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 
 use orama_protocol::agent::Status;
-use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, Survey};
+use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, ReplicaSurvey};
 use orama_protocol::statement::{
     AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, NodeStatements, STATEMENTS_PATH,
 };
@@ -106,7 +106,7 @@ impl Entry {
         &self.answering
     }
 
-    pub fn survey(&self) -> Result<Survey, Failure> {
+    pub fn survey(&self) -> Result<ReplicaSurvey, Failure> {
         let agent = match &self.way {
             Way::Direct(agent, _) => agent,
             Way::Gateway(gateway) => return replicas::survey(gateway, &self.node_id),

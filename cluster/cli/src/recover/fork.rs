@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use orama_protocol::peers::VOTERS;
-use orama_protocol::replicas::{Epoch, Group, Recovery, Replica, Survey};
+use orama_protocol::quorum::Quorum;
+use orama_protocol::replicas::{Epoch, Fork, Group, Recovery, Replica, ReplicaSurvey};
 use serde_json::json;
 
 use super::entry::Entry;
@@ -19,14 +20,12 @@ pub fn run(
     args: &RecoverArgs,
     source: &str,
     entry: &Entry,
-    survey: &Survey,
+    survey: &ReplicaSurvey,
     output: &Output,
 ) -> Result<(), Failure> {
-    let planned =
-        |service: &String| Ok((service.clone(), plan(group_of(survey, service)?, source, survey.now)?));
-    let restart: BTreeMap<String, Epoch> =
-        args.service.iter().map(planned).collect::<Result<_, Failure>>()?;
-    let services = Vec::from_iter(restart.keys().cloned());
+    let planned = |service: &String| Ok((service.clone(), plan(survey, service, source)?));
+    let chosen: BTreeMap<String, Epoch> = args.service.iter().map(planned).collect::<Result<_, Failure>>()?;
+    let services = Vec::from_iter(chosen.keys().cloned());
     let answer = |status: &str| json!({ "status": status, "source": source, "services": services });
     let names = services.join(" and ");
     let consequence = format!(
@@ -37,10 +36,11 @@ pub fn run(
         return Ok(());
     }
     args.consent.ask(&consequence)?;
-    let recovery = Recovery { remove: BTreeMap::new(), restart };
-    entry.submit(&recovery, &args.wallet, output)?;
+    let mut restart = still_running(entry.latest_recovery()?, survey);
+    restart.extend(chosen.clone());
+    entry.submit(&Recovery { remove: BTreeMap::new(), restart }, &args.wallet, output)?;
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
-    while let Some(step) = awaited(&recovery, entry)? {
+    while let Some(step) = awaited(&chosen, entry)? {
         if !wait.again(&step) {
             let next = format!("the nodes continue by themselves; see `{}`", suggest::command(&["status"]));
             return Err(
@@ -58,52 +58,71 @@ fn refuse(exit: Exit, service: &str, why: &str) -> Failure {
         .next(format!("`{}` names the node and service of each fork", suggest::command(&["status"])))
 }
 
-fn group_of<'a>(survey: &'a Survey, service: &str) -> Result<&'a Group, Failure> {
+fn group_of<'a>(survey: &'a ReplicaSurvey, service: &str) -> Result<&'a Group, Failure> {
     let group = survey.groups.iter().find(|group| group.service == service);
     group.ok_or_else(|| refuse(Exit::NotFound, service, "it is not a Raft service"))
 }
 
-/// A forked replica follows no leader.
-fn check_fork(group: &Group) -> Result<(), Failure> {
-    match group.running().any(|(_, state)| state.leader.is_none()) {
-        true => Ok(()),
-        false => Err(refuse(Exit::Failed, &group.service, "every running replica follows the leader")),
-    }
+fn fork_of<'a>(survey: &'a ReplicaSurvey, service: &str) -> Result<&'a Fork, Failure> {
+    survey.forks.get(service).ok_or_else(|| refuse(Exit::Failed, service, "no running replica has forked"))
 }
 
-/// The source votes in the new epoch, and so do the running voters, as far as there is room.
-fn plan(group: &Group, source: &str, now: u64) -> Result<Epoch, Failure> {
+/// The voters stay the same, so the former epoch cannot keep a leader once the new one has one.
+fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Failure> {
+    let (mut group, fork) = (group_of(survey, service)?.clone(), fork_of(survey, service)?);
+    group
+        .replicas
+        .extend(fork.replicas.iter().map(|(id, state)| (id.clone(), Replica::Running(state.clone()))));
     if group.state(source).is_none_or(|state| state.position.index == 0) {
-        return Err(refuse(
-            Exit::Failed,
-            &group.service,
-            &format!("{source} is not running with a copy of it"),
-        ));
+        return Err(refuse(Exit::Failed, service, &format!("{source} is not running with a copy of it")));
     }
-    check_fork(group)?;
-    let (before, mut running) = (group.voters(), Vec::from_iter(group.running().map(|(node_id, _)| node_id)));
-    running.sort_by_key(|node_id| (*node_id != source, !before.contains(*node_id)));
-    let voters: BTreeSet<String> = running.into_iter().take(VOTERS).cloned().collect();
+    if let Some(node_id) = fork.unaware.first() {
+        let why = format!("the release of {node_id} cannot choose a side of a fork");
+        return Err(
+            refuse(Exit::Failed, service, &why).next("update that node, or rebuild the forked replica")
+        );
+    }
+    let (before, runs) = (group.voters(), |node_id: &str| group.state(node_id).is_some());
     let members = group.replicas.iter().filter(|(_, replica)| **replica != Replica::Removed);
+    let mut members = Vec::from_iter(members.map(|(node_id, _)| node_id));
+    members.sort_by_key(|node_id| (*node_id != source, !before.contains(*node_id), !runs(node_id)));
+    let may_vote = members.iter().filter(|node_id| before.contains(**node_id) || runs(node_id));
+    let voters: BTreeSet<String> = may_vote.take(VOTERS).map(|node_id| (*node_id).clone()).collect();
+    let running = Quorum::new(&voters, runs);
+    if !running.has_quorum() {
+        let absent = Vec::from_iter(running.down().iter().map(String::as_str)).join(", ");
+        let leave = suggest::command(&["node", "leave", "NODE", "--force", "--at", "FILE"]);
+        return Err(refuse(Exit::Failed, service, &format!("too few voters are running, without {absent}"))
+            .next(format!("start and unlock them, or remove each that is lost with `{leave}`")));
+    }
     let latest = group.running().map(|(_, state)| state.epoch).fold(group.epoch_number(), u64::max);
     Ok(Epoch {
-        number: now.max(latest.saturating_add(1)),
+        number: survey.now.max(latest.saturating_add(1)),
         source: source.to_owned(),
-        replicas: members.map(|(node_id, _)| node_id.clone()).filter(|it| !voters.contains(it)).collect(),
+        replicas: members.into_iter().filter(|node_id| !voters.contains(*node_id)).cloned().collect(),
         voters,
     })
 }
 
-fn awaited(recovery: &Recovery, entry: &Entry) -> Result<Option<String>, Failure> {
+/// Nodes keep only the latest statement, and a node that was off needs the signature for every service.
+fn still_running(latest: Option<Recovery>, survey: &ReplicaSurvey) -> BTreeMap<String, Epoch> {
+    let mut epochs = latest.map(|recovery| recovery.restart).unwrap_or_default();
+    epochs.retain(|service, epoch| {
+        group_of(survey, service).is_ok_and(|it| it.epoch.as_ref() == Some(&*epoch))
+    });
+    epochs
+}
+
+fn awaited(chosen: &BTreeMap<String, Epoch>, entry: &Entry) -> Result<Option<String>, Failure> {
     let survey = match entry.survey() {
         Ok(survey) => survey,
         Err(failure) => return Ok(Some(failure.what().to_owned())),
     };
-    for (service, epoch) in &recovery.restart {
+    for (service, epoch) in chosen {
         let group = group_of(&survey, service)?;
         if group.epoch_number() < epoch.number {
-            if group.state(&epoch.source).is_some_and(|state| state.epoch < epoch.number) {
-                check_fork(group)?;
+            if group.state(&epoch.source).is_some_and(|state| state.epoch < epoch.number && state.synced) {
+                fork_of(&survey, service)?;
             }
             return Ok(Some(format!("waiting for {} to accept the plan", epoch.source)));
         }
@@ -120,26 +139,73 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_plan_keeps_every_member_and_needs_a_fork_and_a_running_source() {
-        let ids = |text: &str| text.chars().map(String::from).collect::<BTreeSet<_>>();
-        let running = |leader: Option<&str>| {
-            let (leader, position) = (leader.map(String::from), Position { index: 9, ..Position::default() });
-            Replica::Running(ReplicaState {
-                leader,
-                position,
-                voters: ids("bcdeg"),
-                ..ReplicaState::default()
-            })
-        };
-        let mut group = Group::default();
-        group.replicas.extend(ids("abcdef").into_iter().map(|node_id| (node_id, running(Some("b")))));
-        group.replicas.extend([("g".into(), Replica::Unreachable), ("h".into(), Replica::Removed)]);
-        assert!(plan(&group, "f", 7).is_err_and(|failure| failure.what().contains("follows the leader")));
+    fn ids(text: &str) -> BTreeSet<String> {
+        text.chars().map(String::from).collect()
+    }
 
-        group.replicas.insert("f".into(), running(None));
-        let expected = Epoch { number: 7, source: "f".into(), voters: ids("bcdef"), replicas: ids("ag") };
-        assert_eq!(plan(&group, "f", 7).ok(), Some(expected));
-        assert!(["g", "h", "typo"].into_iter().all(|source| plan(&group, source, 7).is_err()));
+    /// The nodes `a` to `e` vote and `f` does not. The group lists the `forked` nodes as down.
+    fn survey(forked: &str, off: &str, removed: &str) -> ReplicaSurvey {
+        let position = Position { index: 9, ..Position::default() };
+        let state = ReplicaState { position, voters: ids("abcde"), ..ReplicaState::default() };
+        let mut group = Group { service: "rqlite".into(), ..Group::default() };
+        let running = Replica::Running(state.clone());
+        for (nodes, replica) in [
+            ("abcdef", running),
+            (forked, Replica::Down),
+            (off, Replica::Unreachable),
+            (removed, Replica::Removed),
+        ] {
+            group.replicas.extend(ids(nodes).into_iter().map(|node_id| (node_id, replica.clone())));
+        }
+        let mut survey = ReplicaSurvey::default();
+        (survey.now, survey.groups) = (7, vec![group]);
+        for node_id in ids(forked) {
+            survey.forks.entry("rqlite".into()).or_default().replicas.insert(node_id, state.clone());
+        }
+        survey
+    }
+
+    #[test]
+    fn the_plan_keeps_the_voters_and_every_member() {
+        for (survey, source, voters, replicas) in [
+            (survey("a", "", ""), "a", "abcde", "f"),
+            (survey("a", "de", ""), "b", "abcde", "f"),
+            (survey("f", "b", ""), "f", "acdef", "b"),
+            (survey("abcdef", "", ""), "c", "abcde", "f"),
+            (survey("a", "f", "bcde"), "a", "a", "f"),
+        ] {
+            let expected =
+                Epoch { number: 7, source: source.into(), voters: ids(voters), replicas: ids(replicas) };
+            assert_eq!(plan(&survey, "rqlite", source).ok(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_plan_needs_a_fork_a_running_source_and_a_majority_that_can_follow() {
+        let mut mixed = survey("a", "", "");
+        mixed.forks.values_mut().for_each(|fork| fork.unaware = ids("c"));
+        for (survey, source, why) in [
+            (survey("", "", ""), "a", "no running replica has forked"),
+            (survey("a", "b", ""), "b", "b is not running"),
+            (survey("a", "", "b"), "b", "b is not running"),
+            (survey("a", "", ""), "typo", "typo is not running"),
+            (survey("a", "cde", ""), "a", "without c, d, e"),
+            (mixed, "a", "the release of c"),
+        ] {
+            assert!(
+                plan(&survey, "rqlite", source).is_err_and(|failure| failure.what().contains(why)),
+                "{why}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_second_choice_repeats_the_epoch_that_another_service_runs_in() {
+        let mut survey = survey("a", "", "");
+        let epoch = plan(&survey, "rqlite", "a").ok().unwrap();
+        let first = Recovery { remove: BTreeMap::new(), restart: [("rqlite".into(), epoch.clone())].into() };
+        assert!(still_running(Some(first.clone()), &survey).is_empty(), "it was not carried out");
+        survey.groups[0].epoch = Some(epoch);
+        assert_eq!(still_running(Some(first.clone()), &survey), first.restart);
     }
 }

@@ -5,11 +5,11 @@ use std::fmt;
 
 use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
-use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, Survey, Verdict};
+use orama_protocol::replicas::{Epoch, Group, NoRecovery, Recovery, Replica, ReplicaSurvey, Verdict};
 use serde_json::{Value, json};
 
 use crate::failure::{Exit, Failure};
-use crate::replicas::{describe, role};
+use crate::replicas::{FORK_RUNBOOK, describe, role};
 use crate::{suggest, text};
 
 pub const OLDER_RELEASE: &str = "remove each lost node with `orama node leave NODE --force --at FILE`";
@@ -28,7 +28,7 @@ fn refuse(exit: Exit, why: &str, next: impl Into<String>) -> Failure {
     Failure::new(exit, format!("cannot recover: {}", text::printable(why, 1000))).next(next)
 }
 
-pub fn is_known(survey: &Survey, node_id: &str) -> bool {
+pub fn is_known(survey: &ReplicaSurvey, node_id: &str) -> bool {
     survey.groups.iter().any(|group| group.replicas.contains_key(node_id))
 }
 
@@ -38,7 +38,7 @@ fn has_suspect_source(group: &Group, epoch: &Epoch) -> bool {
 }
 
 /// The nodes that are in this state in every group that lists them.
-fn all_that_are(survey: &Survey, state: &Replica) -> BTreeSet<String> {
+fn all_that_are(survey: &ReplicaSurvey, state: &Replica) -> BTreeSet<String> {
     let replicas = || survey.groups.iter().flat_map(|group| &group.replicas);
     let others: BTreeSet<&String> =
         replicas().filter(|(_, replica)| *replica != state).map(|(id, _)| id).collect();
@@ -48,7 +48,7 @@ fn all_that_are(survey: &Survey, state: &Replica) -> BTreeSet<String> {
 impl<'a> Plan<'a> {
     /// Unreachable nodes are lost, unless they are to be kept. `answering` are those that this machine reaches.
     pub fn new(
-        survey: &'a Survey,
+        survey: &'a ReplicaSurvey,
         keep: &[String],
         lost: &[String],
         answering: &BTreeSet<String>,
@@ -88,11 +88,15 @@ impl<'a> Plan<'a> {
     }
 
     /// Only the nodes that were dismissed are lost.
-    pub fn without_removing(survey: &'a Survey) -> Result<Self, Failure> {
+    pub fn without_removing(survey: &'a ReplicaSurvey) -> Result<Self, Failure> {
         Self::without(survey, BTreeSet::new())
     }
 
-    fn without(survey: &'a Survey, mut lost: BTreeSet<String>) -> Result<Self, Failure> {
+    fn without(survey: &'a ReplicaSurvey, mut lost: BTreeSet<String>) -> Result<Self, Failure> {
+        if let Some(service) = survey.forks.keys().next() {
+            let why = format!("the replicas of {service} have forked, and only you can choose a side");
+            return Err(refuse(Exit::Failed, &why, format!("see {FORK_RUNBOOK}")));
+        }
         lost.extend(all_that_are(survey, &Replica::Removed));
         let groups: Vec<_> =
             survey.groups.iter().map(|group| (group, group.recovery(&lost, survey.now))).collect();
@@ -272,7 +276,7 @@ mod tests {
     }
 
     /// Five voters, of which the first two run, and a sixth node that is locked.
-    fn survey() -> Survey {
+    fn survey() -> ReplicaSurvey {
         let running = |index| {
             let (position, voters) = (Position { epoch: 0, term: 3, index }, (1..=5).map(id).collect());
             Replica::Running(ReplicaState {
@@ -285,11 +289,10 @@ mod tests {
         let dead = || Replica::Unreachable;
         let replicas =
             (1..).map(id).zip([running(40), running(41), dead(), dead(), dead(), Replica::Down]).collect();
-        Survey {
-            node_id: id(1),
-            now: 1000,
-            groups: vec![Group { service: "rqlite".into(), epoch: None, replicas }],
-        }
+        let mut survey = ReplicaSurvey::default();
+        (survey.node_id, survey.now) = (id(1), 1000);
+        survey.groups.push(Group { service: "rqlite".into(), epoch: None, replicas });
+        survey
     }
 
     fn refusal(keep: &[u8], lost: &[u8], answering: &[u8]) -> String {
@@ -339,6 +342,15 @@ mod tests {
         assert!(shown.contains("The copy on node-10.0.0.2 is damaged"), "{shown}");
         let other = Plan::new(&survey, &[], &[id(2)], &BTreeSet::new()).unwrap();
         assert_eq!(other.statement(&BTreeMap::new()).restart["rqlite"].source, id(1));
+    }
+
+    #[test]
+    fn no_plan_discards_a_side_of_a_fork() {
+        let mut survey = survey();
+        survey.forks.insert("rqlite".into(), Default::default());
+        for plan in [Plan::new(&survey, &[], &[], &BTreeSet::new()), Plan::without_removing(&survey)] {
+            assert!(plan.is_err_and(|failure| failure.what().contains("have forked")));
+        }
     }
 
     #[test]

@@ -28,7 +28,9 @@ use orama_protocol::recovery::{
     EnrollmentState, RECEIPT_PATH, RECOVERY_PATH, RecoveryReceipt, SEALING_KEY_PATH, SealingKeyChoice,
 };
 use orama_protocol::refusals::Refusals;
-use orama_protocol::replicas::{NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, Survey};
+use orama_protocol::replicas::{
+    NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, ReplicaSurvey,
+};
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
 use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
 use orama_protocol::services::{CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest};
@@ -131,7 +133,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Reboot a node into its previous release, as authorized by the owner's rollback statement
     POST ROLLBACK_PATH, OPERATE, update::rollback[NodeQuery](RollbackRequest) -> [CommandResponse];
     /// List the replicas of each replicated service, as one node sees them
-    GET NODE_REPLICAS_PATH, READ, replicas::survey[NodeQuery]() -> [Survey];
+    GET NODE_REPLICAS_PATH, READ, replicas::survey[NodeQuery]() -> [ReplicaSurvey];
     /// Compare the replicas now
     POST NODE_COMPARE_PATH, OPERATE, replicas::compare[NodeQuery](Object) -> [CommandResponse];
     /// Replace one node's replica with a copy of the leader's

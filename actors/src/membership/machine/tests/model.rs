@@ -249,7 +249,7 @@ impl Cluster {
             recovery,
             members,
             rewound: false,
-            forked: node.is_forked,
+            forked: Some(node.is_forked),
             state,
         })
     }
@@ -333,6 +333,7 @@ impl Cluster {
                 self.node(own).fault.take_if(|(left, fault)| *left == 0 && *fault != Fault::PowerCut);
                 "Restart".into()
             }
+            Action::Store(record) if record.forked => "store forked".into(),
             Action::Store(record) if record.removed => "store removed".into(),
             Action::Store(record) if record.epoch.is_some() => "store epoch".into(),
             Action::Store(record) if record.rebuilding.is_some() => "store rebuilding".into(),

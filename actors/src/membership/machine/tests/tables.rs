@@ -195,10 +195,14 @@ fn a_replica_leaves_its_group_before_it_is_rebuilt() {
 #[test]
 fn only_the_owner_discards_one_side_of_a_fork() {
     let fork = |it: &mut Cluster| it.node(&id(1)).is_forked = true;
-    let cases =
-        [("V V V", 1, 300, "alarm fork"), ("V V vg vg", 1, 300, "alarm fork"), ("V V vg vg", 2, 300, "")];
+    let cases = [
+        ("V V V", 1, 300, "store forked, alarm fork"),
+        ("V V vg vg", 1, 300, "store forked, alarm fork"),
+        ("V V vg vg", 2, 300, ""),
+        ("Vw V V", 1, 300, "store forked, alarm fork"),
+    ];
     check(&cases, fork);
-    check(&[("V V vg vg", 1, 300, "alarm epoch, alarm fork")], |it| {
+    check(&[("V V vg vg", 1, 300, "store forked, alarm epoch, alarm fork")], |it| {
         fork(it);
         it.node(&id(2)).claims = Some(epoch(1, &[2, 1]));
     });
@@ -208,4 +212,29 @@ fn only_the_owner_discards_one_side_of_a_fork() {
         choose(it);
     });
     check(&[("V V V", 1, 0, "alarm recovery"), ("v V V", 2, 300, "")], choose);
+    check(&[("V V V", 1, 0, "alarm recovery")], |it| {
+        fork(it);
+        sign(it, epoch(UNIX_SECONDS - 2 * 3600, &[1, 2, 3]));
+    });
+    check(&[("V V v v v", 2, 300, "alarm recovery")], |it| {
+        fork(it);
+        sign(it, epoch(UNIX_SECONDS, &[2, 1]));
+    });
+}
+
+#[test]
+fn a_signed_epoch_beside_a_leader_raises_an_alarm() {
+    check(&[("V V V", 2, 0, "alarm epoch")], |it| {
+        let chosen = epoch(UNIX_SECONDS, &[1, 2, 3]);
+        it.node(&id(1)).claims = Some(chosen.clone());
+        sign(it, chosen);
+        it.recovery.iter_mut().for_each(|statement| statement.done = true);
+    });
+}
+
+#[test]
+fn a_worker_leaves_through_another_node_if_the_first_cannot_remove_it() {
+    let expected = "remove 4, MarkLeft(Replica), DeleteRegistry";
+    check(&[("V V V Vw", 4, 5, expected)], |it| it.node(&id(1)).is_forked = true);
+    check(&[("v V V Vw", 4, 0, expected)], |_| ());
 }
