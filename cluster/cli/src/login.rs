@@ -22,6 +22,7 @@ use crate::gateway::{self, CallError, Gateway, Trust, url};
 use crate::local::read_ca;
 use crate::node::export;
 use crate::output::Output;
+use crate::ownership::vouch;
 use crate::rotate::access;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{fleet, statement, suggest};
@@ -220,15 +221,6 @@ pub fn end(connection: &Connection, output: &Output) -> Result<(), Failure> {
     }
     output.answer(&serde_json::json!({ "status": "signed out", "environment": name }), &said);
     Ok(())
-}
-
-/// Signs that this certificate belongs to the wallet's cluster. Returns the signature and the signer.
-pub fn vouch(wallet: &Wallet, certificate: &str, output: &Output) -> Result<(String, Address), Failure> {
-    let text = Certificate(gateway::fingerprint(certificate.as_bytes())?).to_string();
-    output.progress("signing the certificate of your cluster's gateways");
-    let signature = wallet.sign(&text)?;
-    let owner = signature.recover(&text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
-    Ok((signature.to_string(), owner))
 }
 
 /// Fetches the certificate of a gateway that is not trusted yet, and who signed it. An impostor can only name

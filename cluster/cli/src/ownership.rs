@@ -1,14 +1,16 @@
-//! Finds a cluster's current owner. A gateway or node supplies the successions, which count only if they contain a
-//! trusted wallet.
+//! Finds a cluster's current owner, and signs for it. A gateway or node supplies the successions, which count only
+//! if they contain a trusted wallet.
 
 use orama_protocol::owner::{OWNER_PATH, Successions};
 use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_wallet::Address;
 use orama_wallet::owner::{KIND, Owner};
+use orama_wallet::statement::Certificate;
 
 use crate::agent::{NodeAgent, failure};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
+use crate::output::Output;
 use crate::wallet::Wallet;
 
 /// The owner of the gateway's cluster, of which `wallet` is or was a part.
@@ -67,4 +69,13 @@ pub fn sign_under(successions: Option<&str>, wallet: &Wallet, text: &str) -> Res
 /// The owner's only wallet, if it has no other.
 pub fn sole(owner: &Owner) -> Option<&Address> {
     owner.wallets().first().filter(|_| owner.wallets().len() == 1)
+}
+
+/// Signs that this certificate belongs to the wallet's cluster. Returns the signature and the signer.
+pub fn vouch(wallet: &Wallet, certificate: &str, output: &Output) -> Result<(String, Address), Failure> {
+    let text = Certificate(gateway::fingerprint(certificate.as_bytes())?).to_string();
+    output.progress("signing the certificate of your cluster's gateways");
+    let signature = wallet.sign(&text)?;
+    let owner = signature.recover(&text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
+    Ok((signature.to_string(), owner))
 }

@@ -20,7 +20,7 @@ use crate::node_file::NodeFile;
 use crate::output::Output;
 use crate::wait::Wait;
 use crate::wallet::{SealingKey, Wallet};
-use crate::{cluster_name, login, suggest};
+use crate::{cluster_name, ownership, suggest};
 
 /// The services of a self-hosted control plane.
 const SERVICES: [&str; 2] = ["gateway", "registry"];
@@ -64,7 +64,7 @@ pub fn begin(
         url,
     };
     let key = Redacted::new(key.to_string());
-    let (signature, _) = login::vouch(wallet, &certificate, output)?;
+    let (signature, _) = ownership::vouch(wallet, &certificate, output)?;
     let gateway = Gateway::new(&access.url, Trust::Only(certificate.into_bytes()), Some(key))?;
     // From here on the owner must sign each node's admission.
     let owner = Owner::new(file, wallet, file.wireguard_public_key.to_string(), output)?;
