@@ -263,7 +263,28 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
     Ok(new)
 }
 
+/// Gives the node `new` the settings of `old`. The caller has asked for confirmation. The labels' other members stay as
+/// the owner signed them: the gateway's own list could assign a service, and with it a secret, to any worker.
+pub fn replace_node(
+    gateway: &Gateway,
+    [old, new]: [&str; 2],
+    keeps_network: bool,
+    (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
+    output: &Output,
+) -> Result<(), Failure> {
+    let state = statement::state_with_secrets(gateway)?;
+    let replaced = |before: Document| before.with_node_replaced(old, new, keeps_network);
+    let stored = document(&state)?;
+    if stored.changes(&replaced(stored.clone())).is_empty() {
+        return Ok(());
+    }
+    let after = replaced(signed(&state)?);
+    let args = ChangeArgs { dry_run: false, no_wait: false, consent: Consent::GIVEN, wallet: wallet.clone() };
+    Proposal::exact(gateway.clone(), state, after, output)?.apply(&args, opened, output)
+}
+
 impl Proposal {
+    /// With the members that each label has now.
     pub fn new(
         gateway: Gateway,
         state: ClusterStatements,
@@ -274,7 +295,15 @@ impl Proposal {
         for (label, _) in members.iter().filter(|(_, nodes)| nodes.is_empty()) {
             output.warning(&format!("no node has the label {label}; label some, then apply again"));
         }
-        let after = after.with_members(members);
+        Self::exact(gateway, state, after.with_members(members), output)
+    }
+
+    fn exact(
+        gateway: Gateway,
+        state: ClusterStatements,
+        after: Document,
+        output: &Output,
+    ) -> Result<Self, Failure> {
         let number = statement::position(&state, Document::KIND)?.0;
         let draft =
             after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;

@@ -15,6 +15,9 @@ pub struct Consent {
 }
 
 impl Consent {
+    /// For a step of a command that has already asked.
+    pub const GIVEN: Self = Self { yes: true };
+
     /// `consequence` is a sentence without its full stop. Without a terminal, `--yes` is required.
     pub fn ask(self, consequence: &str) -> Result<(), Failure> {
         self.ask_locally(&in_cluster(consequence))

@@ -2,7 +2,7 @@
 
 use orama_protocol::age::ReleaseAge;
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
-use orama_protocol::gateway::{CustodyReport, FleetReport, Need};
+use orama_protocol::gateway::{CustodyReport, FleetReport, Need, NodeReport};
 use orama_protocol::keys::RETURN_STEPS;
 use orama_protocol::states::{Keeper, NodePhase};
 use orama_protocol::troubles::{self, Kind, Troubles};
@@ -109,6 +109,22 @@ pub fn needs(report: &FleetReport) -> Vec<Need> {
     needs
 }
 
+/// The node that an unreachable one may have become by a reflash: the only one that runs at its address, if that has
+/// no name. It may also be a neighbour behind the same router, so only the operator can tell.
+pub fn successor<'a>(report: &'a FleetReport, old: &NodeReport) -> Option<&'a NodeReport> {
+    let is_there = |node: &&NodeReport| node.reachable && !node.leaving && node.public_ip == old.public_ip;
+    match Vec::from_iter(nodes(report).filter(is_there))[..] {
+        [only] if !old.reachable && only.name.is_none() => Some(only),
+        _ => None,
+    }
+}
+
+/// What to do about a node that has a [`successor`].
+pub fn step_for_reflashed(old: &NodeReport, new: &NodeReport) -> String {
+    let (old, ip, new) = (&old.node_id, &old.public_ip, &new.node_id);
+    format!("if {new} is the machine of {old} after a reflash, run `orama node replace {old} --node-ip {ip}`")
+}
+
 /// For keys without a guardian to spare, if no guardian is missing: the cluster has shrunk too far.
 pub fn step_for_too_few(report: &FleetReport) -> Option<String> {
     let all = nodes(report).count();
@@ -130,6 +146,12 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
         return Some(format!(
             "{id} is being enrolled; if that was interrupted, repeat the command with the same flags: \
              `orama node enroll --node-ip {ip}`; if the machine has rebooted since, see docs/operate/nodes.md"
+        ));
+    }
+    if let Some(new) = successor(report, node) {
+        return Some(format!(
+            "{}; otherwise see docs/runbooks/node-unreachable.md",
+            step_for_reflashed(node, new)
         ));
     }
     Some(format!(
@@ -179,6 +201,20 @@ pub mod tests {
         report.nodes[0].phase = NodePhase::Enrolling;
         let next = step_for_unhealthy(&report).unwrap();
         assert!(next.contains("enroll --node-ip 192.0.2.0") && !next.contains("--force"), "{next}");
+    }
+
+    #[test]
+    fn only_a_single_unnamed_node_at_a_dead_one_s_address_may_be_its_reflashed_machine() {
+        let is_suggested =
+            |report: &FleetReport| step_for_unhealthy(report).unwrap().contains("node replace");
+        let mut report = report(3, 1, 5);
+        assert!(!is_suggested(&report));
+        report.nodes[1].public_ip = "192.0.2.0".into();
+        assert!(is_suggested(&report));
+        report.nodes[1].name = Some("paris".into());
+        assert!(!is_suggested(&report));
+        (report.nodes[1].name, report.nodes[2].public_ip) = (None, "192.0.2.0".into());
+        assert!(!is_suggested(&report));
     }
 
     #[test]

@@ -45,6 +45,7 @@ mod recovery;
 mod refusals;
 mod removed;
 pub mod renewed;
+mod replace;
 mod role;
 pub mod several;
 mod signed;
@@ -70,6 +71,10 @@ pub enum NodeCommand {
     ///
     /// The owner needs no invite. If the command is interrupted or a node fails, run it again: it resumes.
     Enroll(Box<EnrollArgs>),
+    /// Removes a dead or reflashed node, and enrolls a machine with its name, labels, role and services.
+    ///
+    /// If the command is interrupted, run it again on the same machine: it resumes.
+    Replace(Box<replace::ReplaceArgs>),
     /// Fetches the recovery files that this machine lacks, and stores encrypted copies of its own in the cluster; needs one of the owner's wallets.
     ExportRecovery(WalletArgs),
     /// Unlocks data volumes with the owner's wallet: all that wait for it after an outage, the genesis node's, or that of a recovery file.
@@ -270,6 +275,7 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Invite { args, open: None } => invite::run(&args, &connection.with_key()?, output),
         NodeCommand::ExportRecovery(wallet) => export::run(&wallet, connection, output),
         NodeCommand::Enroll(args) => join::run(&args, connection, output),
+        NodeCommand::Replace(args) => replace::run(&args, connection, output),
         NodeCommand::Unlock(args) => genesis::unlock(args, connection, output),
         #[cfg(target_os = "linux")]
         NodeCommand::Unseal(args) => unseal::run(&args, output),

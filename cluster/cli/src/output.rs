@@ -30,6 +30,10 @@ enum Format {
     Lines,
     /// Inside [`Output::for_node`]: keeps the result for the node's record.
     Record(OnceLock<Value>),
+    /// From [`Output::for_step`]: results are shown as progress.
+    Step {
+        is_json: bool,
+    },
 }
 
 impl Output {
@@ -41,9 +45,14 @@ impl Output {
         Self { format: Format::Lines }
     }
 
+    /// For a command that runs as one step of another, which prints the only result.
+    pub fn for_step(&self) -> Self {
+        Self { format: Format::Step { is_json: self.json() } }
+    }
+
     /// Whether the output is JSON of either kind.
     pub fn json(&self) -> bool {
-        !matches!(self.format, Format::Text)
+        !matches!(self.format, Format::Text | Format::Step { is_json: false })
     }
 
     /// Whether the output is JSON Lines.
@@ -55,7 +64,9 @@ impl Output {
     pub fn answer(&self, json: &Value, human: &str) {
         match self.format {
             Format::Json => print_line(&format!("{json:#}")),
-            Format::Text | Format::Lines | Format::Record(_) => self.answer_line(json, human),
+            Format::Text | Format::Lines | Format::Record(_) | Format::Step { .. } => {
+                self.answer_line(json, human)
+            }
         }
     }
 
@@ -64,6 +75,7 @@ impl Output {
         match &self.format {
             Format::Text => print_line(human),
             Format::Json | Format::Lines => print_line(&json.to_string()),
+            Format::Step { .. } => self.progress(human),
             Format::Record(result) => {
                 let first = result.set(json.clone());
                 debug_assert!(first.is_ok(), "a node has one result");
@@ -76,6 +88,7 @@ impl Output {
         match self.format {
             Format::Text => print_line(&Zeroizing::new(human())),
             Format::Json => print_line(&String::from_utf8_lossy(body)),
+            Format::Step { .. } => self.progress(&human()),
             Format::Lines | Format::Record(_) => match serde_json::from_slice(body) {
                 Ok(json) => self.answer_line(&json, ""),
                 Err(_) => self.answer_line(&json!({ "text": String::from_utf8_lossy(body) }), ""),

@@ -38,6 +38,7 @@ mod public_name;
 mod quorum_lost;
 mod rebuild_key;
 mod recovery;
+mod replace;
 mod reshare;
 mod restored_disk;
 mod rollback;

@@ -90,7 +90,8 @@ impl<'a> Cluster<'a> {
         Ok(Self { args, opened, gateway, environment, given })
     }
 
-    pub fn enroll(&mut self, machine: Machine, output: &Output) -> Result<(), Failure> {
+    /// Returns the node's id.
+    pub fn enroll(&mut self, machine: Machine, output: &Output) -> Result<String, Failure> {
         let given = self.given.take();
         let Self { args, opened, .. } = *self;
         let (gateway, environment) = (&self.gateway, self.environment.as_ref());
@@ -114,7 +115,7 @@ impl<'a> Cluster<'a> {
         if let Some(path) = &recovery {
             super::copies::sync_or_warn(gateway, environment, Some(path), &|| enrollment.wallet(), output);
         }
-        running
+        running.map(|()| enrolled.node_id)
     }
 
     /// Once all of the command's nodes have joined, there is nothing left to resume.

@@ -10,9 +10,9 @@ use orama_protocol::states::NodePhase;
 use crate::agent::Grace;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
-use crate::output::Output;
-use crate::text;
+use crate::output::{self, Output};
 use crate::wait::Wait;
+use crate::{fleet, text};
 
 /// Between two polls: a provisioning step takes seconds.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -93,14 +93,22 @@ fn look(
     mut gives_up: impl FnMut(&[String]) -> bool,
 ) -> Result<Sight, CallError> {
     let report = super::several::current_report(gateway)?;
-    Ok(match report.nodes.into_iter().find(|node| node.node_id == node_id) {
+    let seen = match report.nodes.iter().find(|node| node.node_id == node_id).cloned() {
         Some(node)
             if node.phase == NodePhase::Running && node.reachable && gives_up(&node.unhealthy_services) =>
         {
             Sight::Running(Box::new(node))
         }
         node => sight(node),
-    })
+    };
+    if let Sight::Running(new) = &seen {
+        let is_former =
+            |old: &&NodeReport| fleet::successor(&report, old).is_some_and(|it| it.node_id == node_id);
+        for old in fleet::nodes(&report).filter(is_former) {
+            output::warn(&text::printable(&fleet::step_for_reflashed(old, new), 300));
+        }
+    }
+    Ok(seen)
 }
 
 fn sight(node: Option<NodeReport>) -> Sight {

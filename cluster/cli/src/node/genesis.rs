@@ -44,6 +44,12 @@ pub struct GenesisArgs {
 }
 
 impl GenesisArgs {
+    /// For a node that joins a cluster, and so uses only the wallet.
+    pub fn joining(wallet: WalletArgs) -> Self {
+        let (address, tunnel) = (Ipv4Net::default(), TunnelMode::Auto);
+        Self { genesis: false, address, operator_address: None, led_by_host: false, tunnel, wallet }
+    }
+
     pub fn wallet(&self) -> &WalletArgs {
         &self.wallet
     }

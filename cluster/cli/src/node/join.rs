@@ -37,7 +37,7 @@ fn join(
 ) -> Result<(), Failure> {
     let (mut failed, mut exit) = (Vec::new(), None::<Exit>);
     for &machine in machines {
-        match for_machine(args, machine, output, |output| cluster.enroll(machine, output)) {
+        match for_machine(args, machine, output, |output| cluster.enroll(machine, output).map(drop)) {
             Ok(()) => {}
             Err(failure) if args.node_ip.len() == 1 => return Err(failure),
             Err(failure) => {

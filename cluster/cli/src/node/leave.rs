@@ -1,6 +1,6 @@
 //! `orama node leave`: requests a node's removal and waits until it is complete.
 
-mod preview;
+pub(super) mod preview;
 
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
 }
 
 /// Removes the node, and keeps this machine's files in step.
-fn confirmed<'a>(
+pub(super) fn confirmed<'a>(
     node_id: String,
     args: &LeaveArgs,
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,

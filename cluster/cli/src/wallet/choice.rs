@@ -15,7 +15,7 @@ use crate::failure::{Exit, Failure};
 use crate::local::config_folder;
 use crate::output::Output;
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct WalletArgs {
     /// Keystore file (Web3 Secret Storage version 3) of the wallet to use instead of the environment's [env: ORAMA_KEYSTORE].
     #[arg(long, value_name = "FILE", conflicts_with = "rw")]

@@ -10,7 +10,7 @@ use orama_wallet::{Address, SecretKey, Signature};
 use super::{Signer, Verifiers, Wallet, external, not_the_owner, open_keystore};
 use crate::failure::{Exit, Failure};
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct CosignerArgs {
     /// Keystore of another of the owner's wallets; repeatable. Signatures that are still missing are read from stdin.
     #[arg(long, value_name = "FILE")]

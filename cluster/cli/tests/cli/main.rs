@@ -23,6 +23,7 @@ mod recovery;
 mod release;
 mod release_checks;
 mod release_sbom;
+mod replace;
 mod replicas;
 mod roles;
 mod scripting;

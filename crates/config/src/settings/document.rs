@@ -160,6 +160,35 @@ impl Document {
         self
     }
 
+    /// Gives `new` the tables of `old`, with their secrets, and its place in each label. No other member changes.
+    /// The table `network` describes one machine's connection, so it is dropped unless `keeps_network`.
+    #[must_use]
+    pub fn with_node_replaced(mut self, old: &str, new: &str, keeps_network: bool) -> Self {
+        if let Some(nodes) = self.public.get_mut("node").and_then(Value::as_table_mut)
+            && let Some(Value::Table(mut tables)) = nodes.remove(old)
+        {
+            tables.retain(|name, _| keeps_network || name != "network");
+            let mut own = nodes.remove(new).and_then(|own| own.as_table().cloned()).unwrap_or_default();
+            own.extend(tables);
+            nodes.extend((!own.is_empty()).then(|| (new.to_owned(), Value::Table(own))));
+            if nodes.is_empty() {
+                self.public.remove("node");
+            }
+        }
+        let [from, to] = [old, new].map(|id| dotted("node.", id) + ".");
+        let moved = Vec::from_iter(self.secrets.extract_if(.., |key, _| key.starts_with(&from)));
+        self.secrets.extend(moved.into_iter().map(|(key, secret)| (key.replacen(&from, &to, 1), secret)));
+        let labels = self.public.get_mut(MEMBERS).and_then(Value::as_table_mut).into_iter().flatten();
+        for members in labels.filter_map(|(_, members)| members.as_array_mut()) {
+            if members.contains(&old.into()) {
+                members.retain(|id| ![Some(old), Some(new)].contains(&id.as_str()));
+                members.push(new.into());
+                members.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+            }
+        }
+        self
+    }
+
     fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
         respell(&mut public);
         let mut secrets = BTreeMap::new();

@@ -202,3 +202,29 @@ fn a_loki_login_that_cannot_work_is_refused() {
     }
     assert!(Settings::parse("label.eu = [{}, {}]").unwrap_err().to_string().contains("one table"));
 }
+
+#[test]
+fn a_replacement_gets_the_tables_secrets_and_labels_of_its_predecessor_and_nothing_else() {
+    let [old, other, new] = ["node-10.0.0.2", "node-10.0.0.20", "node-10.0.0.3"];
+    let text = |id: &str, network: &str| {
+        format!(
+            "[label.eu]\nservices.ipfs.run = true\n[label.us]\nservices.olric.run = true\n\
+             [node.'{id}']\nservices.rqlite.run = true\nlogs = {{ url = '{LOKI}', token = 'hunter1' }}\n{network}\n\
+             [node.'{other}']\nlogs = {{ url = '{LOKI}', token = 'hunter2' }}\n"
+        )
+    };
+    let of = |id: &str, network: &str| {
+        let members = [("eu", vec![other, id]), ("us", vec![other])];
+        let members =
+            members.map(|(label, ids)| (label.to_owned(), Vec::from_iter(ids.into_iter().map(String::from))));
+        document(&text(id, network)).with_members(members.into())
+    };
+    let network = "network.mtu = 1400";
+    for (keeps_network, expected) in [(true, of(new, network)), (false, of(new, ""))] {
+        let moved = of(old, network).with_node_replaced(old, new, keeps_network);
+        assert_eq!(moved.changes(&expected), []);
+        assert_eq!(moved.clone().with_node_replaced(old, new, keeps_network).changes(&moved), []);
+    }
+    let only_network = document(&format!("[node.'{old}']\n{network}"));
+    assert_eq!(only_network.with_node_replaced(old, new, false).to_string(), "");
+}

@@ -1,0 +1,208 @@
+//! `orama node replace`: removes a dead or reflashed node, enrolls a machine, and gives it what the node had.
+//! Each step can be repeated. The removal comes first, as a dead voter would count against the larger group's quorum.
+
+mod plan;
+
+use std::cell::OnceCell;
+use std::path::PathBuf;
+
+use clap::Args;
+use orama_protocol::ENROLL_PORT;
+use orama_protocol::claim::UNCLAIMED_STATUS;
+use orama_protocol::cluster::{LABEL_CHANGE_PATH, LabelChange};
+use orama_protocol::enroll::RegistrationCode;
+use orama_protocol::gateway::{FleetReport, NodeReport};
+use serde_json::json;
+
+use self::plan::{Plan, Start};
+use super::enroll::{self, Cluster};
+use super::genesis::GenesisArgs;
+use super::{EnrollArgs, LeaveArgs, Machine, label, leave};
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::gateway::{self, CallError, Gateway, NodeClient};
+use crate::output::Output;
+use crate::selection::{Node, node_id};
+use crate::text::{self, printable};
+use crate::wallet::{Wallet, WalletArgs};
+use crate::{config, fleet, suggest};
+
+#[derive(Args)]
+pub struct ReplaceArgs {
+    /// The id, name or mesh address of the node that is dead or reflashed.
+    #[arg(value_name = "NODE", value_parser = node_id)]
+    node: String,
+    /// Public IPv4 address or host name of the machine that replaces it. Behind NAT, PORT is the UDP port that is forwarded to its WireGuard port.
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = enroll::parse_machine)]
+    node_ip: Machine,
+    /// Port on which the machine shows its registration code.
+    #[arg(long, value_name = "PORT", default_value_t = ENROLL_PORT)]
+    node_port: u16,
+    /// The code on the console of a machine that has no owner yet; without it, the CLI prompts.
+    #[arg(long, value_name = "CODE", value_parser = orama_protocol::claim::parse_code)]
+    console_code: Option<String>,
+    /// If quorum was lost with the node: notify a surviving node directly, using its file from nodes/ or recovery/ in the configuration folder. Repeat for each surviving node.
+    #[arg(long, value_name = "FILE")]
+    at: Vec<PathBuf>,
+    /// How long to wait for the removal, and then for the new node to run.
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
+    wait: u64,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    wallet: WalletArgs,
+}
+
+pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let target = connection.target()?;
+    let gateway = connection.open_with_key(&target)?;
+    let environment = target.environment.ok_or_else(|| {
+        Failure::new(Exit::Usage, "cannot replace a node: no environment is there to record the progress")
+            .next("create one with `orama login`, or with `orama env add NAME URL`")
+    })?;
+    let report = report(args, &gateway)?;
+    let (plan, question) = match plan::start(&args.node, &report, Plan::saved(&environment)?)? {
+        Start::Dead(old) => {
+            let successor = enrolled_successor(args, old, &report)?;
+            (Plan::new(old, successor, &report)?, Some(question(args, old, successor)))
+        }
+        Start::Resume(plan) => (plan, None),
+    };
+    let (enroll_args, opened, step) = (args.for_enroll(plan.worker), OnceCell::new(), output.for_step());
+    // A wrong password ends the command here, before anything is removed.
+    let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
+    let old = &plan.node_id;
+    match question {
+        Some(question) => {
+            if gateway.is_of_nodes() {
+                output.progress(&format!("{old} is removed first"));
+                leave::preview::show(old, &gateway, output);
+            }
+            args.consent.ask(&question)?;
+            plan.save(&environment)?;
+            let wallet = || Wallet::find_once(&args.wallet, &opened);
+            leave::confirmed(old.clone(), &args.for_leave(old), &wallet, &gateway, &step)?;
+        }
+        None => output.progress(&format!("{old} is already removed; resuming its replacement")),
+    }
+    let resumes = |failure: Failure| failure.and_then("the same command then finishes the replacement");
+    let new = cluster.enroll(args.node_ip, &step).map_err(resumes)?;
+    plan.check_successor(&new)?;
+    take_over(args, &plan, &new, &opened, &gateway, &step).map_err(resumes)?;
+    let json = json!({
+        "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,
+        "worker": plan.worker,
+    });
+    output.answer(&json, &format!("{new} has replaced {old}"));
+    // Last, so that a run that is killed after its result still finds the plan.
+    cluster.forget_invites()?;
+    plan.forget(&environment)
+}
+
+/// Without quorum, a gateway answers from its copy of the registry, which has the names, labels and roles.
+fn report(args: &ReplaceArgs, gateway: &Gateway) -> Result<FleetReport, Failure> {
+    if !args.at.is_empty() {
+        return Ok(fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?.1);
+    }
+    config::nodes(gateway).map_err(|failure| match failure.exit {
+        Exit::Failed => failure.and_then("if quorum was lost with the node, add --at FILE for each survivor"),
+        _ => failure,
+    })
+}
+
+/// `None` if the machine waits to be enrolled. A reflashed one may have been enrolled at its old address already.
+fn enrolled_successor<'a>(
+    args: &ReplaceArgs,
+    old: &NodeReport,
+    report: &'a FleetReport,
+) -> Result<Option<&'a NodeReport>, Failure> {
+    let (ip, port) = (args.node_ip.ip, args.node_port);
+    let page = NodeClient::enrollment_port(ip, port)?.get("/");
+    let error = match page.and_then(|body| gateway::decode::<RegistrationCode>("/", &body)) {
+        Ok(_) | Err(CallError::Status { status: UNCLAIMED_STATUS, .. }) => return Ok(None),
+        Err(error) => error,
+    };
+    let is_closed =
+        port == ENROLL_PORT && matches!(error, CallError::Unreachable(..) | CallError::Timeout(_));
+    let doing = format!("cannot replace {}", printable(&old.node_id, 64));
+    match fleet::successor(report, old).filter(|new| is_closed && new.public_ip == ip.to_string()) {
+        Some(new) if new.worker == old.worker => Ok(Some(new)),
+        Some(new) => {
+            let id = printable(&new.node_id, 64);
+            let change = match old.worker {
+                true => suggest::command(&["node", "demote", &id]),
+                false => suggest::command(&["node", "promote", &id]),
+            };
+            Err(Failure::new(Exit::Failed, format!("{doing}: {id}, which runs at {ip}, has the other role"))
+                .next(format!("run `{change}`, then this command again")))
+        }
+        None => Err(error.into_failure(&format!("{doing}: no machine waits to be enrolled at {ip}")).next(
+            format!("flash and start the machine, and open TCP port {port} to it; nothing was changed"),
+        )),
+    }
+}
+
+fn question(args: &ReplaceArgs, old: &NodeReport, successor: Option<&NodeReport>) -> String {
+    let (ip, name) =
+        (args.node_ip.ip, old.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default());
+    let new = successor.map_or(format!("the machine at {ip}"), |new| {
+        format!("{}, which already runs at {ip},", new.node_id)
+    });
+    let role = if old.worker { "a worker" } else { "a control-plane node" };
+    let text = format!(
+        "{}{name} will be removed permanently, and {new} takes its place as {role}, with its name, labels and settings",
+        old.node_id
+    );
+    printable(&text, 400)
+}
+
+fn take_over(
+    args: &ReplaceArgs,
+    plan: &Plan,
+    new: &str,
+    opened: &OnceCell<Wallet>,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
+    if let Some(name) = &plan.name {
+        label::name(&Node::named(new), name.clone(), gateway, output)?;
+    }
+    if !plan.labels.is_empty() {
+        let change = LabelChange { node_id: new.into(), add: plan.labels.clone(), remove: Vec::new() };
+        let labelled = gateway.post(LABEL_CHANGE_PATH, &change);
+        labelled.map_err(|error| error.into_failure(&format!("cannot label {new}")))?;
+    }
+    let is_same_address = plan.public_ip == args.node_ip.ip.to_string();
+    config::replace_node(gateway, [&plan.node_id, new], is_same_address, (&args.wallet, opened), output)
+}
+
+impl ReplaceArgs {
+    fn for_leave(&self, node_id: &str) -> LeaveArgs {
+        LeaveArgs {
+            node: Node::named(node_id),
+            force: true,
+            consent: Consent::GIVEN,
+            wallet: self.wallet.clone(),
+            at: self.at.clone(),
+            no_wait: false,
+            wait: self.wait,
+        }
+    }
+
+    fn for_enroll(&self, worker: bool) -> EnrollArgs {
+        EnrollArgs {
+            node_ip: vec![self.node_ip],
+            token: None,
+            token_file: None,
+            node_port: self.node_port,
+            code: None,
+            console_code: self.console_code.clone(),
+            no_wait: false,
+            wait: self.wait,
+            recovery: None,
+            worker,
+            genesis: GenesisArgs::joining(self.wallet.clone()),
+        }
+    }
+}
