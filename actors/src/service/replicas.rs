@@ -102,7 +102,7 @@ impl Record {
             let record = Self::load(service, volume_root).ok()?;
             if record.forked {
                 return Some(format!(
-                    "{service} has forked, and the previous release may discard this node's copy"
+                    "{service} has forked, and the previous release may discard this node's copy (see docs/runbooks/restored-disk.md)"
                 ));
             }
             record.epoch.filter(|_| !knows_epochs).map(|_| {
@@ -158,6 +158,9 @@ impl Record {
             return Ok(());
         };
         let mut directive = json!({ "id": id });
+        if self.forked {
+            directive["forked"] = true.into();
+        }
         if let Some(epoch) = &self.epoch {
             (directive["epoch"], directive["recovery"]) = (epoch.number.into(), json!(epoch));
             if epoch.source == node_id && self.rebuilt == 0 {

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use orama_protocol::replicas::{Epoch, Rebuild};
 use orama_volume::vault::Vault;
@@ -160,6 +161,25 @@ async fn neither_side_of_a_fork_replaces_the_other_until_the_owner_rebuilds_one(
     // With its higher term, the discarded side would be the source of a later recovery.
     let aside = cluster.volume(INTACT).join("rqlite/raft/aside");
     cluster.wait("the deletion of the discarded side", async || (!aside.exists()).then_some(())).await;
+}
+
+#[actix_rt::test]
+async fn a_fork_that_the_others_have_removed_from_their_group_stays_reported() {
+    let cluster = &Rc::new(rqlite::cluster(240));
+    let _disk = outage(cluster, 0).await;
+    boot(cluster, &[RESTORED, BEHIND]).await;
+    let remover = Agent::start(cluster, BEHIND, 3);
+    remover.hears(3, &[INTACT]);
+    cluster.wait("two voters", async || (remover.group().await.voters().len() == 2).then_some(())).await;
+    launch(cluster, INTACT);
+    rows(cluster, INTACT, 20).await;
+    // The service forgets a conflict after 30 s, unless it meets it again.
+    let began = Instant::now();
+    let lasts = async || {
+        assert!(reports(cluster, INTACT, "forked").await.is_some(), "after {:?}", began.elapsed());
+        (began.elapsed() > Duration::from_secs(35)).then_some(())
+    };
+    cluster.wait("a lasting report", lasts).await;
 }
 
 #[actix_rt::test]

@@ -10,6 +10,7 @@ use orama_protocol::quorum::Quorum;
 use orama_protocol::replicas::Replica;
 
 use super::{Action, Halt, State, Step, obstacle};
+use crate::membership::poll::Report;
 use crate::service::group::ListError;
 
 const RETRY_EVERY: Duration = Duration::from_secs(2);
@@ -137,17 +138,27 @@ impl Step<'_> {
 
     /// A replica that was off when its node was demoted may have writes that the others lack. It finds
     /// that out only once it has met them.
-    fn may_hold_fork(&self) -> Result<Option<&'static str>, Halt> {
+    fn may_hold_fork(&mut self) -> Result<Option<&'static str>, Halt> {
+        const FORKED: &str = "it has forked; to keep its side, promote this node again";
+        if self.view.is_forked() {
+            return Ok(Some(FORKED));
+        }
         if !self.view.has_replica() || !self.view.seat.has_joined {
             return Ok(None);
         }
-        Ok(match self.replies.own_report()? {
-            _ if self.view.is_forked() => Some("it has forked"),
-            Ok(report) if report.is_forked() => Some("it has forked"),
-            Ok(report) if report.leader().is_some() => None,
-            Err(Replica::Unsupported) => None,
-            Ok(_) | Err(_) => (!self.has_lost_leader()).then_some("it has no leader yet"),
-        })
+        let report = match self.replies.own_report()? {
+            Err(Replica::Unsupported) => return Ok(None),
+            Ok(report) if report.is_forked() => return Ok(Some(FORKED)),
+            report => report.as_ref().ok(),
+        };
+        // A heartbeat names the leader before its entries were compared with this replica's.
+        if report.and_then(Report::state).is_some_and(|state| state.synced) {
+            return Ok(None);
+        }
+        if report.and_then(Report::leader).is_none() {
+            self.state.replica.leaderless_since.get_or_insert(self.view.now);
+        }
+        Ok((!self.has_lost_leader()).then_some("it has not caught up with a leader yet"))
     }
 
     /// Needs as many answers as a quorum takes, so that one false answer deletes no needed copy.

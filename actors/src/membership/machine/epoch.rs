@@ -42,9 +42,11 @@ impl Step<'_> {
     /// Enters the latest epoch that others report and that this node can verify. Returns the new record.
     pub(super) fn follow_epoch(&mut self, poll: &Poll) -> Result<Option<Record>, Halt> {
         let (view, reported) = (self.view, poll.later_epochs());
-        // Only the owner may discard one side of a fork.
+        // Only the owner may discard one side of a fork, by a statement that removes no other node.
         let is_forked = view.is_forked() || poll.is_forked(&view.own);
-        let is_allowed = |epoch: &&Epoch| !is_forked || view.signed(epoch).is_some();
+        let is_choice =
+            |it: &Accepted<Recovery>| it.body.remove.is_empty() || it.body.remove.contains_key(&view.own);
+        let is_allowed = |epoch: &&Epoch| !is_forked || view.signed(epoch).is_some_and(is_choice);
         for epoch in reported.iter().map(|(_, epoch)| *epoch).filter(is_allowed) {
             let is_agreed = view.seat.is_joining
                 && self.replies.poll_all()?.agrees_on(epoch, &view.others, view.signed(epoch).is_some());

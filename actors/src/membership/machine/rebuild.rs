@@ -75,6 +75,7 @@ impl Step<'_> {
         } else {
             self.actions.push(Action::Warn(format!("rebuilding {name} from {leader}")));
             record.rebuilt = sequence;
+            record.forked |= poll.is_forked(own);
         }
         self.actions.extend([Action::MarkJoining(view.rejoins_as), Action::Store(record)]);
         self.apply_record();

@@ -96,6 +96,9 @@ impl Step<'_> {
             _ if has_fork && epoch.source == view.own && age > CHOICE_EXPIRES.as_secs() => {
                 ("the statement has expired".to_owned(), true)
             }
+            _ if has_fork && epoch.source == view.own && view.unassigned.contains(&view.own) => {
+                ("the other nodes copy nothing from a worker, so promote this node first".to_owned(), true)
+            }
             _ if has_fork && epoch.source == view.own && poll.has_data(&view.own) => {
                 let record = self.enter(epoch)?;
                 return Ok(self.outcome(&record, epoch, lost));

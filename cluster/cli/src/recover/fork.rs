@@ -14,13 +14,15 @@ use super::{PAUSE, RecoverArgs, awaited_by};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::wait::Wait;
+use crate::wallet::Wallet;
 use crate::{suggest, text};
 
-pub fn run(
+pub fn run<'a>(
     args: &RecoverArgs,
     source: &str,
     entry: &Entry,
     survey: &ReplicaSurvey,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<(), Failure> {
     let planned = |service: &String| Ok((service.clone(), plan(survey, service, source)?));
@@ -38,7 +40,7 @@ pub fn run(
     args.consent.ask(&consequence)?;
     let mut restart = still_running(entry.latest_recovery()?, survey);
     restart.extend(chosen.clone());
-    entry.submit(&Recovery { remove: BTreeMap::new(), restart }, &args.wallet, output)?;
+    entry.submit(&Recovery { remove: BTreeMap::new(), restart }, wallet, output)?;
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
     while let Some(step) = awaited(&chosen, entry)? {
         if !wait.again(&step) {
@@ -67,7 +69,7 @@ fn fork_of<'a>(survey: &'a ReplicaSurvey, service: &str) -> Result<&'a Fork, Fai
     survey.forks.get(service).ok_or_else(|| refuse(Exit::Failed, service, "no running replica has forked"))
 }
 
-/// The voters stay the same, so the former epoch cannot keep a leader once the new one has one.
+/// The voters stay, and most of them must run: otherwise the former epoch could keep a leader of its own.
 fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Failure> {
     let (mut group, fork) = (group_of(survey, service)?.clone(), fork_of(survey, service)?);
     group
@@ -88,8 +90,9 @@ fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Fa
     members.sort_by_key(|node_id| (*node_id != source, !before.contains(*node_id), !runs(node_id)));
     let may_vote = members.iter().filter(|node_id| before.contains(**node_id) || runs(node_id));
     let voters: BTreeSet<String> = may_vote.take(VOTERS).map(|node_id| (*node_id).clone()).collect();
-    let running = Quorum::new(&voters, runs);
-    if !running.has_quorum() {
+    let remaining = members.iter().filter(|node_id| before.contains(**node_id));
+    let quorums = [Quorum::new(&voters, runs), Quorum::new(remaining, runs)];
+    if let Some(running) = quorums.iter().find(|quorum| quorum.voters() > 0 && !quorum.has_quorum()) {
         let absent = Vec::from_iter(running.down().iter().map(String::as_str)).join(", ");
         let leave = suggest::command(&["node", "leave", "NODE", "--force", "--at", "FILE"]);
         return Err(refuse(Exit::Failed, service, &format!("too few voters are running, without {absent}"))
@@ -190,6 +193,7 @@ mod tests {
             (survey("a", "", "b"), "b", "b is not running"),
             (survey("a", "", ""), "typo", "typo is not running"),
             (survey("a", "cde", ""), "a", "without c, d, e"),
+            (survey("f", "cde", ""), "f", "without c, d, e"),
             (mixed, "a", "the release of c"),
         ] {
             assert!(

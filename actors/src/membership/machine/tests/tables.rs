@@ -223,6 +223,20 @@ fn only_the_owner_discards_one_side_of_a_fork() {
 }
 
 #[test]
+fn a_fork_outlasts_a_recovery_that_was_planned_without_it_and_a_choice_of_a_worker() {
+    check(&[("V V v", 1, 300, "store forked, alarm epoch, alarm fork, alarm recovery")], |it| {
+        let recovered = epoch(UNIX_SECONDS, &[2, 1]);
+        it.node(&id(1)).is_forked = true;
+        it.node(&id(2)).claims = Some(recovered.clone());
+        sign(it, recovered);
+    });
+    check(&[("Vw V V", 1, 0, "alarm recovery")], |it| {
+        it.node(&id(1)).is_forked = true;
+        sign(it, epoch(UNIX_SECONDS, &[1, 2, 3]));
+    });
+}
+
+#[test]
 fn a_signed_epoch_beside_a_leader_raises_an_alarm() {
     check(&[("V V V", 2, 0, "alarm epoch")], |it| {
         let chosen = epoch(UNIX_SECONDS, &[1, 2, 3]);
