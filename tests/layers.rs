@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Every file with unsafe code, and nothing else. A new entry needs a reason that no safe call would do.
-const UNSAFE_FILES: [&str; 30] = [
+const UNSAFE_FILES: [&str; 31] = [
     "actors/examples/unlock_latency/link.rs", // the ioctl that makes a TUN device
     "actors/tests/host_one_service/disk.rs",  // the ioctl that stops an ext4 as a power cut would
     "cluster/gateway/src/listener.rs",        // takes over the descriptor of socket activation
@@ -27,6 +27,7 @@ const UNSAFE_FILES: [&str; 30] = [
     "crates/sandbox/src/trial.rs",            // a traced child with made-up calls
     "crates/sandbox/src/watch/kernel.rs", // ioctls of a seccomp listener, memory of the process that waits
     "crates/volume/src/grow.rs",          // ioctls of block devices and of ext4
+    "crates/volume/src/mounting/superblock.rs", // ioctls that freeze and thaw a file system
     "dev/src/machine/devices.rs",         // ioctls of loop devices and of ext4
     "qemu-tests/abuser/src/main.rs",      // does what no service should
     "qemu-tests/src/net.rs",              // pre_exec: children enter a namespace

@@ -20,7 +20,7 @@ const CLI_LAYERS: Layers = &[
      owner policy reference release secret service status",
     "archive backup_client cluster_name recover replicas rotate",
     "ownership statement wallet",
-    "connection consent environment fleet selection",
+    "connection consent environment fleet removed selection",
     "agent gateway node_file tunnel",
 ];
 
@@ -28,7 +28,7 @@ const CLI_LAYERS: Layers = &[
 const ACTOR_LAYERS: Layers = &[
     "power_button registry",
     "boot",
-    "enroll health held retire trials update",
+    "enroll health held membership trials update",
     "secrets settings statements unlock",
     "services",
     "service",
