@@ -269,13 +269,16 @@ pub fn replace_node(
     gateway: &Gateway,
     [old, new]: [&str; 2],
     keeps_network: bool,
+    is_resumed: bool,
     (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
     output: &Output,
 ) -> Result<(), Failure> {
     let state = statement::state_with_secrets(gateway)?;
     let replaced = |before: Document| before.with_node_replaced(old, new, keeps_network);
     let stored = document(&state)?;
-    if stored.changes(&replaced(stored.clone())).is_empty() {
+    // An earlier run may have stored the settings, and then have seen their rollout fail.
+    let may_be_unfinished = is_resumed && state.latest(Document::KIND).is_some();
+    if !may_be_unfinished && stored.changes(&replaced(stored.clone())).is_empty() {
         return Ok(());
     }
     let after = replaced(signed(&state)?);

@@ -26,7 +26,7 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
 
 /// Adds the nodes to the selected environment of a self-hosted cluster, so that it survives the loss of the one that
 /// it was created with. Its pin keeps the credential from any other host.
-pub fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
+fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
     let selected = gateway.is_of_nodes().then(Connection::selected_environment).flatten();
     let Some(environment) = selected
         .filter(|found| !found.is_profile && found.folder.join(crate::environment::SETTINGS_FILE).exists())
@@ -143,9 +143,10 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
     let node = nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?;
     let (id, ip) = (&node.node_id, &node.public_ip);
     if node.phase == NodePhase::Enrolling {
+        let role = if node.worker { " --worker" } else { "" };
         return Some(format!(
-            "{id} is being enrolled; if that was interrupted, repeat the command with the same flags: \
-             `orama node enroll --node-ip {ip}`; if the machine has rebooted since, see docs/operate/nodes.md"
+            "{id} is being enrolled; if that was interrupted, whoever began it must repeat their own command, \
+             such as `orama node enroll --node-ip {ip}{role}`; if the machine has rebooted since, see docs/operate/nodes.md"
         ));
     }
     if let Some(new) = successor(report, node) {
@@ -201,6 +202,8 @@ pub mod tests {
         report.nodes[0].phase = NodePhase::Enrolling;
         let next = step_for_unhealthy(&report).unwrap();
         assert!(next.contains("enroll --node-ip 192.0.2.0") && !next.contains("--force"), "{next}");
+        report.nodes[0].worker = true;
+        assert!(step_for_unhealthy(&report).unwrap().contains("192.0.2.0 --worker`"));
     }
 
     #[test]

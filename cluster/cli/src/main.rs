@@ -50,6 +50,7 @@ mod connection;
 mod consent;
 mod environment;
 mod fleet;
+mod removed;
 mod selection;
 
 // Clients of gateways and agents.

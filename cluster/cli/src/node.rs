@@ -43,7 +43,6 @@ mod reboot;
 pub mod reconnect;
 mod recovery;
 mod refusals;
-mod removed;
 pub mod renewed;
 mod replace;
 mod role;

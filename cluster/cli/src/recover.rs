@@ -5,6 +5,7 @@ mod entry;
 mod fork;
 mod plan;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -72,8 +73,10 @@ fn parse_node(text: &str) -> Result<String, String> {
 pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let entry = Entry::find(&args.at, &args.lost, connection, output)?;
     let survey = entry.survey()?;
+    let opened = OnceCell::new();
+    let wallet = || Wallet::find_once(&args.wallet, &opened);
     if let Some(source) = &args.from {
-        return fork::run(args, source, &entry, &survey, output);
+        return fork::run(args, source, &entry, &survey, &wallet, output);
     }
     let begun = match entry.latest_recovery() {
         Ok(latest) => latest.filter(|recovery| has_begun(recovery, &survey)),
@@ -96,7 +99,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
             return Err(refusal);
         };
         output.progress("continuing the recovery that has already begun");
-        return finish(&recovery, &entry, (connection, &args.wallet), limit, output);
+        return finish(&recovery, &entry, (connection, &wallet), limit, output);
     }
     let dropped = begun.map(|begun| dropped_by(begun, &survey, &entry)).transpose()?.unwrap_or_default();
     let plan = plan.also_removing(dropped.keys().cloned());
@@ -107,8 +110,8 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     crate::output::stderr_line(&plan.to_string());
     args.consent.ask(&plan.consequence())?;
     let recovery = plan.statement(&entry.peer_keys()?.into_iter().chain(dropped).collect());
-    entry.submit(&recovery, &args.wallet, output)?;
-    finish(&recovery, &entry, (connection, &args.wallet), limit, output)
+    entry.submit(&recovery, &wallet, output)?;
+    finish(&recovery, &entry, (connection, &wallet), limit, output)
 }
 
 /// A worker without a replica is in no plan, so it is kept anyway. A mistyped id stays, for the plan to refuse.
@@ -121,7 +124,11 @@ fn with_replica(keep: &[String], survey: &ReplicaSurvey, entry: &Entry) -> Vec<S
 
 /// For `node leave --at`: if the nodes that were dismissed have made quorum impossible, starts the recovery without the agents' own
 /// wait, and also if a minority of the survivors is off. Otherwise it does nothing.
-pub fn after_dismissals(at: &[PathBuf], wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
+pub fn after_dismissals<'a>(
+    at: &[PathBuf],
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<(), Failure> {
     // Older agents have no survey, and recover by themselves.
     let Some(entry) = Entry::of_files(at, &[], output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
@@ -192,10 +199,10 @@ fn is_unfinished(recovery: &Recovery, survey: &ReplicaSurvey, connection: &Conne
     })
 }
 
-fn finish(
+fn finish<'a>(
     recovery: &Recovery,
     entry: &Entry,
-    (connection, wallet): (&Connection, &WalletArgs),
+    (connection, wallet): (&Connection, &dyn Fn() -> Result<&'a Wallet, Failure>),
     limit: Duration,
     output: &Output,
 ) -> Result<(), Failure> {
@@ -208,12 +215,8 @@ fn finish(
     while let Some(step) = awaited(recovery, entry)? {
         pause(step)?;
     }
-    let mut removal = Removal {
-        gateway: connection.with_key()?.for_diagnosis(),
-        args: wallet,
-        wallet: None,
-        signed: BTreeMap::new(),
-    };
+    let mut removal =
+        Removal { gateway: connection.with_key()?.for_diagnosis(), wallet, signed: BTreeMap::new() };
     for (node_id, key) in &recovery.remove {
         output.progress(&format!("removing {node_id} from the registry"));
         while let Err(error) = removal.remove(node_id, key, output)? {
@@ -224,6 +227,7 @@ fn finish(
             }
             pause("waiting for the gateway".to_owned())?;
         }
+        crate::removed::Removal::of_key(key, &removal.gateway).record(output);
     }
     let (removed, services): (Vec<_>, Vec<_>) =
         (recovery.remove.keys().cloned().collect(), recovery.restart.keys().collect());
@@ -279,15 +283,14 @@ fn listed(gateway: &Gateway, node_id: &str, key: &str) -> Result<Option<Option<D
     Ok(text.parse().ok().filter(is_it).map(Some))
 }
 
-struct Removal<'a> {
+struct Removal<'a, 'w> {
     gateway: Gateway,
-    args: &'a WalletArgs,
-    wallet: Option<Wallet>,
+    wallet: &'a dyn Fn() -> Result<&'w Wallet, Failure>,
     /// By node id, so that a retry does not ask the wallet again.
     signed: BTreeMap<String, String>,
 }
 
-impl Removal<'_> {
+impl Removal<'_, '_> {
     fn remove(
         &mut self,
         node_id: &str,
@@ -299,13 +302,12 @@ impl Removal<'_> {
             other => return Ok(other.map(drop)),
         };
         if let Some(dismissal) = dismissal.filter(|_| !self.signed.contains_key(node_id)) {
-            let wallet = self.wallet.take().map_or_else(|| Wallet::find(self.args), Ok)?;
+            let wallet = (self.wallet)()?;
             output.progress(&format!("signing the removal of {node_id} (WireGuard key {key})"));
             let successions = crate::ownership::successions_at(&self.gateway)?;
             let signature =
-                crate::ownership::sign_under(successions.as_deref(), &wallet, &dismissal.to_string())?;
+                crate::ownership::sign_under(successions.as_deref(), wallet, &dismissal.to_string())?;
             self.signed.insert(node_id.to_owned(), signature);
-            self.wallet = Some(wallet);
         }
         let dismissal = self.signed.get(node_id).cloned();
         let request = LeaveRequest { node_id: node_id.to_owned(), force: true, dismissal };

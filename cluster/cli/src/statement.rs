@@ -106,6 +106,22 @@ pub fn submit<B: Body>(
     send(gateway, &sign(gateway, body, wallet, output)?)
 }
 
+/// [`submit`] for a command that signs more than once, and so keeps its wallet open.
+pub fn submit_with<'a, B: Body>(
+    gateway: &Gateway,
+    body: &B,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<Delivery, Failure> {
+    let statement = match following(&state(gateway)?, body)? {
+        (statement, Some(owner)) => {
+            signed(statement, wallet()?, &owner, Verifiers::Cluster(gateway), output)?
+        }
+        (statement, None) => statement,
+    };
+    send(gateway, &statement)
+}
+
 pub fn send(gateway: &Gateway, statement: &OwnerStatement) -> Result<Delivery, Failure> {
     let doing = format!("cannot submit the {} statement", statement.kind);
     let answer =

@@ -58,7 +58,7 @@ fn a_worker_dies(owned: &mut OwnedCluster) {
     wait_voters(owned, "rqlite", &[FIRST, "node-10.0.0.3", old]);
 
     owned.fleet.machine(2).power_cut().or_fail();
-    owned.follow_page(PAGE, "orama node replace berlin --node-ip 10.0.2.104", &["--yes"]);
+    owned.follow_page(PAGE, "orama node replace node-10.0.0.4 --node-ip 10.0.2.104", &["--yes"]);
     let report = owned.wait_healthy(3);
     let new = &report.nodes[2];
     assert!(new.name.as_deref() == Some("berlin") && new.labels == ["eu"] && new.worker, "{new:?}");

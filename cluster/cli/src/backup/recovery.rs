@@ -25,7 +25,7 @@ const UNEXPORTED_RECORD: &str = "recovery:";
 pub fn export(args: &ChoiceArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let (dump, wallet) = read(args, connection)?;
     let nodes = nodes(&dump);
-    if gateway::pin(&dump.certificate).is_none() || nodes.is_empty() {
+    if setting(&dump, "cluster").is_none() || nodes.is_empty() {
         return Err(Failure::new(
             Exit::Failed,
             format!("{DOING}: the backup is not of a self-hosted cluster"),
@@ -74,22 +74,28 @@ fn read(args: &ChoiceArgs, connection: &Connection) -> Result<(Dump, Wallet), Fa
     Ok((serde_json::from_slice(&bytes).map_err(|_| damaged())?, chosen.wallet))
 }
 
-/// Activates the environment of the backup's cluster. An existing one keeps its settings.
+/// Activates the environment of the backup's cluster. An existing one keeps its settings. A backup has only
+/// the hash of the certificate, so a new one gets its pin at the next sign-in.
 fn environment(dump: &Dump, nodes: &[NodeCopy], connection: &Connection) -> Result<Environment, Failure> {
     let addresses = nodes.iter().filter_map(|node| node.public_ip.parse::<std::net::Ipv4Addr>().ok());
     let urls = Vec::from_iter(addresses.map(|ip| format!("https://{ip}"))).join(",");
-    let certificate = Some(dump.certificate.as_str());
+    let is_pinned = |known: &Environment| {
+        known
+            .pin()
+            .and_then(|pem| gateway::pin(&pem))
+            .is_some_and(|pin| orama_protocol::hex(&pin) == dump.certificate)
+    };
+    let is_it = |known: &Environment| is_pinned(known) || known.serves(&urls, None);
     let known = match &connection.env {
         Some(name) => Some(Environment::named_or_new(name)?),
-        None => Environment::all().into_iter().find(|known| known.serves(&urls, certificate)),
+        None => Environment::all().into_iter().filter(is_it).min_by_key(|known| !is_pinned(known)),
     };
     let hint = setting(dump, "cluster_name").unwrap_or_default();
-    let environment = known.map_or_else(|| Environment::unused(hint, certificate), Ok)?;
-    environment.check_serves(&urls, certificate)?;
+    let environment = known.map_or_else(|| Environment::unused(hint, None), Ok)?;
     if environment.urls().is_none() {
-        environment.save(|saved| {
-            (saved.gateway, saved.certificate) = (Some(urls), Some(dump.certificate.clone()))
-        })?;
+        environment.save(|saved| saved.gateway = Some(urls))?;
+    } else if !is_it(&environment) {
+        return Err(environment.taken());
     }
     active::set(&environment.name)?;
     Ok(environment)

@@ -23,14 +23,14 @@ pub struct Synced {
     pub stored: usize,
 }
 
-/// For commands whose own work has succeeded either way.
+/// For commands whose own work has succeeded either way. Returns false after a warning.
 pub fn sync_or_warn<'a>(
     gateway: &Gateway,
     environment: Option<&Environment>,
     elsewhere: Option<&Path>,
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
-) {
+) -> bool {
     if gateway.is_of_nodes()
         && gateway.has_key()
         && let Err(failure) = sync(gateway, environment, elsewhere, wallet, output)
@@ -39,7 +39,9 @@ pub fn sync_or_warn<'a>(
             "{}; run `orama node export-recovery` with the owner's wallet",
             failure.what()
         ));
+        return false;
     }
+    true
 }
 
 /// Gives each side the files that it lacks, and opens the wallet only if there is one. `elsewhere` is a further

@@ -52,7 +52,7 @@ pub fn revoke(
     ))?;
     let doing = format!("cannot revoke {node} completely");
     let node_id = leave::id_or_former(node, gateway)?;
-    let removal = super::removed::Removal::of(&node_id, gateway);
+    let removal = crate::removed::Removal::of(&node_id, gateway);
     // Every guardian writes to its disk before it answers.
     let give = |dismissal| {
         let request = DecisionRequest { node_id: node_id.clone(), address: None, dismissal };
@@ -60,7 +60,12 @@ pub fn revoke(
     };
     let opened = OnceCell::new();
     let signer = || Wallet::find_once(wallet, &opened);
-    match dismissal::order((node, &node_id), None, &signer, gateway, output, give)? {
+    let answer = dismissal::order((node, &node_id), None, &signer, gateway, output, give)?;
+    // Only now, as a revocation is urgent. One that is incomplete may return keys to the wallet too.
+    if matches!(answer, Ok(_) | Err(CallError::Status { status: 409 | 503, .. })) {
+        export::for_removal(gateway, &signer, output);
+    }
+    match answer {
         Err(error @ CallError::Status { status: 409, .. }) => {
             let next = "fix that and run this command again; `orama cluster rotate` need not wait for it";
             return Err(error.into_failure(&doing).next(next));
@@ -68,8 +73,6 @@ pub fn revoke(
         answer => show(answer, &doing, output)?,
     }
     removal.record(output);
-    // Only now, as a revocation is urgent.
-    export::for_removal(gateway, &signer, output);
     rotate::offer(&node_id, gateway, wallet, output)
 }
 

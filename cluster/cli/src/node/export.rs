@@ -74,24 +74,38 @@ pub fn all_or_warn<'a>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) {
+    exchange(gateway, environment, wallet, output);
+}
+
+/// Returns false after a warning.
+fn exchange<'a>(
+    gateway: &Gateway,
+    environment: Option<&Environment>,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> bool {
     if !gateway.is_of_nodes() {
-        return;
+        return true;
     }
-    match all(gateway, environment, wallet, output) {
+    let exported = all(gateway, environment, wallet, output);
+    match &exported {
         // The role `operate`, or an older gateway.
-        Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => return,
+        Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => return true,
         Err(failure) => output.warning(failure.what()),
         Ok(_) => {}
     }
-    super::copies::sync_or_warn(gateway, environment, None, wallet, output);
+    super::copies::sync_or_warn(gateway, environment, None, wallet, output) && exported.is_ok()
 }
 
 /// For a removal, which may return the other keys to the wallet. After a power outage the cluster's copies are then
-/// inside locked volumes, so this machine must have the files.
-pub fn for_removal<'a>(gateway: &Gateway, wallet: &dyn Fn() -> Result<&'a Wallet, Failure>, output: &Output) {
-    if let Some(environment) = Connection::selected_environment() {
-        all_or_warn(&gateway.for_diagnosis(), Some(&environment), wallet, output);
-    }
+/// inside locked volumes, so this machine must have the files. Returns false after a warning.
+pub fn for_removal<'a>(
+    gateway: &Gateway,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> bool {
+    Connection::selected_environment()
+        .is_none_or(|environment| exchange(&gateway.for_diagnosis(), Some(&environment), wallet, output))
 }
 
 /// Stores a file that [`open`] has returned.

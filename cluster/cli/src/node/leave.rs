@@ -9,11 +9,11 @@ use orama_protocol::gateway::{FleetReport, LeaveProgress, LeaveRequest, LeaveRes
 use orama_protocol::states::{NodePhase, NodeRole};
 use serde_json::Value;
 
-use super::removed::Removal;
 use super::{LeaveArgs, dismissal, export};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::removed::Removal;
 use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::Wallet;
@@ -49,17 +49,14 @@ pub(super) fn confirmed<'a>(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let has_quorum = args.at.is_empty();
-    if has_quorum {
-        export::for_removal(gateway, wallet, output);
-    }
+    let has_files = args.at.is_empty() && export::for_removal(gateway, wallet, output);
     let removal = Removal::of(&node_id, gateway);
     remove(node_id, args, wallet, gateway, output)?;
     // Otherwise the node may still be leaving, and need an unlock to finish.
     if args.force || !args.no_wait {
         removal.record(output);
     }
-    if !has_quorum && !args.no_wait {
+    if !has_files && !args.no_wait {
         export::for_removal(gateway, wallet, output);
     }
     Ok(())
@@ -97,7 +94,7 @@ fn remove<'a>(
             );
             return Ok(());
         }
-        crate::recover::after_dismissals(&args.at, &args.wallet, output)?;
+        crate::recover::after_dismissals(&args.at, wallet, output)?;
         until_led(&node_id, &mut wait, gateway)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));

@@ -10,13 +10,13 @@ use orama_protocol::agent::{Status, WireguardPeerStatus};
 use orama_protocol::peers::is_heard;
 use orama_protocol::states::NodePhase;
 
-use super::removed::is_removed;
 use crate::agent::{NodeAgent, TunnelMode};
 use crate::environment::Environment;
 use crate::failure::Failure;
 use crate::gateway::CallError;
 use crate::node_file::{self, NodeFile};
 use crate::output::warn;
+use crate::removed::is_removed;
 use crate::{suggest, text};
 
 /// Enough for one lost handshake, which WireGuard repeats after 5 s.

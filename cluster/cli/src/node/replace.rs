@@ -30,7 +30,7 @@ use crate::{config, fleet, suggest};
 
 #[derive(Args)]
 pub struct ReplaceArgs {
-    /// The id, name or mesh address of the node that is dead or reflashed.
+    /// The id or mesh address of the node that is dead or reflashed.
     #[arg(value_name = "NODE", value_parser = node_id)]
     node: String,
     /// Public IPv4 address or host name of the machine that replaces it. Behind NAT, PORT is the UDP port that is forwarded to its WireGuard port.
@@ -69,6 +69,7 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
         }
         Start::Resume(plan) => (plan, None),
     };
+    let is_resumed = question.is_none();
     let (enroll_args, opened, step) = (args.for_enroll(plan.worker), OnceCell::new(), output.for_step());
     // A wrong password ends the command here, before anything is removed.
     let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
@@ -89,7 +90,9 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
     let resumes = |failure: Failure| failure.and_then("the same command then finishes the replacement");
     let new = cluster.enroll(args.node_ip, &step).map_err(resumes)?;
     plan.check_successor(&new)?;
-    take_over(args, &plan, &new, &opened, &gateway, &step).map_err(resumes)?;
+    let members = config::nodes(&gateway).map_err(resumes)?;
+    check_role(Node::named(&new).find(&members)?, plan.worker, old)?;
+    take_over(args, &plan, (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
     let json = json!({
         "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,
         "worker": plan.worker,
@@ -127,20 +130,25 @@ fn enrolled_successor<'a>(
         port == ENROLL_PORT && matches!(error, CallError::Unreachable(..) | CallError::Timeout(_));
     let doing = format!("cannot replace {}", printable(&old.node_id, 64));
     match fleet::successor(report, old).filter(|new| is_closed && new.public_ip == ip.to_string()) {
-        Some(new) if new.worker == old.worker => Ok(Some(new)),
-        Some(new) => {
-            let id = printable(&new.node_id, 64);
-            let change = match old.worker {
-                true => suggest::command(&["node", "demote", &id]),
-                false => suggest::command(&["node", "promote", &id]),
-            };
-            Err(Failure::new(Exit::Failed, format!("{doing}: {id}, which runs at {ip}, has the other role"))
-                .next(format!("run `{change}`, then this command again")))
-        }
+        Some(new) => check_role(new, old.worker, &old.node_id).map(|()| Some(new)),
         None => Err(error.into_failure(&format!("{doing}: no machine waits to be enrolled at {ip}")).next(
             format!("flash and start the machine, and open TCP port {port} to it; nothing was changed"),
         )),
     }
+}
+
+/// The machine may have been enrolled by hand.
+fn check_role(new: &NodeReport, is_worker: bool, old: &str) -> Result<(), Failure> {
+    if new.worker == is_worker {
+        return Ok(());
+    }
+    let id = printable(&new.node_id, 64);
+    let change = suggest::command(&["node", if is_worker { "demote" } else { "promote" }, &id]);
+    let what = format!(
+        "cannot replace {}: {id}, which runs at that address, has the other role",
+        printable(old, 64)
+    );
+    Err(Failure::new(Exit::Failed, what).next(format!("run `{change}`, then this command again")))
 }
 
 fn question(args: &ReplaceArgs, old: &NodeReport, successor: Option<&NodeReport>) -> String {
@@ -160,7 +168,7 @@ fn question(args: &ReplaceArgs, old: &NodeReport, successor: Option<&NodeReport>
 fn take_over(
     args: &ReplaceArgs,
     plan: &Plan,
-    new: &str,
+    (new, is_resumed): (&str, bool),
     opened: &OnceCell<Wallet>,
     gateway: &Gateway,
     output: &Output,
@@ -174,7 +182,14 @@ fn take_over(
         labelled.map_err(|error| error.into_failure(&format!("cannot label {new}")))?;
     }
     let is_same_address = plan.public_ip == args.node_ip.ip.to_string();
-    config::replace_node(gateway, [&plan.node_id, new], is_same_address, (&args.wallet, opened), output)
+    config::replace_node(
+        gateway,
+        [&plan.node_id, new],
+        is_same_address,
+        is_resumed,
+        (&args.wallet, opened),
+        output,
+    )
 }
 
 impl ReplaceArgs {

@@ -17,7 +17,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::node_file::{self, NodeFile};
 use crate::output::Output;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::Wallet;
 use crate::{replicas, statement, text};
 
 pub struct Entry {
@@ -155,10 +155,17 @@ impl Entry {
     }
 
     /// Signs it, and gives it to this node and to the new voters. It reaches the others from there.
-    pub fn submit(&self, recovery: &Recovery, wallet: &WalletArgs, output: &Output) -> Result<(), Failure> {
+    pub fn submit<'a>(
+        &self,
+        recovery: &Recovery,
+        wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+        output: &Output,
+    ) -> Result<(), Failure> {
         let (agent, others) = match &self.way {
             Way::Direct(agent, others) => (agent, others),
-            Way::Gateway(gateway) => return statement::submit(gateway, recovery, wallet, output).map(drop),
+            Way::Gateway(gateway) => {
+                return statement::submit_with(gateway, recovery, wallet, output).map(drop);
+            }
         };
         let votes =
             |file: &&NodeFile| recovery.restart.values().any(|epoch| epoch.voters.contains(&file.node_id));
@@ -168,7 +175,7 @@ impl Entry {
             .filter_map(|file| NodeAgent::of(file, TunnelMode::Auto).ok())
             .collect();
         let all: Vec<&NodeAgent> = [agent].into_iter().chain(&voters).collect();
-        let signed = statement::sign_for(&all, recovery, &Wallet::find(wallet)?, output)?;
+        let signed = statement::sign_for(&all, recovery, wallet()?, output)?;
         let doing = format!("cannot give the plan to {}", self.node_id);
         statement::deliver(agent, &signed).map_err(|error| failure(error, &doing))?;
         for error in voters.iter().filter_map(|voter| statement::deliver(voter, &signed).err()) {

@@ -85,7 +85,6 @@ fn read_events() -> Receiver<io::Result<Event>> {
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
         let report = fleet::fetch(gateway).map(|(body, report)| {
-            fleet::remember_gateways(&report, gateway);
             let _noticed_below = tells.send(News::Ages(fleet::age_lines(&fleet::ages(&body))));
             report
         });

@@ -161,15 +161,23 @@ impl Document {
     }
 
     /// Gives `new` the tables of `old`, with their secrets, and its place in each label. No other member changes.
+    /// A table or service that `new` already has stays as it is.
     /// The table `network` describes one machine's connection, so it is dropped unless `keeps_network`.
     #[must_use]
     pub fn with_node_replaced(mut self, old: &str, new: &str, keeps_network: bool) -> Self {
+        let own = self.public.get("node").and_then(|nodes| nodes.get(new)?.as_table());
+        let kept = Vec::from_iter(own.into_iter().flat_map(Table::keys).cloned());
         if let Some(nodes) = self.public.get_mut("node").and_then(Value::as_table_mut)
             && let Some(Value::Table(mut tables)) = nodes.remove(old)
         {
             tables.retain(|name, _| keeps_network || name != "network");
             let mut own = nodes.remove(new).and_then(|own| own.as_table().cloned()).unwrap_or_default();
-            own.extend(tables);
+            if let (Some(Value::Table(from)), Some(Value::Table(to))) =
+                (tables.get("services"), own.get_mut("services"))
+            {
+                *to = from.clone().into_iter().chain(to.clone()).collect();
+            }
+            own = tables.into_iter().chain(own).collect();
             nodes.extend((!own.is_empty()).then(|| (new.to_owned(), Value::Table(own))));
             if nodes.is_empty() {
                 self.public.remove("node");
@@ -177,7 +185,10 @@ impl Document {
         }
         let [from, to] = [old, new].map(|id| dotted("node.", id) + ".");
         let moved = Vec::from_iter(self.secrets.extract_if(.., |key, _| key.starts_with(&from)));
-        self.secrets.extend(moved.into_iter().map(|(key, secret)| (key.replacen(&from, &to, 1), secret)));
+        let moved = moved
+            .into_iter()
+            .filter(|(key, _)| !kept.iter().any(|table| key.starts_with(&format!("{from}{table}."))));
+        self.secrets.extend(moved.map(|(key, secret)| (key.replacen(&from, &to, 1), secret)));
         let labels = self.public.get_mut(MEMBERS).and_then(Value::as_table_mut).into_iter().flatten();
         for members in labels.filter_map(|(_, members)| members.as_array_mut()) {
             if members.contains(&old.into()) {

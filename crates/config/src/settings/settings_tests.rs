@@ -225,6 +225,11 @@ fn a_replacement_gets_the_tables_secrets_and_labels_of_its_predecessor_and_nothi
         assert_eq!(moved.changes(&expected), []);
         assert_eq!(moved.clone().with_node_replaced(old, new, keeps_network).changes(&moved), []);
     }
+    let both = document(&format!(
+        "[node.'{old}']\nservices.rqlite.run = true\n[node.'{new}']\nservices.ipfs.run = true"
+    ));
+    let merged = document(&format!("[node.'{new}']\nservices.rqlite.run = true\nservices.ipfs.run = true"));
+    assert_eq!(both.with_node_replaced(old, new, false).changes(&merged), []);
     let only_network = document(&format!("[node.'{old}']\n{network}"));
     assert_eq!(only_network.with_node_replaced(old, new, false).to_string(), "");
 }

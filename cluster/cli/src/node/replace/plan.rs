@@ -32,19 +32,25 @@ pub enum Start<'a> {
     Resume(Plan),
 }
 
-/// Finds the node that the operator has named. Its name may have passed to its replacement already. Pure.
+/// Finds the node by its id or mesh address. A name is refused, because it can move to another node without the
+/// owner's signature. Pure.
 pub fn start<'a>(named: &str, report: &'a FleetReport, saved: Vec<Plan>) -> Result<Start<'a>, Failure> {
-    let (node, is_member) = (Node::named(named), |id: &str| fleet::nodes(report).any(|it| it.node_id == id));
-    let is_named = |plan: &Plan| plan.node_id == node.to_id() || plan.name.as_deref() == Some(named);
-    let unfinished = saved.into_iter().find(|plan| is_named(plan) && !is_member(&plan.node_id));
-    match (node.find(report), unfinished) {
-        (Ok(old), _) if !old.reachable => Ok(Start::Dead(old)),
-        (_, Some(plan)) => Ok(Start::Resume(plan)),
-        (Ok(old), None) => {
-            let what = format!("cannot replace {named}: {} is running", printable(&old.node_id, 64));
-            Err(Failure::new(Exit::Failed, what).next("power its machine off or reflash it first"))
-        }
-        (Err(failure), None) => Err(failure),
+    let node = Node::named(named);
+    let id = node.to_id();
+    let refuse =
+        |exit, why: &str| Failure::new(exit, printable(&format!("cannot replace {named}: {why}"), 200));
+    match fleet::nodes(report).find(|member| member.node_id == id) {
+        Some(old) if !old.reachable => Ok(Start::Dead(old)),
+        Some(_) => Err(refuse(Exit::Failed, &format!("{id} is running"))
+            .next("power its machine off or reflash it first")),
+        None => match saved.into_iter().find(|plan| plan.node_id == id) {
+            Some(plan) => Ok(Start::Resume(plan)),
+            None => {
+                let now = printable(&node.find(report)?.node_id, 64);
+                Err(refuse(Exit::Usage, "a name can move to another node")
+                    .next(format!("give its id, which is {now} now")))
+            }
+        },
     }
 }
 
@@ -129,29 +135,34 @@ mod tests {
     }
 
     #[test]
-    fn every_name_of_the_node_resumes_after_each_step() {
+    fn the_id_or_address_resumes_after_each_step() {
         let mut removed = before();
         removed.nodes.remove(0);
-        let mut renamed = removed.clone();
-        renamed.nodes[0].name = Some("berlin".into());
-        for named in ["berlin", OLD, "10.0.0.0"] {
+        for named in [OLD, "10.0.0.0"] {
             for saved in [vec![], vec![plan()]] {
                 assert_eq!(started(named, &before(), saved), Ok(format!("remove {OLD}")));
             }
-            for report in [&removed, &renamed] {
-                assert_eq!(started(named, report, vec![plan()]), Ok(format!("resume {OLD}")));
-            }
+            assert_eq!(started(named, &removed, vec![plan()]), Ok(format!("resume {OLD}")));
             assert_eq!(started(named, &removed, vec![]), Err(Exit::NotFound));
         }
-        assert_eq!(started("berlin", &renamed, vec![]), Err(Exit::Failed), "the replacement is complete");
         assert_eq!(started("paris", &removed, vec![plan()]), Err(Exit::NotFound));
+    }
+
+    #[test]
+    fn the_report_cannot_point_the_command_at_another_node() {
+        assert_eq!(started("berlin", &before(), vec![]), Err(Exit::Usage));
+        let mut forged = before();
+        (forged.nodes[0].name, forged.nodes[0].wg_ip) = (Some("node-10.0.0.9".into()), "10.0.0.9".into());
+        for named in ["node-10.0.0.9", "10.0.0.9"] {
+            assert_eq!(started(named, &forged, vec![]), Err(Exit::Usage));
+        }
     }
 
     #[test]
     fn a_node_that_has_come_back_is_not_replaced_although_a_plan_names_it() {
         let mut report = before();
         report.nodes[0].reachable = true;
-        assert_eq!(started("berlin", &report, vec![plan()]), Err(Exit::Failed));
+        assert_eq!(started(OLD, &report, vec![plan()]), Err(Exit::Failed));
     }
 
     #[test]

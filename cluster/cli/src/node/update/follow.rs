@@ -223,9 +223,10 @@ impl Follow {
 
 impl Apply {
     /// The rebooted nodes that may be locked. A cluster of one or two nodes has no `report` meanwhile. A node
-    /// that the report lacks was removed or revoked, and must not get its key.
+    /// that is leaving, or that the report lacks, may be revoked, and must not get its key.
     fn down<'a>(&'a self, report: Option<&'a FleetReport>) -> impl Iterator<Item = &'a String> {
-        let is_down = |node: &NodeReport| !node.reachable || node.phase != NodePhase::Running;
+        let is_down =
+            |node: &NodeReport| !node.leaving && (!node.reachable || node.phase != NodePhase::Running);
         self.rebooted.iter().filter(move |id| {
             report.is_none_or(|report| report.nodes.iter().any(|node| node.node_id == **id && is_down(node)))
         })
@@ -413,8 +414,9 @@ mod tests {
         assert_eq!(apply.down(Some(&locked)).count(), 0);
         apply.rebooted.insert("n".into());
         let revoked = report(&[]);
-        let reports = [Some(&locked), None, Some(&running), Some(&revoked)];
-        assert_eq!(reports.map(|report| apply.down(report).count()), [1, 1, 0, 0]);
+        let leaving = report(&[NodeReport { leaving: true, ..locked.nodes[0].clone() }]);
+        let reports = [Some(&locked), None, Some(&running), Some(&revoked), Some(&leaving)];
+        assert_eq!(reports.map(|report| apply.down(report).count()), [1, 1, 0, 0, 0]);
     }
 
     #[test]

@@ -11,11 +11,13 @@ use crate::failure::{Exit, Failure};
 use crate::node::probe::{self, Probe};
 use crate::node_file::NodeFile;
 use crate::output::Output;
+use crate::removed::is_removed;
 use crate::text;
 use crate::wallet::Wallet;
 
 pub struct Unlocker<'a> {
     files: Vec<NodeFile>,
+    environment: Option<Environment>,
     wallet: &'a Wallet,
 }
 
@@ -55,12 +57,15 @@ impl<'a> Unlocker<'a> {
             }
             files.push(probe.file);
         }
-        Ok(Self { files, wallet })
+        Ok(Self { files, environment: environment.cloned(), wallet })
     }
 
     /// Sends the node its key if it waits for it now. A node that does not answer is left for the next call.
     pub fn attend(&self, id: &str, output: &Output) -> Result<(), Failure> {
         let Some(file) = self.files.iter().find(|file| file.node_id == id) else { return Ok(()) };
+        if self.environment.as_ref().is_some_and(|it| is_removed(it, file.wireguard_public_key)) {
+            return Ok(());
+        }
         // A reboot ends the WireGuard session, so each call opens a new tunnel.
         let agent = NodeAgent::of(file, TunnelMode::Auto)?;
         let waits =

@@ -31,6 +31,18 @@ impl Removal {
         )
     }
 
+    /// For a node whose WireGuard key is known, which no other machine has.
+    pub fn of_key(key: &str, gateway: &Gateway) -> Self {
+        let selected = Connection::selected_environment().filter(|_| gateway.is_of_nodes());
+        Self(
+            selected
+                .zip(key.parse().ok())
+                .map(|(environment, key)| mark(&environment, key))
+                .into_iter()
+                .collect(),
+        )
+    }
+
     pub fn record(self, output: &Output) {
         if let Err(failure) = self.0.iter().try_for_each(|path| write_private(path, b"")) {
             output.warning(failure.what());
