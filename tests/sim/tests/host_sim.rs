@@ -90,7 +90,7 @@ fn assert_alarm_clears(Summary { story, .. }: &Summary, name: &str) {
 fn six_nodes_shrink_to_one_that_still_updates() {
     let summary = play(&["30:leave:1,40:leave:2,50:leave:3,60:leave:4,70:leave:5,100:finalize:0"]);
     assert_reached(&summary, &["key moved from guardians to the wallet", "finalize"]);
-    assert_eq!(summary.story.matches("is erased").count(), 5, "{}", summary.story);
+    assert_eq!(summary.story.matches(") is erased").count(), 5, "{}", summary.story);
 }
 
 #[test]
