@@ -88,27 +88,39 @@ async fn boot(cluster: &Cluster, nodes: &[u8]) {
     }
 }
 
-#[actix_rt::test]
-async fn no_row_is_lost_if_the_intact_node_is_among_the_first_two() {
-    let orders = [
-        [INTACT, RESTORED, BEHIND],
-        [INTACT, BEHIND, RESTORED],
-        [RESTORED, INTACT, BEHIND],
-        [BEHIND, INTACT, RESTORED],
-    ];
-    for (order, network) in orders.into_iter().zip(230..) {
-        let cluster = &Rc::new(rqlite::cluster(network));
-        let _disk = outage(cluster, 0).await;
-        boot(cluster, &order).await;
-        for node in order {
-            rows(cluster, node, 20).await;
-            assert!(reports(cluster, node, "forked").await.is_none(), "{order:?}");
-        }
-        Agent::start(cluster, RESTORED, 3).raises(REWOUND).await;
-        for node in [INTACT, BEHIND] {
-            assert!(reports(cluster, node, "rewound").await.is_none(), "a power cut is no restored disk");
-        }
+/// The intact node is among the first two that return.
+async fn no_row_is_lost(order: [u8; 3], network: u8) {
+    let cluster = &Rc::new(rqlite::cluster(network));
+    let _disk = outage(cluster, 0).await;
+    boot(cluster, &order).await;
+    for node in order {
+        rows(cluster, node, 20).await;
+        assert!(reports(cluster, node, "forked").await.is_none());
     }
+    Agent::start(cluster, RESTORED, 3).raises(REWOUND).await;
+    for node in [INTACT, BEHIND] {
+        assert!(reports(cluster, node, "rewound").await.is_none(), "a power cut is no restored disk");
+    }
+}
+
+#[actix_rt::test]
+async fn no_row_is_lost_if_the_intact_node_returns_first_and_then_the_restored_one() {
+    no_row_is_lost([INTACT, RESTORED, BEHIND], 230).await;
+}
+
+#[actix_rt::test]
+async fn no_row_is_lost_if_the_intact_node_returns_first_and_then_the_lagging_one() {
+    no_row_is_lost([INTACT, BEHIND, RESTORED], 231).await;
+}
+
+#[actix_rt::test]
+async fn no_row_is_lost_if_the_restored_node_returns_first_and_then_the_intact_one() {
+    no_row_is_lost([RESTORED, INTACT, BEHIND], 232).await;
+}
+
+#[actix_rt::test]
+async fn no_row_is_lost_if_the_lagging_node_returns_first_and_then_the_intact_one() {
+    no_row_is_lost([BEHIND, INTACT, RESTORED], 233).await;
 }
 
 /// Starts the intact node after the other two have gone on without its rows.
