@@ -124,6 +124,7 @@ fn start_node(ip: &str, token: String, is_old: bool) -> Log {
         "POST /v1/node/enroll" => {
             ok(r#"{"status":"enrolled","node_id":"node-127.1.0.2","wg_ip":"127.1.0.2"}"#)
         }
+        "GET /v1/node/recovery/copies" => ok(r#"{"writable":false,"nodes":[]}"#),
         "POST /v1/node/invite" => error(403, "no invites here"),
         "POST /v1/cluster/name" if is_old => error(404, "no such route"),
         _ => ok(r#"{"at":"2026-01-01T00:00:00Z","nodes":[]}"#),
