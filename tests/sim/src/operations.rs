@@ -101,10 +101,10 @@ impl Operations {
     pub fn new(operator: &Operator, nodes: usize) -> Self {
         let world = operator.world.clone();
         world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
-        world
-            .trace()
-            .coverage()
-            .declare(Kind::Recovery, members::PATHS.into_iter().chain(rollout::PATHS).chain([WITHDRAWAL]));
+        world.trace().coverage().declare(
+            Kind::Recovery,
+            members::PATHS.into_iter().chain(mishaps::PATHS).chain(rollout::PATHS).chain([WITHDRAWAL]),
+        );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();
         Self {

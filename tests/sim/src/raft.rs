@@ -187,6 +187,14 @@ impl Raft {
         own.is_some_and(|(key, _)| state.is_synced(*key))
     }
 
+    /// Whether the host's replica has left its group, because the leader lacks its entries.
+    pub fn has_forked(&self, host: &Host, service: &str) -> bool {
+        let state = self.state.borrow();
+        let mut replicas = state.replicas.iter();
+        replicas
+            .any(|(key, it)| it.host == *host && it.options.service == service && state.disk(*key).is_forked)
+    }
+
     /// Each time that a leader replaced committed entries without a recovery. Real replicas would diverge or crash.
     pub fn overwrites(&self) -> Vec<String> {
         self.state.borrow().overwrites.clone()
@@ -207,6 +215,7 @@ impl Raft {
 
     /// The host must be off.
     pub fn restore(&self, logs: Logs) {
+        self.state.borrow_mut().may_fork = true;
         for (at, stored) in logs.0 {
             self.state.borrow_mut().stored[at] = stored;
         }

@@ -106,6 +106,15 @@ fn the_alarm_about_an_old_snapshot_clears_once_the_node_is_unlocked() {
 }
 
 #[test]
+fn the_operator_ends_a_fork_on_either_side() {
+    for (seed, path) in
+        [(0, "operator rebuilds a forked replica"), (1, "operator recovers from a forked replica")]
+    {
+        assert_reached(&play_on(3, &[&format!("30:snapshot-in-an-outage:{seed}")]), &[path]);
+    }
+}
+
+#[test]
 fn a_new_laptop_unlocks_a_small_cluster_that_has_moved() {
     assert_reached(&play_on(2, &["0:new-addresses:0,1:lost-laptop:0"]), &["new addresses", "lost laptop"]);
 }

@@ -5,13 +5,21 @@ use std::net::Ipv4Addr;
 use std::slice::from_ref;
 use std::time::Duration;
 
+use orama_protocol::gateway::NodeReport;
+
 use super::{Operation, Operations, Subject, WAIT};
 use crate::checks::{CALM, SETTLE_LIMIT};
-use crate::ledger::Harm;
+use crate::coverage::Kind;
+use crate::ledger::{Harm, Request};
 use crate::machine::Machine;
 use crate::operator::{Command, ENVIRONMENT, node_id};
+use crate::raft::REGISTRY;
 use crate::schedule::Dice;
 use crate::world::names;
+
+const KEEPS_LEADER: &str = "operator rebuilds a forked replica";
+const KEEPS_FORK: &str = "operator recovers from a forked replica";
+pub(super) const PATHS: [&str; 2] = [KEEPS_LEADER, KEEPS_FORK];
 
 /// After a boot, longer than a reshare and the two minutes until the old shares are deleted.
 const SHARES_DELETED: Duration = Duration::from_secs(150);
@@ -50,9 +58,49 @@ impl Operations {
             self.outage(witnesses, dice.span(60, 120)).await;
         }
         self.until_unlocked(from_ref(&machine)).await;
+        self.end_forks(dice).await;
         self.world.ledger.heal(rewind);
         self.reach(operation);
         Some(())
+    }
+
+    /// docs/runbooks/restored-disk.md: an alarm names each forked replica, and the operator keeps either side.
+    async fn end_forks(&self, dice: &mut Dice) -> Option<()> {
+        let (sim, raft) = (self.world.sim(), self.world.cluster.raft());
+        let mut replicas = self.operator.members();
+        replicas.retain(|it| !self.is_worker(it));
+        let has_forked = |it: &Machine| raft.has_forked(&it.host(), REGISTRY);
+        let has_met_the_leader = |it: &Machine| has_forked(it) || raft.is_ready(&it.host(), REGISTRY);
+        let end = sim.now() + self.world.until_healing(Duration::MAX) + SETTLE_LIMIT;
+        loop {
+            let limit = end.saturating_sub(sim.now());
+            self.world.wait(limit, LOOK_EVERY, || replicas.iter().all(has_met_the_leader)).await;
+            let machine = replicas.iter().find(|it| has_forked(it))?;
+            let id = node_id(machine)?;
+            let is_alarmed =
+                |it: &NodeReport| it.node_id == id && it.alarms.iter().any(|it| it.name == "fork-registry");
+            while !self.operator.report().await.is_some_and(|report| report.nodes.iter().any(is_alarmed)) {
+                if sim.now() >= end {
+                    self.operator.fail("a fork raises no alarm", format!("on {id}"));
+                    return None;
+                }
+                sim.sleep(OUTAGE).await;
+            }
+            let options = format!("{id} --service {REGISTRY} --yes {WAIT}");
+            let (command, path) = match dice.one_in(2) {
+                true => (Command::new(format!("cluster rebuild {options}")), KEEPS_LEADER),
+                false => {
+                    let direct = Some(machine.clone());
+                    let words = format!("cluster recover --at FILE --from {options}");
+                    (Command { direct, ..Command::new(words) }, KEEPS_FORK)
+                }
+            };
+            let (raft, host) = (raft.clone(), machine.host());
+            let command = command.unless(move |_| raft.is_ready(&host, REGISTRY));
+            self.operator.request(Request::Disrupt { machine: machine.index() }, &command, dice).await;
+            self.operator.failure().is_none().then_some(())?;
+            self.world.trace().coverage().reach(Kind::Recovery, path);
+        }
     }
 
     /// docs/operate/nodes.md, "New public addresses": one machine or all boot with a new address.

@@ -181,6 +181,7 @@ impl Raft {
             "voters": voters,
             "members": Vec::from_iter(last.servers.keys()),
             "synced": replica.leader.is_some(),
+            "forked": state.is_forked(key),
             "low_space": replica.full_at.is_some(),
             "checks": Vec::from_iter(checks),
         })

@@ -76,6 +76,8 @@ pub struct State {
     pub committed: BTreeMap<String, BTreeMap<EntryId, EntryId>>,
     pub failures: BTreeMap<Key, String>,
     pub overwrites: Vec<String>,
+    /// A disk was restored from a snapshot. Without that, a fork is a defect and counts as an overwrite.
+    pub may_fork: bool,
     pub outages: BTreeSet<String>,
     pub replies_to_lose: BTreeMap<String, u32>,
 }
@@ -102,6 +104,7 @@ impl State {
             committed: BTreeMap::new(),
             failures: BTreeMap::new(),
             overwrites: Vec::new(),
+            may_fork: false,
             outages: BTreeSet::new(),
             replies_to_lose: BTreeMap::new(),
         }
@@ -259,13 +262,36 @@ impl State {
         }
     }
 
+    /// Whether each of the two has applied an entry that the other lacks. witness.patch is the original.
+    fn conflict(&self, one: Key, other: Key) -> bool {
+        let (one, other) = (self.disk(one).applied, self.disk(other).applied);
+        self.may_fork && !self.log.contains(one, other) && !self.log.contains(other, one)
+    }
+
+    /// What `GET /replica` reports.
+    pub fn is_forked(&self, key: Key) -> bool {
+        let disputes = |(other, _): (Key, bool)| self.conflict(key, other);
+        self.disk(key).is_forked
+            || self.may_fork
+                && self.replicas[&key].leader.is_none()
+                && self.reached(key, &self.last(key).servers).into_iter().any(disputes)
+    }
+
     fn campaign(&mut self, key: Key, is_transfer: bool) {
         let (options, servers) = (self.replicas[&key].options.clone(), Rc::clone(&self.last(key).servers));
-        if !votes(&servers, &options.id) || self.outages.contains(&options.service) {
+        if !votes(&servers, &options.id)
+            || self.outages.contains(&options.service)
+            || self.disk(key).is_forked
+        {
             return;
         }
         let voters = self.reached(key, &servers).into_iter().filter(|(_, is_voter)| *is_voter);
-        let voters: Vec<Key> = voters.map(|(voter, _)| voter).collect();
+        let agrees = |voter: &Key| !self.disk(*voter).is_forked && !self.conflict(key, *voter);
+        let voters: Vec<Key> = voters.map(|(voter, _)| voter).filter(agrees).collect();
+        let is_ahead = |voter: &Key| !self.log.contains(self.disk(key).last, self.disk(*voter).applied);
+        if self.may_fork && voters.iter().any(is_ahead) {
+            return;
+        }
         let term = voters.iter().map(|voter| self.disk(*voter).term).max().unwrap_or_default();
         let grants = |voter: &&Key| {
             let (own, theirs, leader) = (self.last(key), self.last(**voter), &self.replicas[*voter].leader);
@@ -343,10 +369,17 @@ impl State {
             removed.retain(|id, _| !servers.contains_key(id));
             reached.extend(self.reached(key, &removed).into_iter().map(|(other, _)| (other, false)));
         }
+        reached.retain(|(other, _)| !self.disk(*other).is_forked);
         let term = reached.iter().map(|(other, _)| self.disk(*other).term).fold(own.term, u64::max);
         if term > own.term || self.outages.contains(&options.service) {
             self.disk_mut(key).term = term;
             return self.step_down(key);
+        }
+        let forks = |other: Key| self.may_fork && !self.log.contains(own.last, self.disk(other).applied);
+        for (other, _) in Vec::from_iter(reached.extract_if(.., |(other, _)| forks(*other))) {
+            self.disk_mut(other).is_forked = true;
+            self.step_down(other);
+            self.note(other, None, "keeps its data, and leaves the group");
         }
         for (follower, _) in reached.iter().filter(|(other, _)| *other != key) {
             self.follow(*follower, &options, own);

@@ -67,6 +67,8 @@ pub struct Stored {
     pub term: u64,
     pub last: EntryId,
     pub applied: EntryId,
+    /// It has met a leader that lacks entries which it has applied.
+    pub is_forked: bool,
 }
 
 /// The agent's `replica.json`.
@@ -77,6 +79,7 @@ pub struct Directive {
     pub epoch: u64,
     pub recovery: Value,
     peers: Option<Value>,
+    forked: bool,
 }
 
 /// auth.json.
@@ -173,7 +176,7 @@ impl State {
         if let Some(servers) = first {
             let (at, last_term) = (folder.0.wall_clock(), self.log[last].term.max(1));
             let last = self.log.append(last, last_term, at, Command::Begin(servers));
-            self.stored[stored] = Stored { term: term.max(last_term), last, applied: last };
+            self.stored[stored] = Stored { term: term.max(last_term), last, applied: last, is_forked: false };
         }
         let (aside, last) = (folder.read(ASIDE_POSITION)?, self.stored[stored].last);
         let checked = self.log[last].check;
@@ -203,6 +206,7 @@ impl State {
                 folder.write(PEERS, peers);
             }
         } else {
+            let own = if wanted.forked { Position { epoch: own.epoch, term: 0, index: 1 } } else { own };
             if aside < own {
                 folder.write(ASIDE_LOG, &json!(log));
                 folder.write(ASIDE_POSITION, &json!(own));
