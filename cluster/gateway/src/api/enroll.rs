@@ -233,7 +233,6 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         | AttemptError::OtherPlace(_)
         | AttemptError::NoOwner
         | AttemptError::NotFinalized(_)
-        | AttemptError::OldRelease { .. }
         | AttemptError::ForeignInvite
         | AttemptError::OtherMachine
         | AttemptError::NotReserved(_)

@@ -77,6 +77,10 @@ pub async fn terms(
         AttemptError::NotFinalized(why) if all_are_silent => {
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("no node reports its release: {why}"))
         }
+        AttemptError::NotFinalized(why) => ApiError::new(
+            StatusCode::CONFLICT,
+            format!("signed invites need a finalized release on every node: {why}"),
+        ),
         error => refuse(&error),
     })?))
 }

@@ -81,7 +81,10 @@ impl Enrollment {
         let runs = &claim.introduction.version;
         let finalized = self.store(|this| this.registry.finalized_version()).await?;
         if let Some(finalized) = finalized.filter(|finalized| compare(runs, finalized).is_lt()) {
-            return Err(AttemptError::OldRelease { runs: runs.clone(), finalized });
+            return Err(AttemptError::NotFinalized(format!(
+                "the machine runs release {runs}, but the cluster has finalized {finalized}, whose data older \
+                 releases may not read: flash it with {finalized} or newer, then run the command again"
+            )));
         }
         let wanted = request.has_recovery();
         let offer = self.prepare(&claim, &request, hold.resumed.clone()).await?;

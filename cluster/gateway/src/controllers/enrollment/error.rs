@@ -60,13 +60,9 @@ pub enum AttemptError {
     OtherPlace(String),
     #[error("this cluster has no owner who admits its nodes, so a plain invite is enough")]
     NoOwner,
-    #[error("signed invites need a finalized release on every node: {0}")]
+    /// A member, or the machine that enrolls, does not run a release that is finalized or newer.
+    #[error("{0}")]
     NotFinalized(String),
-    #[error(
-        "the machine runs release {runs}, but the cluster has finalized {finalized}, whose data older releases may \
-         not read: flash it with {finalized} or newer, then run the command again"
-    )]
-    OldRelease { runs: String, finalized: String },
     #[error("the owner did not sign this invite for this cluster, or it does not belong to this token")]
     ForeignInvite,
     #[error("the invite's key did not admit the node that is waiting with this code: run the command again")]
