@@ -82,8 +82,8 @@ fn document(source: &Path, folder: &Path, tree: &str, run: &mut Run<'_>) -> Resu
         "--no-deps",
         "--all-features",
     ]);
-    // The scenarios' harness is test code.
-    command.args(["--exclude", "qemu-tests"]);
+    // The scenarios' harness and the simulation's driver are test code.
+    command.args(["--exclude", "qemu-tests", "--exclude", "orama-sim"]);
     // The trees' profiles differ least for releases.
     command.args(["--release", "--config=profile.release.opt-level=0"]);
     command.arg("--config=profile.release.package.zstd-sys.opt-level=0");
