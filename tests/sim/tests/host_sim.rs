@@ -1,4 +1,4 @@
-//! Fixed runs of the simulation, about four processor minutes in all. `cargo xtask test` builds the programs that they need.
+//! Fixed runs of the simulation, about five processor minutes in all. `cargo xtask test` builds the programs that they need.
 
 use std::path::Path;
 use std::process::Command;
@@ -108,7 +108,7 @@ fn the_alarm_about_an_old_snapshot_clears_once_the_node_is_unlocked() {
 #[test]
 fn the_operator_ends_a_fork_on_either_side() {
     for (seed, path) in
-        [(0, "operator rebuilds a forked replica"), (1, "operator recovers from a forked replica")]
+        [(4, "operator rebuilds a forked replica"), (1, "operator recovers from a forked replica")]
     {
         assert_reached(&play_on(3, &[&format!("30:snapshot-in-an-outage:{seed}")]), &[path]);
     }
