@@ -470,7 +470,8 @@ impl Handler<Order> for UpdateActor {
             && let Some(installed) = &mut open.machine.memory.installed
         {
             let mut sick = self.links.facts.services();
-            // A stopped service starts again after the reboot, but may have been stopped because it crashes.
+            // A stopped service counts as unhealthy here. The operator may have stopped it because it
+            // crashes, and its crashes after the reboot must not be blamed on the release.
             sick.retain(|_, service| !service.healthy);
             installed.sick = sick.keys().cloned().collect();
             sick.retain(|_, it| is_failing(it) && (ran_steadily(it) || has_not_failed(it)));

@@ -54,8 +54,8 @@ async fn reports(cluster: &Cluster, node: u8, what: &str) -> Option<()> {
     (get_json(cluster.ip(node), "/replica").await?[what] == true).then_some(())
 }
 
-/// Leaves three nodes off, of which only the intact one has 20 acknowledged rows. So many `elections` take
-/// place while the third node is already off.
+/// Leaves three nodes off, of which only the intact one has 20 acknowledged rows. `elections` is the
+/// number of elections that the other two hold while the third node is off.
 async fn outage(cluster: &Cluster, elections: usize) -> Disk<'_> {
     let disk = Disk::new(cluster, INTACT);
     Vault::at(&cluster.volume(INTACT)).create().unwrap();

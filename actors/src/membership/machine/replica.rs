@@ -11,7 +11,7 @@ use crate::membership::poll::{Poll, Report};
 /// The pause between two polls of the voters, with a leader and without.
 const POLL_EVERY: Duration = Duration::from_secs(15);
 pub(super) const POLL_EVERY_LEADERLESS: Duration = Duration::from_secs(2);
-/// The next comparison is due when the last has this age. The leader postpones it if it costs too much.
+/// The interval between two comparisons of the replicas. The leader lengthens it for a large database.
 const COMPARE_EVERY: Duration = Duration::from_secs(15 * 60);
 const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
 /// A service that still runs with a former record is restarted at most this often.

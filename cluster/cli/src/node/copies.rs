@@ -17,7 +17,7 @@ use crate::wallet::Wallet;
 /// What an exchange with the cluster has changed.
 #[derive(Default)]
 pub struct Synced {
-    /// The node ids with their new files on this machine.
+    /// The recovery files that were fetched to this machine, each as its node id and path.
     pub fetched: Vec<(String, PathBuf)>,
     /// How many copies the cluster has gained.
     pub stored: usize,

@@ -18,7 +18,7 @@ use crate::{fleet, text};
 const PAUSE: Duration = Duration::from_secs(1);
 /// Reports in a row without the node until it counts as gone.
 const ABSENCES_MAX: u32 = 2;
-/// A worker needs a few seconds. A firewall may keep its port closed for good.
+/// How long to wait for a new worker's port 443. It opens within seconds, unless a firewall blocks it.
 const FORWARDING_LIMIT: Duration = Duration::from_secs(15);
 
 /// What one look at the report says about the node.

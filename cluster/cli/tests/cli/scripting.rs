@@ -300,7 +300,7 @@ fn keystore_and_password_may_come_from_flags_or_variables_in_any_encoding() {
     assert!(ran.code == 2 && ran.err.contains("no keystore"), "{ran:?}");
 }
 
-/// The terminal is not the command's controlling one, so closing it sends no SIGHUP.
+/// The test's terminal is not the CLI's controlling terminal, so the CLI gets no SIGHUP when it closes.
 #[test]
 fn the_live_status_ends_when_its_terminal_closes() {
     struct Running(std::process::Child);

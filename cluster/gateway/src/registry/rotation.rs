@@ -112,7 +112,8 @@ impl Registry {
         demoted.try_for_each(|(id, _)| self.note_exposure(id))
     }
 
-    /// Before the statement is stored, as a repeated one is not stored again. A later revocation counts anew.
+    /// Takes the trusted nodes off the list of those that make a rotation due. A later revocation adds one
+    /// again. This runs before the statement is stored, because a retry skips a stored statement.
     pub(super) fn note_trusted_disks(&self, signed: &OwnerStatement) -> Result<(), SqlError> {
         let Ok(trusted) = statement::body::<TrustedDisks>(signed) else { return Ok(()) };
         let without = |exposed: Option<BTreeMap<String, u64>>| {

@@ -191,7 +191,7 @@ impl Operations {
         self.operator.members().iter().any(|it| !self.is_worker(it) && it.index() != machine.index())
     }
 
-    /// Whether the registry keeps its quorum if the machine fails now. Nodes on their way out do not count.
+    /// Whether the registry keeps its quorum if the machine fails now. Nodes that are leaving do not count.
     pub(super) fn can_lose(&self, machine: &Machine) -> bool {
         let Some(group) = self.world.cluster.raft().groups(REGISTRY).into_iter().next() else { return false };
         let mut others = self.operator.members();
