@@ -313,7 +313,7 @@ impl Facts {
         services.insert(name.to_owned(), ServiceStatus { voters, ..status });
     }
 
-    /// Written by the membership actor.
+    /// Publishes the voters of a service's Raft group. The membership actor calls this.
     pub fn set_voters(&self, name: &str, voters: Vec<String>) {
         if let Some(status) = lock(&self.0.services).get_mut(name) {
             status.voters = voters;

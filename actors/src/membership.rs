@@ -59,7 +59,7 @@ pub fn start(book: &RestartBook, common: CommonServices, timeout: Duration, serv
     supervise_forever("membership", &Link::default(), book, move || actor.clone());
 }
 
-/// After a panic the actor starts from the volume again, as it does after a power cut.
+/// After a panic the actor rebuilds its state from the volume, as it does after a power cut.
 #[derive(Clone)]
 struct MembershipActor {
     common: CommonServices,

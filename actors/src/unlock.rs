@@ -273,7 +273,7 @@ impl Handler<Close> for UnlockActor {
         self.links.facts.set_volume_ready(false);
         let (volume, facts) = (Arc::clone(&self.volume), self.links.facts.clone());
         let closed = orama_runtime::blocking(move || {
-            // The copy of the key slots ends with this boot.
+            // This is the last chance to repair the key slots, since their copies are only in memory.
             scrub::scrub(&*volume, &facts);
             volume.unmount_and_close()
         });

@@ -373,8 +373,8 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
         };
         !peer.node || door.is_none_or(|door| peer.node_id.as_ref().is_some_and(|id| dismissed(door, id)))
     };
-    // A key that has returned to the wallet looks like one whose first split is under way. A dead node is never swept,
-    // and would stay a peer for ever.
+    // After a key has returned to the wallet, its former guardians are listed as stale, as during a first
+    // split. A dead one never confirms that it deleted its share, so it would stay a peer for ever.
     let is_released = |peer: &PeerState| state.custody.shares().is_none() && door.is_some() && peer.node;
     let needed = state.wireguard.peers.iter().filter(|peer| match has_left(peer) {
         true => keeps(peer) && !is_released(peer) && !list.expelled.contains(&peer.public_key),

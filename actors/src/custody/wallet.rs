@@ -19,7 +19,7 @@ use super::{CustodyActor, KeySource, Open};
 use crate::describe;
 
 pub(super) const RETURNED: &str = "too few guardians stay: the volume key is with the owner's wallet again";
-/// How long the response waits for a return that is due, so that the caller's next status shows it.
+/// How long the response waits for the key to return to the wallet, so that the next status shows it.
 const RETURN_WAIT: Duration = Duration::from_secs(3);
 
 /// Verifies the copy of this node's recovery file. Until the next boot, the key may then return to the wallet.
@@ -41,7 +41,7 @@ pub enum ProofProblem {
 }
 
 impl ProofProblem {
-    /// For an HTTP response.
+    /// Returns the HTTP status code for this error.
     pub fn status(&self) -> u16 {
         match self {
             Self::NoKey => 503,
@@ -92,7 +92,7 @@ impl Handler<ProveWallet> for CustodyActor {
             actor.feed(Event::Clock, context);
             let wait = async move {
                 if let Some(mut returned) = due {
-                    // The status reports a return that takes longer or fails.
+                    // If the key's return takes longer or fails, the node's status reports that.
                     drop(tokio::time::timeout(RETURN_WAIT, returned.changed()).await);
                 }
                 Ok(())

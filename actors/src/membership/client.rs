@@ -21,12 +21,12 @@ use crate::service::group::{self, Counted, ListError, PATIENCE};
 use crate::service::probe::{self, Target};
 use crate::service::replicas::{Record, address, rebuilt_by};
 
-/// The limit for an answer that needs nothing from other nodes.
+/// The timeout of a request that a replica can answer without contacting other nodes.
 const ASK_LIMIT: Duration = Duration::from_secs(3);
 const READY_LIMIT: Duration = Duration::from_secs(10);
-/// A report names each of 250 nodes at most twice.
+/// The size limit of a report, which names each of up to 250 nodes at most twice.
 const ANSWER_LIMIT_BYTES: usize = 64 * 1024;
-/// A routine poll includes so many nodes besides the voters: after a recovery, only they may be left.
+/// How many nodes a routine poll asks besides the voters. A recovery may have removed every known voter.
 const POLLED_OTHERS: usize = 4;
 
 pub(super) fn unix_seconds() -> u64 {
@@ -41,7 +41,7 @@ pub(super) struct GroupClient {
 }
 
 impl GroupClient {
-    /// Returns `None` for a service without members.
+    /// Returns `None` if the service's profile has no `membership` section.
     pub fn new(policy: &Arc<Policy>, facts: &Facts, volume_root: &Path) -> Option<Self> {
         Some(Self {
             policy: Arc::clone(policy),
@@ -142,7 +142,7 @@ impl GroupClient {
 
     async fn ask(&self, client: &awc::Client, node_id: &str) -> Result<Report, Replica> {
         let url = self.url(node_id, "/replica").ok_or(Replica::Unreachable)?;
-        // The header lets the service write what an older release could not apply.
+        // This HTTP header allows the service to write log entries that an older release cannot apply.
         let is_finalized = self.facts.finalized() && node_id == self.node_id();
         let request = client.get(url).insert_header(("Orama-Finalized", is_finalized.to_string()));
         let mut answer = request.force_close().send().await.map_err(|_| Replica::Unreachable)?;
@@ -191,8 +191,8 @@ impl GroupClient {
         // This node is asked first, so that the voters that it knows are asked together with the others.
         for (round, wanted) in [vec![own.clone()], others, Vec::new()].into_iter().enumerate() {
             let mut wanted: BTreeSet<String> = wanted.into_iter().chain(poll.group.voters()).collect();
-            // A worker that only another node calls a voter would count as unreachable, and a recovery
-            // removes such nodes.
+            // Skip a worker that only another node lists as a voter. It would count as unreachable, and a
+            // recovery removes unreachable nodes.
             let idle = node.members.iter().filter(|it| round > 1 && !self.facts.runs_on(&it.node_id, name));
             let idle: BTreeSet<&String> = idle.map(|member| &member.node_id).collect();
             wanted.retain(|node_id| !poll.group.replicas.contains_key(node_id) && !idle.contains(node_id));
@@ -207,7 +207,7 @@ impl GroupClient {
         poll
     }
 
-    /// Has the leader start a comparison. It may ignore a `routine` request.
+    /// Asks the leader to compare the replicas. The leader may ignore a `routine` request.
     pub async fn compare(&self, leader: &str, routine: bool) -> Result<(), String> {
         let path = if routine { "/replica/check?routine" } else { "/replica/check" };
         let url = self.url(leader, path).ok_or_else(|| format!("the leader {leader} is not a member"))?;
@@ -225,7 +225,7 @@ async fn each<T>(nodes: Vec<String>, ask: impl AsyncFn(&str) -> T) -> Vec<(Strin
     nodes.into_iter().zip(answers).collect()
 }
 
-/// Whether something listens there.
+/// Whether a TCP connection to this address and port succeeds in time.
 async fn accepts(address: Option<Ipv4Addr>, port: u16) -> bool {
     let Some(address) = address else { return false };
     matches!(tokio::time::timeout(ASK_LIMIT, orama_runtime::connect((address, port))).await, Ok(Ok(_)))

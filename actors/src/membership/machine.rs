@@ -28,7 +28,7 @@ use crate::facts::Departure;
 use crate::service::replicas::Record;
 use crate::statements::Accepted;
 
-/// The pause between two rounds, and that while a group has no leader or a change is under way.
+/// The pause between two rounds. The urgent one applies while a group has no leader or a change is under way.
 const ROUND_EVERY: Duration = Duration::from_secs(5);
 const URGENT_ROUND_EVERY: Duration = Duration::from_secs(1);
 
@@ -71,7 +71,7 @@ pub(super) struct View {
     pub has_unused_registry: bool,
 }
 
-/// The marks of `service::seat`.
+/// The flags that `service::seat` stores on the volume about this node's membership in the group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SeatMarks {
     pub has_joined: bool,
@@ -88,7 +88,7 @@ impl View {
         last.is_none_or(|last| self.has_passed(last, every))
     }
 
-    /// A node that is only leaving still has its vote.
+    /// Whether the node has been removed from the cluster. A node that is only leaving can still vote.
     fn is_gone(&self, node_id: &str) -> bool {
         self.departed.get(node_id) == Some(&Departure::Gone)
     }
@@ -137,7 +137,7 @@ impl State {
         (self.replica.restarted_at, self.replica.leaderless_since) = (Some(now), Some(now));
     }
 
-    /// Notes that an action failed, so that nothing builds on the write that it was to make.
+    /// Notes that an action failed, so that no later step assumes that its write is on the disk.
     pub fn action_failed(&mut self) {
         self.recovery = None;
         self.configuration.withdraw_mark();
@@ -152,7 +152,8 @@ pub(super) fn pause<'a>(mut groups: impl Iterator<Item = &'a State>, roles: &Rol
     }
 }
 
-/// The parts of a round, in their order. A write that must precede a request ends its duty.
+/// The steps of a round, in order. Actions run only when a duty ends, so a write that must precede a request
+/// belongs to an earlier duty than that request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Duty {
     RemoveWorkers,
@@ -245,7 +246,7 @@ fn obstacle(why: impl ToString) -> Halt {
     Halt::Obstacle(why.to_string())
 }
 
-/// A decision in the making. It is discarded if a reply is missing.
+/// The working state of one call to [`decide`]. It is discarded if a reply is missing.
 struct Step<'a> {
     state: State,
     actions: Vec<Action>,
@@ -266,7 +267,7 @@ impl<'a> Step<'a> {
         self.actions.push(Action::Alarm(kind, text));
     }
 
-    /// Restarts the service, which then carries out its record.
+    /// Restarts the service, which then applies the recovery or rebuild in its [`Record`].
     fn apply_record(&mut self) {
         self.actions.push(Action::Restart);
         self.state.review_configuration();

@@ -108,8 +108,8 @@ impl Poll {
         later
     }
 
-    /// Finds a member that has not been removed and does not answer. The logs of these two nodes name the
-    /// members, or else the epoch does.
+    /// Finds a member that has not been removed and does not answer. The member list comes from the reports
+    /// of the two nodes in `logs`, or from the epoch if those list none.
     pub fn absent_member(&self, logs: [&String; 2]) -> Option<&String> {
         let members = logs.into_iter().filter_map(|node_id| self.reports.get(node_id));
         let members: BTreeSet<&String> = members.flat_map(|report| &report.members).collect();
@@ -124,8 +124,8 @@ impl Poll {
             .map(|(node_id, _)| node_id)
     }
 
-    /// Whether most of `others` are in this epoch. Nodes without data have no say. If the owner has signed the
-    /// epoch, neither have nodes that are down.
+    /// Whether a majority of `others` is in this epoch. Nodes without data are not counted. If the owner has
+    /// signed the epoch, nodes that are down are not counted either.
     pub fn agrees_on(&self, epoch: &Epoch, others: &[String], is_signed: bool) -> bool {
         let is_in =
             |node_id: &str| self.reports.get(node_id).is_some_and(|it| it.recovery.as_ref() == Some(epoch));

@@ -14,7 +14,7 @@ use super::{AGREE_LIMIT, CommonServices};
 const LEAVE_RETRY: Duration = Duration::from_secs(1);
 
 impl CommonServices {
-    /// A worker runs only some of the services.
+    /// Returns clients for the services that run on this node. A worker runs only some of them.
     fn running(&self) -> impl Iterator<Item = GroupClient> {
         self.clients().filter(|client| self.facts.runs_here(client.service()))
     }
@@ -50,7 +50,7 @@ impl CommonServices {
         Ok(())
     }
 
-    /// Why this node must not be cut off at once: a quorum that exists needs it.
+    /// Returns a reason to refuse the immediate removal of `node_id`, if a group would lose quorum by it.
     pub async fn would_lose_quorum(&self, node_id: &str) -> Option<String> {
         let group = self.replicas().await.groups.into_iter().find(|group| group.depends_on(node_id))?;
         Some(format!(

@@ -22,7 +22,7 @@ use crate::service::seat::Seat;
 use crate::services::{RestartServiceBecause, ServicesActor};
 use crate::supervise::Link;
 
-/// How long the alarm about a recovery or a refused statement stands.
+/// How long the alarm about a recovery or a refused statement stays raised.
 const EVENT_ALARM: Duration = Duration::from_secs(3600);
 
 /// Restarts the service with this name.
@@ -127,7 +127,7 @@ impl Reconciler {
         }
     }
 
-    /// A statement that cannot be carried out is tried again in the next round.
+    /// Carries out the owner's pending `recover` and `rebuild` statements. The next round retries a failure.
     async fn obey_owner(&mut self, restart: &impl Restart) {
         let statements = self.common.facts.statements().clone();
         if let Some(recovery) = statements.latest::<Recovery>().filter(|it| !it.done && self.has_groups())
@@ -175,7 +175,7 @@ impl Reconciler {
     }
 }
 
-/// The machine of one service, with what it acts on.
+/// The state machine of one service, and the handles that its requests and actions need.
 pub(super) struct Group {
     state: State,
     client: GroupClient,
@@ -301,7 +301,7 @@ impl Group {
 
     fn store(&self, record: &Record) -> Result<(), String> {
         record.store(&self.common.volume_root).map_err(|error| describe(&error))?;
-        // Every start of the service repeats this, and reports why it fails.
+        // The error can be ignored: every start of the service repeats this call, and reports a failure.
         let _ = record.hand_over(&self.client.policy, &self.client.node_id());
         Ok(())
     }

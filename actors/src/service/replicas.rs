@@ -1,5 +1,6 @@
-//! What the volume remembers of a replica's recoveries and rebuilds, and what follows from it for each start of the service: its
-//! Raft certificate, and a directive that the service carries out once. The agent never touches the service's data.
+//! Stores the record of a replica's recoveries and rebuilds on the volume. At each start of the service, the
+//! agent derives from it the Raft certificate, and a directive that the service carries out once. The agent
+//! never touches the service's data.
 
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
@@ -14,9 +15,9 @@ use serde_json::{Value, json};
 
 use crate::state_file::{self, damaged, read_if_present};
 
-/// In the service's data directory.
+/// The name of the directive's file in the service's data directory.
 const DIRECTIVE: &str = "replica.json";
-/// An epoch of 250 nodes takes 5 KiB.
+/// The size limit of a record or directive. An epoch of 250 nodes takes 5 KiB.
 const LIMIT_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -60,19 +61,19 @@ pub(crate) fn address(node_id: &str) -> Option<Ipv4Addr> {
     node_id.strip_prefix("node-")?.parse().ok()
 }
 
-/// The last part of [`Record::directive_id`].
+/// Parses the rebuild's sequence number from the end of a [`Record::directive_id`].
 pub(crate) fn rebuilt_by(directive_id: &str) -> Option<u64> {
     directive_id.rsplit(' ').next()?.parse().ok()
 }
 
-/// The default if the file does not exist, as for the guardian, which starts before the volume is open.
+/// Returns the default if the file is missing, as for the guardian, which starts before the volume is open.
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
     let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))
 }
 
 impl Record {
-    /// The default for a service that was never recovered or rebuilt.
+    /// Reads the service's record. Returns the default if the service was never recovered or rebuilt.
     pub fn load(service: &str, volume_root: &Path) -> Result<Self, RecordError> {
         Ok(Self { service: service.to_owned(), ..read(&path(service, volume_root))? })
     }
@@ -91,9 +92,9 @@ impl Record {
         Ok(Self { service: policy.name.clone(), epoch: recovery, rebuilt, ..Self::default() })
     }
 
-    /// Why the node must not be rolled back, if so. A release that knows no epochs would use the former Raft certificate: the
-    /// removed voters could overwrite its log, and no rolling update could bring a cluster on it forward again. One that knows no
-    /// forks would let the leader overwrite this node's side.
+    /// Returns a reason if the node must not be rolled back. A release without epochs would use the former
+    /// Raft certificate: the removed voters could overwrite its log, and no rolling update could upgrade such
+    /// a cluster again. A release without fork detection would let the leader overwrite this node's side.
     pub fn bars_rollback(volume_root: &Path) -> Option<String> {
         let knows_epochs = crate::finalize::has_finalized_any(volume_root);
         std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
@@ -121,7 +122,8 @@ impl Record {
         write_atomically(&path(&self.service, volume_root), json!(self).to_string().as_bytes(), 0o600)
     }
 
-    /// With the service's data: its directive would otherwise be carried out again on none.
+    /// Deletes the record. Call this when deleting the service's data, or the service would carry out the
+    /// directive again on an empty directory.
     pub(crate) fn remove(service: &str, volume_root: &Path) -> io::Result<()> {
         match std::fs::remove_file(path(service, volume_root)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -133,14 +135,14 @@ impl Record {
         self.epoch.as_ref().map(|epoch| format!("{} {}", epoch.number, epoch.source))
     }
 
-    /// `None` if there is nothing to carry out.
+    /// Returns the id of the directive, or `None` if the service has nothing to carry out.
     pub(crate) fn directive_id(&self) -> Option<String> {
         let epoch = self.epoch_name();
         (epoch.is_some() || self.rebuilt > 0)
             .then(|| format!("epoch {}, rebuild {}", epoch.as_deref().unwrap_or("0"), self.rebuilt))
     }
 
-    /// With the certificate of its epoch.
+    /// Returns `common` with the Raft certificate of this record's epoch.
     pub fn certify(&self, common: Common) -> Common {
         match self.epoch_name() {
             Some(epoch) => common.in_epoch(&self.service, &epoch),
@@ -148,7 +150,8 @@ impl Record {
         }
     }
 
-    /// Before each start, once the data directory exists. After an error the service must not start.
+    /// Writes the directive for the service. Call this before each start, once the data directory exists.
+    /// After an error the service must not start.
     pub fn hand_over(&self, policy: &Policy, node_id: &str) -> Result<(), RecordError> {
         if self.removed {
             return Err(RecordError::Removed);
@@ -173,7 +176,8 @@ impl Record {
     }
 }
 
-/// In the format of HashiCorp's Raft. With all voters in it, the source acknowledges nothing until a majority has its data.
+/// Lists the epoch's members in the format of HashiCorp's Raft. The list has all voters, so the source
+/// acknowledges no write until a quorum has its data.
 fn peers(epoch: &Epoch, port: u16) -> Value {
     let peer = |node_id: &String| {
         let address = format!("{}:{port}", address(node_id)?);

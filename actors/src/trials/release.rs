@@ -148,13 +148,14 @@ impl ReleaseTrial {
     }
 }
 
-/// Only a command stops a service, so a stopped one says nothing about the release.
+/// Returns the services that count for the trial. Only a command stops a service, so a stopped one says
+/// nothing about the release.
 fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
     let services = facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Stopped);
     services.map(|(name, service)| (name, Serving::of(&service))).collect()
 }
 
-/// A release that runs no service has proven nothing.
+/// Whether every service is stopped, in which case the trial cannot show that the release works.
 fn is_all_stopped(facts: &Facts) -> bool {
     facts.node().phase == Phase::Running && !facts.services().is_empty() && judged_services(facts).is_empty()
 }

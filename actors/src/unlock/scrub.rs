@@ -1,4 +1,5 @@
-//! Has the open volume check and repair what only the next boot would read, and raises the alarms.
+//! Scrubs the open volume's LUKS2 header and superblock, where damage would otherwise show only at the next
+//! boot. Raises an alarm for each repair or failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use orama_volume::DataVolume;
 use crate::describe;
 use crate::facts::Facts;
 
-/// A check reads about 2 MiB. Damage to a key slot is final if the power fails before the next one.
+/// A scrub reads about 2 MiB. Damage to a key slot is permanent if the power fails before the next scrub.
 const SCRUB_EVERY: Duration = Duration::from_secs(60);
 const REPAIRED_ALARM: &str = "disk-repaired";
 const REPAIRED_ALARM_LASTS: Duration = Duration::from_secs(24 * 3600);
 
-/// Never returns.
+/// Scrubs the volume at a fixed interval while it is ready. This function never returns.
 pub async fn scrub_periodically(volume: Arc<dyn DataVolume>, facts: Facts) {
     loop {
         tokio::time::sleep(SCRUB_EVERY).await;
@@ -27,7 +28,7 @@ pub async fn scrub_periodically(volume: Arc<dyn DataVolume>, facts: Facts) {
     }
 }
 
-/// Blocks.
+/// Scrubs the volume once and updates the alarms. This function blocks on disk I/O.
 pub(super) fn scrub(volume: &dyn DataVolume, facts: &Facts) {
     let scrubbed = volume.scrub();
     if let Some(parts) = scrubbed.as_ref().ok().filter(|parts| !parts.is_empty()) {

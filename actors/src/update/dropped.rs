@@ -16,7 +16,8 @@ pub struct Dropped {
 }
 
 impl Dropped {
-    /// Blocks. Only profiles matter here, as a service without its program fails the trial.
+    /// Compares the standby slot's profiles with this node's services, and blocks on disk I/O. Programs are
+    /// not checked, as a service without its program fails the trial.
     pub fn find(standby: &dyn StandbySlot, facts: &Facts) -> Self {
         let Some(kept) = standby.services() else { return Self::default() };
         let loaded =

@@ -31,7 +31,7 @@ impl UpdateActor {
         };
         let machine = &open.machine;
         let loss = open.loss(&self.links.facts).filter(|_| machine.state() == UpdateState::Ready);
-        // A gateway reboots the nodes that are ready.
+        // A release that is held back is reported as idle, since a gateway reboots nodes that are ready.
         let state =
             if loss.is_some() && !open.dropped.is_accepted { UpdateState::Idle } else { machine.state() };
         let fetching = state == UpdateState::Fetching;

@@ -45,7 +45,7 @@ impl Volume {
         self.folder.path().join("image")
     }
 
-    /// Writes below the loop device, so that the kernel's copy stays intact.
+    /// Writes to the loop device's backing file, so that the kernel's cached superblock stays intact.
     fn zero_superblock(&self) {
         fs::File::options().write(true).open(self.image()).unwrap().write_all_at(&[0; 4096], 0).unwrap();
     }

@@ -185,7 +185,7 @@ async fn a_fork_that_the_others_have_removed_from_their_group_stays_reported() {
     cluster.wait("two voters", async || (remover.group().await.voters().len() == 2).then_some(())).await;
     launch(cluster, INTACT);
     rows(cluster, INTACT, 20).await;
-    // The service forgets a conflict after 30 s, unless it meets it again.
+    // The service forgets a conflict after 30 s, unless it detects the conflict again.
     let began = Instant::now();
     let lasts = async || {
         assert!(reports(cluster, INTACT, "forked").await.is_some(), "after {:?}", began.elapsed());

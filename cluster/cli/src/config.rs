@@ -287,7 +287,7 @@ pub fn replace_node(
 }
 
 impl Proposal {
-    /// With the members that each label has now.
+    /// Creates a proposal in which each label is resolved to the nodes that have it now.
     pub fn new(
         gateway: Gateway,
         state: ClusterStatements,

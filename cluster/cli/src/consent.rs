@@ -15,7 +15,7 @@ pub struct Consent {
 }
 
 impl Consent {
-    /// For a step of a command that has already asked.
+    /// Skips the prompt in a step of a command that has already asked for confirmation.
     pub const GIVEN: Self = Self { yes: true };
 
     /// `consequence` is a sentence without its full stop. Without a terminal, `--yes` is required.

@@ -298,7 +298,8 @@ impl Environment {
     }
 }
 
-/// Finds a missing file of another machine's configuration folder in this one, which may be a copy of it.
+/// If `path` is missing and points into another machine's configuration folder, finds the same file in this
+/// machine's folder, which may have been copied from there.
 fn copied(path: &Path) -> Option<PathBuf> {
     let own = config_folder().ok().filter(|_| matches!(path.try_exists(), Ok(false) | Err(_)))?;
     let former = path

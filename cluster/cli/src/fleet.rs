@@ -24,8 +24,9 @@ pub fn fetch(gateway: &Gateway) -> Result<(Vec<u8>, FleetReport), CallError> {
     Ok((body, report))
 }
 
-/// Adds the nodes to the selected environment of a self-hosted cluster, so that it survives the loss of the one that
-/// it was created with. Its pin keeps the credential from any other host.
+/// Adds the nodes' addresses to the selected environment of a self-hosted cluster, so that the CLI still
+/// finds a gateway when the first node is lost. The pinned certificate ensures that no other host receives
+/// the credential.
 fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
     let selected = gateway.is_of_nodes().then(Connection::selected_environment).flatten();
     let Some(environment) = selected
@@ -109,8 +110,9 @@ pub fn needs(report: &FleetReport) -> Vec<Need> {
     needs
 }
 
-/// The node that an unreachable one may have become by a reflash: the only one that runs at its address, if that has
-/// no name. It may also be a neighbour behind the same router, so only the operator can tell.
+/// Returns the node that the unreachable `old` may have become by a reflash: the only running node at its
+/// address, if that node has no name. It may also be another machine behind the same NAT, so the operator
+/// must decide.
 pub fn successor<'a>(report: &'a FleetReport, old: &NodeReport) -> Option<&'a NodeReport> {
     let is_there = |node: &&NodeReport| node.reachable && !node.leaving && node.public_ip == old.public_ip;
     match Vec::from_iter(nodes(report).filter(is_there))[..] {
@@ -125,7 +127,7 @@ pub fn step_for_reflashed(old: &NodeReport, new: &NodeReport) -> String {
     format!("if {new} is the machine of {old} after a reflash, run `orama node replace {old} --node-ip {ip}`")
 }
 
-/// For keys without a guardian to spare, if no guardian is missing: the cluster has shrunk too far.
+/// Returns the next step if all nodes are reachable, but too few to give each key a guardian to spare.
 pub fn step_for_too_few(report: &FleetReport) -> Option<String> {
     let all = nodes(report).count();
     let is_scarce = |key: &CustodyReport| key.keeper == Keeper::Guardians && usize::from(key.n) + 1 == all;

@@ -45,7 +45,7 @@ impl Output {
         Self { format: Format::Lines }
     }
 
-    /// For a command that runs as one step of another, which prints the only result.
+    /// Returns the output for a command that runs as a step of another. Only the outer one prints a result.
     pub fn for_step(&self) -> Self {
         Self { format: Format::Step { is_json: self.json() } }
     }

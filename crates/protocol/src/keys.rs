@@ -24,7 +24,7 @@ pub const RENEWED_FILE_INFO: &[u8] = b"orama renewed recovery v1";
 pub const RECOVERY_COPIES_PATH: &str = "/v1/node/recovery/copies";
 /// `POST` takes the node's own [`RecoveryCopy`]; 409 if that file would not unlock the node.
 pub const AGENT_RECOVERY_COPY_PATH: &str = "/v1/agent/recovery/copy";
-/// Starts the name of a [`RecoveryCopy`] in the registry's `settings`; the node's WireGuard key follows it.
+/// The name prefix of a [`RecoveryCopy`] in the registry's `settings`. The node's WireGuard key follows it.
 pub const RECOVERY_COPY_RECORD: &str = "recovery-copy:";
 /// What repairs a self-hosted cluster whose keys are split over too few nodes. A gateway of release 0.4 allows no
 /// reboot then, so only a forced update reaches such a node.

@@ -25,7 +25,7 @@ const MAGIC_SECOND: &[u8; 6] = b"SKUL\xba\xbe";
 const TOKEN_START: &[u8] = b"\"type\":\"orama-";
 /// Metadata size that we format with, in bytes; the second header copy begins there.
 pub(crate) const METADATA_BYTES: usize = 1 << 20;
-/// The bytes of the device that we format for key slots.
+/// The byte range of the device that we reserve for key slots when formatting.
 pub(crate) const KEY_SLOTS: Range<u64> = 2 << 20..4 << 20;
 /// Where the second copy can begin, in bytes: one place for each metadata size that LUKS2 knows.
 const SECOND_COPY_OFFSETS: [u64; 9] =
@@ -118,7 +118,7 @@ pub(crate) fn tokens_of_unharmed(device: &File) -> io::Result<Option<Tokens>> {
     Ok((metadata.tokens.len() == ours).then_some(tokens))
 }
 
-/// A key slot's description. Its salt tells it from an earlier slot in the same place.
+/// A key slot's metadata. The salt in `kdf` distinguishes it from an earlier slot at the same offset.
 #[derive(PartialEq, Deserialize)]
 pub(crate) struct KeySlot {
     area: Area,

@@ -1,5 +1,5 @@
 //! Follows docs/operate/shrink.md: eight nodes become one and then eight again, with a reboot at every size.
-//! At last a dead node is forced out of five, and the others return to the wallet without it.
+//! Finally a dead node is forced out of five, and the others' keys return to the wallet without it.
 
 use orama_protocol::gateway::{CustodyReport, FleetReport, KeyList};
 use qemu_tests::artifacts::{Artifacts, Image};
@@ -12,7 +12,8 @@ const PAGE: &str = include_str!("../../../docs/operate/shrink.md");
 const ROTATION_PAGE: &str = include_str!("../../../docs/runbooks/rotate-secret.md");
 const FIRST: &str = "node-10.0.0.1";
 
-/// Waits until this many healthy nodes have their keys with all others, or with the wallet. Returns their ids.
+/// Waits for `size` healthy nodes, and returns their ids. Each key must be split over all other nodes if
+/// `is_split`, and otherwise be with the wallet.
 fn settle(owned: &OwnedCluster, size: usize, is_split: bool) -> Vec<String> {
     let guardians = if is_split { size - 1 } else { 0 };
     let is_settled = |key: &CustodyReport| {

@@ -11,7 +11,7 @@ use qemu_tests::publisher::Publisher;
 
 const PAGE: &str = include_str!("../../../docs/operate/small-update.md");
 const NODES: usize = 3;
-/// Three downloads, reboots and trials.
+/// The timeout covers three downloads, reboots and trials.
 const UPDATE_LIMIT: &str = "15m";
 const UPDATE: [&str; 7] = ["node", "update", "--all", "--now", "--unlock", "--wait", UPDATE_LIMIT];
 const FIRST_KEY_SLOT: u64 = 2 << 20;

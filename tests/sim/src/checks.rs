@@ -184,7 +184,8 @@ impl Checks {
     }
 
     /// Waits until the cluster has recovered, and returns how long that took. Call it when all faults have healed.
-    /// `report` runs `orama monitor report --json`, and `answer` does what a true report asks for.
+    /// `report` runs `orama monitor report --json`, and `answer` runs the commands that a report suggests
+    /// once it has passed the checks.
     pub async fn settle(
         &self,
         report: impl AsyncFn() -> Option<serde_json::Value>,

@@ -58,7 +58,7 @@ impl Command {
         Self { is_over: Some(Rc::new(is_over)), ..self }
     }
 
-    /// The caller deals with every failure.
+    /// Disables retries, so that the caller handles every failure.
     pub fn once(self) -> Self {
         self.unless(|_| true)
     }
@@ -164,7 +164,7 @@ impl Operator {
         ended
     }
 
-    /// Sees a command through that changes the cluster, and records it in the ledger.
+    /// Runs a command that changes the cluster to completion, and records it in the ledger.
     pub async fn request(&self, request: Request, command: &Command, dice: &mut Dice) -> Ended {
         let is_forced = command.words.contains("--force")
             || matches!(request, Request::Revoke { .. } | Request::Recover { .. });

@@ -213,7 +213,7 @@ impl Raft {
         )
     }
 
-    /// The host must be off.
+    /// Restores a host's terms and logs from a snapshot. The host must be off.
     pub fn restore(&self, logs: Logs) {
         self.state.borrow_mut().may_fork = true;
         for (at, stored) in logs.0 {

@@ -141,11 +141,11 @@ impl Record {
         Ok(written.await?)
     }
 
-    /// Returns the key to the wallet. The header is the commit: until it is written the shares unlock the node, and
-    /// the next read of it removes the key from the volume again.
+    /// Returns the key to the wallet. The header write is the commit point: after a crash before it, the
+    /// shares still unlock the node, and the next header read deletes the key file from the volume.
     ///
-    /// Returns false and writes nothing if a succession is replacing this key. The replacement reseals the header only
-    /// once, so it would later remove the slot of the key that is sealed there.
+    /// Returns false and writes nothing if a succession is replacing this key. The replacement reseals the
+    /// header only once, so it would later remove the slot of the key that is sealed there.
     pub(in crate::custody) async fn write_returned(
         &self,
         custody: Custody,

@@ -1,5 +1,5 @@
-//! Changes the group's configuration: removes departed nodes, which would otherwise count as down for ever,
-//! and promotes this node when a vote is free. It also bootstraps a group that exists nowhere.
+//! Changes the group's Raft configuration: removes departed nodes, which would otherwise count as down for
+//! ever, and promotes this node when voters are missing. It also bootstraps a group that no node has yet.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,14 +13,14 @@ use crate::facts::Departure;
 
 /// The pause between two attempts, which leaves time for an election.
 const RETRY_EVERY: Duration = Duration::from_secs(15);
-/// A node that the others have removed since its promotion waits so many timeouts before it tries again.
+/// How many timeouts a node waits before it promotes itself again, if the others have since removed it.
 const PROMOTION_BACKOFF: u32 = 4;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
     pub review: Review,
     removal_failing_since: Option<Instant>,
-    /// Since when the group has had a free vote.
+    /// Since when the group has had fewer than [`VOTERS`] voters.
     vacant_since: Option<Instant>,
     promotion: Promotion,
     promoted_at: Option<Instant>,
@@ -35,7 +35,7 @@ pub(super) enum Review {
     OnChange,
 }
 
-/// rqlite cannot change a member's suffrage, so a non-voter leaves the group and joins again as a voter.
+/// rqlite cannot promote a member in place, so a non-voter leaves the group and joins again as a voter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Promotion {
     #[default]
@@ -47,7 +47,7 @@ enum Promotion {
 }
 
 impl Progress {
-    /// Keeps the node in its group after its mark could not be written.
+    /// Keeps the node in its group after [`Action::MarkJoining`] has failed.
     pub fn withdraw_mark(&mut self) {
         if let Promotion::Marked { is_retry } = self.promotion {
             self.promotion = if is_retry { Promotion::Unconfirmed } else { Promotion::None };
@@ -96,7 +96,7 @@ impl Step<'_> {
         self.try_removals(departed)?.map_or(Ok(()), |why| Err(obstacle(why)))
     }
 
-    /// Removes these nodes, unless no member would remain. Returns why the first removal that failed did.
+    /// Removes these nodes, unless no member would remain. Stops at the first failure, and returns its error.
     fn try_removals(&mut self, departed: &BTreeMap<String, Departure>) -> Result<Option<String>, Halt> {
         let view = self.view;
         let members = self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?;
@@ -118,8 +118,8 @@ impl Step<'_> {
         Ok(None)
     }
 
-    /// Recovers a service that knows no epochs. Every survivor writes the same file, and the former voters
-    /// among them keep their votes.
+    /// Recovers a service that does not support epochs. Every survivor writes the same peers file, in which
+    /// the surviving voters remain voters.
     fn recover_with_peers_file(&mut self, why: String) -> Result<(), Halt> {
         let view = self.view;
         let since = *self.state.configuration.removal_failing_since.get_or_insert(view.now);
@@ -128,7 +128,7 @@ impl Step<'_> {
             return Err(obstacle(why));
         }
         let voters = self.replies.voters()?.as_ref().map_err(obstacle)?;
-        // Voters that are only down bring quorum back without any loss.
+        // If enough voters are only down, and not removed, their return restores quorum without data loss.
         if Quorum::new(voters.keys(), |node_id| !view.is_gone(node_id)).has_quorum() {
             return Err(obstacle(why));
         }
@@ -168,7 +168,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Non-voters claim a free vote in the order of their ids, each one timeout after the one before.
+    /// Begins this node's promotion if the group has too few voters. Non-voters try in the order of their
+    /// ids, one timeout apart.
     fn claim_vote(&mut self) -> Result<(), Halt> {
         let (view, staying) = (self.view, self.staying());
         let progress = &mut self.state.configuration;
@@ -181,12 +182,12 @@ impl Step<'_> {
             return Ok(());
         }
         let vacant_since = *progress.vacant_since.get_or_insert(view.now);
-        // A node does not know that it is about to leave, and the others remove it each time that it joins.
+        // A departing node may not know yet that it is leaving, and the others remove it whenever it joins.
         let was_removed_again = !view.is_due(progress.promoted_at, view.timeout * PROMOTION_BACKOFF)
             && !self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?.contains_key(&view.own);
         let ahead = staying.iter().filter(|other| **other < view.own && !voters.contains_key(*other));
         if !was_removed_again && view.has_passed(vacant_since, ahead.map(|_| view.timeout).sum()) {
-            // The mark comes first: a node that is out of its group and does not know it never returns.
+            // Persist the intent to rejoin before leaving, or a crash would keep the node out for ever.
             self.actions.push(Action::MarkJoining(JoinAs::Voter));
             progress.promotion = Promotion::Marked { is_retry: progress.promotion != Promotion::None };
         }
@@ -196,7 +197,8 @@ impl Step<'_> {
     pub(super) fn promote(&mut self) -> Result<(), Halt> {
         let (view, progress) = (self.view, &mut self.state.configuration);
         let Promotion::Marked { is_retry } = progress.promotion else { return Ok(()) };
-        // A retry goes on regardless: if only the first reply was lost, the service has no leader to ask.
+        // A retry ignores a failure. If the first removal succeeded and only its reply was lost, the service
+        // is out of the group and has no leader to ask.
         if let Err(why) = self.replies.remove(&view.own, &view.own)?
             && !is_retry
         {

@@ -1,6 +1,6 @@
-//! Takes a worker out of the groups of services that it no longer runs. The worker leaves while it still
-//! has a vote, and the members remove one that does not. It deletes the registry only while a quorum of
-//! other nodes serves it.
+//! Removes a worker from the groups of services that it no longer runs. The worker removes itself while it
+//! can still vote; if it does not, the other members remove it. The worker deletes its copy of the registry
+//! only while a quorum of other nodes serves the registry.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -66,8 +66,8 @@ impl RoleSchedule {
 }
 
 impl Step<'_> {
-    /// Waits one timeout for each worker. By then a node that was off knows whether that worker has been
-    /// promoted meanwhile.
+    /// Removes workers that are still members after one timeout. The wait lets a node that was off learn
+    /// whether the worker has been promoted meanwhile.
     pub(super) fn remove_workers(&mut self) -> Result<(), Halt> {
         let (view, before) = (self.view, std::mem::take(&mut self.state.workers));
         if view.workers.is_empty() || view.unassigned.contains(&view.own) {
@@ -89,7 +89,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Asks the other nodes, since a removed member may never hear of its removal.
+    /// Removes this worker from the group. It asks the other nodes, since a removed member may never learn of
+    /// its own removal.
     pub(super) fn leave_as_worker(&mut self) -> Result<(), Halt> {
         let (view, own, name) = (self.view, &self.view.own, &self.view.service);
         let has_asked = !self.replies.removals.is_empty();
@@ -102,7 +103,7 @@ impl Step<'_> {
         if !has_asked && let Some(why) = self.may_hold_fork()? {
             return Err(obstacle(format!("cannot leave {name}, which keeps running here: {why}")));
         }
-        // All nodes are asked at once, and only one for the removal, since the other duties wait meanwhile.
+        // Other duties wait for this one, so query all nodes in parallel and send the removal to only one.
         let others = self.replies.trusted()?;
         let mut listings = Vec::from_iter(others.iter().zip(self.replies.members_at_each(others)?));
         listings.rotate_left(self.state.failed_leaves.checked_rem(others.len()).unwrap_or_default());
@@ -116,7 +117,7 @@ impl Step<'_> {
                 Ok(members) if members.is_empty() => Err(format!("{other} names no members")),
                 Ok(members) if !members.contains_key(own) => Ok(()),
                 Ok(_) => self.replies.remove(own, other)?,
-                // After a rotation the group runs without this node.
+                // A rotation has changed the password, so the group already runs without this node.
                 Err(ListError::Unauthorized(_)) => {
                     self.replies.ready(std::slice::from_ref(other))?[0].clone()
                 }
@@ -136,8 +137,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A replica that was off when its node was demoted may have writes that the others lack. It finds
-    /// that out only once it has met them.
+    /// Returns why this replica must not leave yet. If it was off when its node was demoted, it may have
+    /// writes that the others lack, and it detects that fork only after it has contacted them.
     fn may_hold_fork(&mut self) -> Result<Option<&'static str>, Halt> {
         const FORKED: &str = "it has forked; to keep its side, promote this node again";
         if self.view.is_forked() {
@@ -151,7 +152,7 @@ impl Step<'_> {
             Ok(report) if report.is_forked() => return Ok(Some(FORKED)),
             report => report.as_ref().ok(),
         };
-        // A heartbeat names the leader before its entries were compared with this replica's.
+        // Knowing the leader is not enough: a heartbeat names it before the two logs have been compared.
         if report.and_then(Report::state).is_some_and(|state| state.synced) {
             return Ok(None);
         }
@@ -161,7 +162,8 @@ impl Step<'_> {
         Ok((!self.has_lost_leader()).then_some("it has not caught up with a leader yet"))
     }
 
-    /// Needs as many answers as a quorum takes, so that one false answer deletes no needed copy.
+    /// Deletes this worker's copy of the registry once a quorum of other nodes reports ready, so that one
+    /// false answer cannot delete a copy that is still needed.
     pub(super) fn delete_registry(&mut self) -> Result<(), Halt> {
         if !self.view.has_unused_registry || !self.view.workers.contains(&self.view.own) {
             return Ok(());

@@ -17,7 +17,7 @@ use crate::statements::Accepted;
 const RECOVERY_EXPIRES: Duration = Duration::from_secs(24 * 3600);
 
 impl View {
-    /// The number of a signed epoch is the time at which it was planned.
+    /// Whether a signed epoch is too old to begin. Its number is the Unix time at which it was planned.
     pub(super) fn is_expired(&self, epoch: &Epoch) -> bool {
         self.unix_seconds.saturating_sub(epoch.number) > RECOVERY_EXPIRES.as_secs()
     }
@@ -54,7 +54,7 @@ impl Step<'_> {
                 return self.enter(epoch).map(Some);
             }
         }
-        // A signed epoch that runs beside this node's leader means that the group has two.
+        // If others run a signed epoch while this node still has a leader, the group has two leaders.
         let matters = |(_, epoch): &&(_, &Epoch)| self.has_lost_leader() || view.signed(epoch).is_some();
         let doubt = reported.iter().find(matters).map(|(node_id, _)| {
             format!(
@@ -69,7 +69,8 @@ impl Step<'_> {
     fn may_follow(&self, poll: &Poll, epoch: &Epoch) -> bool {
         let (view, own) = (self.view, &self.view.own);
         let state = poll.group.state(own).filter(|state| state.epoch == poll.group.epoch_number());
-        // A statement that the voters refused stays signed, so a false report must not revive it for ever.
+        // A statement that the voters refused keeps its valid signature. Limit when it applies, so that a
+        // false report cannot revive it at any later time.
         let is_in_force = |it: &Accepted<Recovery>| match (it.done, view.is_expired(epoch)) {
             _ if !epoch.has(own) && !it.body.remove.contains_key(own) => false,
             (false, false) => true,
@@ -105,8 +106,8 @@ impl Step<'_> {
         Ok(self.has_lost_leader() && own.is_some_and(|state| self.view.is_stranded(state, epoch)))
     }
 
-    /// Without a statement that names the survivors, every remaining member must answer and be able to
-    /// follow. All of them then choose the same epoch.
+    /// Recovers a group that has lost quorum through removals. No statement names the survivors, so every
+    /// remaining member must answer and be able to follow. All of them then choose the same epoch.
     pub(super) fn recover_from_removals(&mut self, poll: &Poll) -> Result<(), Halt> {
         let (view, recovery) = (self.view, poll.group.recovery(&BTreeSet::new(), 0));
         self.state.replica.lacks_epochs = matches!(recovery, Err(NoRecovery::Unsupported(_)));
@@ -132,8 +133,9 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Release 0.3 stored a removal on any peer's word, and left the data alone. A node that really was
-    /// removed may start again all the same, since it has no certificate for the new epoch.
+    /// Undoes a recorded removal that the owner did not sign. Release 0.3 recorded one when any peer reported
+    /// it, and kept the data. Restarting the service is safe even if the node really was removed, since it
+    /// has no certificate for the new epoch.
     pub(super) fn undo_unsigned_removal(&mut self) -> Result<(), Halt> {
         let view = self.view;
         if !view.has_replica() {

@@ -29,7 +29,7 @@ impl Step<'_> {
         }
         match poll.group.may_rebuild(&view.own, body.trust_leader) {
             Ok(()) => {
-                // The record comes first: a node that is out of its group and does not know it never returns.
+                // Store the record before leaving the group, or a crash would keep the node out for ever.
                 let mut record = self.record()?.clone();
                 record.rebuilding = Some(Rebuilding { sequence, trust_leader: body.trust_leader });
                 self.actions.extend([Action::Alarm("rebuild", None), Action::Store(record)]);
@@ -70,7 +70,7 @@ impl Step<'_> {
             self.log(format!("cannot leave {name} for its rebuild yet: {why}"));
             return Ok(());
         } else if leader == own {
-            // The next round judges the new leader's copy before anything is replaced.
+            // This node was the leader. The next round checks the new leader's copy before using it.
             return Ok(());
         } else {
             self.actions.push(Action::Warn(format!("rebuilding {name} from {leader}")));

@@ -91,8 +91,8 @@ impl Step<'_> {
                 ("its number is far too high".to_owned(), true)
             }
             _ if has_fork && !lost.is_empty() => ("its replicas have forked".to_owned(), sees_leader),
-            // A statement that removes nobody chooses one side of a fork, even against a leader. Its source
-            // goes first, and the others wait while it restarts.
+            // A statement that removes no node chooses one side of a fork, even if the other side has a
+            // leader. The source enters the epoch first, and the others wait while it restarts.
             _ if has_fork && epoch.source == view.own && age > CHOICE_EXPIRES.as_secs() => {
                 ("the statement has expired".to_owned(), true)
             }

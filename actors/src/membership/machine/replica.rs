@@ -14,7 +14,7 @@ pub(super) const POLL_EVERY_LEADERLESS: Duration = Duration::from_secs(2);
 /// The interval between two comparisons of the replicas. The leader lengthens it for a large database.
 const COMPARE_EVERY: Duration = Duration::from_secs(15 * 60);
 const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
-/// A service that still runs with a former record is restarted at most this often.
+/// A service that still runs with an outdated record is restarted at most this often.
 const RESTART_EVERY: Duration = Duration::from_secs(60);
 /// The leader counts as lost after this fraction of the timeout, which is longer than an election.
 const LEADER_TIMEOUT_DIVISOR: u32 = 5;
@@ -106,8 +106,8 @@ impl Step<'_> {
         }
     }
 
-    /// The service itself protects the data in both cases. The agent tells the operator, and records a fork
-    /// so that no rollback or demotion discards it.
+    /// Raises an alarm if the replica was rewound or has forked; the service itself protects the data. A fork
+    /// is also recorded, so that no rollback or demotion discards it.
     fn note_lost_entries(&mut self, report: &Report) -> Result<(), Halt> {
         let name = &self.view.service;
         if !std::mem::replace(&mut self.state.replica.is_rewound, report.rewound) && report.rewound {
@@ -117,7 +117,8 @@ impl Step<'_> {
             );
             self.actions.push(Action::Event("rewound", text));
         }
-        // A conflict is also reported during the election that the other side of a fork wins.
+        // The service also reports a conflict briefly on the side of a fork that wins the election, so a new
+        // fork counts only once this replica has stayed without a leader.
         let record = self.record()?;
         let is_forked = report.is_forked() && (record.forked || self.has_lost_leader());
         let text = format!(
@@ -125,7 +126,8 @@ impl Step<'_> {
              both copies are kept until you choose one: see {RUNBOOK}"
         );
         self.alarm("fork", is_forked.then_some(text));
-        // A conflict that no leader has confirmed is noticed again only a moment after a restart.
+        // After a restart, the service takes a moment to detect an unconfirmed conflict again. The flag is
+        // therefore cleared only once there is a leader, or the wait for one has timed out.
         if is_forked != record.forked && (is_forked || report.leader().is_some() || self.has_lost_leader()) {
             let mut record = record.clone();
             record.forked = is_forked;
@@ -134,7 +136,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A replica that has just started has no comparison, so what it read from its snapshot is compared soon.
+    /// Asks the leader to compare the replicas, unless it did so recently. A replica that has just started
+    /// remembers no comparison, so the data from its snapshot is checked soon.
     fn ask_to_compare(&mut self) {
         let observed = &mut self.state.replica;
         let Some(state) = &observed.own else { return };
@@ -167,7 +170,7 @@ impl Step<'_> {
         if is_lost { self.recover_from_removals(poll) } else { Ok(()) }
     }
 
-    /// Without a verdict the alarm stays as it is.
+    /// Raises or clears the alarm about this replica's content. Without a verdict the alarm is unchanged.
     fn judge(&mut self, poll: &Poll) {
         let (name, own) = (&self.view.service, &self.view.own);
         let rebuild = format!("run `orama cluster rebuild {own} --service {name}`");

@@ -35,7 +35,8 @@ pub(in crate::membership) enum Request {
 
 type Listing = Result<Counted, ListError>;
 
-/// The maps are by node id, and `removals` also by the node that was asked.
+/// The replies received during one duty. The maps are keyed by node id, and `removals` also by the node that
+/// was asked.
 #[derive(Default)]
 pub(in crate::membership) struct Replies {
     pub own_report: Option<Result<Report, Replica>>,

@@ -1,4 +1,4 @@
-//! The machine beside a model of one Raft group. `actors/tests/host_one_service` runs it beside rqlite.
+//! Tests the state machine against a model of one Raft group. `actors/tests/host_one_service` uses rqlite.
 
 mod model;
 mod properties;

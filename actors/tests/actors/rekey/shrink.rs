@@ -1,4 +1,5 @@
-//! When too few guardians stay, a key returns to the wallet: only on the owner's proof, and wherever the power goes.
+//! When too few guardians stay, a key returns to the wallet. That needs the owner's proof, and survives a
+//! power cut at any point.
 
 use orama_actors::custody::{ProofProblem, ProveWallet};
 use orama_mesh::PrivateKey;

@@ -19,7 +19,7 @@ use crate::{archive, gateway, suggest, text};
 
 const DOING: &str = "cannot export the recovery files";
 const UNPACK: &str = "a registry backup from the machine that had the files contains them; open it with `orama unpack FILE --into DIR`";
-/// Starts the name of a file that the owner had not exported yet.
+/// The name prefix of the registry's records of recovery files that the owner had not exported yet.
 const UNEXPORTED_RECORD: &str = "recovery:";
 
 pub fn export(args: &ChoiceArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {

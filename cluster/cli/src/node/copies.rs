@@ -23,7 +23,7 @@ pub struct Synced {
     pub stored: usize,
 }
 
-/// For commands whose own work has succeeded either way. Returns false after a warning.
+/// Runs [`sync`] for a command that succeeds even without it. On failure, warns and returns false.
 pub fn sync_or_warn<'a>(
     gateway: &Gateway,
     environment: Option<&Environment>,
@@ -44,8 +44,8 @@ pub fn sync_or_warn<'a>(
     true
 }
 
-/// Gives each side the files that it lacks, and opens the wallet only if there is one. `elsewhere` is a further
-/// file, outside the environment.
+/// Fetches the files that this machine lacks, and uploads those that the cluster lacks. The wallet is opened
+/// only if there is a file to transfer. `elsewhere` is an additional file outside the environment.
 pub fn sync<'a>(
     gateway: &Gateway,
     environment: Option<&Environment>,
@@ -97,7 +97,8 @@ pub fn sync<'a>(
     failed.map_or(Ok(synced), Err)
 }
 
-/// Empty with an older gateway, and without the role `own`.
+/// Fetches the cluster's copies. The list is empty if the gateway is too old, or the credential lacks the
+/// role `own`.
 fn list(gateway: &Gateway) -> Result<RecoveryCopies, Failure> {
     match gateway.get(RECOVERY_COPIES_PATH).and_then(|body| gateway::decode(RECOVERY_COPIES_PATH, &body)) {
         Err(CallError::Status { status: 403..=405, .. }) => Ok(RecoveryCopies::default()),

@@ -61,7 +61,8 @@ pub fn revoke(
     let opened = OnceCell::new();
     let signer = || Wallet::find_once(wallet, &opened);
     let answer = dismissal::order((node, &node_id), None, &signer, gateway, output, give)?;
-    // Only now, as a revocation is urgent. One that is incomplete may return keys to the wallet too.
+    // A revocation is urgent, so the recovery files are exported after it. Even an incomplete revocation may
+    // return keys to the wallet.
     if matches!(answer, Ok(_) | Err(CallError::Status { status: 409 | 503, .. })) {
         export::for_removal(gateway, &signer, output);
     }

@@ -73,7 +73,8 @@ pub fn until_running(
     }
 }
 
-/// A worker is healthy before it has found a control-plane node to forward to. The request carries no credential.
+/// Waits until the worker forwards connections, since it reports healthy before it has found a control-plane
+/// node. The request carries no credential.
 pub fn until_forwarding(ip: Ipv4Addr, output: &Output) -> Result<(), Failure> {
     let (worker, mut wait) = (Gateway::unknown(&format!("https://{ip}"))?, Wait::up_to(FORWARDING_LIMIT));
     while !matches!(worker.poll(CLUSTER_PATH), Ok(_) | Err(CallError::Status { .. })) {

@@ -44,7 +44,7 @@ pub struct GenesisArgs {
 }
 
 impl GenesisArgs {
-    /// For a node that joins a cluster, and so uses only the wallet.
+    /// Returns the arguments for a node that joins an existing cluster. Only `wallet` is used then.
     pub fn joining(wallet: WalletArgs) -> Self {
         let (address, tunnel) = (Ipv4Net::default(), TunnelMode::Auto);
         Self { genesis: false, address, operator_address: None, led_by_host: false, tunnel, wallet }

@@ -47,7 +47,7 @@ pub fn diagnose(mut failure: Failure, show: impl FnOnce(&[Probe])) -> Failure {
     }
 }
 
-/// An environment learns the other nodes from its first report. Until then it depends on a single one.
+/// Suggests `--gateway` if the environment knows only one node, as it does until its first fleet report.
 fn suggest_other_node(failure: Failure, environment: &Environment) -> Failure {
     if environment.urls().is_none_or(|urls| url::each(urls).count() > 1) {
         return failure;

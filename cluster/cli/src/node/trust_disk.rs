@@ -60,7 +60,8 @@ pub fn run(args: &TrustDiskArgs, gateway: &Gateway, output: &Output) -> Result<(
     Ok(())
 }
 
-/// A demoted node still runs with its volume open, so only a rotation takes the secret from it.
+/// Fails unless the node has been removed. A demoted node still runs with its volume unlocked, so it needs a
+/// rotation.
 fn check(node_id: &String, state: &RotationState, gateway: &Gateway) -> Result<(), Failure> {
     let doing = format!("cannot trust the disk of {node_id}");
     if state.nodes.iter().any(|node| node.node_id == *node_id) {

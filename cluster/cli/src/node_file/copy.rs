@@ -12,7 +12,7 @@ use super::{NodeFile, VERSION};
 use crate::failure::{Exit, Failure};
 
 impl NodeFile {
-    /// `key` is the volume key, as the wallet has decrypted it from this file.
+    /// Encrypts this file for the cluster. `key` is the volume key that the wallet has decrypted from it.
     pub fn into_copy(mut self, key: &[u8; 32]) -> Result<RecoveryCopy, Failure> {
         let mut copy = RecoveryCopy::default();
         copy.public_key = self.wireguard_public_key.to_string();
@@ -25,17 +25,20 @@ impl NodeFile {
         Ok(copy)
     }
 
-    /// `key` is what the wallet has decrypted from the copy. `None` if the copy is damaged or forged.
+    /// Decrypts the copy with the volume key that the wallet has unsealed from it. Returns `None` if the copy
+    /// is damaged or forged.
     pub fn from_copy(copy: &RecoveryCopy, key: &[u8; 32]) -> Option<Self> {
         let text = open_between(&Derived::FileKey.of(key), &copy.info(), &copy.file).ok()?;
         let mut file: Self = toml::from_str(str::from_utf8(&text).ok()?).ok()?;
-        // Any other sealed key, or none, would have an unlock decrypt what the forger chooses.
+        // Always use the sealed key that yielded `key`. With any other, or none, a later unlock would have
+        // the wallet decrypt a ciphertext of the forger's choice.
         file.recovery.as_mut()?.sealed_key.clone_from(&copy.sealed_key);
         let is_valid = file.version == VERSION && file.node_id == orama_protocol::node_id(file.wg_ip);
         (is_valid && file.is_copied_in(copy)).then_some(file)
     }
 
-    /// Whether both reach the same node with the same WireGuard key. A replaced volume key changes that key too.
+    /// Whether this file and `copy` reach the same node with the same operator's WireGuard key. Replacing the
+    /// volume key also changes that WireGuard key.
     pub fn is_copied_in(&self, copy: &RecoveryCopy) -> bool {
         self.wireguard_public_key.to_string() == copy.public_key
             && self.operator_key().is_ok_and(|key| key.public().to_string() == copy.operator_key)

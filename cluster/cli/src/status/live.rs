@@ -64,7 +64,7 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
     let (wishes, asked) = channel();
     let (tells, news) = channel();
     let failed = |error| Failure::new(Exit::Failed, format!("cannot draw on this terminal: {error}"));
-    // Dropping it, like `ratatui::restore`, prints its errors, which panics once the terminal has closed.
+    // The terminal's `Drop`, like `ratatui::restore`, prints errors, which panics once the tty has closed.
     let mut terminal = ManuallyDrop::new(ratatui::try_init().map_err(failed)?);
     // Ends with the process: nobody waits for an answer that no one will read.
     std::thread::spawn(move || fetch(&gateway, asked, tells));
@@ -73,8 +73,8 @@ pub fn run(gateway: Gateway) -> Result<(), Failure> {
     ended.and(restored).map_err(failed)
 }
 
-/// crossterm's read never returns once the terminal has closed. With a thread of its own for that, the next draw
-/// fails and ends the program, also if SIGHUP is ignored.
+/// Reads events on a separate thread, because crossterm's read never returns once the terminal has closed.
+/// The next draw then fails and ends the program, even if SIGHUP is ignored.
 fn read_events() -> Receiver<io::Result<Event>> {
     let (sender, events) = sync_channel(0);
     std::thread::spawn(move || while sender.send(event::read()).is_ok() {});

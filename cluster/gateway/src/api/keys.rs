@@ -51,14 +51,14 @@ pub async fn renew(
         let why = format!("{} sent a recovery file that is not its own", node.node_id);
         return Err(ApiError::new(StatusCode::BAD_GATEWAY, why));
     }
-    // The node no longer admits its former file. The status warns until the CLI has stored the new one.
+    // The node now rejects its former recovery file. The status warns until the CLI has stored the new one.
     if renewal.receipt.is_some() && reply.as_ref().is_ok_and(|reply| reply.status.is_success()) {
         registry.store(move |registry| registry.remove_recovery_copy(&node.public_key)).await?;
     }
     pass(reply)
 }
 
-/// Until then the node may format its volume again, with another key.
+/// Whether the node's enrollment is confirmed. Until then it may format its volume again, with another key.
 fn is_enrolled(node: &Node) -> bool {
     node.role == Role::Agent && node.confirmed_at.is_some()
 }

@@ -416,7 +416,7 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
     Ok(Decided { plan: view.plan(), report, server_alarm, overdue, revision: rollout.revision })
 }
 
-/// A damaged record only starts the waits again.
+/// Updates the stored list of nodes that are behind. A damaged record only restarts their timers.
 fn update_backlog(registry: &Registry, view: &View<'_>) -> Result<Backlog, SqlError> {
     let stored = registry.record_text(BACKLOG_RECORD)?;
     let before = stored.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();

@@ -32,7 +32,8 @@ macro_rules! tables {
     };
 }
 
-// Copies of recovery files would be most of a large cluster's excerpt, and its nodes unlock each other.
+// Copies of recovery files are included only up to 16 peers. They would be most of a larger cluster's
+// excerpt, and its nodes unlock each other.
 // The peers come first, because deleting them fills `former_nodes`.
 tables! {
     wireguard_peers

@@ -19,7 +19,8 @@ impl Registry {
             .collect())
     }
 
-    /// Only a cluster with an owner keeps copies. The excerpt that serves without quorum lacks this row too.
+    /// Whether the cluster accepts copies, which only one with an owner does. This is also false without
+    /// quorum, because the excerpt that is served then lacks the `cluster` setting.
     pub(crate) fn takes_recovery_copies(&self) -> Result<bool, SqlError> {
         Ok(self.setting("cluster")?.is_some())
     }

@@ -276,7 +276,8 @@ impl Machine {
         }
         owner.pass_time(&rules, now);
         self.dirty |= owner.durable() != before;
-        // The node runs again and has stopped asking. Only an operator answers a request from elsewhere.
+        // Forget requests for an old generation once the node runs again and has stopped asking. A request
+        // from another address stays reported until an operator deals with it.
         self.old_headers.retain(|old| {
             let is_over = old.was_at_usual && old.place == place && now >= old.at + OLD_HEADER_STANDS;
             !(is_over && old.owner == identity.digest())

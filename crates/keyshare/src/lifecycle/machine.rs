@@ -223,8 +223,8 @@ impl Lifecycle {
         Self { has_wallet, ..self }
     }
 
-    /// Whether the key is due to return to the wallet, because too few guardians stay to lose one of them.
-    /// Unreachable guardians count as staying, so an outage never causes a return.
+    /// Whether the key should return to the wallet, because too few guardians remain to tolerate the loss of
+    /// one. Unreachable guardians count as remaining, so an outage never causes a return.
     pub fn is_returning(&self) -> bool {
         let staying = self.members.values().filter(|presence| **presence != Presence::Leaving);
         self.has_wallet

@@ -8,7 +8,7 @@ pub fn too_young(version: &str, hours: u64) -> String {
     format!("{version}{BEFORE}{hours}{AFTER}")
 }
 
-/// The hours in a reason that ends with [`too_young`].
+/// Parses the hours from a reason that ends with the text of [`too_young`].
 pub fn minimum_age_hours(why: &str) -> Option<u16> {
     why.strip_suffix(AFTER)?.rsplit_once(BEFORE)?.1.parse().ok()
 }

@@ -95,7 +95,7 @@ impl<'a> Tables<'a> {
 /// A name and its inode reference.
 type Entry = (Vec<u8>, u64);
 
-/// A listing is runs of entries, each after a header that names their inode block.
+/// Parses a directory listing. It consists of runs of entries, each after a header with their inode block.
 fn entries(mut listing: &[u8]) -> Option<Vec<Entry>> {
     let mut entries = Vec::new();
     while !listing.is_empty() {

@@ -87,7 +87,7 @@ impl LuksVolume {
         Ok(true)
     }
 
-    /// cryptsetup rewrites a damaged copy of the metadata from the other whenever it loads the header.
+    /// Runs `luksDump`, as cryptsetup repairs a damaged copy of the metadata whenever it loads the header.
     fn repair_metadata(&self) -> io::Result<BTreeMap<String, KeySlot>> {
         if let Err(error) = header::restore_magic(&self.device) {
             tracing::warn!(%error, "cannot check the header's magic numbers");

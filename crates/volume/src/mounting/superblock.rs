@@ -77,9 +77,9 @@ pub(super) fn has_errors(device: &Path) -> io::Result<bool> {
     Ok(state[0] & HAS_ERRORS != 0)
 }
 
-/// Replaces the damaged superblock of an unmounted file system with a backup, if one is intact. The copy asks
-/// for a journal replay and a check, so both also follow a power cut. `e2fsck -b` would take the outdated
-/// backup of the group descriptors too, and then needs more than automatic repairs.
+/// Replaces the damaged superblock of an unmounted file system with a backup, if one is intact. The new
+/// superblock is flagged for a journal replay and a check, so both happen even after a power cut. `e2fsck -b`
+/// would also take the outdated backup of the group descriptors, which automatic repairs cannot fix.
 pub(super) fn restore(path: &Path) -> io::Result<()> {
     let device = File::open(path)?;
     if !is_damaged(&device)? {
@@ -103,13 +103,13 @@ pub(super) fn restore(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Has the kernel rewrite the superblock of `device` if that is damaged on the disk, and then names it as
-/// repaired. Does nothing unless `device` is mounted at `root`.
+/// Makes the kernel rewrite the superblock of `device` if it is damaged on the disk, and returns the name of
+/// the repaired part. Does nothing unless `device` is mounted at `root`.
 pub fn scrub_superblock(device: &Path, root: &Path) -> io::Result<Option<String>> {
     if !device.try_exists()? {
         return Ok(None);
     }
-    // The page cache holds the kernel's intact copy.
+    // Bypass the page cache, which holds the kernel's intact copy and would hide the damage.
     let device = File::options().read(true).custom_flags(OFlag::O_DIRECT.bits()).open(device)?;
     if !is_damaged(&device)? {
         return Ok(None);

@@ -1,5 +1,6 @@
-//! Every alarm clears with its cause. A fault counts as a cause of any alarm, as it can delay the news.
-//! An alarm that this file does not know may be caused only by a fault, a command or a locked node.
+//! Checks that every alarm clears when its cause ends. A fault counts as a cause of any alarm, as it can
+//! delay status updates. An alarm that this file does not know may be caused only by a fault, a command or a
+//! locked node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::ledger::{Outcome, Request};
 
 /// How long an alarm may outlive its cause.
 pub const CLEARS: Duration = Duration::from_secs(5 * 60);
-/// Alarms about events, by the start of their names, and the further minutes for which they stand.
+/// The name prefixes of alarms about events, each with the extra minutes for which it stays raised.
 const EVENTS: [(&str, u64); 8] = [
     ("held", 10),
     ("returned", 10),
@@ -33,7 +34,7 @@ struct Alarm {
 }
 
 impl Alarm {
-    /// Each with its text.
+    /// Returns every alarm in the report, with its text.
     fn all(report: &FleetReport) -> BTreeMap<Self, &str> {
         let new = |name: &str, subject: &str| Self { name: name.into(), subject: subject.into() };
         let of_keys = report.alarms.iter().map(|it| (new(it.kind.as_str(), &it.node_id), &*it.text));
@@ -50,7 +51,7 @@ impl Alarm {
         Duration::from_secs(event.map_or(0, |(_, minutes)| minutes * 60))
     }
 
-    /// Whether it has a cause that the operator lives with.
+    /// Whether the alarm has a lasting cause that the operator accepts.
     fn is_accepted(&self, world: &World) -> bool {
         let members = members(world);
         let is_bad = |request: &Request| {
@@ -115,7 +116,7 @@ impl Alarms {
         }
     }
 
-    /// Returns which alarms have appeared and cleared, for the story.
+    /// Fails if an alarm has outlived its cause. Returns which alarms appeared and cleared, for the trace.
     pub fn check(
         &mut self,
         world: &World,

@@ -223,7 +223,8 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     let size = settings.into_iter().find_map(|line| line.strip_prefix("committee = ")?.parse().ok());
     let wanted = (members.len() - 1).min(size.unwrap_or(COMMITTEE_SIZE));
     if let Some(split) = &node.shares {
-        // Otherwise the budget allows no reboot, and one failure locks the node out.
+        // Without a spare guardian the disruption budget allows no reboot, and one failure prevents an
+        // unlock.
         let (k, others) = (usize::from(split.k()), members.len() - 1);
         require!(
             others > k,

@@ -56,7 +56,7 @@ struct Seen {
     /// How often the disk was restored from a snapshot.
     rewinds: usize,
     is_split: bool,
-    /// The highest so far. A key that returns to the wallet has none.
+    /// The highest generation seen so far. A key that has returned to the wallet has no current one.
     generation: u64,
     secrets: Secrets,
     successions: Vec<String>,

@@ -1,5 +1,5 @@
-//! A report is true also during faults: it agrees with every fact that has held for [`NOTICE`].
-//! `healed` compares the rest of it once the cluster has settled.
+//! Checks that a fleet report agrees with every fact that has held for [`NOTICE`], even during faults.
+//! `healed` checks the rest of the report once the cluster has settled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ enum State {
     Running { version: String },
 }
 
-/// By volume: the node's state, and when that began.
+/// Each node's state and the time when it began, keyed by the node's volume.
 #[derive(Default)]
 pub struct Timeline(BTreeMap<[u8; 16], (State, Duration)>);
 
@@ -38,7 +38,7 @@ impl Timeline {
         }
     }
 
-    /// None if the state is too new for a report that was requested at that time.
+    /// Returns the node's state, unless it is too recent to appear in a report requested at `asked`.
     fn known(&self, node: &Node, asked: Duration) -> Option<&State> {
         self.0.get(&node.volume).filter(|(_, since)| *since + NOTICE <= asked).map(|(state, _)| state)
     }
@@ -71,7 +71,7 @@ impl Timeline {
         Ok(judged)
     }
 
-    /// The warnings about a key are derived from this number.
+    /// Checks the reported number of reachable guardians, from which the warnings about a key are derived.
     fn check_guardians(&self, world: &World, node: &Node, said: &NodeReport, asked: Duration) -> Verdict {
         let Some(key) = said.custody.as_ref().filter(|it| it.generation == node.generation()) else {
             return Ok(());

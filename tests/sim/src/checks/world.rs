@@ -263,7 +263,7 @@ impl World {
         self.faults.iter().any(|fault| fault.ended.is_none_or(|ended| ended >= time))
     }
 
-    /// The same for faults and requests.
+    /// Whether a fault or an operator's request was in progress at that time or later.
     pub fn is_disturbed_since(&self, time: Duration) -> bool {
         self.has_fault_since(time) || self.entries.iter().any(|it| it.ended.is_none_or(|ended| ended >= time))
     }

@@ -35,7 +35,7 @@ impl Machine {
         Snapshot { files: host.snapshot(), logs: raft.snapshot(host), is_mounted: self.0.is_mounted.get() }
     }
 
-    /// Leaves the machine off.
+    /// Restores the disk from the snapshot, and leaves the machine off.
     pub fn restore(&self, snapshot: Snapshot, raft: &Raft) {
         self.0.host.restore(snapshot.files);
         raft.restore(snapshot.logs);

@@ -201,7 +201,7 @@ impl Operations {
         staying > group.members.len().min(VOTERS).max(group.voters.len()) / 2
     }
 
-    /// Nodes leave or join one at a time, until the cluster has a size that the dice choose.
+    /// Removes or adds nodes one at a time, until the cluster has a randomly chosen size.
     pub(super) async fn resize(&self, dice: &mut Dice) -> Option<()> {
         let (size, wanted) = (self.operator.members().len(), 1 + dice.below(NODES_MAX));
         self.world.trace().step(format_args!("from {size} to {wanted} nodes"));

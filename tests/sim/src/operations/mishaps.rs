@@ -21,7 +21,7 @@ const KEEPS_LEADER: &str = "operator rebuilds a forked replica";
 const KEEPS_FORK: &str = "operator recovers from a forked replica";
 pub(super) const PATHS: [&str; 2] = [KEEPS_LEADER, KEEPS_FORK];
 
-/// After a boot, longer than a reshare and the two minutes until the old shares are deleted.
+/// The wait after a boot that covers a reshare, and the two minutes until the old shares are deleted.
 const SHARES_DELETED: Duration = Duration::from_secs(150);
 const OUTAGE: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -29,8 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const NEW_NETWORK: [u8; 3] = [198, 51, 100];
 
 impl Operations {
-    /// The shares of a recent snapshot still exist, and those of an old one are deleted. The restored node is
-    /// one that the cluster could also lose, so every acknowledged write has another copy.
+    /// Restores a node's disk from a recent snapshot, whose shares still exist, or an old one, whose shares
+    /// are deleted. The cluster has quorum without that node, so every acknowledged write has another copy.
     pub(super) async fn restore_snapshot(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
         // A new owner replaces the recovery file, which then opens no earlier snapshot.
         let _owner = self.claim(Subject::Owner).await?;
@@ -45,7 +45,8 @@ impl Operations {
             self.until_unlocked(from_ref(&machine)).await;
             sim.sleep(SHARES_DELETED).await;
         }
-        // In an outage, a minority misses some writes, and then returns with the snapshot before the witnesses.
+        // In an outage, a minority misses some writes. It then boots together with the restored node, before
+        // the nodes that have those writes (the witnesses).
         members.retain(|it| operation == Operation::SnapshotInOutage && !self.is_worker(it));
         let (behind, witnesses) = members.split_at(members.len() / 2);
         self.outage(behind, dice.span(20, 60)).await;
@@ -162,7 +163,7 @@ impl Operations {
         Some(())
     }
 
-    /// Unlike a fault of the schedule, this power cut also lasts when the others have healed.
+    /// Switches the machines off for `length`. Unlike a scheduled fault, this does not end when faults heal.
     async fn outage(&self, machines: &[Machine], length: Duration) {
         let fault =
             self.world.ledger.inject(Harm::Other, &Vec::from_iter(machines.iter().map(Machine::index)));

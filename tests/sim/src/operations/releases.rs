@@ -77,7 +77,7 @@ impl Operations {
         self.count(Operation::Rollback, &ended)
     }
 
-    /// The refusal says that every node must run the release, so the operator updates one that has just joined.
+    /// Finalizes the release. That is refused until every node runs it, so the operator updates new nodes.
     async fn finalize(&self, version: String, dice: &mut Dice) -> Option<()> {
         let (operator, request) = (self.operator.clone(), Request::Finalize { version: version.clone() });
         let command = Command::new(format!("release finalize {version} --yes"))

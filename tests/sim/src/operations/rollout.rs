@@ -22,15 +22,16 @@ const ALARMED: &str = "operator follows the alarm of a stalled update";
 pub(super) const PATHS: [&str; 4] = [ALLOW, REINSTALL, BY_HAND, ALARMED];
 
 const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// After the faults. A bad release takes three failed trials.
+/// How long a rollout may take after the faults have healed. A bad release takes three failed trials.
 const ROLLOUT_LIMIT: Duration = Duration::from_secs(90 * 60);
 /// A rollout has stalled when a quiet cluster has done nothing for this long.
 const IDLE: Duration = Duration::from_secs(60);
 /// The manual promises an alarm after two hours. The clocks skip them, as running them would take minutes.
 const STALL_SECONDS: i64 = 2 * 3600;
-/// From that skip until the report has the alarm.
+/// How long the alarm may take to appear in the report after the clocks have skipped ahead.
 const ALARM_LIMIT: Duration = Duration::from_secs(180);
-/// In a quiet cluster. A node that waits for guardians is passed over for 15 minutes after its boot.
+/// How long a rollout may be idle in a quiet cluster. A node that waits for guardians is skipped for 15
+/// minutes after its boot.
 const IDLE_LIMIT: Duration = Duration::from_secs(16 * 60);
 const STALL_ALARMS: [&str; 2] = ["update-behind", "update-server"];
 
@@ -69,7 +70,7 @@ impl<'a> Rollout<'a> {
         Self { operator, version, goal, is_attended, active, skipped: None }
     }
 
-    /// None if the run has failed.
+    /// Follows the rollout until it reaches its goal. Returns `None` if the run has failed.
     pub(super) async fn follow(mut self) -> Option<()> {
         let Err((check, text)) = self.reach_goal().await else { return Some(()) };
         self.operator.fail(check, format!("release {}: {text}", self.version));

@@ -1,6 +1,6 @@
-//! Reads the next step out of an error or an alarm. Pure.
+//! Extracts the next step from the text of an error or an alarm. This module does no I/O.
 
-/// Commands that change nothing, and so are no way forward. `node update` is one if it has no flag.
+/// Read-only commands, which do not count as a next step. `node update` without a flag is read-only too.
 const READS: [&str; 9] = [
     "status",
     "monitor",

@@ -1,6 +1,6 @@
-//! What follows a failed command. While the cluster is disturbed, the operator waits and runs the command
-//! again, as docs/operate/scripts.md says. A quiet cluster has no excuse: its message must name a next step,
-//! and the command must get further after that step.
+//! Decides what follows a failed command. While the cluster is disturbed, the operator waits and retries, as
+//! docs/operate/scripts.md says. In a quiet cluster the error must name a next step, and the command must
+//! make progress after that step.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const STEPS_MAX: usize = 3;
 const NO_NEXT_STEP: &str = "a refusal has no working next step";
 
 impl Operator {
-    /// Never returns. A fault, a member that is down, and a service that starts or ends are disturbances.
+    /// Records disturbances for ever: a fault, a member that is down, or a service that starts or exits.
     pub(super) async fn record_disturbances(self) {
         let (sim, mut before) = (self.world.sim(), Vec::new());
         let is_up = |machine: &Machine| {
@@ -53,7 +53,7 @@ impl Operator {
 /// The runs of one command.
 pub(crate) struct Attempts<'a> {
     operator: &'a Operator,
-    /// From this time on, a disturbance is no excuse either.
+    /// From this time on, an error must name a next step even if the cluster is disturbed.
     deadline: Duration,
     /// The next steps that were taken in a quiet cluster. None stands for a plain repetition.
     taken: Vec<Option<String>>,

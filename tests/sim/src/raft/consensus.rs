@@ -262,13 +262,13 @@ impl State {
         }
     }
 
-    /// Whether each of the two has applied an entry that the other lacks. witness.patch is the original.
+    /// Whether each replica has applied an entry that the other lacks. This models rqlite's witness.patch.
     fn conflict(&self, one: Key, other: Key) -> bool {
         let (one, other) = (self.disk(one).applied, self.disk(other).applied);
         self.may_fork && !self.log.contains(one, other) && !self.log.contains(other, one)
     }
 
-    /// What `GET /replica` reports.
+    /// Whether `GET /replica` reports this replica as forked.
     pub fn is_forked(&self, key: Key) -> bool {
         let disputes = |(other, _): (Key, bool)| self.conflict(key, other);
         self.disk(key).is_forked

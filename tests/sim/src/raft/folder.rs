@@ -67,7 +67,7 @@ pub struct Stored {
     pub term: u64,
     pub last: EntryId,
     pub applied: EntryId,
-    /// It has met a leader that lacks entries which it has applied.
+    /// The replica has seen a leader that lacks entries which the replica has applied.
     pub is_forked: bool,
 }
 

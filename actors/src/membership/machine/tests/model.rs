@@ -51,7 +51,7 @@ pub struct Node {
     pub is_up: bool,
     pub has_data: bool,
     pub is_forked: bool,
-    /// What the volume says that the service joins as, and what its process was started with.
+    /// `marked` is the join mode stored on the volume, and `joins` the one that the process started with.
     marked: Option<JoinAs>,
     joins: Option<JoinAs>,
     directive: Option<String>,
@@ -161,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// As in rqlite, a node that joins again keeps its suffrage.
+    /// Joins the group. As in rqlite, an existing member remains a voter or non-voter when it joins again.
     fn join(&mut self, own: &str) {
         if let Some(part) = self.nodes[own].joins.filter(|_| self.nodes[own].is_up && self.leader().is_some())
         {

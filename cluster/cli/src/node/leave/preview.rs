@@ -29,7 +29,8 @@ pub fn show(node_id: &str, gateway: &Gateway, output: &Output) {
     }
 }
 
-/// A control-plane node has the cluster secret from the start of its enrollment.
+/// Returns a notice if the removal makes a rotation due. A control-plane node has the cluster secret from the
+/// start of its enrollment.
 fn rotation(report: &FleetReport, node_id: &str) -> Option<String> {
     let has_secret = fleet::nodes(report).any(|node| node.node_id == node_id && !node.worker);
     (has_secret && fleet::nodes(report).count() > 1).then(|| {

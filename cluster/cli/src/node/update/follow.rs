@@ -326,7 +326,8 @@ fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
     let wanted = text::printable(aim.wanted.unwrap_or("a release"), 32);
     let gave_up = update.rolled_back.as_ref().map(|back| back.release.version.as_str());
     let looked = update.checked_seconds_ago.is_some_and(|ago| aim.told.is_none_or(|told| ago <= told));
-    // The node holds back a release that it has written. It makes no new check if it was fetching that when asked.
+    // The node has written a release to its standby slot, but holds it back. If the request arrived during
+    // that download, the node makes no new check, so `looked` may stay false.
     let is_held = update.why.is_some()
         && update.target.as_ref().is_some_and(|it| aim.told.is_some() || Some(&*it.version) == aim.wanted);
     match update.state {

@@ -19,7 +19,7 @@ use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::registry::{Blocking as _, Node, Registry};
 
-/// The node runs cryptsetup, and may write its header.
+/// The timeout of [`prove`]. It is long because the node runs cryptsetup, and may write its header.
 const PROOF_LIMIT: Duration = VISIT_LIMIT.saturating_mul(2);
 
 /// Why a node cannot return its key to the wallet. Each text follows the node's id.
@@ -110,7 +110,9 @@ impl Membership {
         }))
     }
 
-    /// Covers forced removals, nodes that have rebooted since a leave began, and clusters that shrank under an earlier release.
+    /// Delivers the copies to visited nodes whose keys should return to the wallet. This covers forced
+    /// removals, nodes that have rebooted since a leave began, and clusters that shrank under an earlier
+    /// release.
     pub(super) async fn return_keys(
         &self,
         agents: &Agents,

@@ -1,5 +1,6 @@
-//! Which nodes stay behind the newest release, whatever the cause. Pure. A node is overdue when the rollout
-//! has had time to update it and has updated no node. The reasons only word the alarm.
+//! Finds the nodes that stay behind the newest release, whatever the cause. A node is overdue when the
+//! rollout has had time to update it and has updated no node. The cause affects only the alarm's text. This
+//! module does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use super::machine::{Sight, Sights, View};
 
-/// Covers the hour between two checks, a download and a trial. Only time in the reboot windows counts.
+/// How long a node may stay behind: enough for the hourly check, a download and a trial. Only time inside the
+/// reboot windows counts.
 const PATIENCE_SECONDS: i64 = 2 * 3600;
-/// A weekly window has opened twice by then, unless the node's and the gateway's never overlap.
+/// After this long a node is overdue regardless of the reboot windows. A weekly window has opened twice by
+/// then, unless the node's and the gateway's never overlap.
 const LONGEST_SECONDS: i64 = 15 * 86_400;
 const WINDOW_STEP_SECONDS: i64 = 300;
 /// An older check does not show that a node is up to date.
 const CHECK_VALID_SECONDS: u64 = 2 * 3600;
 /// A node may need this long after a boot to learn of a release again.
 const BOOT_SECONDS: i64 = 30 * 60;
-/// These limits keep the alarm's end within the length of an alarm.
+/// These limits keep the alarm's text short enough that its end is not truncated.
 const REASONS_MAX: usize = 2;
 const NODES_MAX: usize = 3;
 const REASON_LIMIT_CHARS: usize = 300;
@@ -58,7 +61,8 @@ impl View<'_> {
         backlog
     }
 
-    /// A stopped release has an alarm of its own, or an operator has given it up.
+    /// Whether nodes should run this version. A stopped release is not wanted: it has its own alarm, or an
+    /// operator has abandoned it.
     fn is_wanted(&self, version: &str) -> bool {
         check_version(version).is_ok()
             && !self.rollout.stops.values().any(|stop| stop.version == version && stop.why.is_some())
@@ -80,7 +84,7 @@ impl View<'_> {
             .into_iter()
             .chain(remembered.and_then(|lag| lag.wanted.as_deref()))
             .filter(|version| runs.is_none_or(|runs| compare(runs, version).is_lt()));
-        // A node that went down for a release has not arrived before it has passed its trial.
+        // A node that has rebooted into a release counts as behind until it has passed its trial.
         let unfinished = self.down().filter(|lease| lease.node_id == node).map(|lease| &*lease.version);
         let wanted = unfinished.chain(newer).find(|version| self.is_wanted(version));
         let was_paused = remembered.is_some_and(|lag| lag.wanted.is_none());

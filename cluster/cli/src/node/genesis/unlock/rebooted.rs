@@ -60,7 +60,7 @@ impl<'a> Unlocker<'a> {
         Ok(Self { files, environment: environment.cloned(), wallet })
     }
 
-    /// Sends the node its key if it waits for it now. A node that does not answer is left for the next call.
+    /// Unlocks the node if it is waiting for its owner. An unreachable node is left for the next call.
     pub fn attend(&self, id: &str, output: &Output) -> Result<(), Failure> {
         let Some(file) = self.files.iter().find(|file| file.node_id == id) else { return Ok(()) };
         if self.environment.as_ref().is_some_and(|it| is_removed(it, file.wireguard_public_key)) {
