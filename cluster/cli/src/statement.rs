@@ -1,6 +1,8 @@
 //! Numbers, signs and sends the owner's statements, through a gateway or straight to nodes.
 //! The body always comes from the operator's command; gateway and nodes supply only the cluster id and the sequence.
 
+use std::cell::OnceCell;
+
 use orama_config::statement::{Authority, BodyError, draft};
 use orama_protocol::statement::{
     AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body, ClusterStatements, Delivery, NodeStatements,
@@ -82,17 +84,18 @@ pub fn sign<B: Body>(
     wallet: &WalletArgs,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
-    sign_draft(gateway, following(&state(gateway)?, body)?, wallet, output)
+    let (draft, opened) = (following(&state(gateway)?, body)?, OnceCell::new());
+    sign_draft(gateway, draft, &|| Wallet::find_once(wallet, &opened), output)
 }
 
-pub(crate) fn sign_draft(
+pub(crate) fn sign_draft<'a>(
     gateway: &Gateway,
     (statement, owner): (OwnerStatement, Option<Owner>),
-    wallet: &WalletArgs,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     match owner {
-        Some(owner) => signed(statement, &Wallet::find(wallet)?, &owner, Verifiers::Cluster(gateway), output),
+        Some(owner) => signed(statement, wallet()?, &owner, Verifiers::Cluster(gateway), output),
         None => Ok(statement),
     }
 }
@@ -113,13 +116,7 @@ pub fn submit_with<'a, B: Body>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<Delivery, Failure> {
-    let statement = match following(&state(gateway)?, body)? {
-        (statement, Some(owner)) => {
-            signed(statement, wallet()?, &owner, Verifiers::Cluster(gateway), output)?
-        }
-        (statement, None) => statement,
-    };
-    send(gateway, &statement)
+    send(gateway, &sign_draft(gateway, following(&state(gateway)?, body)?, wallet, output)?)
 }
 
 pub fn send(gateway: &Gateway, statement: &OwnerStatement) -> Result<Delivery, Failure> {

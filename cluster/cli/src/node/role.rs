@@ -20,7 +20,7 @@ use crate::output::Output;
 use crate::rotate::{self, Cause, Rotated};
 use crate::selection::Node;
 use crate::wait::Wait;
-use crate::wallet::WalletArgs;
+use crate::wallet::{Wallet, WalletArgs};
 use crate::{statement, suggest, text};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -160,7 +160,9 @@ impl<'a> Change<'a> {
 
     fn submit(&self, force: bool) -> Result<(), Failure> {
         let draft = statement::following(&self.state, &self.roles)?;
-        let statement = statement::sign_draft(self.gateway, draft, &self.args.wallet, self.output)?;
+        let opened = std::cell::OnceCell::new();
+        let wallet = || Wallet::find_once(&self.args.wallet, &opened);
+        let statement = statement::sign_draft(self.gateway, draft, &wallet, self.output)?;
         let request = RoleChange { node_id: self.node_id.clone(), statement, force };
         // A leader that demotes its own node is stopped before it can answer.
         let gateway = self.gateway.with_patience(PATIENCE.max(Duration::from_secs(self.args.wait)));
