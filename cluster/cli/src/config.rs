@@ -268,6 +268,7 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
 pub fn replace_node(
     gateway: &Gateway,
     [old, new]: [&str; 2],
+    labels: &[String],
     keeps_network: bool,
     is_resumed: bool,
     (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
@@ -276,6 +277,7 @@ pub fn replace_node(
     let state = statement::state_with_secrets(gateway)?;
     let replaced = |before: Document| before.with_node_replaced(old, new, keeps_network);
     let stored = document(&state)?;
+    warnings::unsigned_labels(&replaced(stored.clone()).lenient().0, new, labels, output);
     // An earlier run may have stored the settings, and then have seen their rollout fail.
     let may_be_unfinished = is_resumed && state.latest(Document::KIND).is_some();
     if !may_be_unfinished && stored.changes(&replaced(stored.clone())).is_empty() {

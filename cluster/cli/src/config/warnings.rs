@@ -47,6 +47,19 @@ pub fn unknown_names(settings: &Settings, state: &ClusterStatements, output: &Ou
     }
 }
 
+/// Warns of each label whose settings miss this node, because the owner signed its members without the node.
+pub fn unsigned_labels(settings: &Settings, node_id: &str, labels: &[String], output: &Output) {
+    for label in labels {
+        if settings.members.get(label).is_some_and(|members| !members.contains(node_id)) {
+            output.warning(&format!(
+                "the settings of the label {} do not apply to {node_id} yet; apply your settings again with `{}`",
+                printable(label, 64),
+                suggest::command(&["config", "apply", "FILE"])
+            ));
+        }
+    }
+}
+
 /// Warns if `changes` overwrite what has changed since `get` printed `file`.
 pub fn overwrites(
     file: &str,

@@ -185,6 +185,7 @@ fn take_over(
     config::replace_node(
         gateway,
         [&plan.node_id, new],
+        &plan.labels,
         is_same_address,
         is_resumed,
         (&args.wallet, opened),

@@ -165,13 +165,13 @@ impl Document {
     /// The table `network` describes one machine's connection, so it is dropped unless `keeps_network`.
     #[must_use]
     pub fn with_node_replaced(mut self, old: &str, new: &str, keeps_network: bool) -> Self {
-        let own = self.public.get("node").and_then(|nodes| nodes.get(new)?.as_table());
-        let kept = Vec::from_iter(own.into_iter().flat_map(Table::keys).cloned());
+        let mut kept = Vec::new();
         if let Some(nodes) = self.public.get_mut("node").and_then(Value::as_table_mut)
             && let Some(Value::Table(mut tables)) = nodes.remove(old)
         {
             tables.retain(|name, _| keeps_network || name != "network");
             let mut own = nodes.remove(new).and_then(|own| own.as_table().cloned()).unwrap_or_default();
+            kept.extend(own.keys().cloned());
             if let (Some(Value::Table(from)), Some(Value::Table(to))) =
                 (tables.get("services"), own.get_mut("services"))
             {

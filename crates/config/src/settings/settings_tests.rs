@@ -225,6 +225,8 @@ fn a_replacement_gets_the_tables_secrets_and_labels_of_its_predecessor_and_nothi
         assert_eq!(moved.changes(&expected), []);
         assert_eq!(moved.clone().with_node_replaced(old, new, keeps_network).changes(&moved), []);
     }
+    // A replacement that is resumed a day later may get the id of its predecessor.
+    assert_eq!(of(new, network).with_node_replaced(new, new, false).changes(&of(new, "")), []);
     let both = document(&format!(
         "[node.'{old}']\nservices.rqlite.run = true\n[node.'{new}']\nservices.ipfs.run = true"
     ));
