@@ -40,8 +40,8 @@ pub(super) fn scrub(volume: &dyn DataVolume, facts: &Facts) {
     }
     let problem = scrubbed.err().map(|error| {
         format!(
-            "cannot check or repair the data volume: {}; it may not open after a reboot, so make a backup and \
-             replace the node",
+            "cannot check or repair the data volume: {}; it may not open after a reboot, so keep it \
+             running, make a backup, enroll another node, and then remove this one",
             describe(&error)
         )
     });

@@ -161,8 +161,8 @@ impl Survey {
             && alarms.any(|alarm| alarm.name == DISK_DAMAGED_ALARM)
         {
             return Err(format!(
-                "the data volume of {node_id} is damaged and may not open again; make a backup and replace the \
-                 node, or force it"
+                "the data volume of {node_id} is damaged and may not open again; make a backup, enroll \
+                 another node and then remove this one, or force it"
             ));
         }
         if self.has_the_last_gateway(member, disruption) {
