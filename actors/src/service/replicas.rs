@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 
 use crate::state_file::{self, damaged, read_if_present};
 
+/// The alarm about a forked replica has this name, followed by a hyphen and the service.
+pub(crate) const FORK_ALARM: &str = "fork";
 /// The name of the directive's file in the service's data directory.
 const DIRECTIVE: &str = "replica.json";
 /// The size limit of a record or directive. An epoch of 250 nodes takes 5 KiB.

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::process::Command;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
 
 use orama_protocol::replicas::{Epoch, Rebuild};
 use orama_volume::vault::Vault;
@@ -178,20 +177,21 @@ async fn neither_side_of_a_fork_replaces_the_other_until_the_owner_rebuilds_one(
 #[actix_rt::test]
 async fn a_fork_that_the_others_have_removed_from_their_group_stays_reported() {
     let cluster = &Rc::new(rqlite::cluster(240));
-    let _disk = outage(cluster, 0).await;
+    let disk = outage(cluster, 0).await;
     boot(cluster, &[RESTORED, BEHIND]).await;
     let remover = Agent::start(cluster, BEHIND, 3);
     remover.hears(3, &[INTACT]);
     cluster.wait("two voters", async || (remover.group().await.voters().len() == 2).then_some(())).await;
     launch(cluster, INTACT);
     rows(cluster, INTACT, 20).await;
-    // The service forgets a conflict after 30 s, unless it detects the conflict again.
-    let began = Instant::now();
-    let lasts = async || {
-        assert!(reports(cluster, INTACT, "forked").await.is_some(), "after {:?}", began.elapsed());
-        (began.elapsed() > Duration::from_secs(35)).then_some(())
-    };
-    cluster.wait("a lasting report", lasts).await;
+    // Without its peers, as after a recovery or a rotation, the replica cannot detect the conflict again.
+    [RESTORED, BEHIND].into_iter().for_each(|node| cluster.cut(node));
+    cluster.stop(INTACT);
+    launch(cluster, INTACT);
+    rows(cluster, INTACT, 20).await;
+    disk.cut_power(Keeps::Nothing);
+    launch(cluster, INTACT);
+    cluster.wait("the saved conflict", async || reports(cluster, INTACT, "forked").await).await;
 }
 
 #[actix_rt::test]

@@ -150,6 +150,7 @@ impl Step<'_> {
         let report = match self.replies.own_report()? {
             Err(Replica::Unsupported) => return Ok(None),
             Ok(report) if report.is_forked() => return Ok(Some(FORKED)),
+            Ok(report) if !report.open => return Ok(Some("it is still starting")),
             report => report.as_ref().ok(),
         };
         // Knowing the leader is not enough: a heartbeat names it before the two logs have been compared.

@@ -118,6 +118,15 @@ impl Step<'_> {
         if view.is_forked() || poll.fork().is_some() {
             return Ok(());
         }
+        let is_choice = |epoch: &Epoch| view.signed(epoch).is_some_and(|it| it.body.remove.is_empty());
+        if poll.group.epoch.as_ref().is_some_and(is_choice) && poll.group.lacks_last_source(&epoch.source) {
+            let text = format!(
+                "{} has lost the chosen side of its fork before it was copied; run `orama cluster recover`",
+                view.service
+            );
+            self.alarm("quorum", Some(text));
+            return Ok(());
+        }
         let doubts =
             |(_, state): &(_, &ReplicaState)| !state.voters.is_empty() && !view.is_stranded(state, None);
         let doubter = poll.group.running().find(doubts).map(|(node_id, _)| node_id);

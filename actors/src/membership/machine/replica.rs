@@ -7,6 +7,7 @@ use orama_protocol::replicas::{Replica, ReplicaState, Verdict};
 
 use super::{Action, Halt, Step};
 use crate::membership::poll::{Poll, Report};
+use crate::service::replicas::FORK_ALARM;
 
 /// The pause between two polls of the voters, with a leader and without.
 const POLL_EVERY: Duration = Duration::from_secs(15);
@@ -53,7 +54,7 @@ impl Step<'_> {
         let view = self.view;
         if !view.has_replica() {
             self.state.replica = Observed::default();
-            ["space", "quorum", "epoch", "replica", "fork"]
+            ["space", "quorum", "epoch", "replica", FORK_ALARM]
                 .into_iter()
                 .for_each(|kind| self.alarm(kind, None));
             return Ok(());
@@ -66,8 +67,9 @@ impl Step<'_> {
             return Ok(());
         }
         self.note(answer.as_ref().ok());
-        if let Some(report) = answer.as_ref().ok().filter(|report| report.open) {
-            self.note_lost_entries(report)?;
+        match answer.as_ref().ok().filter(|report| report.open) {
+            Some(report) => self.note_lost_entries(report)?,
+            None => self.report_fork(view.is_forked()),
         }
         let directive = self.record()?.directive_id();
         let is_stale = answer.as_ref().is_ok_and(|report| report.directive != directive);
@@ -121,19 +123,24 @@ impl Step<'_> {
         // fork counts only once this replica has stayed without a leader.
         let record = self.record()?;
         let is_forked = report.is_forked() && (record.forked || self.has_lost_leader());
-        let text = format!(
-            "this node's replica of {name} has committed writes that conflict with those of other nodes; \
-             both copies are kept until you choose one: see {RUNBOOK}"
-        );
-        self.alarm("fork", is_forked.then_some(text));
-        // After a restart, the service takes a moment to detect an unconfirmed conflict again. The flag is
-        // therefore cleared only once there is a leader, or the wait for one has timed out.
-        if is_forked != record.forked && (is_forked || report.leader().is_some() || self.has_lost_leader()) {
+        self.report_fork(is_forked);
+        // A heartbeat names a leader before the two logs have been compared, which hides a conflict for a
+        // moment. The flag is therefore cleared only once the replica has caught up or has no leader.
+        if is_forked != record.forked && (is_forked || report.state.synced || self.has_lost_leader()) {
             let mut record = record.clone();
             record.forked = is_forked;
             self.actions.push(Action::Store(record));
         }
         Ok(())
+    }
+
+    fn report_fork(&mut self, is_forked: bool) {
+        let text = format!(
+            "this node's replica of {} has committed writes that conflict with those of other nodes; \
+             both copies are kept until you choose one: see {RUNBOOK}",
+            self.view.service
+        );
+        self.alarm(FORK_ALARM, is_forked.then_some(text));
     }
 
     /// Asks the leader to compare the replicas, unless it did so recently. A replica that has just started

@@ -177,3 +177,14 @@ fn a_trial_waits_while_all_services_of_a_running_node_are_stopped() {
     set("other", "running");
     assert!(!is_all_stopped(&facts));
 }
+
+#[actix::test]
+async fn a_node_with_a_forked_replica_is_not_rolled_back() {
+    let (entry, facts) = (Arc::new(Entry::default()), Facts::default());
+    facts.set_alarm("fork-rqlite", "it has forked");
+    let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
+    let settings = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
+    let _node = Running::start(settings, MeshPeers(facts), LIMIT, Some(trial));
+    until("a verdict", || !lock(&entry.0).is_empty()).await;
+    assert_eq!(*lock(&entry.0), ["NotAsTry"]);
+}

@@ -107,9 +107,11 @@ fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Fa
     })
 }
 
-/// Nodes keep only the latest statement, and a node that was off needs the signature for every service.
+/// Returns the earlier choices that a new one must repeat, because nodes keep only the latest statement.
+/// A recovery from quorum loss is left out: a forked node would take it for a choice, and discard its side.
 fn still_running(latest: Option<Recovery>, survey: &ReplicaSurvey) -> BTreeMap<String, Epoch> {
-    let mut epochs = latest.map(|recovery| recovery.restart).unwrap_or_default();
+    let choice = latest.filter(|recovery| recovery.remove.is_empty());
+    let mut epochs = choice.map(|recovery| recovery.restart).unwrap_or_default();
     epochs.retain(|service, epoch| {
         group_of(survey, service).is_ok_and(|it| it.epoch.as_ref() == Some(&*epoch))
     });
@@ -211,5 +213,7 @@ mod tests {
         assert!(still_running(Some(first.clone()), &survey).is_empty(), "it was not carried out");
         survey.groups[0].epoch = Some(epoch);
         assert_eq!(still_running(Some(first.clone()), &survey), first.restart);
+        let after_quorum_loss = Recovery { remove: [("g".into(), String::new())].into(), ..first };
+        assert!(still_running(Some(after_quorum_loss), &survey).is_empty());
     }
 }

@@ -104,6 +104,11 @@ impl Group {
         })
     }
 
+    /// Whether this replica has only its data from before the latest recovery, whose source it has not copied.
+    pub fn lacks_last_source(&self, node_id: &str) -> bool {
+        self.state(node_id).is_some_and(|state| state.position.epoch < self.epoch_number())
+    }
+
     /// Whether the running survivors are certain to have every acknowledged write: each majority of the voters has one of them.
     pub fn keeps_every_write(&self, lost: &BTreeSet<String>) -> bool {
         let voters = self.voters_doubting(|node_id| lost.contains(node_id));

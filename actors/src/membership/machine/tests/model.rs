@@ -51,6 +51,7 @@ pub struct Node {
     pub is_up: bool,
     pub has_data: bool,
     pub is_forked: bool,
+    pub is_starting: bool,
     /// `marked` is the join mode stored on the volume, and `joins` the one that the process started with.
     marked: Option<JoinAs>,
     joins: Option<JoinAs>,
@@ -244,7 +245,7 @@ impl Cluster {
         };
         let members = self.members.keys().cloned().collect();
         Ok(Report {
-            open: true,
+            open: !node.is_starting,
             directive: node.directive.clone(),
             recovery,
             members,

@@ -252,3 +252,21 @@ fn a_worker_leaves_through_another_node_if_the_first_cannot_remove_it() {
     check(&[("V V V Vw", 4, 5, expected)], |it| it.node(&id(1)).is_forked = true);
     check(&[("v V V Vw", 4, 0, expected)], |_| ());
 }
+
+#[test]
+fn a_replica_that_is_still_starting_keeps_its_fork_and_its_data() {
+    check(&[("V V Vw", 3, 300, "")], |it| it.node(&id(3)).is_starting = true);
+    check(&[("V V V", 1, 0, "alarm fork")], |it| {
+        it.node(&id(1)).is_starting = true;
+        it.node(&id(1)).record.forked = true;
+    });
+}
+
+#[test]
+fn only_the_owner_continues_when_the_chosen_side_is_lost_before_it_was_copied() {
+    let (mut cluster, chosen) = (Cluster::of("vg V"), epoch(UNIX_SECONDS, &[1, 2]));
+    cluster.node(&id(2)).record = Record::entering(SERVICE, chosen.clone(), false);
+    cluster.boot(&id(2));
+    sign(&mut cluster, chosen);
+    assert_eq!(changes(&mut cluster, 2, 300), "alarm quorum");
+}
