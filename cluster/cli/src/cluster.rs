@@ -70,7 +70,9 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
             output.pass(&body, || format!("the restored registry now controls {}", gateway.cluster()));
             Ok(())
         }
-        ClusterCommand::Recover(args) => recover::run(&args, connection, output),
+        ClusterCommand::Recover(args) => {
+            recover::run(&args, connection, crate::node::export::for_removal, output)
+        }
         ClusterCommand::Reconnect(args) => crate::node::reconnect::run(&args, connection, output),
         ClusterCommand::Compare(args) => replicas::compare(&args, &connection.with_key()?, output),
         ClusterCommand::Rebuild(args) => replicas::rebuild(&args, &connection.with_key()?, output),

@@ -70,7 +70,15 @@ fn parse_node(text: &str) -> Result<String, String> {
         .map_err(|_| "give a node id such as node-10.0.0.4, or a mesh address".into())
 }
 
-pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+/// Fetches the recovery files after the removals, which may have returned the survivors' keys to the wallet.
+type FetchFiles = for<'a> fn(&Gateway, &dyn Fn() -> Result<&'a Wallet, Failure>, &Output) -> bool;
+
+pub fn run(
+    args: &RecoverArgs,
+    connection: &Connection,
+    fetch_files: FetchFiles,
+    output: &Output,
+) -> Result<(), Failure> {
     let entry = Entry::find(&args.at, &args.lost, connection, output)?;
     let survey = entry.survey()?;
     let opened = OnceCell::new();
@@ -99,7 +107,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
             return Err(refusal);
         };
         output.progress("continuing the recovery that has already begun");
-        return finish(&recovery, &entry, (connection, &wallet), limit, output);
+        return finish(&recovery, &entry, (connection, &wallet), fetch_files, limit, output);
     }
     let dropped = begun.map(|begun| dropped_by(begun, &survey, &entry)).transpose()?.unwrap_or_default();
     let plan = plan.also_removing(dropped.keys().cloned());
@@ -111,7 +119,7 @@ pub fn run(args: &RecoverArgs, connection: &Connection, output: &Output) -> Resu
     args.consent.ask(&plan.consequence())?;
     let recovery = plan.statement(&entry.peer_keys()?.into_iter().chain(dropped).collect());
     entry.submit(&recovery, &wallet, output)?;
-    finish(&recovery, &entry, (connection, &wallet), limit, output)
+    finish(&recovery, &entry, (connection, &wallet), fetch_files, limit, output)
 }
 
 /// A worker without a replica is in no plan, so it is kept anyway. A mistyped id stays, for the plan to refuse.
@@ -136,8 +144,13 @@ pub fn after_dismissals<'a>(
     if plan.refusal().is_some() {
         return Ok(());
     }
+    let recover = suggest::command(&["cluster", "recover"]);
+    if entry.latest_recovery()?.is_some_and(|latest| latest.remove.is_empty() && plan.may_undo(&latest)) {
+        output.warning(&format!("the chosen side of a fork was lost before it was copied; run `{recover}`"));
+        return Ok(());
+    }
     if let Some(node_id) = plan.needed_survivor() {
-        let (node_id, recover) = (text::printable(node_id, 64), suggest::command(&["cluster", "recover"]));
+        let node_id = text::printable(node_id, 64);
         output.warning(&format!(
             "the recovery waits for {node_id}, which may have the latest writes; start or unlock it, or run `{recover}`"
         ));
@@ -203,6 +216,7 @@ fn finish<'a>(
     recovery: &Recovery,
     entry: &Entry,
     (connection, wallet): (&Connection, &dyn Fn() -> Result<&'a Wallet, Failure>),
+    fetch_files: FetchFiles,
     limit: Duration,
     output: &Output,
 ) -> Result<(), Failure> {
@@ -229,6 +243,7 @@ fn finish<'a>(
         }
         crate::removed::Removal::of_key(key, &removal.gateway).record(output);
     }
+    fetch_files(&removal.gateway, wallet, output);
     let (removed, services): (Vec<_>, Vec<_>) =
         (recovery.remove.keys().cloned().collect(), recovery.restart.keys().collect());
     let json = json!({ "status": "recovered", "removed": removed, "services": services });

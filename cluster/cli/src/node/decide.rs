@@ -64,7 +64,7 @@ pub fn revoke(
     // A revocation is urgent, so the recovery files are exported after it. Even an incomplete revocation may
     // return keys to the wallet.
     if matches!(answer, Ok(_) | Err(CallError::Status { status: 409 | 503, .. })) {
-        export::for_removal(gateway, &signer, output);
+        export::for_removal(&gateway.for_diagnosis(), &signer, output);
     }
     match answer {
         Err(error @ CallError::Status { status: 409, .. }) => {

@@ -68,17 +68,8 @@ pub fn run(wallet: &WalletArgs, connection: &Connection, output: &Output) -> Res
 }
 
 /// Exchanges recovery files with a self-hosted cluster, for a command that has other work to do.
-pub fn all_or_warn<'a>(
-    gateway: &Gateway,
-    environment: Option<&Environment>,
-    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
-    output: &Output,
-) {
-    exchange(gateway, environment, wallet, output);
-}
-
 /// Returns false after a warning.
-fn exchange<'a>(
+pub fn all_or_warn<'a>(
     gateway: &Gateway,
     environment: Option<&Environment>,
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
@@ -97,15 +88,21 @@ fn exchange<'a>(
     super::copies::sync_or_warn(gateway, environment, None, wallet, output) && exported.is_ok()
 }
 
-/// For a removal, which may return the other keys to the wallet. After a power outage the cluster's copies are then
-/// inside locked volumes, so this machine must have the files. Returns false after a warning.
+/// Fetches the recovery files for a removal, which may return the other nodes' keys to the wallet. After a
+/// power outage the cluster's copies are then inside locked volumes. Returns false after a warning.
 pub fn for_removal<'a>(
     gateway: &Gateway,
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> bool {
-    Connection::selected_environment()
-        .is_none_or(|environment| exchange(&gateway.for_diagnosis(), Some(&environment), wallet, output))
+    let has_files = all_or_warn(gateway, Connection::selected_environment().as_ref(), wallet, output);
+    if !has_files {
+        output.warning(
+            "this machine may lack recovery files, which a cluster of fewer than five nodes needs after a \
+             power outage; run `orama node export-recovery`",
+        );
+    }
+    has_files
 }
 
 /// Stores a file that [`open`] has returned.

@@ -49,17 +49,30 @@ pub(super) fn confirmed<'a>(
     gateway: &Gateway,
     output: &Output,
 ) -> Result<(), Failure> {
-    let has_files = args.at.is_empty() && export::for_removal(gateway, wallet, output);
+    let brief = gateway.for_diagnosis();
+    let mut has_files = args.at.is_empty() && export::for_removal(&brief, wallet, output);
+    if !has_files && !args.force && preview::returns_keys(&node_id, gateway)? {
+        has_files = export::for_removal(gateway, wallet, output);
+        if !has_files {
+            let what =
+                format!("cannot remove {node_id}: each other node would need its recovery file to unlock");
+            let export = suggest::command(&["node", "export-recovery"]);
+            return Err(
+                Failure::new(Exit::Failed, what).next(format!("run `{export}`, then this command again"))
+            );
+        }
+    }
     let removal = Removal::of(&node_id, gateway);
-    remove(node_id, args, wallet, gateway, output)?;
-    // Otherwise the node may still be leaving, and need an unlock to finish.
-    if args.force || !args.no_wait {
+    let removed = remove(node_id, args, wallet, gateway, output);
+    // A node that is still leaving may need an unlock to finish, so it is not recorded as removed yet.
+    if removed.is_ok() && (args.force || !args.no_wait) {
         removal.record(output);
     }
-    if !has_files && !args.no_wait {
-        export::for_removal(gateway, wallet, output);
+    // The removal also continues after `--no-wait`, a timeout or a lost connection.
+    if !has_files && gateway.was_reached() {
+        export::for_removal(&brief, wallet, output);
     }
-    Ok(())
+    removed
 }
 
 fn remove<'a>(

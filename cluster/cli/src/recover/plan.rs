@@ -141,6 +141,14 @@ impl<'a> Plan<'a> {
         })
     }
 
+    /// Whether a service would restart with data from before this choice of one side of a fork.
+    pub fn may_undo(&self, choice: &Recovery) -> bool {
+        self.epochs().any(|(group, epoch)| {
+            group.epoch.as_ref() == choice.restart.get(&group.service)
+                && group.lacks_last_source(&epoch.source)
+        })
+    }
+
     /// If no service needs a recovery.
     pub fn refusal(&self) -> Option<Failure> {
         let reason = |(group, plan): &(&Group, Result<Epoch, NoRecovery>)| {
@@ -200,7 +208,15 @@ impl<'a> Plan<'a> {
                 format!(" They may be on {}, which will discard them: start that first.", listed(unknown))
             }
         };
-        format!("MAY BE LOST: writes acknowledged after log index {index}{time}.{unknown}")
+        let mut loss = format!("MAY BE LOST: writes acknowledged after log index {index}{time}.{unknown}");
+        if group.lacks_last_source(&epoch.source) {
+            loss += &format!(
+                " If the last recovery ended a fork, {0} may have the side that you discarded. To start from \
+                 another survivor, add --lost {0}.",
+                epoch.source
+            );
+        }
+        loss
     }
 
     fn fate(&self, node_id: &String, replica: &Replica, epoch: &Epoch) -> &'static str {
@@ -342,6 +358,18 @@ mod tests {
         assert!(shown.contains("The copy on node-10.0.0.2 is damaged"), "{shown}");
         let other = Plan::new(&survey, &[], &[id(2)], &BTreeSet::new()).unwrap();
         assert_eq!(other.statement(&BTreeMap::new()).restart["rqlite"].source, id(1));
+    }
+
+    #[test]
+    fn the_plan_warns_if_the_chosen_side_of_a_fork_was_lost_before_it_was_copied() {
+        let mut survey = survey();
+        let chosen =
+            Epoch { number: 9, source: id(3), voters: (1..=5).map(id).collect(), replicas: [].into() };
+        let choice = Recovery { remove: [].into(), restart: [("rqlite".into(), chosen.clone())].into() };
+        assert!(!Plan::new(&survey, &[], &[], &BTreeSet::new()).unwrap().may_undo(&choice));
+        survey.groups[0].epoch = Some(chosen);
+        let plan = Plan::new(&survey, &[], &[], &BTreeSet::new()).unwrap();
+        assert!(plan.may_undo(&choice) && plan.to_string().contains("the side that you discarded"), "{plan}");
     }
 
     #[test]

@@ -4,6 +4,7 @@ use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 
 use crate::support::{API_KEY, Answer, FakeGateway, Orama, error, ok};
+use crate::tls::{Authority, SELF_HOSTED};
 
 fn report(nodes: &str) -> Answer {
     ok(&format!(r#"{{"at":"2026-01-01T00:00:00Z","nodes":[{nodes}]}}"#))
@@ -345,6 +346,37 @@ fn a_leave_that_takes_time_is_followed_until_the_gateway_forgets_the_node() {
     assert_eq!(ran.code, 6, "{ran:?}");
     assert!(ran.err.contains("had not left after 3s") && !ran.err.contains("--force"), "{ran:?}");
     assert_eq!(gateway.requests()[1].body, r#"{"node_id":"node-10.0.0.4","force":true}"#);
+}
+
+#[test]
+fn without_the_recovery_files_a_leave_is_refused_or_asks_for_them_again() {
+    const FETCH: &str = "GET /v1/node/recovery";
+    for (size, flag, code) in [(6, "--no-wait", 0), (6, "--wait=1s", 6), (5, "--no-wait", 1)] {
+        let nodes =
+            Vec::from_iter((1..=size).map(|last| GOOD.replace("10.0.0.4", &format!("10.0.0.{last}"))));
+        let (cluster, orama) = (Authority::named(vec![SELF_HOSTED.into()]), Orama::new());
+        let (url, requests) =
+            cluster.gateway_with(SELF_HOSTED, move |request, _| match request.line.as_str() {
+                "GET /v1/fleet/report" => report(&nodes.join(",")),
+                FETCH => error(500, "not now"),
+                line if line.contains("/v1/node/leave") => ok(
+                    r#"{"status":"leaving","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","waiting_for":[]}"#,
+                ),
+                _ => error(404, "no such route"),
+            });
+        orama.file("cluster.pem", &cluster.pem());
+        let add = ["env", "add", "a", &url, "--ca", "cluster.pem", "--api-key-file", "api.key"];
+        assert_eq!(orama.run(&add, "").code, 0);
+
+        let ran = orama.run(&["node", "leave", "--yes", "node-10.0.0.4", flag], "");
+        assert!(ran.code == code && ran.err.contains("may lack recovery files"), "{ran:?}");
+        let requests = requests.lock().unwrap();
+        let mut later = requests.iter().skip_while(|request| request.line != "POST /v1/node/leave");
+        match size {
+            5 => assert!(later.next().is_none(), "the keys of four nodes would return to the wallet"),
+            _ => assert!(later.any(|request| request.line == FETCH), "{flag}"),
+        }
+    }
 }
 
 #[test]

@@ -7,10 +7,12 @@ use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::states::{Keeper, NodePhase};
 
+use crate::failure::Failure;
 use crate::fleet::{self, GUARDED_NODES_MIN};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
 
+const UNKNOWN: &str = "cannot tell what the removal changes";
 const TO_WALLET: &str = "the nodes will stop unlocking each other: until there are six again, every reboot and update \
                          needs the owner's wallet";
 const STUCK: &str = "the cluster's release cannot return keys to the wallet, so reboots and updates will be refused; \
@@ -25,8 +27,18 @@ pub fn show(node_id: &str, gateway: &Gateway, output: &Output) {
             let lines = changes(&report.nodes, node_id, can_return).into_iter();
             lines.chain(rotation(&report, node_id)).for_each(|line| output.progress(&line));
         }
-        Err(error) => output.warning(error.into_failure("cannot tell what the removal changes").what()),
+        Err(error) => output.warning(error.into_failure(UNKNOWN).what()),
     }
+}
+
+/// Whether this removal may return the other nodes' keys to the wallet.
+pub fn returns_keys(node_id: &str, gateway: &Gateway) -> Result<bool, Failure> {
+    let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure(UNKNOWN))?;
+    let staying = staying(&report.nodes, node_id);
+    // A node that does not report its key may have it split.
+    let may_be_split =
+        |node: &&NodeReport| node.custody.as_ref().is_none_or(|key| key.keeper != Keeper::Wallet);
+    Ok(staying.len() < GUARDED_NODES_MIN && staying.iter().any(may_be_split))
 }
 
 /// Returns a notice if the removal makes a rotation due. A control-plane node has the cluster secret from the
@@ -44,9 +56,8 @@ fn rotation(report: &FleetReport, node_id: &str) -> Option<String> {
 /// One line for each change; none if `node_id` is not a member. `can_return` says whether the cluster's release
 /// returns keys to the wallet.
 fn changes(nodes: &[NodeReport], node_id: &str, can_return: impl FnOnce() -> bool) -> Vec<String> {
-    let members = || nodes.iter().filter(|node| is_node(node) && node.phase != NodePhase::Enrolling);
-    let Some(leaver) = members().find(|node| node.node_id == node_id) else { return Vec::new() };
-    let staying = Vec::from_iter(members().filter(|node| node.node_id != node_id && !node.leaving));
+    let Some(leaver) = members(nodes).find(|node| node.node_id == node_id) else { return Vec::new() };
+    let staying = staying(nodes, node_id);
     if staying.is_empty() {
         return vec!["this is the last node: the cluster and all of its data will be gone".into()];
     }
@@ -70,6 +81,14 @@ fn changes(nodes: &[NodeReport], node_id: &str, can_return: impl FnOnce() -> boo
         lines.push("each key will have one guardian to spare; after one more removal, reboots need the owner's wallet".into());
     }
     lines
+}
+
+fn members(nodes: &[NodeReport]) -> impl Iterator<Item = &NodeReport> {
+    nodes.iter().filter(|node| is_node(node) && node.phase != NodePhase::Enrolling)
+}
+
+fn staying<'a>(nodes: &'a [NodeReport], leaver: &str) -> Vec<&'a NodeReport> {
+    members(nodes).filter(|node| node.node_id != leaver && !node.leaving).collect()
 }
 
 #[cfg(test)]
