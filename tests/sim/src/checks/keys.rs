@@ -14,7 +14,8 @@ const SEALED_DIGITS: usize = 322;
 
 /// With `opens`, the key is also rebuilt and tried on the volume. The digests in the header keep that result true.
 pub fn check(world: &World, node: &Node, opens: Option<&dyn Fn(&VolumeKey) -> bool>) -> Verdict {
-    if node.disk != Disk::Enrolled || world.is_given_up(node) {
+    let is_excused = |it: &Node| world.is_given_up(it) || world.has_rewound(it, node);
+    if node.disk != Disk::Enrolled || is_excused(node) {
         return Ok(());
     }
     let Some(split) = &node.shares else {
@@ -28,7 +29,7 @@ pub fn check(world: &World, node: &Node, opens: Option<&dyn Fn(&VolumeKey) -> bo
         let guardian = world.node(&holder.node_id);
         match share(node, holder, guardian) {
             Ok(share) => shares.push(share),
-            Err(_) if guardian.is_some_and(|guardian| world.is_given_up(guardian)) => {}
+            Err(_) if guardian.is_some_and(is_excused) => {}
             Err(why) => {
                 missing.push(format!("{} {why}", holder.node_id));
                 hosts.extend(guardian);

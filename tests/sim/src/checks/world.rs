@@ -76,6 +76,8 @@ pub struct Node {
     /// At its guardians.
     pub identity: [u8; 32],
     pub shares: Option<ShareSet>,
+    /// When `shares` last changed.
+    pub split_at: Duration,
     /// The ids of the guardians that its key is with, or that an unfinished reshare may have given a share.
     pub guardians: BTreeSet<String>,
     pub sealed_key: Option<String>,
@@ -148,8 +150,11 @@ impl Node {
         machine == self.machine && began >= self.since && self.until.is_none_or(|until| began < until)
     }
 
-    fn read_header(&mut self, state: EarlyState) {
+    fn read_header(&mut self, state: EarlyState, now: Duration) {
         let custody = &state.custody;
+        if self.shares.as_ref() != custody.shares() {
+            self.split_at = now;
+        }
         let unfinished = custody.stale().iter().filter(|_| custody.begun() > custody.generation()).cloned();
         self.guardians = custody.guardians().into_iter().chain(unfinished).map(|it| it.node_id).collect();
         self.shares = custody.shares().cloned();
@@ -234,9 +239,16 @@ impl World {
     /// A fault or `--force` may have taken it away, with the shares that it held.
     pub fn is_given_up(&self, node: &Node) -> bool {
         self.suffers(node, Harm::Loss)
-            || self.suffers(node, Harm::Rewind)
             || self.suffers(node, Harm::Lying)
             || self.removals(node).any(|it| it.1)
+    }
+
+    /// Whether a snapshot of `restored` may have replaced its part of the present split of `owner`'s key.
+    pub fn has_rewound(&self, restored: &Node, owner: &Node) -> bool {
+        let mut rewinds =
+            self.faults.iter().filter(|it| it.harm == Harm::Rewind && it.machines == [restored.machine]);
+        // A reshare that commits just after the restore may have delivered its shares before.
+        rewinds.any(|fault| fault.ended.is_none_or(|ended| owner.split_at <= ended + CALM))
     }
 
     /// Now or earlier.
@@ -302,7 +314,7 @@ impl World {
         let Some(node) = known.map(|at| &mut self.nodes[at]) else { return };
         node.disk = match header {
             Header::Enrolled(state) => {
-                node.read_header(*state);
+                node.read_header(*state, self.now);
                 Disk::Enrolled
             }
             Header::Leaving => Disk::Leaving,
