@@ -1,6 +1,6 @@
-//! A self-hosted cluster of the previous release, enrolled with that release's CLI, is updated with today's CLI through its own
-//! gateways. Three nodes cannot unlock each other, so the owner reboots and unlocks one after another, as
-//! docs/operate/updates.md says. A row is written after each, while the releases are mixed, and every replica has all rows.
+//! A self-hosted cluster of the previous release, enrolled with that release's CLI, is updated with today's
+//! CLI and then rolled back. Three nodes cannot unlock each other, so the owner unlocks one after another.
+//! A row is written after each reboot, while the releases are mixed, and every replica must have all rows.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const NODES: usize = 3;
 const UPDATE_LIMIT: Duration = Duration::from_secs(900);
 
 #[test]
-fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
+fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_with_its_data() {
     let artifacts = Artifacts::from_environment().or_fail();
     let mut owned =
         OwnedCluster::prepare(&artifacts, "upgrade-cluster", Image::PreviousCluster, NODES as u8).or_fail();
@@ -31,6 +31,8 @@ fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
     let database = owned.database().or_fail();
     let create = ["CREATE TABLE kept (note TEXT)", "INSERT INTO kept VALUES ('first'), ('second')"];
     execute(&owned, &database, &nodes[0], &create);
+    let mut notes = vec!["first".to_owned(), "second".to_owned()];
+    let previous = owned.status(&nodes[0]).or_fail().version;
     owned.told("the previous release has its rows");
 
     let publisher = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
@@ -44,14 +46,36 @@ fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
         owned.fleet.machine(machine).wait_for("orama: release 0.2.0 is ready", limit).or_fail();
     }
     owned.told("every node has today's release ready");
-    for (machine, node) in nodes.iter().enumerate() {
-        update(&mut owned, machine, node);
-        execute(&owned, &database, node, &[&format!("INSERT INTO kept VALUES ('{node}')")]);
-        owned.told(&format!("{node} runs today's release, and has accepted a row"));
-    }
-
-    let rows = json!([["first"], ["second"], [nodes[0]], [nodes[1]], [nodes[2]]]);
+    let wait = format!("{}s", limit.as_secs());
     for node in &nodes {
+        // A service that is unhealthy now would be excused from the trial.
+        owned.wait_healthy(NODES);
+        owned.with_wallet(&["node", "update", node, "--now", "--unlock", "--wait", &wait]).or_fail();
+        notes.push(add_note(&owned, &database, node, "is updated"));
+    }
+    // The manual asks for this after the update. It stores rows that the previous release does not know.
+    owned.with_wallet(&["node", "export-recovery"]).or_fail();
+    check(&owned, &database, &nodes, &notes, "0.2.0");
+
+    for (machine, node) in nodes.iter().enumerate() {
+        roll_back(&mut owned, machine, node);
+        notes.push(add_note(&owned, &database, node, "is rolled back"));
+    }
+    check(&owned, &database, &nodes, &notes, &previous);
+}
+
+/// Writes a row through this node, and returns its text.
+fn add_note(owned: &OwnedCluster, database: &Database, node: &str, event: &str) -> String {
+    let note = format!("{node} {event}");
+    execute(owned, database, node, &[&format!("INSERT INTO kept VALUES ('{note}')")]);
+    owned.told(&note);
+    note
+}
+
+/// Every node must be healthy on this version and have all rows, and the registry must accept a write.
+fn check(owned: &OwnedCluster, database: &Database, nodes: &[String], notes: &[String], version: &str) {
+    let rows = Value::from_iter(notes.iter().map(|note| json!([note])));
+    for node in nodes {
         let overlay = owned.overlay(node).or_fail();
         owned.wait(&format!("every row in the replica of {node}"), || {
             match database.query_replica(overlay.file.wg_ip, "SELECT note FROM kept ORDER BY rowid") {
@@ -60,11 +84,10 @@ fn a_cluster_of_the_previous_release_is_upgraded_with_its_data() {
             }
         });
     }
-    // A write to the registry, by a gateway of today's.
     owned.orama::<Value>(&["node", "invite"]).or_fail();
-    owned.wait_report("three updated nodes without an alarm", |report| {
-        let updated = report.nodes.iter().filter(|node| node.healthy && node.version == "0.2.0");
-        report.alarms.is_empty() && updated.filter(|node| node.alarms.is_empty()).count() == NODES
+    owned.wait_report(&format!("three nodes of {version} without an alarm"), |report| {
+        let running = report.nodes.iter().filter(|node| node.healthy && node.version == version);
+        report.alarms.is_empty() && running.filter(|node| node.alarms.is_empty()).count() == NODES
     });
 }
 
@@ -85,14 +108,13 @@ fn enroll(owned: &mut OwnedCluster) -> Vec<String> {
     nodes
 }
 
-/// `--now` runs until the node has passed its trial, and the node is unlocked meanwhile, as from another terminal.
-fn update(owned: &mut OwnedCluster, machine: usize, node: &str) {
-    // A service that is unhealthy now would be excused from the trial.
+/// The command runs until the node is healthy, so the node is unlocked meanwhile, as from another terminal.
+fn roll_back(owned: &mut OwnedCluster, machine: usize, node: &str) {
     owned.wait_healthy(NODES);
     let limit = owned.fleet.host_time(UPDATE_LIMIT);
     let before = owned.fleet.machine(machine).console().to_end().or_fail();
-    let log = owned.fleet.folder().join(format!("update-{node}.log"));
-    let mut command = owned.start_with_wallet(&["node", "update", node, "--now"], &log);
+    let log = owned.fleet.folder().join(format!("rollback-{node}.log"));
+    let mut command = owned.start_with_wallet(&["node", "rollback", node, "--yes"], &log);
     let is_locked = || {
         let lines = owned.fleet.machine(machine).console().lines_from(before).or_fail();
         lines.iter().any(|line| line.contains("orama: phase waiting-for-owner"))
