@@ -9,7 +9,8 @@ use orama_protocol::gateway::{FleetReport, LeaveProgress, LeaveRequest, LeaveRes
 use orama_protocol::states::{NodePhase, NodeRole};
 use serde_json::Value;
 
-use super::{LeaveArgs, dismissal, export};
+use super::{LeaveArgs, copies, dismissal, export};
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -52,7 +53,9 @@ pub(super) fn confirmed<'a>(
     let brief = gateway.for_diagnosis();
     let mut has_files = args.at.is_empty() && export::for_removal(&brief, wallet, output);
     if !has_files && !args.force && preview::returns_keys(&node_id, gateway)? {
-        has_files = export::for_removal(gateway, wallet, output);
+        // A key returns only if the cluster has a copy of its file, so those copies are enough.
+        let environment = Connection::selected_environment();
+        has_files = copies::sync_or_warn(gateway, environment.as_ref(), None, wallet, output);
         if !has_files {
             let what =
                 format!("cannot remove {node_id}: each other node would need its recovery file to unlock");

@@ -358,7 +358,7 @@ fn without_the_recovery_files_a_leave_is_refused_or_asks_for_them_again() {
         let (url, requests) =
             cluster.gateway_with(SELF_HOSTED, move |request, _| match request.line.as_str() {
                 "GET /v1/fleet/report" => report(&nodes.join(",")),
-                FETCH => error(500, "not now"),
+                line if line.starts_with(FETCH) => error(500, "not now"),
                 line if line.contains("/v1/node/leave") => ok(
                     r#"{"status":"leaving","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","waiting_for":[]}"#,
                 ),
