@@ -122,13 +122,14 @@ impl Cluster {
         let machine = self.unused.pop().unwrap_or_else(|| {
             let machine = self.removed.pop_front().expect("a spare machine").machine;
             self.owned.fleet.machine(machine).power_cut().or_fail();
-            self.owned
-                .fleet
-                .machine(machine)
-                .reflash(&self.artifacts.image(Image::Database).or_fail())
-                .or_fail();
             machine
         });
+        // A cluster refuses a machine that is older than its finalized release.
+        let finalization = self.owned.report().or_fail().finalization;
+        let needs_next = self.publisher.is_some() && finalization.is_some_and(|release| release.finalized);
+        let image =
+            self.artifacts.image(if needs_next { Image::DatabaseNext } else { Image::Database }).or_fail();
+        self.owned.fleet.machine(machine).reflash(&image).or_fail();
         self.owned.fleet.start_enrolling(machine..machine + 1).or_fail();
         let id = self.owned.joins(machine).or_fail();
         self.add(machine, id);
