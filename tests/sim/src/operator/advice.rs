@@ -1,5 +1,7 @@
 //! Extracts the next step from the text of an error or an alarm. This module does no I/O.
 
+use super::ENVIRONMENT;
+
 /// Read-only commands, which do not count as a next step. `node update` without a flag is read-only too.
 const READS: [&str; 9] = [
     "status",
@@ -28,6 +30,8 @@ pub fn commands(text: &str) -> impl Iterator<Item = String> {
         !is_read && !words.split(' ').any(|word| is_placeholder(word) || DRASTIC.contains(&word))
     };
     let quoted = text.split('`').skip(1).step_by(2).filter_map(|quoted| quoted.strip_prefix("orama "));
+    // The operator has only one environment.
+    let quoted = quoted.map(|words| words.trim_start_matches(&format!("--env {ENVIRONMENT} ")));
     quoted.filter(is_step).map(|words| {
         let asks = CONFIRMED.iter().any(|it| words.starts_with(it)) && !words.contains("--yes");
         if asks { format!("{words} --yes") } else { words.to_owned() }
@@ -49,6 +53,7 @@ mod tests {
             ("see `orama status`, then run `orama login`", Some("login")),
             ("run `orama release finalize`", Some("release finalize --yes")),
             ("`orama node update n1` shows why; `orama node update n1 --now`", Some("node update n1 --now")),
+            ("`orama --env sim status`; `orama --env sim release finalize`", Some("release finalize --yes")),
             ("run `orama node promote NODE`", None),
             ("run `orama node reboot n1 --force`", None),
             ("bring the missing nodes back", None),
