@@ -8,6 +8,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 const PATH_LIMIT_BYTES: usize = 200;
+/// The services of OramaOS that have data. Backups hold all of it that matters, with or without a section.
+const OWN_SERVICES: [&str; 7] = ["coredns", "gateway", "ipfs", "ipfs-cluster", "olric", "registry", "rqlite"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(try_from = "Section")]
@@ -46,6 +48,14 @@ struct Section {
     export: Option<String>,
     /// For http: the path at which a POST replaces all data, atomically and on every node.
     import: Option<String>,
+}
+
+impl crate::Policy {
+    /// Whether an added service keeps data that no backup holds, and its profile does not call it disposable.
+    pub fn lacks_backup(&self) -> bool {
+        let is_excused = self.1.is_disposable || OWN_SERVICES.contains(&self.name.as_str());
+        self.backup.is_none() && !self.filesystem.writable.is_empty() && !is_excused
+    }
 }
 
 impl BackupFormat {
@@ -133,6 +143,32 @@ mod tests {
         ] {
             let found = parse(text).unwrap_err().to_string();
             assert!(found.contains(error), "{text}: {found}");
+        }
+    }
+
+    #[test]
+    fn only_an_added_service_with_data_that_is_not_disposable_lacks_a_backup() {
+        for (name, rest, lacks) in [
+            ("a", "filesystem.writable = ['/data/a']", true),
+            ("a", "filesystem = { writable = ['/data/a'], disposable = true }", false),
+            ("a", "filesystem.writable = ['/data/a']\nbackup.format = 'files'", false),
+            ("a", "", false),
+            ("olric", "filesystem.writable = ['/data/a']", false),
+        ] {
+            let text = format!(
+                "version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'\n{rest}"
+            );
+            let source = crate::Source {
+                file: "a".into(),
+                bytes: text.into(),
+                sets: crate::Sets::builtin(),
+                set: None,
+            };
+            let codes = Vec::from_iter(crate::lint(&[source]).into_iter().map(|finding| finding.code));
+            assert!(
+                codes.contains(&"no-backup") == lacks && !codes.contains(&"invalid"),
+                "{rest}: {codes:?}"
+            );
         }
     }
 

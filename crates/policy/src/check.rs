@@ -23,9 +23,10 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
     let tls = raw.tls.take();
+    let is_disposable = raw.filesystem.disposable.unwrap_or(false);
     let spec = spec(&mut report, raw, sets);
     let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec));
-    report.finish().map(|()| Policy(spec, tls))
+    report.finish().map(|()| Policy(spec, crate::Additions { tls, is_disposable }))
 }
 
 fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {

@@ -77,7 +77,14 @@ pub const ORPHANED_SOCKETS: u64 = 2048;
 /// A validated policy. It can only be made by [`Policy::parse`], so holding one is the proof of validity;
 /// its fields are read through [`Spec`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Policy(Spec, Option<Tls>);
+pub struct Policy(Spec, Additions);
+
+/// What profiles have gained since [`Spec`] was released.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Additions {
+    tls: Option<Tls>,
+    is_disposable: bool,
+}
 
 impl Policy {
     /// Parses and validates one file; the first error in the order of the text. `file` is only used in messages.

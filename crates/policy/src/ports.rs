@@ -66,7 +66,7 @@ impl Tls {
 
 impl Policy {
     pub fn tls(&self) -> Option<&Tls> {
-        self.1.as_ref()
+        self.1.tls.as_ref()
     }
 
     /// The TCP ports that a gateway may connect to for a client, in the order of the profile.

@@ -311,6 +311,8 @@ pub(crate) struct Filesystem {
     pub disk_weight: Option<Spanned<i64>>,
     /// No other service can take the space of its quota. Default false.
     pub disk_reserved: Option<Spanned<bool>>,
+    /// The writable directories hold nothing that needs a backup, such as a cache. Default false.
+    pub disposable: Option<bool>,
     /// Nodes in /dev; without this field all five.
     #[serde(default)]
     #[schemars(schema_with = "schema::devices")]

@@ -1,5 +1,6 @@
 //! `orama backup create`: the gateway makes and encrypts the backup, so this needs no wallet.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use orama_backup::TarWriter;
+use orama_protocol::agent::LOG_SERVICES;
 use orama_protocol::backup::{BACKUP_CREATE_PATH, CreateRequest, Summary};
 use serde_json::json;
 
@@ -15,7 +17,7 @@ use crate::backup_client::{check_complete, contents, follow};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
-use crate::{archive, text};
+use crate::{archive, config, statement, text};
 
 const DOING: &str = "cannot make a backup";
 
@@ -42,7 +44,28 @@ pub fn run(args: &CreateArgs, gateway: &Gateway, output: &Output) -> Result<(), 
     };
     let id = text::printable(&summary.id, 64);
     output.answer(&json!(summary), &format!("backup {id} is in {place}: {}", contents(&summary)));
+    if let Err(failure) = warn_of_left_out(&gateway.for_diagnosis(), output) {
+        output.warning(&format!("cannot tell whether every service has a backup: {}", failure.what()));
+    }
     check_complete(&summary, output)
+}
+
+/// Warns of each added service whose profile has data but no `[backup]`.
+fn warn_of_left_out(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
+    let state = statement::state(gateway)?;
+    let mut running = BTreeMap::new();
+    for (node_id, node) in &state.nodes {
+        running.extend(node.profiles.iter().filter(|(_, it)| it.run).map(|(name, _)| (name, node_id)));
+    }
+    for (name, node_id) in running.into_iter().filter(|(name, _)| !LOG_SERVICES.contains(&name.as_str())) {
+        // No revision can change `[backup]` or the writable paths, so the release's profile decides.
+        let release = config::services::release_profile(gateway, node_id, name)?;
+        if config::services::resolve(&Default::default(), &release, &state.cluster)?.policy.lacks_backup() {
+            let name = text::printable(name, 64);
+            output.warning(&format!("the backup leaves out the data of {name}: add [backup] to its profile"));
+        }
+    }
+    Ok(())
 }
 
 /// The file gets its name only when it is complete and synced.

@@ -30,6 +30,18 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     probes(list, profile);
     reserved_ports(list, profile);
     mode(list, profile);
+    backup(list, profile);
+}
+
+fn backup(list: &mut Findings<'_>, profile: &Profile<'_>) {
+    if let Some(folder) = profile.raw.filesystem.writable.first().filter(|_| profile.policy.lacks_backup()) {
+        list.warn(
+            "no-backup",
+            folder.span(),
+            "no [backup] table: backups leave this data out",
+            "add [backup] with format = \"files\", or `disposable = true` to [filesystem] if it can be lost",
+        );
+    }
 }
 
 fn reserved_ports(list: &mut Findings<'_>, profile: &Profile<'_>) {

@@ -10,7 +10,7 @@ user = { uid = 2001 }
 
 [filesystem]
 writable = ["/data/probe"]
-
+disposable = true
 [seccomp]
 mode = "enforce"
 sets = ["base", "network"]
