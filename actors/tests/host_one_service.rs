@@ -27,6 +27,8 @@ mod olric;
 mod overload;
 #[path = "host_one_service/power_cut.rs"]
 mod power_cut;
+#[path = "host_one_service/prepare_steps.rs"]
+mod prepare_steps;
 #[path = "../../services/program.rs"]
 mod program;
 #[path = "host_one_service/recovery.rs"]

@@ -8,14 +8,16 @@ mod limits;
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::{FileTypeExt, fchown};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use orama_policy::{Common, Consequence, OtherNode, Policy};
 use orama_runtime::Task;
-use orama_sandbox::{Outcome, Preparation, Prepared, Running, Watcher};
+use orama_sandbox::{Outcome, Preparation, Prepared, Running, Step, Watcher};
 
 use self::limits::Limits;
 use super::quota::Account;
@@ -24,11 +26,17 @@ use crate::facts::Facts;
 use crate::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
 use crate::supervise::lock;
 
+/// Whether a process exited with 0 before it was signalled. The exit or the first signal sets it,
+/// whichever comes first.
+type Success = Arc<OnceLock<bool>>;
+
 pub struct SandboxLauncher {
     policies: BTreeMap<String, Arc<Policy>>,
     facts: Facts,
     watcher: Watcher,
     limits: Mutex<Limits>,
+    /// The prepare step that each service last began. The next launch finishes it if it has succeeded.
+    steps: Mutex<BTreeMap<String, (Step, Success)>>,
     /// Of the volume. In the agent's folder there it remembers which service is one with the same on other nodes.
     volume_root: PathBuf,
     /// False for a development node, whose kernel is the host's. What that kernel lacks raises no alarm.
@@ -47,7 +55,15 @@ impl SandboxLauncher {
 
         let task = facts.tasks().add(Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE));
         let watcher = watch(task, &facts)?;
-        Ok(Self { policies, facts, watcher, limits, volume_root, has_own_kernel: true })
+        Ok(Self {
+            policies,
+            facts,
+            watcher,
+            limits,
+            steps: Mutex::default(),
+            volume_root,
+            has_own_kernel: true,
+        })
     }
 
     /// For a node on another system's kernel, which may lack controllers and quotas: no profile's limits apply.
@@ -64,6 +80,7 @@ impl SandboxLauncher {
         if !policy.filesystem.writable.is_empty() && !self.facts.node().volume_ready {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
+        self.finish_step(service)?;
         let mut variables =
             self.facts.variables().ok_or_else(|| LaunchFailure("the node is not enrolled yet".into()))?;
         let seat = Seat::of(service, &self.volume_root);
@@ -87,6 +104,15 @@ impl SandboxLauncher {
         Ok((Arc::clone(policy), Ready { prepared, joins }))
     }
 
+    fn finish_step(&self, service: &str) -> Result<(), LaunchFailure> {
+        match lock(&self.steps).remove(service) {
+            Some((step, success)) if success.get() == Some(&true) => step
+                .finish()
+                .map_err(|error| LaunchFailure(format!("cannot sync a prepare step's result: {error}"))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     fn common(&self, policy: &Policy) -> Result<Common, LaunchFailure> {
         let others = self.facts.node().members.into_iter().filter(|member| member.is_node);
         let others = others
@@ -95,12 +121,7 @@ impl SandboxLauncher {
         crate::secrets::of_service(&self.facts, &self.volume_root, policy, others.collect())
     }
 
-    fn watched(
-        &self,
-        policy: &Policy,
-        ready: Ready,
-        mut running: Running,
-    ) -> Result<Box<dyn Child>, LaunchFailure> {
+    fn watched(&self, policy: &Policy, ready: Ready, mut running: Running) -> Box<Confined> {
         if let Some(listener) = running.take_listener() {
             self.watcher.add(listener);
         }
@@ -110,7 +131,15 @@ impl SandboxLauncher {
         if let Some(lacks) = broken_promise.take_if(|_| !self.has_own_kernel) {
             tracing::info!(service = %policy.name, "less confined than on a node: the host's kernel lacks {lacks}");
         }
-        Ok(Box::new(Confined { running, notify, account, broken_promise, joins }))
+        Box::new(Confined {
+            running,
+            notify,
+            account,
+            broken_promise,
+            joins,
+            step: None,
+            success: Success::default(),
+        })
     }
 }
 
@@ -142,8 +171,9 @@ impl Launcher for SandboxLauncher {
         stderr: OwnedFd,
     ) -> Result<Box<dyn Child>, LaunchFailure> {
         let (policy, ready) = self.ready(service)?;
+        hand_over_pipes([&stdout, &stderr], &policy)?;
         let running = ready.prepared.spawn(stdout, stderr).map_err(|error| chain(&error))?;
-        self.watched(&policy, ready, running)
+        Ok(self.watched(&policy, ready, running))
     }
 
     fn prepare(
@@ -155,12 +185,17 @@ impl Launcher for SandboxLauncher {
     ) -> Result<Option<Box<dyn Child>>, LaunchFailure> {
         let (policy, ready) = self.ready(service)?;
         let prepared = &ready.prepared;
-        let Some(step) = prepared.steps().get(step) else { return Ok(None) };
+        let Some(step) = prepared.steps().get(step).cloned() else { return Ok(None) };
         if !step.is_due().map_err(|error| chain(&error))? {
             return Ok(None);
         }
-        let running = prepared.spawn_step(step, stdout, stderr).map_err(|error| chain(&error))?;
-        self.watched(&policy, Ready { joins: None, ..ready }, running).map(Some)
+        hand_over_pipes([&stdout, &stderr], &policy)?;
+        step.begin().map_err(|error| LaunchFailure(format!("cannot record its beginning: {error}")))?;
+        let running = prepared.spawn_step(&step, stdout, stderr).map_err(|error| chain(&error))?;
+        let mut child = self.watched(&policy, Ready { joins: None, ..ready }, running);
+        child.step = Some(step.clone());
+        lock(&self.steps).insert(service.to_owned(), (step, Arc::clone(&child.success)));
+        Ok(Some(child))
     }
 
     fn tend(&self) {
@@ -169,6 +204,19 @@ impl Launcher for SandboxLauncher {
             lock(&self.limits).tend();
         }
     }
+}
+
+/// Gives the log pipes to the service's user, as only their owner can open `/dev/stdout` and `/dev/stderr`.
+fn hand_over_pipes(streams: [&OwnedFd; 2], policy: &Policy) -> Result<(), LaunchFailure> {
+    let hand_over = |stream: &OwnedFd| match File::from(stream.try_clone()?).metadata()?.file_type().is_fifo()
+    {
+        true => fchown(stream, Some(policy.uid), None),
+        false => Ok(()),
+    };
+    streams
+        .into_iter()
+        .try_for_each(hand_over)
+        .map_err(|error| LaunchFailure(format!("cannot chown the log pipe: {error}")))
 }
 
 fn chain(error: &dyn Error) -> LaunchFailure {
@@ -181,6 +229,9 @@ struct Confined {
     account: Option<Account>,
     broken_promise: Option<String>,
     joins: Option<Seat>,
+    /// The prepare step that this process runs, if it is not the service.
+    step: Option<Step>,
+    success: Success,
 }
 
 impl Child for Confined {
@@ -193,6 +244,7 @@ impl Child for Confined {
     }
 
     fn signal(&self, signal: i32) -> std::io::Result<()> {
+        self.success.get_or_init(|| false);
         self.running.signal(signal)
     }
 
@@ -201,7 +253,11 @@ impl Child for Confined {
     }
 
     fn try_reap(&self) -> std::io::Result<Option<Exit>> {
-        Ok(self.running.try_wait()?.map(|status| match (status.code(), status.signal()) {
+        let status = self.running.try_wait()?.inspect(|status| _ = self.success.set(status.success()));
+        if let Some(Err(error)) = status.and(self.step.as_ref()).map(Step::end) {
+            tracing::warn!("cannot record the end of a prepare step: {error}");
+        }
+        Ok(status.map(|status| match (status.code(), status.signal()) {
             (Some(code), _) => Exit::Code(code),
             (None, Some(signal)) => Exit::Signal(signal),
             (None, None) => Exit::Unknown,

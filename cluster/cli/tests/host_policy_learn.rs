@@ -4,8 +4,9 @@
 mod systemd;
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A profile for the hostile program that allows it too little even to start.
@@ -95,6 +96,60 @@ fn a_learned_patch_is_enough_and_no_run_of_it_is_refused() {
         |text: &str| text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
     assert_eq!(rules(&again), rules(&patch));
     assert!(rules(&rig.out(&["learn", "learned.toml", "--recording", "seen.json"], 0)).trim().is_empty());
+}
+
+#[test]
+fn a_signal_stops_the_service_and_keeps_the_recording() {
+    use nix::sys::signal::{Signal, kill};
+    for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
+        let rig = Rig::new();
+        let mut learn = Command::new(env!("CARGO_BIN_EXE_orama"));
+        learn.args(["policy", "learn", "bare.toml", "--no-crash", "--save", "seen.json", "--"]);
+        learn.args(["/bin/cat", "/proc/self/comm", "-"]).current_dir(&rig.folder);
+        let mut learn = learn
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("run orama");
+        let (_open_input, stderr) = (learn.stdin.take(), learn.stderr.take().expect("piped"));
+        let mut lines = BufReader::new(stderr).lines().map_while(Result::ok);
+        let has_started = lines.any(|line| line == "cat");
+        kill(nix::unistd::Pid::from_raw(learn.id().cast_signed()), signal).expect("signal");
+        let rest = Vec::from_iter(lines);
+        assert!(learn.wait().expect("wait").success() && has_started, "{signal}: {rest:?}");
+        assert!(rig.out(&["learn", "bare.toml", "--recording", "seen.json"], 0).contains("\"read\""));
+    }
+}
+
+#[test]
+fn a_program_can_open_its_standard_streams_by_name() {
+    let rig = Rig::new();
+    for stream in ["of=/dev/stdout", "of=/dev/stderr"] {
+        let ran = rig.orama(&["learn", "bare.toml", "--", "/bin/dd", "if=/proc/self/comm", stream]);
+        assert!(String::from_utf8_lossy(&ran.stderr).lines().any(|line| line == "dd"), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_prepare_step_is_repeated_until_it_has_succeeded() {
+    let rig = Rig::new();
+    let run = |step: &str, code| {
+        let folder = rig.folder.display();
+        let profile = format!(
+            "version = 1\nname = 'steps'\nbinary = '/usr/bin/mkdir'\narguments = ['--version']\n\
+             user = {{ uid = 63900 }}\nseccomp = {{ mode = 'audit', sets = ['base', 'files'] }}\n\
+             filesystem = {{ writable = ['{folder}/data'] }}\n\
+             [[prepare]]\narguments = [{step}]\nunless_exists = '${{data}}/made'\n"
+        );
+        rig.write("steps.toml", &profile);
+        rig.out(&["run", "steps.toml"], code);
+    };
+    // Like `initdb`, this program fails if its result already exists.
+    run("'made', '/missing/folder'", 1);
+    run("'made', 'made/whole'", 0);
+    assert!(rig.path("data/made/whole").exists());
+    run("'/missing/folder'", 0);
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn open_inside(path: &Path, uid: u32, gid: u32) -> io::Result<OwnedFd> {
 }
 
 /// Opens a directory step by step, and makes what is missing if that is wanted.
-fn open(path: &Path, makes: bool) -> io::Result<OwnedFd> {
+pub(crate) fn open(path: &Path, makes: bool) -> io::Result<OwnedFd> {
     if !path.is_absolute() {
         return Err(io::Error::other("it is not an absolute path"));
     }

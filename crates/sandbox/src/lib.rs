@@ -17,6 +17,7 @@ mod refusal;
 mod root;
 mod running;
 mod spawn;
+mod step_record;
 mod sys;
 mod template;
 pub mod trial;
@@ -32,6 +33,7 @@ pub use orama_policy::{Call, Policy, Variables};
 pub use prepare::{Preparation, Prepared, Step, Streams, prepare, prepare_in};
 pub use refusal::{Outcome, Refusal, Seen};
 pub use running::Running;
+pub use step_record::StepRecord;
 pub use watch::{Listener, SeccompData, Watcher};
 
 /// Where the cgroups of the services live on a node: `<base>/<service>`.

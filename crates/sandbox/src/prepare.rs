@@ -17,6 +17,7 @@ use crate::filter::Filter;
 use crate::landlock::Fence;
 use crate::refusal::Outcome;
 use crate::running::Running;
+use crate::step_record::StepRecord;
 use crate::template::Template;
 use crate::watch::Terms;
 use crate::{CGROUP_BASE, datadir, elf, root, spawn, sys};
@@ -36,6 +37,7 @@ pub struct Prepared {
     pub(crate) argv: Vec<CString>,
     pub(crate) envp: Vec<CString>,
     steps: Vec<Step>,
+    step_record: StepRecord,
     /// Written before the service starts: its steps may make what these replace.
     files: Vec<(PathBuf, Zeroizing<String>)>,
     pub(crate) work_dir: CString,
@@ -49,9 +51,12 @@ pub struct Prepared {
 }
 
 /// One `[[prepare]]` step: a run of the service's binary with other arguments, in the same sandbox.
+#[derive(Clone)]
 pub struct Step {
     pub(crate) argv: Vec<CString>,
     unless_exists: Option<PathBuf>,
+    record: StepRecord,
+    stop_grace: Duration,
     pub timeout: Duration,
 }
 
@@ -164,11 +169,7 @@ impl<'a> Preparation<'a> {
         let policy = self.policy;
         let binary_path = self.command.as_ref().map_or(policy.binary.as_path(), |(binary, _)| binary);
         let loader = elf::loader(binary_path)?;
-        for path in &policy.filesystem.writable {
-            let backing = root::backing(self.data, path);
-            datadir::ensure(&backing, policy.uid, policy.gid)
-                .map_err(|source| PrepareError::DataDirectory { path: backing, source })?;
-        }
+        let step_record = self.make_data_folders()?;
         let view = self.view(binary_path, loader.as_deref())?;
         let allowed = Arc::new(Filter::compile(&policy.seccomp)?);
         let fence = Fence::new(&policy.landlock)?;
@@ -201,7 +202,8 @@ impl<'a> Preparation<'a> {
             loader,
             argv: argv(&place, &arguments)?,
             envp: envp(policy, self.variables)?,
-            steps: steps(policy, self.variables, self.data)?,
+            steps: steps(policy, self.variables, self.data, &step_record)?,
+            step_record,
             files: self.files()?,
             work_dir: c_string("the data directory", work_dir.as_bytes())?,
             hostname: match policy.namespaces.uts {
@@ -219,6 +221,21 @@ impl<'a> Preparation<'a> {
 }
 
 impl Preparation<'_> {
+    fn make_data_folders(&self) -> Result<StepRecord, PrepareError> {
+        let policy = self.policy;
+        let folders =
+            Vec::from_iter(policy.filesystem.writable.iter().map(|path| root::backing(self.data, path)));
+        let failed = |path: &PathBuf, source| PrepareError::DataDirectory { path: path.clone(), source };
+        let record = StepRecord::of(folders.clone());
+        if let Some(first) = folders.first() {
+            record.recover().map_err(|source| failed(first, source))?;
+        }
+        for folder in &folders {
+            datadir::ensure(folder, policy.uid, policy.gid).map_err(|source| failed(folder, source))?;
+        }
+        Ok(record)
+    }
+
     fn view(&self, binary: &Path, loader: Option<&Path>) -> Result<root::View, PrepareError> {
         let filesystem = &self.policy.filesystem;
         for path in filesystem.readable.iter().chain(&filesystem.libraries) {
@@ -267,6 +284,9 @@ impl Prepared {
 
     /// [`Prepared::spawn`] with a stdin of choice.
     pub fn spawn_with(&self, streams: Streams) -> Result<Running, SpawnError> {
+        self.step_record.forget().map_err(|error| {
+            SpawnError::parent(Stage::WriteFile, Some("the record of prepare steps".into()), error)
+        })?;
         for (path, text) in &self.files {
             datadir::write_private(path, (self.uid, self.gid), text.as_bytes()).map_err(|error| {
                 SpawnError::parent(Stage::WriteFile, Some(path.display().to_string()), error)
@@ -289,14 +309,30 @@ impl Prepared {
 }
 
 impl Step {
-    /// Whether it has to run: what it makes is not there yet, or it says nothing of what it makes.
+    /// Whether the step has to run: it names no result, or its result is missing or unfinished.
     pub fn is_due(&self) -> std::io::Result<bool> {
         let Some(path) = &self.unless_exists else { return Ok(true) };
         match fs::symlink_metadata(path) {
-            Ok(_) => Ok(false),
+            Ok(_) => self.record.is_unfinished(path),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Call this before [`Prepared::spawn_step`]. The step then stays due until [`Self::finish`], even after
+    /// a power cut.
+    pub fn begin(&self) -> std::io::Result<()> {
+        self.record.begin(self.unless_exists.as_deref(), self.timeout + self.stop_grace)
+    }
+
+    /// Call this when the step's process has ended in any way. It syncs nothing.
+    pub fn end(&self) -> std::io::Result<()> {
+        self.record.end()
+    }
+
+    /// Call this when the step has exited with 0 without being asked to stop. It syncs the step's result.
+    pub fn finish(&self) -> std::io::Result<()> {
+        self.unless_exists.as_deref().map_or(Ok(()), |path| self.record.finish(path))
     }
 
     /// Its arguments without the binary, for messages.
@@ -324,7 +360,12 @@ fn envp(policy: &Policy, variables: &Variables) -> Result<Vec<CString>, PrepareE
         .collect()
 }
 
-fn steps(policy: &Policy, variables: &Variables, data: Option<&Path>) -> Result<Vec<Step>, PrepareError> {
+fn steps(
+    policy: &Policy,
+    variables: &Variables,
+    data: Option<&Path>,
+    record: &StepRecord,
+) -> Result<Vec<Step>, PrepareError> {
     let step = |step: &orama_policy::Prepare| {
         let arguments: Vec<String> =
             step.args.iter().map(|template| policy.expand(template, variables)).collect();
@@ -332,6 +373,8 @@ fn steps(policy: &Policy, variables: &Variables, data: Option<&Path>) -> Result<
         Ok(Step {
             argv: argv(&policy.binary, &arguments)?,
             unless_exists: unless_exists.map(|path| root::backing(data, Path::new(&path))),
+            record: record.clone(),
+            stop_grace: policy.stop.grace,
             timeout: step.timeout,
         })
     };

@@ -28,6 +28,9 @@ const RESOLVE_NO_MAGICLINKS: u64 = 2;
 const RESOLVE_NO_SYMLINKS: u64 = 4;
 const WAIT_P_PIDFD: u32 = 3;
 
+/// The largest extended attribute that is read, in bytes.
+const ATTRIBUTE_BYTES: usize = 4096;
+
 /// `struct clone_args`, version 2 (Linux 5.7).
 #[repr(C, align(8))]
 #[derive(Default)]
@@ -306,4 +309,27 @@ pub(crate) fn pidfd_wait(pidfd: BorrowedFd<'_>, options: i32) -> io::Result<Opti
             return Err(error);
         }
     }
+}
+
+/// Reads an extended attribute.
+pub(crate) fn attribute(file: BorrowedFd<'_>, name: &CStr) -> io::Result<Vec<u8>> {
+    let mut value = vec![0_u8; ATTRIBUTE_BYTES];
+    // SAFETY: the name ends with a NUL, and the kernel writes at most the given length into the buffer.
+    let length =
+        unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
+    value.truncate(usize::try_from(length).map_err(|_| io::Error::last_os_error())?);
+    Ok(value)
+}
+
+/// Sets an extended attribute, or removes it if `value` is `None`.
+pub(crate) fn set_attribute(file: BorrowedFd<'_>, name: &CStr, value: Option<&[u8]>) -> io::Result<()> {
+    let (file, name) = (file.as_raw_fd(), name.as_ptr());
+    // SAFETY: the name ends with a NUL, and the kernel only reads the value, up to its length.
+    let result = unsafe {
+        match value {
+            Some(value) => libc::fsetxattr(file, name, value.as_ptr().cast(), value.len(), 0),
+            None => libc::fremovexattr(file, name),
+        }
+    };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -9,6 +9,7 @@ mod outside;
 mod readiness;
 mod recording;
 mod refusals;
+mod relay;
 mod run;
 mod session;
 mod test;

@@ -18,7 +18,7 @@ use super::course::Ending;
 use super::outside::Outside;
 use super::recording::{self, Recording, Shared};
 use super::run::{self, Place};
-use super::session::{End, Session, Setup, need_root};
+use super::session::{End, Session, Setup, block_signals, need_root};
 use super::user;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
@@ -143,6 +143,7 @@ fn record(
     };
     let shared = Shared::new(recording.into());
     let outside = Arc::new(Mutex::new(Outside::of(setup.binary())));
+    block_signals()?;
     let watcher = Watcher::start_tracing(sink(Arc::clone(&shared), Arc::clone(&outside)))
         .map_err(|error| Failure::new(Exit::Failed, format!("cannot start the watcher: {error}")))?;
     let mut lives = all_lives(&setup, &watcher, runs, args, output)?;

@@ -17,6 +17,7 @@ use orama_sandbox::{Preparation, PrepareError, Prepared, Running, Streams, Watch
 use super::cgroup::{self, DEATH_PATIENCE, Hold};
 use super::course::{Course, Ending, Plan, due};
 use super::readiness::{Ready, State};
+use super::relay::Relay;
 use crate::failure::{Exit, Failure};
 
 /// Longest wait before the clock is looked at.
@@ -99,6 +100,14 @@ pub fn need_root(command: &str) -> Result<(), Failure> {
     .next("run it again with sudo; nothing has been started"))
 }
 
+/// Blocks the signals that would end this program, so that a session can read them and stop its service first.
+/// Call it before starting any thread: the kernel delivers a signal to whichever thread has not blocked it.
+pub fn block_signals() -> Result<SigSet, Failure> {
+    let set = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT]);
+    set.thread_block().map_err(|error| failure("handle signals", error))?;
+    Ok(set)
+}
+
 /// The program to start: an absolute path, one below here, or a name in PATH. Its folder is free of symlinks; its own
 /// name is as given, because programs that are several at once look at what they were called.
 pub fn find_program(name: &str) -> Result<PathBuf, Failure> {
@@ -140,15 +149,9 @@ impl<'a> Session<'a> {
         }
         let prepared = preparation.prepare().map_err(|error| not_prepared(&error, setup))?;
         let hold = Hold::on(prepared.cgroup()).map_err(|error| failure("supervise the service", error))?;
-        // From here on a signal is read, not died of: the service is to be taken along.
-        let mut set = SigSet::empty();
-        for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT] {
-            set.add(signal);
-        }
-        let failed = |error| failure("handle signals", error);
-        set.thread_block().map_err(failed)?;
+        let set = block_signals()?;
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
-        let signals = SignalFd::with_flags(&set, flags).map_err(failed)?;
+        let signals = SignalFd::with_flags(&set, flags).map_err(|error| failure("handle signals", error))?;
         Ok(Session { setup, prepared, signals, _hold: hold })
     }
 
@@ -158,12 +161,19 @@ impl<'a> Session<'a> {
 
     /// Runs the prepare steps that are due, then the service with this program's standard streams.
     pub fn run(&self, watcher: &Watcher, ending: Ending, say: &dyn Fn(&str)) -> Result<End, Failure> {
-        self.steps(watcher, say).and_then(|()| {
-            let streams = Streams { stdin: Some(stdin()?), stdout: self.stdout()?, stderr: stderr()? };
-            let running = self.prepared.spawn_with(streams);
+        self.steps(watcher, say)?;
+        self.with_output(|[stdout, stderr]| {
+            let running = self.prepared.spawn_with(Streams { stdin: Some(stdin()?), stdout, stderr });
             let running = running.map_err(|error| Failure::because(Exit::Failed, &error))?;
             self.supervise(running, watcher, Course::Service(ending), say)
         })
+    }
+
+    /// Gives `run` a stdout and a stderr for the service, and returns when all output has been forwarded.
+    fn with_output(&self, run: impl FnOnce([OwnedFd; 2]) -> Result<End, Failure>) -> Result<End, Failure> {
+        let started = Relay::start(self.stdout()?, stderr()?, self.setup.policy.uid);
+        let (relay, streams) = started.map_err(|error| failure("forward the service's output", error))?;
+        run(streams).inspect(|_| relay.finish())
     }
 
     fn stdout(&self) -> Result<OwnedFd, Failure> {
@@ -184,13 +194,19 @@ impl<'a> Session<'a> {
                 continue;
             }
             say(&format!("prepare step `{words}`"));
-            let running = self.prepared.spawn_step(step, self.stdout()?, stderr()?);
-            let running = running.map_err(|error| Failure::because(Exit::Failed, &error))?;
-            let end = self.supervise(running, watcher, Course::Step(step.timeout), say)?;
-            if !end.status.success() {
-                let what = format!("prepare step `{words}` {}", end.in_words());
+            step.begin().map_err(|error| failure("record the beginning of a prepare step", error))?;
+            let end = self.with_output(|[stdout, stderr]| {
+                let running = self.prepared.spawn_step(step, stdout, stderr);
+                let running = running.map_err(|error| Failure::because(Exit::Failed, &error))?;
+                self.supervise(running, watcher, Course::Step(step.timeout), say)
+            })?;
+            step.end().map_err(|error| failure("record the end of a prepare step", error))?;
+            if !end.status.success() || end.stopped {
+                let how = if end.status.success() { "was stopped".to_owned() } else { end.in_words() };
+                let what = format!("prepare step `{words}` {how}");
                 return Err(Failure::new(Exit::Failed, what).next("the service has not been started"));
             }
+            step.finish().map_err(|error| failure("sync the result of a prepare step", error))?;
         }
         Ok(())
     }

@@ -1,0 +1,118 @@
+//! The record of prepare steps on a disk that loses power or runs full. The tests write what a step would.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use orama_sandbox::StepRecord;
+
+use super::cluster::Cluster;
+use super::disk::{Disk, Keeps};
+
+const LIMIT: Duration = Duration::from_secs(600);
+
+struct Service<'a> {
+    disk: Disk<'a>,
+    data: PathBuf,
+    /// The step's `unless_exists`.
+    result: PathBuf,
+    record: StepRecord,
+}
+
+impl Service<'_> {
+    fn begin_step(&self) {
+        self.record.begin(Some(&self.result), LIMIT).unwrap();
+        fs::write(&self.result, "initialised").unwrap();
+    }
+
+    fn cut_power(&mut self, keeps: Keeps) {
+        self.disk.cut_power(keeps);
+        self.record = self.record.clone().after_reboot();
+    }
+
+    /// Does what precedes a start, and returns whether the step must run.
+    fn is_due(&self) -> bool {
+        self.record.recover().unwrap();
+        fs::create_dir_all(&self.data).unwrap();
+        !self.result.exists() || self.record.is_unfinished(&self.result).unwrap()
+    }
+
+    fn folders_aside(&self) -> usize {
+        fs::read_dir(self.data.parent().unwrap()).unwrap().count() - 1
+    }
+}
+
+fn check(test: impl FnOnce(&mut Service<'_>)) {
+    let cluster = Cluster::new("steps", PathBuf::new(), 0);
+    let (disk, data) = (Disk::new(&cluster, 1), cluster.volume(1).join("data/ledger"));
+    fs::create_dir_all(&data).unwrap();
+    test(&mut Service {
+        disk,
+        result: data.join("genesis"),
+        record: StepRecord::of(vec![data.clone()]),
+        data,
+    });
+}
+
+#[test]
+fn a_step_counts_only_once_its_result_survives_a_power_cut() {
+    for keeps in [Keeps::Metadata, Keeps::Nothing] {
+        check(|service| {
+            service.begin_step();
+            service.cut_power(keeps);
+            assert!(service.is_due() && !service.result.exists(), "{keeps:?}");
+            assert_eq!(service.folders_aside(), 1, "what an earlier boot wrote is never deleted");
+
+            service.begin_step();
+            service.record.finish(&service.result).unwrap();
+            service.cut_power(keeps);
+            assert!(!service.is_due());
+            assert_eq!(fs::read_to_string(&service.result).unwrap(), "initialised");
+        });
+    }
+}
+
+#[test]
+fn a_step_that_fails_on_a_full_disk_is_repeated_in_an_empty_folder() {
+    check(|service| {
+        service.begin_step();
+        service.disk.fill(0);
+        service.record.recover().unwrap();
+        service.disk.free();
+        assert!(service.is_due() && !service.result.exists());
+        assert_eq!(service.folders_aside(), 0);
+    });
+}
+
+#[test]
+fn a_step_beside_existing_data_is_repeated_and_nothing_is_removed() {
+    check(|service| {
+        let (rows, other_step) = (service.data.join("rows"), service.data.join("index"));
+        fs::write(&rows, "kept").unwrap();
+        service.begin_step();
+        service.disk.sync();
+        service.cut_power(Keeps::Nothing);
+        assert!(service.is_due());
+        service.record.begin(Some(&other_step), LIMIT).unwrap();
+        service.record.finish(&other_step).unwrap();
+        assert!(service.is_due() && service.result.exists());
+        assert_eq!(fs::read_to_string(rows).unwrap(), "kept");
+    });
+}
+
+#[test]
+fn data_of_a_release_without_the_record_is_never_initialised_again() {
+    check(|service| {
+        fs::write(&service.result, "by an earlier release").unwrap();
+        assert!(!service.is_due());
+    });
+    check(|service| {
+        service.begin_step();
+        service.record.end().unwrap();
+        // The step has failed. The node is rolled back, and that release runs the service.
+        let rows = service.data.join("rows");
+        File::create(&rows).unwrap().set_modified(SystemTime::now() + LIMIT / 2).unwrap();
+        service.record = service.record.clone().after_reboot();
+        assert!(!service.is_due() && rows.exists());
+    });
+}
