@@ -116,6 +116,7 @@ pub async fn run_on(
     loops::scrub_volume(&actors);
     let statements = start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
+    loops::sync_logs(&actors, logs.clone());
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone(), system.image.date);
     let launcher = platform.launcher(&policies, facts)?;

@@ -24,12 +24,12 @@ use crate::supervise::{Link, RestartBook, until_answered};
 use crate::unlock::UnlockActor;
 use crate::wg::{GetWireguard, WgActor};
 
+pub mod close;
 pub(crate) mod execute;
 
 use execute::withdraw_shares;
 
-/// How long services and volume get to stop before the node goes down all the same. Services have their own grace
-/// time (10 s by default) in at most a few groups.
+/// How long the volume may take to close, once the services have stopped, before the node goes down anyway.
 pub const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Clone)]

@@ -1,16 +1,18 @@
 //! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending and rotation; `search` reads.
 //! Names come from the roster, never from a request.
 
+pub mod durable;
 pub mod output;
 pub mod search;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
+use self::durable::{GAP, Marker};
 use self::search::{Filter, Opened, Retained};
 use crate::supervise::lock;
 
@@ -35,6 +37,10 @@ pub fn log_path(logs: &Path, service: &str) -> PathBuf {
     logs.join(format!("{service}.log"))
 }
 
+fn stamp() -> String {
+    format!("{STAMP}{:.3} ", orama_runtime::timestamp())
+}
+
 fn rotated(path: &Path) -> PathBuf {
     path.with_extension("log.1")
 }
@@ -51,6 +57,9 @@ struct Folder {
     early: Option<(PathBuf, Ready)>,
     open: Mutex<BTreeMap<String, Weak<Mutex<LogFile>>>>,
     tap: OnceLock<Tap>,
+    /// The logs that were written since the last sync.
+    unsynced: Mutex<BTreeSet<PathBuf>>,
+    has_marked_gaps: OnceLock<()>,
 }
 
 type Ready = Box<dyn Fn() -> bool + Send + Sync>;
@@ -84,12 +93,36 @@ impl Logs {
         let mut file = lock(file);
         let unfinished = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|_| file.in_line);
         let (rest, lines) = bytes.split_at(unfinished.map_or(0, <[u8]>::len));
-        let stamp = if lines.is_empty() {
-            String::new()
-        } else {
-            format!("{STAMP}{:.3} ", orama_runtime::timestamp())
-        };
-        file.append(&[rest, stamp.as_bytes(), lines].concat())
+        let stamp = if lines.is_empty() { String::new() } else { stamp() };
+        let appended = file.append(&[rest, stamp.as_bytes(), lines].concat());
+        lock(&self.0.unsynced).insert(file.path.clone());
+        appended
+    }
+
+    /// Returns the logs that were written since the last call, for [`durable::sync`].
+    pub fn take_unsynced(&self) -> Vec<PathBuf> {
+        Vec::from_iter(std::mem::take(&mut *lock(&self.0.unsynced)))
+    }
+
+    /// Marks the gaps that a power cut has left, and sets the marker for this boot. This function blocks.
+    pub fn resume(&self) -> io::Result<Marker> {
+        self.mark_gaps();
+        Marker::set(&self.0.path)
+    }
+
+    /// Does its work once, before the first line of this boot reaches the volume.
+    fn mark_gaps(&self) {
+        self.0.has_marked_gaps.get_or_init(|| {
+            if !Marker::is_left_in(&self.0.path) {
+                return;
+            }
+            let paths = fs::read_dir(&self.0.path).into_iter().flatten().flatten().map(|entry| entry.path());
+            for log in paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
+                if let Err(error) = durable::mark_gap(&log, &format!("{}[agent] {GAP}", stamp())) {
+                    tracing::warn!("cannot mark the gap in {}: {error}", log.display());
+                }
+            }
+        });
     }
 
     pub fn path_of(&self, service: &str) -> PathBuf {
@@ -110,6 +143,9 @@ impl Logs {
         let path = self.path_of(service);
         if let Some(file) = open.get(service).and_then(Weak::upgrade).filter(|file| lock(file).path == path) {
             return Ok(file);
+        }
+        if path.parent() == Some(&self.0.path) {
+            self.mark_gaps();
         }
         let mut file = LogFile::open(&path)?;
         self.carry_over(service, &mut file)?;

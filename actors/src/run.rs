@@ -12,7 +12,7 @@ use crate::ports::{Child, Exit, Usage};
 
 /// How long a killed child may take to become collectable before a new one is started all the same: after that
 /// the start fails on its own (port taken) and is backed off.
-const COLLECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const COLLECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval for an exit, when its descriptor cannot be watched.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 

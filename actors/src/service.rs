@@ -2,6 +2,7 @@
 //! spawns through the launch thread, awaits the pidfd, probes, listens, signals, kills. Its child is a fact outside
 //! of it ([`Run`]) and survives it; a new generation of the actor adopts what still runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ pub use crate::compat::service::{departures, log, output, retire};
 use crate::facts::Facts;
 use crate::ports::{Child, Console};
 pub use crate::run::Run;
-use crate::run::collect_leftover;
+use crate::run::{COLLECT_TIMEOUT, collect_leftover};
 use crate::supervise::Outlet;
 
 pub(crate) mod group;
@@ -36,6 +37,7 @@ mod verdict;
 mod watching;
 
 pub use plan::{Address, LivenessPlan, ProbePlan, ReadinessPlan, ServicePlan};
+pub(crate) use reporting::is_given_up;
 pub use sandboxed::SandboxLauncher;
 
 use launch::LaunchThread;
@@ -79,6 +81,8 @@ pub struct ServiceActor {
     message: String,
     /// The limits that the running service has hit.
     walls: Vec<Wall>,
+    /// The services in `after` that were seen unhealthy since this one was last launched.
+    missed: BTreeSet<String>,
     /// Who asked for a stop and waits for it.
     waiters: Vec<oneshot::Sender<()>>,
 }
@@ -92,6 +96,13 @@ pub struct Start;
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Stop {
+    pub why: String,
+}
+
+/// Like [`Stop`], but also answered if the process outlives its kill, so that it holds up no other service.
+#[derive(Clone, Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct StopInTime {
     pub why: String,
 }
 
@@ -141,6 +152,7 @@ impl ServiceActor {
             hearing: None,
             message: String::new(),
             walls: Vec::new(),
+            missed: BTreeSet::new(),
             waiters: Vec::new(),
         }
     }
@@ -208,14 +220,20 @@ impl ServiceActor {
             Action::SetTimer { number, after } => {
                 context.notify_later(Happened(Event::Timer(number)), after);
             }
-            Action::Signal => self.on_child("signal", |plan, child| child.signal(plan.stop_signal)),
+            Action::Signal => self.on_child("signal", |plan, child| {
+                child.signal(plan.stop_signal)?;
+                // A paused process would see its stop signal only after its grace.
+                if watching::is_stopped(child.pid()) { child.signal(nix::libc::SIGCONT) } else { Ok(()) }
+            }),
             Action::Reload => self.on_child("reload", |plan, child| {
                 plan.reload_signal.map_or(Ok(()), |signal| child.signal(signal))
             }),
             Action::KillAll => self.on_child("kill", |_, child| child.kill_all()),
             Action::Announce => {
                 self.console.line(&format!("service {} running", self.plan.name));
-                self.links.facts.clear_alarm(&self.alarm("failed"));
+                if !self.state.is_retrying {
+                    self.links.facts.clear_alarm(&self.alarm(reporting::FAILED_ALARM));
+                }
                 if let Some(run) = &self.run {
                     run.ready.store(true, Ordering::Release);
                     let child = Arc::clone(&run.child);
@@ -239,6 +257,7 @@ impl ServiceActor {
             context.cancel_future(hearing);
         }
         self.message.clear();
+        self.missed = self.unhealthy_dependencies();
         let (launch, plan) = (self.launch.clone(), Arc::clone(&self.plan));
         let facts = self.links.facts.clone();
         let spawned = async move {
@@ -291,7 +310,10 @@ impl Actor for ServiceActor {
             self.state.restarts = previous.restarts;
             self.message.clone_from(&previous.message);
         }
-        context.run_interval(LOOK_EVERY, |actor, _| actor.look());
+        context.run_interval(LOOK_EVERY, |actor, context| {
+            actor.look();
+            actor.return_with_dependency(context);
+        });
         match self.links.facts.run(&self.plan.name) {
             Some(run) => {
                 tracing::info!(service = %self.plan.name, pid = run.child.pid(), "adopted the running service");
@@ -334,6 +356,19 @@ impl Handler<Stop> for ServiceActor {
         self.waiters.push(done);
         self.apply(Event::Stop(message.why), context);
         Box::pin(async move { drop(stopped.await) }.into_actor(self))
+    }
+}
+
+impl Handler<StopInTime> for ServiceActor {
+    type Result = ResponseActFuture<Self, ()>;
+
+    fn handle(&mut self, StopInTime { why }: StopInTime, context: &mut Self::Context) -> Self::Result {
+        let stopped = Handler::handle(self, Stop { why }, context);
+        Box::pin(stopped.timeout(self.plan.rules.stop_grace + COLLECT_TIMEOUT).map(|stopped, actor, _| {
+            if stopped.is_err() {
+                tracing::error!(service = %actor.plan.name, "the service has not ended although it was killed");
+            }
+        }))
     }
 }
 

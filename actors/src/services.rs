@@ -20,6 +20,7 @@ use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};
 use crate::supervise::{GaveUp, INTENSITY, Link, Outlet, RestartBook, supervise};
 
 pub mod order;
+mod stop;
 
 use order::Node;
 
@@ -80,7 +81,8 @@ pub struct StartAll;
 #[rtype(result = "()")]
 pub struct StartEarly;
 
-/// Stops every service in reverse order; answered when all have stopped.
+/// Stops every service in reverse order, and independent ones in parallel. It is answered when each has stopped,
+/// or has outlived its grace and the kill.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub struct StopAll {
@@ -354,20 +356,9 @@ impl Handler<StopAll> for ServicesActor {
         self.starting = None;
         // Ignored while the node goes down.
         let _ = self.to.boot.tell(BootEvent(Event::ServicesStopped { why: message.why.clone() }));
-        let groups = order::stop_groups(&self.order());
-        let links = Arc::clone(&self.links);
+        let (order, links) = (self.order(), Arc::clone(&self.links));
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
-        let stop = async move {
-            for group in groups {
-                if starts.get() != before {
-                    return;
-                }
-                // If an actor is gone and its service runs on, closing the volume fails and says so.
-                let stop = |link| Link::ask(link, service::Stop { why: message.why.clone() });
-                futures_util::future::join_all(group.iter().filter_map(|name| links.get(name)).map(stop))
-                    .await;
-            }
-        };
+        let stop = async move { stop::all(order, &links, &message.why, || starts.get() != before).await };
         Box::pin(stop.into_actor(self))
     }
 }

@@ -23,6 +23,8 @@ pub const MAILBOX: usize = 128;
 
 /// The pause before an actor that did not answer is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// A shutdown goes on without an actor that has not come back from a panic after this long.
+const GONE_AFTER: Duration = Duration::from_secs(10);
 
 /// The one place where an actor's current address is kept; a stored `Addr` goes stale after a restart.
 pub struct Link<A: Actor>(Arc<Mutex<Option<actix::Addr<A>>>>);
@@ -145,6 +147,21 @@ where
             Err(_) => tokio::time::sleep(ASK_AGAIN).await,
         }
     }
+}
+
+/// Asks again after each panic, but gives up on an actor that does not come back. A request that the actor
+/// has taken may last any time.
+pub(crate) async fn unless_gone<T, F>(mut ask: impl FnMut() -> F) -> Result<T, Unavailable>
+where
+    F: Future<Output = Result<T, Unavailable>>,
+{
+    for _ in 0..GONE_AFTER.as_millis() / ASK_AGAIN.as_millis() {
+        match ask().await {
+            Err(_) => tokio::time::sleep(ASK_AGAIN).await,
+            answer => return answer,
+        }
+    }
+    ask().await
 }
 
 /// The actor takes no other message until `work` has ended, even if the sender is gone.

@@ -3,6 +3,7 @@
 //! threads. Decides no phase: it tells the boot actor what happens.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::{
     Actor, ActorFutureExt, ActorTryFutureExt, Context, Handler, Message, ResponseActFuture, WrapFuture,
@@ -275,12 +276,30 @@ impl Handler<Close> for UnlockActor {
         let closed = orama_runtime::blocking(move || {
             // This is the last chance to repair the key slots, since their copies are only in memory.
             scrub::scrub(&*volume, &facts);
-            volume.unmount_and_close()
+            close_when_idle(&*volume)
         });
         Box::pin(closed.into_actor(self).map(|result, _, _| match result {
             Ok(result) => result.map_err(CloseProblem::Close),
             Err(_) => Err(CloseProblem::Panicked),
         }))
+    }
+}
+
+/// Closes the volume as soon as the last files on it are closed, such as the logs. This function blocks.
+fn close_when_idle(volume: &dyn DataVolume) -> Result<(), CloseError> {
+    const BUSY_LIMIT: Duration = Duration::from_secs(10);
+    const BUSY_PAUSE: Duration = Duration::from_millis(50);
+    let began = orama_runtime::now();
+    loop {
+        match volume.unmount_and_close() {
+            Err(CloseError::Unmount { source, .. })
+                if source.kind() == std::io::ErrorKind::ResourceBusy
+                    && orama_runtime::elapsed(began) < BUSY_LIMIT =>
+            {
+                std::thread::sleep(BUSY_PAUSE);
+            }
+            closed => return closed,
+        }
     }
 }
 

@@ -472,9 +472,12 @@ impl Handler<Order> for UpdateActor {
             let mut sick = self.links.facts.services();
             // A stopped service counts as unhealthy here. The operator may have stopped it because it
             // crashes, and its crashes after the reboot must not be blamed on the release.
-            sick.retain(|_, service| !service.healthy);
+            let is_given_up = |name: &str| crate::service::is_given_up(&self.links.facts, name);
+            sick.retain(|name, service| !service.healthy || is_given_up(name));
             installed.sick = sick.keys().cloned().collect();
-            sick.retain(|_, it| is_failing(it) && (ran_steadily(it) || has_not_failed(it)));
+            sick.retain(|name, it| {
+                !is_given_up(name) && is_failing(it) && (ran_steadily(it) || has_not_failed(it))
+            });
             installed.unready = sick.into_keys().collect();
         }
         let done = self.carry_out(actions, context);

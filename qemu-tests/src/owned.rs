@@ -101,6 +101,15 @@ impl OwnedCluster {
         })
     }
 
+    /// Runs a command that must succeed, and returns its stderr followed by its stdout.
+    #[track_caller]
+    pub fn printed(&self, arguments: &[&str]) -> String {
+        let ran = self.command(arguments).current_dir(self.fleet.folder()).output().or_fail();
+        let printed = String::from_utf8_lossy(&ran.stderr) + String::from_utf8_lossy(&ran.stdout);
+        assert!(ran.status.success(), "{arguments:?} failed:\n{printed}");
+        printed.into_owned()
+    }
+
     pub fn with_wallet(&self, arguments: &[&str]) -> Result<Value, OperatorError> {
         self.with_wallet_of("owner", arguments)
     }
@@ -112,16 +121,9 @@ impl OwnedCluster {
         let mut blocks = page.split("```").skip(1).step_by(2);
         assert!(blocks.any(|block| block.trim() == command), "the page does not show `{command}`");
         let words = Vec::from_iter(command.split(' ').skip(1));
-        let mut orama = self.command(&words);
-        let ran = orama
-            .args(flags)
-            .args(self.wallet_flags("owner"))
-            .current_dir(self.fleet.folder())
-            .output()
-            .or_fail();
-        let printed = String::from_utf8_lossy(&ran.stderr) + String::from_utf8_lossy(&ran.stdout);
+        let wallet = self.wallet_flags("owner");
+        let printed = self.printed(&[&words, flags, &wallet.each_ref().map(String::as_str)].concat());
         println!("$ {command}\n{printed}");
-        assert!(ran.status.success(), "`{command}` failed");
         for shown in blocks.next().expect("the command's output").lines().skip(1).map(str::trim) {
             let is_shown = |line: &str| shown.split('…').all(|part| line.contains(part));
             assert!(printed.lines().any(is_shown), "`{command}` did not print: {shown}");

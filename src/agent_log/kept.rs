@@ -5,9 +5,9 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use orama_actors::facts::Facts;
+use orama_actors::logs::durable::{self, GAP, Marker, SYNC_EVERY};
 use orama_actors::logs::search::Opened;
 
 use super::AgentLog;
@@ -16,8 +16,6 @@ const FILE: &str = "agent.log";
 const FORMER: &str = "agent.log.1";
 /// Size at which a file gives way to the next, bytes: a week of a quiet node.
 const LIMIT_BYTES: u64 = 512 * 1024;
-/// A power cut loses the lines of so long.
-const WRITE_EVERY: Duration = Duration::from_secs(5);
 
 /// Where the log is stored, and how many lines of this boot are there.
 pub(super) struct Files {
@@ -31,14 +29,14 @@ impl Files {
     }
 }
 
-/// Appends the lines that are not in the files yet.
-fn flush(log: &AgentLog, folder: &Path) -> io::Result<()> {
+/// Appends the lines that are not in the files yet, and returns whether there were any.
+fn flush(log: &AgentLog, folder: &Path) -> io::Result<bool> {
     let mut files = log.files();
     let files = files.get_or_insert_with(|| Files { folder: folder.to_owned(), written: 0 });
     let (text, until) = log.since(files.written);
     append(folder, &text)?;
     files.written = until;
-    Ok(())
+    Ok(!text.is_empty())
 }
 
 /// Loads the log of earlier boots, then stores new lines for as long as the volume is open.
@@ -47,23 +45,47 @@ pub async fn keep(log: AgentLog, facts: Facts, folder: PathBuf) {
     if node.wait_for(|node| node.volume_ready).await.is_err() {
         return;
     }
+    let resumed = folder.clone();
+    let marker = durable::attempt(move || resume(&resumed)).await;
     match earlier(&folder) {
         Ok(text) => log.precede(text.lines()),
         Err(error) => tracing::warn!("cannot read the log of earlier boots: {error}"),
     }
     let mut failing = false;
-    while node.borrow_and_update().volume_ready {
+    loop {
+        // One more round follows the request to close the volume, and stores how the services have stopped.
+        let is_last = !node.borrow().volume_ready;
         match flush(&log, &folder) {
-            Ok(()) => failing = false,
+            Ok(false) => {}
+            Ok(true) => {
+                let path = folder.join(FILE);
+                durable::attempt(move || durable::sync(&path)).await;
+                failing = false;
+            }
             Err(error) if !std::mem::replace(&mut failing, true) => {
                 tracing::warn!("cannot write the agent's log to the volume: {error}");
             }
             Err(_) => {}
         }
-        // Each change of phase, too: a reboot closes the volume soon after it.
-        let _ = tokio::time::timeout(WRITE_EVERY, node.changed()).await;
+        if is_last {
+            break;
+        }
+        drop(tokio::time::timeout(SYNC_EVERY, node.wait_for(|node| !node.volume_ready)).await);
     }
     *log.files() = None;
+    durable::attempt(move || marker.map_or(Ok(()), Marker::remove)).await;
+}
+
+/// Marks the gap that a power cut has left, and sets the marker for this boot.
+fn resume(folder: &Path) -> io::Result<Marker> {
+    if Marker::is_left_in(folder)
+        && let Some(latest) =
+            [FILE, FORMER].map(|name| folder.join(name)).into_iter().find(|path| path.exists())
+        && let Err(error) = durable::mark_gap(&latest, GAP)
+    {
+        tracing::warn!("cannot mark the gap in the agent's log: {error}");
+    }
+    Marker::set(folder)
 }
 
 fn earlier(folder: &Path) -> io::Result<String> {

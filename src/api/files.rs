@@ -46,9 +46,10 @@ fn state(facts: &Facts, name: &str) -> Option<ServiceState> {
     facts.services().get(name).map(|service| service.state)
 }
 
+/// Whether the service runs or may start by itself, as even a failed one does.
 fn is_up(state: Option<ServiceState>) -> bool {
-    use ServiceState::{Backoff, Preparing, Running, Starting};
-    matches!(state, Some(Preparing | Starting | Running | Backoff))
+    use ServiceState::{Backoff, Failed, Preparing, Running, Starting};
+    matches!(state, Some(Preparing | Starting | Running | Backoff | Failed))
 }
 
 impl<'a> Folder<'a> {
@@ -88,7 +89,7 @@ impl<'a> Folder<'a> {
                 let discarded = self.work(false, |archive, _| archive.discard()).await;
                 // A restart, as one that began at the moment of the switch may see the old folder.
                 let is_up_again = is_up(state(&self.node.registry.facts, &name));
-                if is_up(was) || is_up_again || was == Some(ServiceState::Failed) {
+                if is_up(was) || is_up_again {
                     let why = "restoring a backup".into();
                     self.report(services.ask(RestartServiceBecause { name, why }).await);
                 }

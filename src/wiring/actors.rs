@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
-use orama_actors::boot::BootActor;
+use orama_actors::boot::{BootActor, close};
 use orama_actors::custody::{CustodyActor, CustodySettings, Record};
 use orama_actors::enroll::preflight::Survey;
 use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings};
 use orama_actors::held::HeldShares;
-use orama_actors::lifecycle::Load;
+use orama_actors::lifecycle::machine::Exit;
+use orama_actors::lifecycle::{Load, ShutDown};
 use orama_actors::logs::Logs;
 use orama_actors::membership::{self, CommonServices};
 use orama_actors::ports::{Console, Launcher, Mesh, Power};
@@ -62,8 +63,21 @@ impl Actors {
     }
 
     pub(super) fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
-        let power = Arc::clone(&self.power);
-        move |gave_up| power.reboot(&gave_up.to_string())
+        let actors = self.clone();
+        move |gave_up| {
+            let actors = actors.clone();
+            orama_runtime::spawn("reboot", async move { actors.reboot(&gave_up.to_string()).await });
+        }
+    }
+
+    /// Reboots after a part of the agent has kept failing. If that part is the boot actor, this does its work.
+    pub(super) async fn reboot(&self, why: &str) {
+        if let Ok(Ok(())) = self.registry.boot.ask(ShutDown { exit: Exit::Reboot, why: why.into() }).await {
+            return;
+        }
+        close::stop_services(&self.registry.services, "stopped for a reboot").await;
+        close::close_volume(&self.registry.unlock).await;
+        self.power.reboot(why);
     }
 
     pub fn logs(&self) -> Logs {

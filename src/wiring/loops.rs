@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::dev::Server;
+use orama_actors::logs::{Logs, durable};
 use orama_actors::ports::Slots;
 use orama_actors::supervise::INTENSITY;
 use orama_runtime::{Policy, Task};
@@ -20,7 +21,7 @@ const ALARM: &str = "tasks";
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
-    let (registry, power) = (actors.registry.clone(), Arc::clone(&actors.power));
+    let (registry, node) = (actors.registry.clone(), actors.clone());
     actors.registry.facts.tasks().forever("task-alarm", async move || {
         loop {
             let (facts, actor) = (&registry.facts, registry.restarts.tasks().failing());
@@ -29,9 +30,10 @@ pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
             let slots = Arc::clone(&slots);
             let rolls_back = move || slots.on_trial() && slots.can_roll_back() == Ok(true);
             if let Some(why) = actor
+                && !orama_actors::service::replicas::has_fork(facts)
                 && orama_runtime::blocking(rolls_back).await.unwrap_or(false)
             {
-                power.reboot(&why);
+                node.reboot(&why).await;
             }
             tokio::time::sleep(CHECK_EVERY).await;
         }
@@ -42,6 +44,24 @@ pub fn scrub_volume(actors: &Actors) {
     let (volume, facts) = (Arc::clone(&actors.volume), actors.registry.facts.clone());
     let scrub = move || orama_actors::unlock::scrub_periodically(Arc::clone(&volume), facts.clone());
     actors.registry.facts.tasks().forever("scrub", scrub);
+}
+
+/// Syncs the services' logs for as long as the volume is open.
+pub fn sync_logs(actors: &Actors, logs: Logs) {
+    let facts = actors.registry.facts.clone();
+    actors.registry.facts.tasks().until_done("log-sync", async move || {
+        let (mut node, resumed) = (facts.watch(), logs.clone());
+        let mut is_open = node.wait_for(|node| node.volume_ready).await.is_ok();
+        let marker = durable::attempt(move || resumed.resume()).await;
+        while is_open {
+            let closed = node.wait_for(|node| !node.volume_ready);
+            is_open = tokio::time::timeout(durable::SYNC_EVERY, closed).await.is_err();
+            for log in logs.take_unsynced() {
+                durable::attempt(move || durable::sync(&log)).await;
+            }
+        }
+        durable::attempt(move || marker.map_or(Ok(()), durable::Marker::remove)).await;
+    });
 }
 
 pub fn start_api(actors: &Actors, node: Node, sources: Sources) {

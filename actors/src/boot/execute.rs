@@ -9,14 +9,14 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures_util::future::join;
 use orama_volume::{LeaveError, Probe, ProbeError};
 
-use super::{BootActor, CLOSE_DOWN_TIMEOUT, Enrolled, Links};
+use super::close::{close_volume, stop_services};
+use super::{BootActor, Enrolled, Links};
 use crate::custody::{AnnounceReboot, MAY_BE_LEFT, WITHDRAW_LIMIT, WithdrawShares};
 use crate::describe;
 use crate::facts::{ApiToken, Identity, Scope};
 use crate::lifecycle::machine::{Event, Exit, Found, Phase};
-use crate::services::StopAll;
 use crate::supervise::until_answered;
-use crate::unlock::{Close, Mount, MountProblem, Unlock};
+use crate::unlock::{Mount, MountProblem, Unlock};
 use crate::wg::{BringUp, mesh_state};
 
 /// How long WireGuard waits for the uplink's address. Its first handshake goes out as it comes up; one that finds no
@@ -127,23 +127,13 @@ impl BootActor {
                 // So that the holders of the key give it back at once. Without them it takes longer; no more.
                 let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, links.custody.ask(AnnounceReboot)).await;
             }
-            let orderly = async {
-                let stopped = until_answered(|| links.services.ask(StopAll { why: why.clone() }));
-                if !leaves {
-                    stopped.await;
-                } else if let (false, ()) = join(withdraw_shares(links.clone()), stopped).await {
-                    console.line(MAY_BE_LEFT);
-                }
-                until_answered(|| links.unlock.ask(Close)).await
-            };
-            match tokio::time::timeout(CLOSE_DOWN_TIMEOUT, orderly).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::error!("{}", describe(&error)),
-                Err(_) => tracing::error!(
-                    "services and volume were not closed within {} s",
-                    CLOSE_DOWN_TIMEOUT.as_secs()
-                ),
+            let stopped = stop_services(&links.services, &why);
+            if !leaves {
+                stopped.await;
+            } else if let (false, ()) = join(withdraw_shares(links.clone()), stopped).await {
+                console.line(MAY_BE_LEFT);
             }
+            close_volume(&links.unlock).await;
             Event::Closed
         };
         self.then_apply(context, close);

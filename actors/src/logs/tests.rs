@@ -71,3 +71,21 @@ fn every_line_has_its_time_for_who_asks() {
     logs.write("a", &file, b"\x1e2000-01-01T00:00:00.000Z old\n").unwrap();
     assert!(!tail(&path, 1, true).unwrap().starts_with("2000"));
 }
+
+#[test]
+fn only_a_boot_that_left_its_marker_leaves_a_gap_and_its_zeros_are_dropped() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = log_path(folder.path(), "a");
+    let boot = |text: &str| {
+        let logs = Logs::at(folder.path());
+        logs.note("a", text).unwrap();
+        assert_eq!((logs.take_unsynced(), logs.take_unsynced()), (vec![path.clone()], vec![]));
+        logs.resume().unwrap()
+    };
+    boot("first").remove().unwrap();
+    drop(boot("second"));
+    LogFile::open(&path).unwrap().append(b"half a li\0\0\0\0").unwrap();
+    drop(boot("third"));
+    let expected = format!("[agent] first\n[agent] second\nhalf a li\n[agent] {GAP}\n[agent] third\n");
+    assert_eq!(tail(&path, 9, false).unwrap(), expected);
+}

@@ -181,18 +181,28 @@ fn house_in(
     plans: Vec<ServicePlan>,
     programs: &[(&'static str, &[&'static str])],
 ) -> House {
+    let walls = Arc::<TestBox>::default();
+    let programs = programs.iter().map(|(name, program)| (*name, program.to_vec())).collect();
+    let programs = Programs(programs, Arc::clone(&walls));
+    house_with(phase, volume_ready, plans, Arc::new(programs), walls)
+}
+
+fn house_with(
+    phase: BootPhase,
+    volume_ready: bool,
+    plans: Vec<ServicePlan>,
+    launcher: Arc<dyn Launcher>,
+    walls: Arc<TestBox>,
+) -> House {
     let registry = Registry::default();
     let facts = &registry.facts;
     facts.set_identity(Identity { node_id: "node-10.0.0.4".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
     facts.set_phase(phase, "");
     facts.set_volume_ready(volume_ready);
     let logs = tempfile::tempdir().unwrap();
-    let walls = Arc::<TestBox>::default();
-    let programs = programs.iter().map(|(name, program)| (*name, program.to_vec())).collect();
-    let programs = Programs(programs, Arc::clone(&walls));
     let (early, facts) = (logs.path().join("early"), registry.facts.clone());
     let places = log::Logs::with_early(logs.path(), &early, move || facts.node().volume_ready);
-    let launch = LaunchThread::start_with(Arc::new(programs), places).unwrap();
+    let launch = LaunchThread::start_with(launcher, places).unwrap();
     registry.facts.refusals().open(&[], launch.logs().clone());
     let refused = vec![RefusedService { name: "coredns".into(), reason: "line 3: no such key".into() }];
     let roster = Arc::new(Roster { plans: plans.into_iter().map(Arc::new).collect(), refused });
@@ -367,6 +377,19 @@ async fn a_service_that_ignores_its_signal_is_killed_with_all_it_started() {
     until("the grandchild's end", gone).await;
 }
 
+#[actix::test]
+async fn a_paused_service_is_continued_so_that_it_can_use_its_grace() {
+    let mut paused = plan("olric", &[]);
+    paused.rules.stop_grace = SOON;
+    let house = house(vec![paused], &[("olric", &["/bin/sleep", "60"])]);
+    house.start().await;
+    let pid = house.running("olric").await.pid.unwrap();
+    kill(Pid::from_raw(pid.cast_signed()), Signal::SIGSTOP).unwrap();
+    until("the pause", || watching::is_stopped(pid)).await;
+    house.stop_all().await;
+    assert_eq!(house.registry.facts.services()["olric"].reason, "the test is over", "it was not killed");
+}
+
 /// Or the stop would go on weeks later, when the service that it still waits for stops for another reason.
 #[actix::test]
 async fn a_start_ends_a_stop_of_all_that_goes_on() {
@@ -412,6 +435,9 @@ mod boxes;
 
 #[path = "health_tests.rs"]
 mod health;
+
+#[path = "life_tests.rs"]
+mod life;
 
 #[path = "revision_tests.rs"]
 mod revisions;

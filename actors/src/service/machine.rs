@@ -42,7 +42,8 @@ pub struct Rules {
 /// A service without prepare steps goes from `Waiting` and `Backoff` to `Starting` at once.
 /// A service that may take any time to become ready is `Running` once it is overdue. `Running` says nothing about
 /// serving: [`State::unready`] does, and never causes a restart.
-/// `Failed` and `Stopped` are left by an order only. A `restart` is a stop that starts again.
+/// A `Failed` service gets one more try in each window, and its actor starts it when a dependency returns.
+/// Only a command ends `Stopped`. A `restart` is a stop that starts again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     Waiting,
@@ -92,6 +93,8 @@ pub struct State {
     recent: Vec<Duration>,
     /// Consecutive failures: the exponent of the back-off.
     failures: u32,
+    /// The service was given up and is being tried again. One failure gives it up again, until it has run steadily.
+    pub(super) is_retrying: bool,
     /// Start again once stopped.
     again: bool,
     /// The one timer that counts: an older one that still fires is late.
@@ -111,6 +114,7 @@ impl Default for State {
             step: 0,
             recent: Vec::new(),
             failures: 0,
+            is_retrying: false,
             again: false,
             timer: 0,
             running_since: None,
@@ -204,12 +208,12 @@ pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u
             _ => Vec::new(),
         },
         Event::Ready => match state.phase {
-            Phase::Starting => next.ready(now),
+            Phase::Starting => next.ready(rules, now),
             Phase::Running => next.serves(),
             _ => Vec::new(),
         },
         Event::Overdue(why) => match state.phase {
-            Phase::Starting => next.run(Some(why), now),
+            Phase::Starting => next.run(rules, Some(why), now),
             _ => Vec::new(),
         },
         Event::Unready(why) => {

@@ -89,6 +89,12 @@ fn a_service_that_dies_is_backed_off_longer_and_longer_and_then_given_up() {
         matches!(&actions[1], Action::Report(why) if why.contains("4 times within 60 s, last: exit code 1"))
     );
     assert_eq!(service.state.restarts, 3);
+    let (retry, after) = Service::timer(&actions);
+    assert_eq!((service.on(Event::Timer(retry)), after), (vec![Action::Spawn], RULES.window));
+    for event in [Event::Spawned, Event::Ready, Event::Exited("exit code 1".into())] {
+        service.on(event);
+    }
+    assert_eq!(service.state.reason, "failed again: exit code 1", "it gets one try in each window");
     assert_eq!(service.on(Event::Restart("operator".into())), [Action::Spawn], "an order starts it again");
 }
 
@@ -278,14 +284,17 @@ proptest! {
         for (event, pause, jitter) in events {
             now += Duration::from_secs(pause);
             let ordered = matches!(event, Event::Start | Event::Restart(_));
+            let is_retry = state.phase == Phase::Failed && event == Event::Timer(state.timer);
             let (next, actions) = step(&rules, &state, event, now, jitter);
-            if matches!(state.phase, Phase::Stopped | Phase::Failed) && !ordered {
+            if matches!(state.phase, Phase::Stopped | Phase::Failed) && !ordered && !is_retry {
                 let starts = |action: &Action| matches!(action, Action::Spawn | Action::Prepare(_));
                 prop_assert!(!actions.iter().any(starts));
             }
             for action in &actions {
                 if let Action::SetTimer { after, .. } = action {
-                    prop_assert!(*after > Duration::ZERO && *after <= RULES.ready_within.unwrap());
+                    let was_given_up = next.phase == Phase::Failed || next.is_retrying;
+                    let longest = if was_given_up { RULES.window } else { RULES.ready_within.unwrap() };
+                    prop_assert!(*after > Duration::ZERO && *after <= longest);
                 }
             }
             let burst = next.recent.iter().filter(|at| now.saturating_sub(**at) < RULES.window).count();

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::facts::Facts;
 use crate::state_file::{self, damaged, read_if_present};
 
 /// The alarm about a forked replica has this name, followed by a hyphen and the service.
@@ -57,6 +58,12 @@ pub(crate) struct Rebuilding {
 
 fn path(service: &str, volume_root: &Path) -> PathBuf {
     state_file::path(volume_root, &format!("replica-{service}.json"))
+}
+
+/// Whether a replica on this node has forked. A trial must not fail then: the service is unready through no
+/// fault of the release, and the previous release might let the leader overwrite this side of the fork.
+pub fn has_fork(facts: &Facts) -> bool {
+    facts.alarms().iter().any(|alarm| alarm.name.split_once('-').is_some_and(|(kind, _)| kind == FORK_ALARM))
 }
 
 pub(crate) fn address(node_id: &str) -> Option<Ipv4Addr> {

@@ -8,8 +8,10 @@ use orama_protocol::alarms::one_line;
 use super::ServiceActor;
 use super::machine::{Phase, State};
 use super::reasons::{Wall, mebibytes};
+use crate::facts::Facts;
 use crate::ports::Usage;
 
+pub(super) const FAILED_ALARM: &str = "failed";
 /// So many crashes within the window are an alarm, although the service is healthy in between.
 const CRASHES: usize = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(30 * 60);
@@ -19,6 +21,11 @@ const CRASH_ALARM_LASTS: Duration = Duration::from_secs(15 * 60);
 /// rqlite needs the rest for a snapshot.
 const QUOTA_RAISE_PERCENT: u64 = 75;
 const QUOTA_CLEAR_PERCENT: u64 = 72;
+
+/// Whether the service was given up and has not recovered, even if one of its periodic tries is running now.
+pub(crate) fn is_given_up(facts: &Facts, service: &str) -> bool {
+    facts.alarms().iter().any(|alarm| alarm.name.split_once('-') == Some((FAILED_ALARM, service)))
+}
 
 impl ServiceActor {
     pub(super) fn publish(&self) {
@@ -65,11 +72,14 @@ impl ServiceActor {
             (Some(_), None) if self.state.phase == Phase::Running => tracing::info!(service = %name, "ready"),
             (None | Some(_), _) => {}
         }
+        if before.is_retrying && !self.state.is_retrying && self.state.phase == Phase::Running {
+            self.links.facts.clear_alarm(&self.alarm(FAILED_ALARM));
+        }
         // An operator has taken over.
         if self.state.phase != before.phase && matches!(self.state.phase, Phase::Stopping | Phase::Stopped) {
             self.crashes.clear();
             self.links.facts.clear_alarm(&self.alarm("restarts"));
-            self.links.facts.clear_alarm(&self.alarm("failed"));
+            self.links.facts.clear_alarm(&self.alarm(FAILED_ALARM));
         }
     }
 
@@ -86,9 +96,12 @@ impl ServiceActor {
     }
 
     pub(super) fn report_failure(&self, why: &str) {
-        let text = format!("service {} given up: {why}; read its log, then start it again", self.plan.name);
+        let text = format!(
+            "service {} given up: {why}; read its log, then start it or wait for its next try",
+            self.plan.name
+        );
         self.links.facts.clear_alarm(&self.alarm("restarts"));
-        self.links.facts.set_alarm(&self.alarm("failed"), &text);
+        self.links.facts.set_alarm(&self.alarm(FAILED_ALARM), &text);
     }
 
     pub(super) fn report_quota(&self, usage: &Usage) {

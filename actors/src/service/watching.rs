@@ -1,6 +1,7 @@
 //! What a service actor watches while its child lives: readiness, the service's own words, liveness, the end, the
 //! walls of its box. Each watch is a future of the actor's, so that it ends with its generation.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -149,10 +150,9 @@ impl ServiceActor {
         let run = run.clone();
         let exited = async move {
             let exit = wait_for_exit(&*run.child).await;
-            let last_words = match exit {
-                Exit::Code(0) => String::new(),
-                Exit::Code(_) | Exit::Signal(_) | Exit::Unknown => run.output.last_words().await,
-            };
+            // This also waits after a clean exit, so that the last lines are logged before the volume closes.
+            let last_line = run.output.last_words().await;
+            let last_words = if exit == Exit::Code(0) { String::new() } else { last_line };
             (run, exit, last_words)
         };
         context.spawn(exited.into_actor(self).map(|(run, exit, last_words), actor, context| {
@@ -185,6 +185,27 @@ impl ServiceActor {
         })
     }
 
+    pub(super) fn unhealthy_dependencies(&self) -> BTreeSet<String> {
+        let services = self.links.facts.services();
+        let is_unhealthy = |name: &&String| services.get(*name).is_some_and(|service| !service.healthy);
+        self.plan.after.iter().filter(is_unhealthy).cloned().collect()
+    }
+
+    /// Starts a service that was given up, once a dependency that it had to do without is healthy again.
+    pub(super) fn return_with_dependency(&mut self, context: &mut Context<Self>) {
+        if self.plan.after.is_empty() || !self.links.facts.node().phase.may_run_services() {
+            return;
+        }
+        let unhealthy = self.unhealthy_dependencies();
+        self.missed.extend(unhealthy.iter().cloned());
+        if self.state.phase == Phase::Failed
+            && let Some(name) = self.missed.difference(&unhealthy).next()
+        {
+            tracing::info!(service = %self.plan.name, "starting the service again, as {name} is healthy now");
+            self.apply(Event::Start, context);
+        }
+    }
+
     /// Compares what the running service uses with its limits.
     pub(super) fn look(&mut self) {
         let Some(run) = self.run.as_ref().filter(|_| self.state.phase == Phase::Running) else { return };
@@ -211,7 +232,7 @@ impl ServiceActor {
 }
 
 /// The kernel still accepts connections for a process that a signal has stopped, so a TCP probe does not notice.
-fn is_stopped(pid: u32) -> bool {
+pub(super) fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
     // The state follows the name, which may itself contain parentheses.
     stat.rsplit(|byte| *byte == b')').next().is_some_and(|rest| rest.starts_with(b" T"))

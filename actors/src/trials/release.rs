@@ -17,7 +17,7 @@ use self::machine::{Evidence, Health, Judge, Verdict, network};
 use crate::describe;
 use crate::facts::Facts;
 use crate::lifecycle::machine::Phase;
-use crate::service::replicas::FORK_ALARM;
+use crate::service::replicas::has_fork;
 use crate::supervise::Link;
 use crate::update::{GetExcused, TrialPassed, UpdateActor, readiness};
 use crate::wg::{GetWireguard, WgActor};
@@ -162,12 +162,6 @@ fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
 /// Whether every service is stopped, in which case the trial cannot show that the release works.
 fn is_all_stopped(facts: &Facts) -> bool {
     facts.node().phase == Phase::Running && !facts.services().is_empty() && judged_services(facts).is_empty()
-}
-
-/// Whether a replica on this node has forked. That keeps its service unready through no fault of the release,
-/// and the previous release might let the leader overwrite this side of the fork.
-fn has_fork(facts: &Facts) -> bool {
-    facts.alarms().iter().any(|alarm| alarm.name.split_once('-').is_some_and(|(kind, _)| kind == FORK_ALARM))
 }
 
 #[cfg(test)]

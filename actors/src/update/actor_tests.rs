@@ -505,7 +505,8 @@ async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let [own, next] = addresses(7, 2)[..] else { panic!("two") };
     let node = Node::with_release(own).await;
     let states = [("olric", "backoff"), ("rqlite", "running"), ("ipfs", "stopped"), ("gateway", "stopping")];
-    for (service, state) in states {
+    node.facts.set_alarm("failed-retried", "it was given up, and runs only for a moment");
+    for (service, state) in states.into_iter().chain([("retried", "running")]) {
         let status = serde_json::json!({
             "state": state, "healthy": state == "running", "restarts": 0, "reason": "", "seccomp": "enforce"
         });
@@ -518,7 +519,7 @@ async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let node = Node::start(next, vec![], &root(b"another line"), None);
     memory.store(node.volume.path()).unwrap();
     node.wait(|status| status.why.is_none()).await;
-    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["gateway", "ipfs", "olric"]);
+    assert_eq!(node.link.ask(GetSickBefore).await.unwrap(), ["gateway", "ipfs", "olric", "retried"]);
     let must_run = node.link.ask(GetExcused).await.unwrap().unready;
     assert_eq!(must_run, ["gateway"], "a restart on request excuses no crash");
 }

@@ -23,6 +23,7 @@ mod interrupted;
 mod invite;
 mod leave;
 mod led_by_host;
+mod life_cycle;
 mod live_profile;
 mod lying_node;
 mod machines;

@@ -153,7 +153,7 @@ fn text(text: &str) -> Answer {
     Answer::Text(text.into())
 }
 
-fn redis(owned: &OwnedCluster, machine: usize, commands: &[&[&[u8]]]) -> Vec<Answer> {
+pub fn redis(owned: &OwnedCluster, machine: usize, commands: &[&[&[u8]]]) -> Vec<Answer> {
     let ServiceSecret { secret } = owned.wait("the password", || owned.orama(&["secret", "redis"]));
     let _mesh = owned.overlay(&id(machine)).or_fail();
     let login = [b"AUTH".as_slice(), secret.expose().as_bytes()];

@@ -6,6 +6,8 @@ use super::{Action, JITTER_PERCENT, Phase, Rules, State};
 
 /// What is said of a service that its stop signal did not end.
 const DEAF: &str = "it had to be killed";
+/// A service that was given up has recovered once it has run for this long, or for its window if that is shorter.
+const STEADY: Duration = Duration::from_secs(60);
 
 impl State {
     pub(super) fn start(&mut self, rules: &Rules) -> Vec<Action> {
@@ -22,6 +24,7 @@ impl State {
                 return Vec::new();
             }
         }
+        self.is_retrying = false;
         self.launch(rules)
     }
 
@@ -83,14 +86,14 @@ impl State {
             }
             None if ready => {
                 self.was_ready = true;
-                self.run(None, now)
+                self.run(rules, None, now)
             }
             None => self.await_ready(rules),
         }
     }
 
-    pub(super) fn ready(&mut self, now: Duration) -> Vec<Action> {
-        [self.serves(), self.run(None, now)].concat()
+    pub(super) fn ready(&mut self, rules: &Rules, now: Duration) -> Vec<Action> {
+        [self.serves(), self.run(rules, None, now)].concat()
     }
 
     pub(super) fn serves(&mut self) -> Vec<Action> {
@@ -98,13 +101,14 @@ impl State {
         if std::mem::replace(&mut self.was_ready, true) { Vec::new() } else { vec![Action::Announce] }
     }
 
-    pub(super) fn run(&mut self, unready: Option<String>, now: Duration) -> Vec<Action> {
+    pub(super) fn run(&mut self, rules: &Rules, unready: Option<String>, now: Duration) -> Vec<Action> {
         self.phase = Phase::Running;
         self.unready = unready;
         self.reason.clear();
         self.running_since = Some(now);
         self.timer += 1;
-        vec![Action::Watch]
+        let steady = self.is_retrying.then(|| self.set_timer(STEADY.min(rules.window)));
+        [Action::Watch].into_iter().chain(steady).collect()
     }
 
     pub(super) fn back_off(&mut self, rules: &Rules, why: String, now: Duration, jitter: u32) -> Vec<Action> {
@@ -113,12 +117,16 @@ impl State {
             self.failures = 0;
         }
         self.recent.retain(|at| now.saturating_sub(*at) < rules.window);
-        if self.recent.len() >= rules.intensity as usize {
+        if self.is_retrying || self.recent.len() >= rules.intensity as usize {
             self.phase = Phase::Failed;
             let times = self.recent.len() + 1;
-            self.reason = format!("failed {times} times within {} s, last: {why}", rules.window.as_secs());
-            self.timer += 1;
-            return vec![Action::KillAll, Action::Report(self.reason.clone())];
+            self.reason = match self.is_retrying {
+                true => format!("failed again: {why}"),
+                false => format!("failed {times} times within {} s, last: {why}", rules.window.as_secs()),
+            };
+            self.restart_cause = why;
+            let retry = self.set_timer(rules.window.max(rules.backoff_maximum));
+            return vec![Action::KillAll, Action::Report(self.reason.clone()), retry];
         }
         self.recent.push(now);
         self.restarts = self.restarts.saturating_add(1);
@@ -153,7 +161,7 @@ impl State {
         self.phase = Phase::Stopping;
         self.reason = why;
         self.again = again;
-        self.running_since = None;
+        (self.running_since, self.is_retrying) = (None, false);
         vec![Action::Signal, self.set_timer(rules.stop_grace)]
     }
 
@@ -193,7 +201,21 @@ impl State {
                 }
                 vec![Action::KillAll, self.set_timer(rules.stop_grace)]
             }
-            Phase::Waiting | Phase::Running | Phase::Stopped | Phase::Failed => Vec::new(),
+            Phase::Failed => {
+                self.is_retrying = true;
+                self.restarts = self.restarts.saturating_add(1);
+                self.launch(rules)
+            }
+            Phase::Running if self.is_retrying && !self.was_ready => {
+                vec![self.set_timer(STEADY.min(rules.window))]
+            }
+            Phase::Running => {
+                if std::mem::take(&mut self.is_retrying) {
+                    self.failures = 0;
+                }
+                Vec::new()
+            }
+            Phase::Waiting | Phase::Stopped => Vec::new(),
         }
     }
 

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use orama_protocol::agent::Status;
+use orama_protocol::agent::{ServiceState, Status};
 use serde::{Deserialize, Serialize};
 
 use crate::clients::sql::SqlError;
 use crate::registry::{Node, Registry};
 
 pub const RECORD: &str = "disruption_leases";
-/// A command that shows no effect for this long was lost. A shutdown shows at once, and ends within a minute.
+/// A command that shows no effect for this long was lost. A shutdown shows at once.
 const PENDING_SECONDS: u64 = 120;
 /// A node that is not healthy again after this long is no longer coming back, but simply unhealthy.
 const RETURNING_SECONDS: u64 = 300;
@@ -180,6 +180,12 @@ impl Held {
                 until(RETURNING_SECONDS, age, Progress::Returning)
             }
             Disruption::Restart(_) | Disruption::Stop(_) if have_ended => Progress::Over,
+            // A service may have a long grace, and those that it needs are stopped only after it.
+            Disruption::Stop(None)
+                if status.services.values().any(|it| it.state == ServiceState::Stopping) =>
+            {
+                Progress::Pending
+            }
             _ => until(PENDING_SECONDS, age, Progress::Pending),
         }
     }

@@ -163,6 +163,15 @@ fn a_lease_lasts_until_the_node_is_healthy_again_whatever_the_gateways_clock_say
 }
 
 #[test]
+fn a_voter_counts_as_down_while_its_stop_waits_for_a_slow_service() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.take(1, Stop(None)).unwrap();
+    cluster.service(1, "vault-guardian", "stopping", false);
+    cluster.status(1)["uptime_seconds"] = json!(1300);
+    cluster.refuses(2, Reboot, "node-10.0.0.1 is stopping it");
+}
+
+#[test]
 fn force_skips_the_check_and_still_counts() {
     let mut cluster = Cluster::new(5, 5);
     cluster.statuses.remove(&5);

@@ -1,0 +1,24 @@
+//! Stops the services and closes the volume before the machine goes down. Neither step can keep it up for ever.
+
+use super::CLOSE_DOWN_TIMEOUT;
+use crate::describe;
+use crate::services::{ServicesActor, StopAll};
+use crate::supervise::{Link, unless_gone};
+use crate::unlock::{Close, UnlockActor};
+
+/// Waits until every service has stopped. The only time limit is each service's own grace.
+pub async fn stop_services(services: &Link<ServicesActor>, why: &str) {
+    if let Err(error) = unless_gone(|| services.ask(StopAll { why: why.into() })).await {
+        tracing::error!("cannot stop the services: {error}");
+    }
+}
+
+pub async fn close_volume(unlock: &Link<UnlockActor>) {
+    let why = match tokio::time::timeout(CLOSE_DOWN_TIMEOUT, unless_gone(|| unlock.ask(Close))).await {
+        Ok(Ok(Ok(()))) => return,
+        Ok(Ok(Err(error))) => describe(&error),
+        Ok(Err(error)) => describe(&error),
+        Err(_) => format!("it took more than {} s", CLOSE_DOWN_TIMEOUT.as_secs()),
+    };
+    tracing::error!("the volume was not closed: {why}");
+}

@@ -1,0 +1,128 @@
+//! Debian's Redis as a demanding service: it opens `/dev/stdout` for its log, needs 50 s to save its data when it
+//! stops, and has no backup. A second profile has a prepare step that creates its file and then fails.
+
+use std::fs;
+use std::time::Duration;
+
+use orama_protocol::agent::ServiceState;
+use orama_wallet::SecretKey;
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::resp::Answer;
+use qemu_tests::vm::Start;
+use serde_json::Value;
+
+use crate::own_service::{debian_12, redis, service};
+use crate::providers::unlock;
+
+const NODE: &str = "node-10.0.0.1";
+const GAP: &str = "the node lost power or crashed here";
+/// The most that a power cut may take from a log.
+const UNSYNCED_MAX: Duration = Duration::from_secs(5);
+const COMMAND_LIMIT: Duration = Duration::from_secs(300);
+
+/// Redis exits with 0 when it has forked a daemon, and by then it has created its log file.
+const REDIS: &str = r#"
+version = 1
+name = "redis"
+binary = "/usr/bin/redis-server"
+arguments = ["${data}/redis.conf", "--logfile", "/dev/stdout", "--rdb-key-save-delay", "50000000"]
+after = ["registry"]
+user = { uid = 3001 }
+prepare = [{ arguments = ["--logfile", "${data}/made", "--port", "0", "--daemonize", "yes"], unless_exists = "${data}/made" }]
+file = [{ path = "${data}/redis.conf", text = "bind ${wg_ip}\nrequirepass ${secret}\nsave 3600 1\n" }]
+readiness = { tcp = "${wg_ip}:6379" }
+stop = { grace_seconds = 120 }
+filesystem = { writable = ["/opt/orama/.orama/data/redis"] }
+seccomp = { mode = "audit", sets = ["base", "files", "fsync", "network"] }
+"#;
+
+/// Without a port, Redis logs an error and exits with 1.
+const UNFINISHED: &str = r#"
+version = 1
+name = "unfinished"
+binary = "/usr/bin/redis-server"
+arguments = ["--port", "6380"]
+user = { uid = 3002 }
+prepare = [{ arguments = ["--logfile", "${data}/made", "--port", "0"], unless_exists = "${data}/made" }]
+restart = { intensity = 2 }
+filesystem = { writable = ["/opt/orama/.orama/data/unfinished"], disposable = true }
+seccomp = { mode = "audit", sets = ["base", "files", "network"] }
+"#;
+
+#[test]
+fn a_slow_service_keeps_its_data_through_a_reboot_and_its_log_through_a_power_cut() {
+    let owned = &mut enrolled();
+    wait_for_services(owned);
+    redis(owned, 0, &[&[b"SET", b"only", b"in memory"]]);
+    owned.orama::<Value>(&["node", "command", "reboot", NODE, "--force", "--yes"]).or_fail();
+    owned.fleet.machine(0).wait_for("orama: rebooting", COMMAND_LIMIT).or_fail();
+    unlock(owned, 0, NODE);
+    wait_for_services(owned);
+    assert_eq!(redis(owned, 0, &[&[b"GET", b"only"]]), [Answer::Text("in memory".into())]);
+    let (own, agent) = (log(owned, "redis"), log(owned, "agent"));
+    assert!(own.contains("ready to exit") && !own.contains(GAP) && !agent.contains(GAP), "{own}{agent}");
+    assert!(
+        agent.lines().any(|line| line.contains("service stopped") && line.contains("registry")),
+        "{agent}"
+    );
+    let console = fs::read_to_string(owned.fleet.machine(0).serial_log()).or_fail();
+    assert!(!console.contains("the volume was not closed"), "{console}");
+    owned.told("the reboot has waited for Redis, and then stopped the registry");
+
+    owned.with_wallet(&["backup", "init"]).or_fail();
+    let said = owned.printed(&["backup", "create", "--output", &path(owned, "all.tar")]);
+    assert!(said.contains("leaves out the data of redis:") && !said.contains("unfinished"), "{said}");
+
+    redis(owned, 0, &[&[b"FLUSHDB"], &[b"CONFIG", b"REWRITE"]]);
+    std::thread::sleep(UNSYNCED_MAX);
+    owned.fleet.machine(0).power_cut().or_fail();
+    owned.fleet.machine(0).power_on().or_fail();
+    unlock(owned, 0, NODE);
+    wait_for_services(owned);
+    for (name, last) in [("redis", "CONFIG REWRITE executed"), ("agent", "service unfinished given up")] {
+        let text = log(owned, name);
+        let before = text.split_once(GAP).map(|(before, _)| before);
+        assert!(before.is_some_and(|it| it.contains(last)) && !text.contains("????"), "{text}");
+    }
+}
+
+fn enrolled() -> OwnedCluster {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "life-cycle", Image::Generic, 1).or_fail();
+    let [source, out, disk] = ["redis", "image", "customized.img"].map(|name| path(&owned, name));
+    service(owned.fleet.folder(), "redis", &["usr/bin/redis-server"], "audit");
+    fs::write(path(&owned, "redis/redis.toml"), REDIS).or_fail();
+    fs::write(path(&owned, "redis/unfinished.toml"), UNFINISHED).or_fail();
+    let published = artifacts.image(Image::Generic).or_fail().display().to_string();
+    let build = ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &source];
+    let built: Value = owned.orama(&[&build[..], &["--version", "0.1.1", "--out", &out]].concat()).or_fail();
+    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let image = built["disk"].as_str().expect("a disk");
+    owned.orama::<Value>(&["image", "customize", image, "--owner", &owner, "--out", &disk]).or_fail();
+    owned.fleet.machine(0).reflash(disk.as_ref()).or_fail();
+    owned.fleet.machine(0).start_from(Start::Firmware);
+    owned.fleet.start_enrolling(0..1).or_fail();
+    owned.begins().or_fail();
+    owned
+}
+
+/// Every service must become healthy, except the one whose step never succeeds.
+fn wait_for_services(owned: &OwnedCluster) {
+    owned.wait("the services", || {
+        let mut services = owned.status(NODE).map_err(|error| error.to_string())?.services;
+        let unfinished = services.remove("unfinished").expect("the second profile");
+        assert_eq!(unfinished.pid, None, "it was started on the partial result of its step");
+        let is_settled = unfinished.state == ServiceState::Failed && services.values().all(|it| it.healthy);
+        if is_settled { Ok(()) } else { Err(format!("{unfinished:?} {services:?}")) }
+    });
+}
+
+fn path(owned: &OwnedCluster, name: &str) -> String {
+    owned.fleet.folder().join(name).display().to_string()
+}
+
+fn log(owned: &OwnedCluster, service: &str) -> String {
+    owned.printed(&["node", "logs", NODE, "--service", service, "--lines", "1000"])
+}
