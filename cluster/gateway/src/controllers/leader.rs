@@ -37,6 +37,9 @@ const BEAT_LIMIT: Duration = Duration::from_secs(10);
 const TERM_OUTAGE_LIMIT: Duration = Duration::from_secs(75);
 /// After this long without a heartbeat, the lease is taken even from a leader that is alive.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
+/// The leader checks this often that the registry still has its seal. Ending a fork can replace the registry
+/// between two heartbeats.
+const CHECK_SEAL_EVERY: Duration = Duration::from_secs(10);
 /// For releasing the lease at shutdown.
 const RELEASE_LIMIT: Duration = Duration::from_secs(3);
 
@@ -175,17 +178,21 @@ impl Election {
     /// Renews the lease. Returns when it is or may be lost, with the cause.
     pub async fn keep(&self, role: &watch::Sender<Role>) -> &'static str {
         let (own, mut kept) = (*self.own.ip(), orama_runtime::now());
-        let mut pause = BEAT_EVERY;
+        // A registry that could not be resealed before this term still needs a leader, to be restored.
+        let had_seal = self.registry.store(Registry::has_this_seal).await.unwrap_or(true);
+        let (mut pause, mut checked) = (BEAT_EVERY.saturating_sub(orama_runtime::elapsed(kept)), kept);
         loop {
             sleep(pause).await;
             let (begun, was_cut_off) = (orama_runtime::now(), *role.borrow() != Role::Leading);
-            // A recovery during the outage may have taken the registry back to before a rotation. The next term reseals it.
+            // A recovery may have taken the registry back to before a rotation. The next term reseals it.
+            let checks_seal = was_cut_off || had_seal && begun >= checked + CHECK_SEAL_EVERY;
             let beat = self.registry.store(move |registry| {
-                Ok(registry.renew_leader_lease(own)? && (!was_cut_off || registry.has_this_seal()?))
+                Ok(registry.renew_leader_lease(own)? && (!checks_seal || registry.has_this_seal()?))
             });
             match beat.await {
                 Ok(true) => {
                     role.send_replace(Role::Leading);
+                    checked = if checks_seal { begun } else { checked };
                     (kept, pause) =
                         (orama_runtime::now(), BEAT_EVERY.saturating_sub(orama_runtime::elapsed(begun)));
                 }

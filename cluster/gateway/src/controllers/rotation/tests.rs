@@ -505,3 +505,19 @@ fn an_enrollment_cannot_come_between_the_checks_of_a_rotation_and_its_write() {
     controller.begin(request).unwrap();
     assert_eq!(was_held.try_recv(), Ok(true), "it would give its node the old secret");
 }
+
+#[actix_web::test]
+async fn a_leader_steps_down_when_the_registry_changes_its_seal_without_an_outage() {
+    use crate::controllers::leader::{self, Election};
+    let (cluster, own) = (Cluster::new(), std::net::SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0));
+    let election = Election { registry: Arc::new(cluster.registry()), own };
+    let (role, mut heartbeats) = tokio::sync::watch::channel(leader::Role::Leading);
+    election.acquire(&role, || true).await;
+    let replace = async {
+        heartbeats.changed().await.unwrap();
+        cluster.run("UPDATE settings SET value = 'of another epoch' WHERE name = 'cluster_secret'");
+    };
+    let (ended, ()) =
+        tokio::join!(tokio::time::timeout(Duration::from_secs(60), election.keep(&role)), replace);
+    assert!(ended.unwrap().contains("the registry was replaced"));
+}
