@@ -9,7 +9,7 @@ use orama_protocol::gateway::FleetReport;
 
 use super::healed::members;
 use super::world::{Node, World};
-use super::{Verdict, Violation, require};
+use super::{Verdict, Violation, keys, require};
 use crate::ledger::{Outcome, Request};
 
 /// How long an alarm may outlive its cause.
@@ -78,6 +78,10 @@ impl Alarm {
             "old-header" | "unlock" => {
                 return world.has_fault_since(world.now) || world.node(&self.subject).is_some_and(is_locked);
             }
+            // A hold can delay the reshare. The final checks require it.
+            "shares" => world.node(&self.subject).is_some_and(|node| {
+                node.holders().any(|holder| keys::share(node, holder, world.node(&holder.node_id)).is_err())
+            }),
             "rotation" => is_rotation_due(world),
             // The operator answers this one once the cluster has settled.
             "recovery-file" => world.entries.iter().any(|it| it.request == Request::Succession),

@@ -253,8 +253,10 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     for &guardian in members {
         let kept = guardian.holds_of(node);
         let is_holder = node.holders().any(|holder| holder.node_id == guardian.id);
+        // A snapshot brings deleted shares back, and a node sweeps only its present and last guardians.
+        let may_be_restored = !is_holder && world.suffers(guardian, Harm::Rewind);
         require!(
-            kept <= usize::from(is_holder),
+            kept <= usize::from(is_holder) || may_be_restored,
             "custody",
             [node, guardian],
             "{guardian} still holds old shares of {node}"

@@ -127,12 +127,28 @@ impl Operations {
             |it: &Machine| !self.is_worker(it) && !it.host().address().octets().starts_with(&NEW_NETWORK);
         if !self.operator.members().iter().any(is_known) {
             let direct = self.operator.members().into_iter().find(|it| self.operator.file_of(it).is_some());
-            self.operator.complete(&Command { direct, ..Command::new(words) }, dice).await;
+            self.reconnect(&Command { direct, ..Command::new(words) }, dice).await;
         }
         self.until_unlocked(&moved).await;
         self.world.ledger.heal(fault);
         self.reach(Operation::Move);
         Some(())
+    }
+
+    /// Repeats the command after each power cut that strikes before the nodes have recorded the addresses.
+    async fn reconnect(&self, command: &Command, dice: &mut Dice) {
+        let members = self.operator.members();
+        let boots = || members.iter().map(|it| it.host().boots()).sum::<u64>();
+        loop {
+            let (before, was_healed) = (boots(), self.world.is_healed());
+            self.operator.complete(command, dice).await;
+            let is_over = || boots() != before || members.iter().all(Machine::is_unlocked);
+            self.world.wait(self.world.until_healing(Duration::MAX), LOOK_EVERY, is_over).await;
+            self.world.sim().sleep(CALM).await;
+            if was_healed || boots() == before && members.iter().all(Machine::is_on) {
+                return;
+            }
+        }
     }
 
     /// The operator signs in on a new laptop that has only the wallet, and then the cluster loses power. The

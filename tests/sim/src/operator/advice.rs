@@ -3,12 +3,13 @@
 use super::ENVIRONMENT;
 
 /// Read-only commands, which do not count as a next step. `node update` without a flag is read-only too.
-const READS: [&str; 9] = [
+const READS: [&str; 10] = [
     "status",
     "monitor",
     "node status",
     "node logs",
     "node doctor",
+    "cluster check",
     "config status",
     "config history",
     "service status",
