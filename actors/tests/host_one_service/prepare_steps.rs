@@ -42,7 +42,12 @@ impl Service<'_> {
     }
 }
 
-fn check(test: impl FnOnce(&mut Service<'_>)) {
+fn check(test: impl FnOnce(&mut Service<'_>) + Send) {
+    // A thread can have only one cluster, because each changes its mounts.
+    std::thread::scope(|scope| drop(scope.spawn(|| check_in_this_thread(test))));
+}
+
+fn check_in_this_thread(test: impl FnOnce(&mut Service<'_>)) {
     let cluster = Cluster::new("steps", PathBuf::new(), 0);
     let (disk, data) = (Disk::new(&cluster, 1), cluster.volume(1).join("data/ledger"));
     fs::create_dir_all(&data).unwrap();
