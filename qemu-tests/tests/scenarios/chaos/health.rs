@@ -44,8 +44,11 @@ impl Cluster {
             if stalled >= NOTICE_LIMIT {
                 // The clients give up after a second, and a node that is only slow still serves.
                 let patient = replica.ask(|database, address| database.execute(address, CREATE[0]));
+                // Unless most voters have room, the database accepts only deletions, and an alarm says so.
+                let is_reported_full = patient.as_ref().is_err_and(|error| error.contains("disk is full"))
+                    && report.nodes.iter().flat_map(|node| &node.alarms).any(|it| it.name == "space-rqlite");
                 assert!(
-                    patient.is_ok(),
+                    patient.is_ok() || is_reported_full,
                     "{id} is reported healthy after {stalled:?} without a write: {patient:?}"
                 );
             } else if stalled >= STALLED {
