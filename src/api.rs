@@ -3,7 +3,7 @@
 
 mod audit;
 pub mod auth;
-mod command;
+pub(crate) mod command;
 mod diagnosis;
 mod files;
 mod genesis;
@@ -320,4 +320,4 @@ fn unavailable(error: Unavailable) -> HttpResponse {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

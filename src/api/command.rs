@@ -104,6 +104,10 @@ async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
         Ok(Err(problem)) => return refuse(503, describe(&problem)),
         Err(error) => return unavailable(error),
     }
+    carry_out_leave(node).await
+}
+
+pub(crate) async fn carry_out_leave(node: &Node) -> HttpResponse {
     // Not cancelled by a disconnect: the first step costs this node's gateway its registry, and so its connections.
     let node = node.clone();
     let leaves = orama_runtime::spawn("leave", async move {

@@ -22,7 +22,7 @@ fn rows() -> impl Iterator<Item = &'static routes::Route> {
     routes::ALL.iter().filter(|route| route.port == Port::Agent)
 }
 
-pub(super) fn node() -> Node {
+pub(crate) fn node() -> Node {
     let (registry, log, common) = Default::default();
     Node {
         registry,

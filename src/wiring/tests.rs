@@ -216,6 +216,26 @@ impl Machine {
         until(task.name(), || task.status().restarts > before).await;
     }
 
+    async fn provision(&self) {
+        let setup = NodeSetup {
+            node_id: "n".into(),
+            private_key: orama_mesh::PrivateKey::generate(),
+            address: std::net::Ipv4Addr::from(self.address).into(),
+            listen_port: 51820,
+            peers: Vec::new(),
+            gateway_url: "none".into(),
+            agent_token: orama_volume::vault::AgentToken::generate().unwrap(),
+            cluster_secret: orama_protocol::Redacted::new("secret".into()),
+            keeper: Keeper::Wallet(orama_wallet::SecretKey::from_bytes(&[1; 32]).unwrap().public_key()),
+            first: Some(true),
+            cluster: None,
+            successions: None,
+            recovery: None,
+        };
+        let unlock = &self.registry.get().unwrap().unlock;
+        unlock.ask(Provision { setup, progress: tokio::sync::mpsc::channel(1).0 }).await.unwrap().unwrap();
+    }
+
     async fn doctor(&self, task: &Task) -> CheckResult {
         let diagnosis = self.get(&format!("{AGENT_DIAGNOSIS_PATH}?topic=doctor")).await;
         let checks = serde_json::from_str::<Diagnosis>(&diagnosis).unwrap().checks;
@@ -333,30 +353,34 @@ async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
     let machine = Machine::new(5);
     let test = async {
         let tasks = machine.tasks().await;
-        let Registry { facts, unlock, .. } = machine.registry.get().unwrap();
-        let setup = NodeSetup {
-            node_id: "n".into(),
-            private_key: orama_mesh::PrivateKey::generate(),
-            address: std::net::Ipv4Addr::from(machine.address).into(),
-            listen_port: 51820,
-            peers: Vec::new(),
-            gateway_url: "none".into(),
-            agent_token: orama_volume::vault::AgentToken::generate().unwrap(),
-            cluster_secret: orama_protocol::Redacted::new("secret".into()),
-            keeper: Keeper::Wallet(orama_wallet::SecretKey::from_bytes(&[1; 32]).unwrap().public_key()),
-            first: Some(true),
-            cluster: None,
-            successions: None,
-            recovery: None,
-        };
+        let Registry { facts, .. } = machine.registry.get().unwrap();
         // The settings actor is then down for most of a second, and the volume must wait for it.
         let settings = tasks.iter().find(|task| task.name() == "settings").unwrap();
         for _ in 0..5 {
             machine.panic(settings).await;
         }
-        unlock.ask(Provision { setup, progress: tokio::sync::mpsc::channel(1).0 }).await.unwrap().unwrap();
+        machine.provision().await;
         assert_eq!((settings.status().state, facts.node().volume_ready), (State::Running, true));
         assert_eq!(facts.statements().release().await.unwrap().unwrap().version, "1.0.0");
     };
     tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
+}
+
+#[actix::test]
+async fn a_node_leaves_although_the_request_loses_its_connection() {
+    use futures_util::FutureExt as _;
+    let machine = Machine::new(6);
+    let test = async {
+        let tasks = machine.tasks().await;
+        let registry = machine.registry.get().unwrap();
+        machine.provision().await;
+        // A new boot actor finds the mounted volume, and starts the services.
+        machine.panic(tasks.iter().find(|task| task.name() == "boot").unwrap()).await;
+        until("the services", || registry.facts.node().phase.may_run_services()).await;
+        let node = crate::api::Node { registry: registry.clone(), ..crate::api::tests::node() };
+        drop(crate::api::command::carry_out_leave(&node).now_or_never());
+        until("the reboot of the erased node", || false).await;
+    };
+    tokio::select! { biased; end = machine.run() => assert!(matches!(end, End::Reboot)), () = test => {} }
+    assert!(machine.screen.log.tail(1000).contains("this node leaves its cluster"));
 }

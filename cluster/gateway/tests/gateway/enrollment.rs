@@ -4,12 +4,13 @@ use crate::harness::node::{AGENT_TOKEN, hello};
 use crate::harness::{FakeNode, Gateway, Setting, eventually, public_key, read};
 use actix_ws::{Item, Message};
 use futures_util::future::join;
-use orama_gateway::registry::NodeKey;
+use orama_gateway::registry::{Handover, NodeKey};
 use orama_gateway::token;
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{GatewayMessage, NodeMessage};
 use orama_protocol::finalize::Finalization;
 use orama_protocol::mesh_control::MeshPeer;
+use orama_protocol::rotation::Rotation;
 use serde_json::{Value, json};
 
 const CODE: &str = "ABCD2345";
@@ -95,6 +96,23 @@ async fn a_node_behind_a_router_listens_on_its_own_port_and_is_called_at_the_for
     assert_eq!(answer.unwrap().status(), 200);
     assert!(node.config.take().unwrap().wireguard_config.contains("ListenPort = 51820"));
     assert_eq!(gateway.mesh.peers()[0].endpoint.as_deref(), Some("203.0.113.7:51821"));
+}
+
+#[actix_web::test]
+async fn no_node_is_enrolled_while_the_secret_is_rotated() {
+    let gateway = Gateway::start().await;
+    let _node = FakeNode::waiting(&gateway, CODE, 1).await;
+    let invite = gateway.invite().await;
+    let statement = json!({ "cluster": "", "kind": "rotation", "sequence": 1, "body": "" });
+    let request = json!({ "statement": statement, "grants": [], "certificate_signature": "" });
+    let rotation = Rotation { epoch: 1, ..Rotation::default() };
+    let handover = Handover { rotation, request: serde_json::from_value(request).unwrap() };
+    assert!(gateway.registry().begin_rotation(&handover).unwrap());
+
+    let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
+    assert_eq!(status, 409, "{body}");
+    assert!(body["error"].as_str().unwrap().contains("wait for `orama cluster rotate`"), "{body}");
+    assert_eq!(gateway.mesh.peers(), []);
 }
 
 async fn handout(gateway: &Gateway, invite: &str) -> (u16, serde_json::Value) {
