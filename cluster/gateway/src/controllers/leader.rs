@@ -39,7 +39,7 @@ const TERM_OUTAGE_LIMIT: Duration = Duration::from_secs(75);
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The leader checks this often that the registry still has its seal. Ending a fork can replace the registry
 /// between two heartbeats.
-const CHECK_SEAL_EVERY: Duration = Duration::from_secs(10);
+pub(super) const CHECK_SEAL_EVERY: Duration = Duration::from_secs(10);
 /// For releasing the lease at shutdown.
 const RELEASE_LIMIT: Duration = Duration::from_secs(3);
 
@@ -179,24 +179,26 @@ impl Election {
     pub async fn keep(&self, role: &watch::Sender<Role>) -> &'static str {
         let (own, mut kept) = (*self.own.ip(), orama_runtime::now());
         // A registry that could not be resealed before this term still needs a leader, to be restored.
-        let had_seal = self.registry.store(Registry::has_this_seal).await.unwrap_or(true);
+        let mut had_seal = self.registry.store(Registry::has_this_seal).await.unwrap_or(true);
         let (mut pause, mut checked) = (BEAT_EVERY.saturating_sub(orama_runtime::elapsed(kept)), kept);
         loop {
             sleep(pause).await;
             let (begun, was_cut_off) = (orama_runtime::now(), *role.borrow() != Role::Leading);
             // A recovery may have taken the registry back to before a rotation. The next term reseals it.
-            let checks_seal = was_cut_off || had_seal && begun >= checked + CHECK_SEAL_EVERY;
+            let checks_seal = was_cut_off || begun >= checked + CHECK_SEAL_EVERY;
             let beat = self.registry.store(move |registry| {
-                Ok(registry.renew_leader_lease(own)? && (!checks_seal || registry.has_this_seal()?))
+                let is_renewed = registry.renew_leader_lease(own)?;
+                Ok((is_renewed, if is_renewed && checks_seal { registry.has_this_seal()? } else { had_seal }))
             });
             match beat.await {
-                Ok(true) => {
+                Ok((true, has_seal)) if has_seal || !(had_seal || was_cut_off) => {
                     role.send_replace(Role::Leading);
+                    had_seal = has_seal;
                     checked = if checks_seal { begun } else { checked };
                     (kept, pause) =
                         (orama_runtime::now(), BEAT_EVERY.saturating_sub(orama_runtime::elapsed(begun)));
                 }
-                Ok(false) => {
+                Ok(_) => {
                     return "another gateway has taken the leader lease, or the registry was replaced";
                 }
                 Err(error) => {

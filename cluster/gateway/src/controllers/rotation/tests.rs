@@ -513,11 +513,21 @@ async fn a_leader_steps_down_when_the_registry_changes_its_seal_without_an_outag
     let election = Election { registry: Arc::new(cluster.registry()), own };
     let (role, mut heartbeats) = tokio::sync::watch::channel(leader::Role::Leading);
     election.acquire(&role, || true).await;
+    // The term begins on a registry with another seal, which the operator then restores.
+    let change_seal =
+        || cluster.run("UPDATE settings SET value = '!' || value WHERE name = 'cluster_secret'");
+    change_seal();
     let replace = async {
         heartbeats.changed().await.unwrap();
-        cluster.run("UPDATE settings SET value = 'of another epoch' WHERE name = 'cluster_secret'");
+        cluster.run("UPDATE settings SET value = substr(value, 2) WHERE name = 'cluster_secret'");
+        let restored = orama_runtime::now();
+        while orama_runtime::elapsed(restored) < leader::CHECK_SEAL_EVERY {
+            heartbeats.changed().await.unwrap();
+        }
+        heartbeats.changed().await.unwrap();
+        change_seal();
     };
-    let (ended, ()) =
-        tokio::join!(tokio::time::timeout(Duration::from_secs(60), election.keep(&role)), replace);
-    assert!(ended.unwrap().contains("the registry was replaced"));
+    let both = async { tokio::join!(election.keep(&role), replace) };
+    let (ended, ()) = tokio::time::timeout(Duration::from_secs(90), both).await.unwrap();
+    assert!(ended.contains("the registry was replaced"));
 }
